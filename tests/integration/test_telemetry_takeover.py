@@ -95,7 +95,7 @@ async def sent_until(last, root, **settings):
     async with backend() as behind, collector(config(root, behind.url, **settings)) as running:
         await eventually(lambda: last in bodies(behind.bodies["/v1/logs"]))
         exporter = running.component("exporter", settings.get("exporter", "otlp_http/a_b"))
-        queue = exporter._channels[Signal.LOGS]._held.queue
+        queue = exporter._queue_senders[Signal.LOGS]._handle.queue
         await eventually(lambda: queue.size == 0)
     return bodies(behind.bodies["/v1/logs"])
 

@@ -11,7 +11,7 @@ from cryptography import x509
 from sextant.addons.admissionpolicy.webhook import Webhook
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.cli.commands.certs import certs
-from sextant.cluster.ha import joining, membership, shared_keys, upkeep
+from sextant.cluster.ha import joining, member_lifecycle, membership, shared_keys
 from sextant.cluster.ha.certificates import EtcdPKI
 from sextant.cluster.ha.member import Member, MemberError, member_file, save_member, store_url
 from sextant.cluster.ha.options import with_managed_etcd
@@ -110,12 +110,12 @@ async def test_a_join_that_must_wait_names_the_member_in_its_way(layout, monkeyp
 
 async def test_a_peer_in_a_new_cluster_does_not_count_towards_the_quorum(layout, monkeypatch):
     save_member(layout, Member(1, "cp1", "192.0.2.1", "member", {"cp2": "192.0.2.2", "cp3": "192.0.2.3"}, 7))
-    monkeypatch.setattr(upkeep, "open_stream", AsyncMock(return_value=(None, Mock())))
+    monkeypatch.setattr(member_lifecycle, "open_stream", AsyncMock(return_value=(None, Mock())))
     answer_with_cluster_ids(monkeypatch, {"192.0.2.2": 7})
-    assert (await upkeep.missing_majority(layout), await upkeep.why_left_behind(layout)) == ([], "")
+    assert (await member_lifecycle.missing_majority(layout), await member_lifecycle.why_left_behind(layout)) == ([], "")
     answer_with_cluster_ids(monkeypatch, {"192.0.2.2": 8, "192.0.2.3": 8})
-    assert await upkeep.missing_majority(layout) == ["cp2", "cp3"]
-    assert (await upkeep.why_left_behind(layout)).startswith("cp2 runs a new cluster")
+    assert await member_lifecycle.missing_majority(layout) == ["cp2", "cp3"]
+    assert (await member_lifecycle.why_left_behind(layout)).startswith("cp2 runs a new cluster")
 
 
 async def test_a_join_asks_the_given_server_as_well_as_the_members_in_the_token(layout, tmp_path, monkeypatch):

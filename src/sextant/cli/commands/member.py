@@ -79,9 +79,9 @@ def reset(advertise_address: str | None, yes: bool, data_dir: Path) -> int:
     from sextant.cli.commands.down import stop_supervisor
     from sextant.cluster.ha.founding import reset_cluster
     from sextant.cluster.ha.member import require_member
+    from sextant.cluster.ha.member_lifecycle import why_left_behind
     from sextant.cluster.ha.membership import voter_among
     from sextant.cluster.ha.programs import find_etcd
-    from sextant.cluster.ha.upkeep import why_left_behind
     from sextant.cluster.supervision.backups import require_stopped
     from sextant.cluster.supervision.orphans import stop_leftovers
 

@@ -99,7 +99,7 @@ def _why_no_quorum(layout: Layout) -> str:
     import asyncio
 
     from sextant.cli.commands.member import show_members
-    from sextant.cluster.ha.upkeep import why_left_behind
+    from sextant.cluster.ha.member_lifecycle import why_left_behind
 
     has_quorum = show_members(layout)
     click.echo()

@@ -210,14 +210,14 @@ def parts_of(layout: Layout, settings: ClusterSettings) -> list[ProcessSpec]:
 
 
 async def _wait_for_etcd(layout: Layout) -> None:
-    from sextant.cluster.ha.upkeep import wait_for_vote
+    from sextant.cluster.ha.member_lifecycle import wait_for_vote
 
     await wait_for_vote(layout, SystemClock())
 
 
 async def _look_after_etcd(layout: Layout, etcd: ProcessSpec, supervisor: Supervisor) -> None:
     """Renew the etcd member's certificates, and stop the supervisor once the cluster has removed the member."""
-    from sextant.cluster.ha.upkeep import renew_certificates, watch_membership
+    from sextant.cluster.ha.member_lifecycle import renew_certificates, watch_membership
 
     def restart() -> None:
         if etcd.process is not None and etcd.process.returncode is None:

@@ -147,7 +147,7 @@ class _Watch:
 
     async def _wait_for_etcd(self) -> None:
         if self._clock.monotonic() - self._advanced_at > QUORUM_SECONDS:
-            from sextant.cluster.ha.upkeep import missing_majority, why_left_behind
+            from sextant.cluster.ha.member_lifecycle import missing_majority, why_left_behind
 
             if absent := await missing_majority(self._layout):
                 if advice := await why_left_behind(self._layout):

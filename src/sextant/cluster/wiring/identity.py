@@ -76,7 +76,7 @@ def _write_credentials(system: System, layout: Layout, server: str, pki: Cluster
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     sources = {"ca.crt": pki.ca_file, "client.crt": pair.certificate, "client.key": pair.key}
     files = {name: source.read_bytes() for name, source in sources.items()}
-    files["kubeconfig"] = yamlio.dump(_sealed(server, pki.ca_file, pair, system.user).document()).encode()
+    files["kubeconfig"] = yamlio.dump(_embedded_kubeconfig(server, pki.ca_file, pair, system.user).document()).encode()
     for name, content in files.items():
         write_if_changed(directory / name, content)
 
@@ -86,7 +86,7 @@ def node_kubeconfig(layout: Layout) -> Path:
 
 
 def write_kubeconfig(path: Path, server: str, ca_file: Path, pair: PairFiles, user: str) -> None:
-    write_if_changed(path, yamlio.dump(_sealed(server, ca_file, pair, user).document()).encode())
+    write_if_changed(path, yamlio.dump(_embedded_kubeconfig(server, ca_file, pair, user).document()).encode())
 
 
 def renew_kubeconfig(path: Path, server: str, ca_file: Path, pair: PairFiles, user: str) -> None:
@@ -94,33 +94,39 @@ def renew_kubeconfig(path: Path, server: str, ca_file: Path, pair: PairFiles, us
 
     It gets the ``server`` URL, the CA, and the client certificate and key ``pair`` for the user entry ``user``.
     """
-    document = _document(path)
-    fresh = _sealed(server, ca_file, pair, user).document()
+    document = _read_kubeconfig(path)
+    fresh = _embedded_kubeconfig(server, ca_file, pair, user).document()
     if not document:
-        write(path, _sealed(server, ca_file, pair, user))
+        write(path, _embedded_kubeconfig(server, ca_file, pair, user))
         return
     changed = dict(document)
     for section, entry in (("clusters", "cluster"), ("users", "user"), ("contexts", "context")):
-        ours = fresh[section][0]
+        fresh_entry = fresh[section][0]
         entries = [dict(entry) for entry in document.get(section) or ()]
-        same = next((entry for entry in entries if entry.get("name") == ours["name"]), None)
-        if same is None:
-            entries.append(ours)
+        existing = next((entry for entry in entries if entry.get("name") == fresh_entry["name"]), None)
+        if existing is None:
+            entries.append(fresh_entry)
         else:
-            same[entry] = {**(same.get(entry) or {}), **ours[entry]}
+            existing[entry] = {**(existing.get(entry) or {}), **fresh_entry[entry]}
         changed[section] = entries
     changed["current-context"] = document.get("current-context") or fresh["current-context"]
     if changed != document:
         write_atomic(path, yamlio.dump(changed).encode(), mode=0o600)
 
 
-def _sealed(server: str, ca_file: Path, pair: PairFiles, user: str) -> Kubeconfig:
+def _embedded_kubeconfig(server: str, ca_file: Path, pair: PairFiles, user: str) -> Kubeconfig:
+    """Build a kubeconfig for one user, with the CA, the certificate and the key embedded instead of named by path."""
     ca, certificate, key = (file.read_bytes() for file in (ca_file, pair.certificate, pair.key))
     return single_user(server, user, ca, certificate, key)
 
 
-def _document(path: Path) -> dict[str, Any]:
-    """Read a kubeconfig; empty if it is missing or invalid."""
+def _read_kubeconfig(path: Path) -> dict[str, Any]:
+    """Read a kubeconfig. It is empty if the file is missing, or holds no mapping.
+
+    Raises:
+        KubeconfigError: the file is not valid YAML.
+
+    """
     if not path.exists():
         return {}
     try:

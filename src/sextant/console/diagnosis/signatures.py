@@ -11,23 +11,30 @@ _ERROR = re.compile(r"(?i)error|exception|fatal|panic|emerg|fail|cannot|can't|in
 
 @dataclass(frozen=True, slots=True)
 class Signature:
-    """A kind of error. ``is_lasting`` marks those that do not end by themselves, as a dependency's outage does."""
+    """A well-known error message and its remedy.
+
+    With ``warns_while_running``, a running container that repeats the message is reported. The other signatures only
+    explain a container that has failed: the error may pass by itself (a dependency's outage, a held lock), or a healthy
+    program's log can match the pattern (carriage returns, invalid arguments).
+    """
 
     name: str
     pattern: re.Pattern[str]
     remedy: str
-    is_lasting: bool = True
+    warns_while_running: bool = True
 
 
-def _signature(name: str, pattern: str, remedy: str, *, is_lasting: bool = True) -> Signature:
-    return Signature(name, re.compile(pattern, re.IGNORECASE), remedy, is_lasting)
+def _signature(name: str, pattern: str, remedy: str, *, warns_while_running: bool = True) -> Signature:
+    return Signature(name, re.compile(pattern, re.IGNORECASE), remedy, warns_while_running)
 
 
 SIGNATURES = (
     _signature(
         "architecture", r"exec format error", "Build the image for the node's CPU, or give the script a #! line."
     ),
-    _signature("line-ends", r"\^M|\\r\W|\r\S|\r:", "Convert the script's Windows line ends to LF.", is_lasting=False),
+    _signature(
+        "line-ends", r"\^M|\\r\W|\r\S|\r:", "Convert the script's Windows line ends to LF.", warns_while_running=False
+    ),
     _signature(
         "token",
         r"serviceaccount/(token|ca\.crt|namespace).{0,80}no such file|no such file.{0,80}serviceaccount/(token|ca\.crt)"
@@ -92,13 +99,13 @@ SIGNATURES = (
         "lock",
         r"(unable to|failed to|cannot|can't|could not) (\w+ ){0,3}lock\b|lock file.{0,80}(exists|held)|DBPathInUse",
         "Let one pod at a time use the volume: one replica with the Recreate strategy, or a StatefulSet.",
-        is_lasting=False,
+        warns_while_running=False,
     ),
     _signature(
         "arguments",
         r"(unknown|unrecognized|invalid|illegal) (flag|option|argument)|flag provided but not defined",
         "Correct args: each option and each value is a list item of its own, and command replaces the entrypoint.",
-        is_lasting=False,
+        warns_while_running=False,
     ),
     _signature(
         "directory",
@@ -121,7 +128,9 @@ SIGNATURES = (
         r"(localhost|127\.0\.0\.1|::1\b).{0,120}refused|(refused|ECONNREFUSED).{0,60}(localhost|127\.0\.0\.1)",
         "In a pod, localhost is the pod itself: connect to the name of the other application's Service.",
     ),
-    Signature("network", NETWORK_FAILURE, "Check the address, and that the server there is up.", is_lasting=False),
+    Signature(
+        "network", NETWORK_FAILURE, "Check the address, and that the server there is up.", warns_while_running=False
+    ),
     _signature(
         "file",
         r"no such file|ENOENT|: not found$|command not found",

@@ -2,7 +2,7 @@
 
 ::
 
-    class Client:                                        # what an exporter has of its own
+    class Client:                                        # the protocol-specific part
         async def start(self, host): ...
         async def stop(self): ...
         async def push(self, payload): ...               # one attempt; raises the errors of ``telemetry.errors``

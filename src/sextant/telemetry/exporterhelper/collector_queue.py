@@ -42,20 +42,20 @@ def queued_requests(database: Database, signal: Signal) -> Iterator[Payload]:
         for key, value in database.items(BUCKET):
             if key.isdigit() and len(key) == length:
                 try:
-                    yield _payload(value, signal)
+                    yield _decode_request(value, signal)
                 except (ValueError, DecodeError) as error:
                     raise ValueError(f"request {key.decode()} is unreadable: {error}") from error
 
 
-def _payload(value: bytes, signal: Signal) -> Payload:
+def _decode_request(value: bytes, signal: Signal) -> Payload:
     """Decode a request, which is plain OTLP or, in later versions, is wrapped together with its client's metadata."""
     metadata: dict[str, tuple[str, ...]] = {}
     if value.startswith(_VERSION_1):
         request = _REQUEST.decode(value)
         value = request.get("data", b"")
         for pair in request.get("context", {}).get("metadata", []):
-            given = pair.get("value", {})
-            values = given["array"].get("values", []) if "array" in given else [given]
+            any_value = pair.get("value", {})
+            values = any_value["array"].get("values", []) if "array" in any_value else [any_value]
             metadata[pair.get("key", "").lower()] = tuple(item.get("text", "") for item in values)
     elif value.startswith(_VERSION_TAG):
         raise ValueError(f"it has the format version {int.from_bytes(value[1:5], 'little')}, and only 1 is known")

@@ -57,8 +57,8 @@ class SendingExporter:
         self._client = client
         self._settings = settings
         self._queue = queue if queue is not None and queue.enabled else None
-        self._attempts = RetrySender(client.push, retry, timeout_seconds, settings.clock, settings.logger)
-        self._channels: dict[Signal, QueueSender] = {}
+        self._retry_sender = RetrySender(client.push, retry, timeout_seconds, settings.clock, settings.logger)
+        self._queue_senders: dict[Signal, QueueSender] = {}
         self._is_started = False
         self._is_stopping = False
 
@@ -71,44 +71,44 @@ class SendingExporter:
             if signal is Signal.PROFILES and queue is not None and queue.batch is not None:
                 self._settings.logger.warning("'sending_queue::batch' has no effect on profiles")
                 queue = structs.replace(queue, batch=None)
-            held = None if queue is None else SharedQueue(self._settings, queue, signal, host)
-            self._channels[signal] = QueueSender(self._attempts, queue, held, counters, host)
+            handle = None if queue is None else SharedQueue(self._settings, queue, signal, host)
+            self._queue_senders[signal] = QueueSender(self._retry_sender, queue, handle, counters, host)
 
     async def stop(self) -> None:
         if not self._is_started or self._is_stopping:
             return
         self._is_stopping = True
-        self._attempts.stop()
+        self._retry_sender.stop()
         try:
-            await asyncio.gather(*(channel.stop() for channel in self._channels.values()))
+            await asyncio.gather(*(sender.stop() for sender in self._queue_senders.values()))
         finally:
             await self._client.stop()
 
     def consume(self, payload: Payload) -> Awaitable[None]:
-        channel = self._channels.get(payload.signal)
-        if channel is None or self._is_stopping:
+        sender = self._queue_senders.get(payload.signal)
+        if sender is None or self._is_stopping:
             raise RefusedError(f'exporter "{self._settings.id}" is not running')
-        return channel.send(payload)
+        return sender.send(payload)
 
 
 class SharedQueue:
     """A handle on the queue of one exporter and signal. After a reload, the new exporter takes over the same queue."""
 
     def __init__(self, settings: Settings, config: QueueConfig, signal: Signal, host: Host) -> None:
-        self._kept: ReloadState = settings.kept
-        make: Callable[[], Queue]
+        self._reload_state: ReloadState = settings.kept
+        create_queue: Callable[[], Queue]
         self._key: Hashable
         if config.storage is None:
             self._key = ("queue", str(settings.id), signal, config.sizer, None)
-            make = lambda: Queue(config.queue_size)  # noqa: E731 - one of two
+            create_queue = lambda: Queue(config.queue_size)  # noqa: E731 - each branch defines one
         else:
             storage = settings.extensions.get(config.storage, Storage)  # type: ignore[type-abstract]
             directory = storage.directory("exporter", str(settings.id), str(signal))
-            original = None
+            collector_file = None
             if isinstance(storage, CollectorStorage):
-                original = storage.collector_file("exporter", str(settings.id), str(signal))
+                collector_file = storage.collector_file("exporter", str(settings.id), str(signal))
             self._key = ("queue", str(settings.id), signal, config.sizer, directory)
-            make = lambda: Queue(  # noqa: E731 - one of two
+            create_queue = lambda: Queue(  # noqa: E731 - each branch defines one
                 config.queue_size,
                 PersistentQueueStore(
                     directory,
@@ -117,18 +117,18 @@ class SharedQueue:
                     host.clock,
                     host.logger,
                     is_durable=storage.is_durable,
-                    original=original,
+                    original=collector_file,
                     max_size=storage.max_size if isinstance(storage, BoundedStorage) else 0,
                 ),
             )
-        self.queue = self._kept.take(self._key, make)
+        self.queue = self._reload_state.take(self._key, create_queue)
         self.queue.capacity = config.queue_size
 
     @property
     def has_successor(self) -> bool:
         """Whether another exporter has taken over the queue."""
-        return self._kept.users(self._key) > 1
+        return self._reload_state.users(self._key) > 1
 
     async def close(self) -> None:
-        if self._kept.give_back(self._key):
+        if self._reload_state.give_back(self._key):
             await self.queue.close()

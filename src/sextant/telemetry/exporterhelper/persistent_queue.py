@@ -82,14 +82,15 @@ class PersistentQueueStore:
         self._is_durable = is_durable
         self._lock = LockFile(directory / "lock")
         self._lock.acquire("telemetry queue")
-        self._places: dict[int, tuple[Segment, int, int]] = {}
+        # By record number: its segment, offset and length.
+        self._locations: dict[int, tuple[Segment, int, int]] = {}
         self._pending: list[tuple[Entry, bytes, asyncio.Future[None]]] = []
         self._writer: asyncio.Task[None] | None = None
         self._is_failing = False
         self._max_size = max_size
-        self._stored = 0
-        self._cached = 0
-        self._number = 0
+        self._stored_bytes = 0
+        self._cached_bytes = 0
+        self._record_number = 0
         self._file_number = 0
         self._active: Segment | None = None
         self._recovered: list[Entry] = []
@@ -105,8 +106,8 @@ class PersistentQueueStore:
 
     def add(self, entry: Entry) -> asyncio.Future[None] | None:
         assert entry.payload is not None
-        self._number += 1
-        entry.number = self._number
+        self._record_number += 1
+        entry.number = self._record_number
         record = encode_record(entry.number, entry.payload)
         if not self._is_durable:
             self._write_now(entry, record)
@@ -114,11 +115,11 @@ class PersistentQueueStore:
         written: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._pending.append((entry, record, written))
         if self._writer is None:
-            self._writer = asyncio.get_running_loop().create_task(self._write(), name="telemetry queue")
+            self._writer = asyncio.get_running_loop().create_task(self._write_pending(), name="telemetry queue")
         return written
 
     def load(self, entry: Entry) -> Payload | None:
-        segment, offset, length = self._places[entry.number]
+        segment, offset, length = self._locations[entry.number]
         payload = decode_record(os.pread(segment.descriptor, length, offset), self._signal)
         if payload is None:
             self._logger.error("a payload in the queue has become unreadable", extra={"file": str(segment.path)})
@@ -127,16 +128,16 @@ class PersistentQueueStore:
     def finish(self, entries: Iterable[Entry]) -> None:
         by_segment: dict[int, tuple[Segment, list[int]]] = {}
         for entry in entries:
-            segment, _, length = self._places.pop(entry.number)
+            segment, _, length = self._locations.pop(entry.number)
             if entry.payload is not None:
-                self._cached -= length
+                self._cached_bytes -= length
             segment.open.discard(entry.number)
             by_segment.setdefault(id(segment), (segment, []))[1].append(entry.number)
         for segment, numbers in by_segment.values():
             if segment.open or segment is self._active:
-                self._note_done(segment, numbers)
+                self._mark_done(segment, numbers)
             else:
-                self._remove(segment)
+                self._remove_segment(segment)
 
     async def close(self) -> None:
         if self._writer is not None:
@@ -146,19 +147,19 @@ class PersistentQueueStore:
     def _release(self) -> None:
         for segment in self._segments():
             os.close(segment.descriptor)
-        self._places.clear()
+        self._locations.clear()
         self._active = None
         self._lock.release()
 
     def _segments(self) -> list[Segment]:
-        found = {id(segment): segment for segment, _, _ in self._places.values()}
+        segments = {id(segment): segment for segment, _, _ in self._locations.values()}
         if self._active is not None:
-            found[id(self._active)] = self._active
-        return list(found.values())
+            segments[id(self._active)] = self._active
+        return list(segments.values())
 
     # writing
 
-    async def _write(self) -> None:
+    async def _write_pending(self) -> None:
         """Write the pending records in groups until none is left."""
         try:
             while self._pending:
@@ -166,16 +167,16 @@ class PersistentQueueStore:
                 data = b"".join(record for _, record, _ in group)
                 try:
                     self._check_size(len(data))
-                    segment = self._active if self._has_room() else None
+                    segment = self._active if self._active_has_room() else None
                     if segment is None:
-                        segment = self._begin(*await asyncio.to_thread(self._create))
+                        segment = self._activate_segment(*await asyncio.to_thread(self._create_segment_file))
                     await asyncio.to_thread(_append, segment.descriptor, data, segment.size, is_durable=True)
                 except OSError as error:
                     for _, _, written in group:
                         written.set_exception(self._refusal(error))
                 else:
                     for entry, record, written in group:
-                        self._place(segment, entry, len(record))
+                        self._register_record(segment, entry, len(record))
                         written.set_result(None)
         finally:
             self._writer = None
@@ -183,20 +184,20 @@ class PersistentQueueStore:
     def _write_now(self, entry: Entry, record: bytes) -> None:
         try:
             self._check_size(len(record))
-            segment = self._active if self._has_room() else None
+            segment = self._active if self._active_has_room() else None
             if segment is None:
-                segment = self._begin(*self._create())
+                segment = self._activate_segment(*self._create_segment_file())
             _append(segment.descriptor, record, segment.size, is_durable=False)
         except OSError as error:
             raise self._refusal(error) from error
-        self._place(segment, entry, len(record))
+        self._register_record(segment, entry, len(record))
 
     def _check_size(self, length: int) -> None:
         """Raise ``OSError`` if ``length`` more bytes would exceed ``max_size`` even without a drained segment."""
-        if self._max_size and self._stored + length > self._max_size:
+        if self._max_size and self._stored_bytes + length > self._max_size:
             if self._active is not None and not self._active.open:
-                self._remove(self._active)
-            if self._stored + length > self._max_size:
+                self._remove_segment(self._active)
+            if self._stored_bytes + length > self._max_size:
                 raise OSError(errno.EFBIG, f"it would exceed the storage's max_size of {self._max_size} bytes")
 
     def _refusal(self, error: OSError) -> RefusedError:
@@ -218,7 +219,7 @@ class PersistentQueueStore:
     def _make_room(self) -> None:
         """Delete the files whose readable records have all been sent."""
         if self._active is not None and not self._active.open:
-            self._remove(self._active)
+            self._remove_segment(self._active)
         for path in self._directory.glob("*.damaged"):
             with path.open("rb") as file:
                 is_sent = not is_foreign(file.read(HEAD_BYTES)) and path.stat().st_nlink == 1
@@ -226,22 +227,22 @@ class PersistentQueueStore:
                 path.unlink()
                 self._logger.warning("%s was deleted to make room", path)
 
-    def _place(self, segment: Segment, entry: Entry, length: int) -> None:
+    def _register_record(self, segment: Segment, entry: Entry, length: int) -> None:
         self._is_failing = False
-        self._places[entry.number] = (segment, segment.size, length)
+        self._locations[entry.number] = (segment, segment.size, length)
         segment.open.add(entry.number)
         segment.size += length
-        self._stored += length
-        if self._cached + length > CACHED_BYTES:
+        self._stored_bytes += length
+        if self._cached_bytes + length > CACHED_BYTES:
             entry.payload = None
         else:
-            self._cached += length
+            self._cached_bytes += length
 
-    def _has_room(self) -> bool:
+    def _active_has_room(self) -> bool:
         active = self._active
         return active is not None and active.size < (SEGMENT_BYTES if active.open else SPARE_BYTES)
 
-    def _create(self) -> tuple[Path, int]:
+    def _create_segment_file(self) -> tuple[Path, int]:
         """Create the next segment file, and return its path and descriptor."""
         path = self._directory / f"{self._file_number + 1:012d}.queue"
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
@@ -255,15 +256,15 @@ class PersistentQueueStore:
             raise
         return path, descriptor
 
-    def _begin(self, path: Path, descriptor: int) -> Segment:
+    def _activate_segment(self, path: Path, descriptor: int) -> Segment:
         """Make a newly created file the active segment, and remove the previous one if it is drained."""
         self._file_number += 1
-        before, self._active = self._active, Segment(path, descriptor, HEAD_BYTES)
-        if before is not None and not before.open:
-            self._remove(before)
+        previous, self._active = self._active, Segment(path, descriptor, HEAD_BYTES)
+        if previous is not None and not previous.open:
+            self._remove_segment(previous)
         return self._active
 
-    def _note_done(self, segment: Segment, numbers: list[int]) -> None:
+    def _mark_done(self, segment: Segment, numbers: list[int]) -> None:
         segment.unsaved += numbers
         data = encode_done(segment.unsaved)
         try:
@@ -280,29 +281,31 @@ class PersistentQueueStore:
         if written == len(data):
             segment.unsaved.clear()
 
-    def _remove(self, segment: Segment) -> None:
+    def _remove_segment(self, segment: Segment) -> None:
         os.close(segment.descriptor)
-        self._stored -= segment.size - HEAD_BYTES
-        # in this order: notes without their segment would be taken for those of a later one
+        self._stored_bytes -= segment.size - HEAD_BYTES
+        # The .done file goes first: left behind, it would be applied to a later segment of the same name.
         segment.path.with_suffix(".done").unlink(missing_ok=True)
         segment.path.unlink(missing_ok=True)
         if segment is self._active:
             self._active = None
 
-    # reading after a start
+    # recovery at startup
 
     def _recover(self, original: Path | None) -> None:
         if original is not None:
             resume(original.parent, self._directory, self._logger)
-        self._recovered = self._read_files(sorted(self._directory.glob("*.queue")))
+        self._recovered = self._read_segments(sorted(self._directory.glob("*.queue")))
         if original is not None:
-            self._recovered += self._read_files(take_over(original, self._directory, self._convert, self._logger))
+            self._recovered += self._read_segments(
+                take_over(original, self._directory, self._convert_collector_queue, self._logger)
+            )
         if self._recovered:
             self._logger.info("%d requests of an earlier run wait in the queue", len(self._recovered))
 
-    def _convert(self, database: Database, staging: Path) -> str:
+    def _convert_collector_queue(self, database: Database, staging: Path) -> str:
         """Write the Collector's requests as segments that follow the existing ones."""
-        numbered = enumerate(queued_requests(database, self._signal), self._number + 1)
+        numbered = enumerate(queued_requests(database, self._signal), self._record_number + 1)
         records = (encode_record(number, payload) for number, payload in numbered)
         count = 0
         for file_number, first in enumerate(records, self._file_number + 1):
@@ -315,17 +318,17 @@ class PersistentQueueStore:
             write_atomic(staging / f"{file_number:012d}.queue", bytes(data))
         return f"{count} queued requests"
 
-    def _read_files(self, files: list[Path]) -> list[Entry]:
+    def _read_segments(self, files: list[Path]) -> list[Entry]:
         entries: list[Entry] = []
         for path in files:
             self._file_number = max(self._file_number, int(path.stem) if path.stem.isdigit() else 0)
             try:
-                entries += self._read_file(path, is_last=path is files[-1])
+                entries += self._read_segment(path, is_last=path is files[-1])
             except OSError as error:
-                self._logger.error("%s cannot be read and is left aside: %s", path, error.strerror)  # noqa: TRY400 - told in one line
+                self._logger.error("%s cannot be read and is left aside: %s", path, error.strerror)  # noqa: TRY400 - a traceback adds nothing
         return entries
 
-    def _read_file(self, path: Path, *, is_last: bool) -> list[Entry]:
+    def _read_segment(self, path: Path, *, is_last: bool) -> list[Entry]:
         data = path.read_bytes()
         done_path = path.with_suffix(".done")
         done = decode_done(done_path.read_bytes()) if done_path.exists() else set()
@@ -333,42 +336,42 @@ class PersistentQueueStore:
             self._set_aside(path, "it was written by another version")
             path.unlink()
             return []
-        found = list(scan(data))
-        damages = [item for item in found if isinstance(item, Damage)]
-        if is_last and damages and found[-1] is damages[-1]:
-            # a record that was never finished: its sender was told nothing
+        regions = list(scan(data))
+        damages = [region for region in regions if isinstance(region, Damage)]
+        if is_last and damages and regions[-1] is damages[-1]:
+            # A torn write at the end. It was never acknowledged, so nothing is lost.
             os.truncate(path, damages.pop().offset)
         if damages:
             self._set_aside(path, f"{sum(damage.length for damage in damages)} bytes of it are damaged")
         segment = Segment(path, os.open(path, os.O_RDWR | os.O_CLOEXEC), len(data))
-        self._stored += segment.size - HEAD_BYTES
+        self._stored_bytes += segment.size - HEAD_BYTES
         entries = []
-        for item in found:
-            if isinstance(item, Damage):
+        for region in regions:
+            if isinstance(region, Damage):
                 continue
-            self._number = max(self._number, item.number)
+            self._record_number = max(self._record_number, region.number)
             payload = None
-            if item.number not in done:
-                payload = decode_record(data[item.offset : item.offset + item.length], self._signal)
+            if region.number not in done:
+                payload = decode_record(data[region.offset : region.offset + region.length], self._signal)
             if payload is None:
                 continue
             entry = entry_of(payload, self._config, self._clock.monotonic())
-            entry.number, entry.payload = item.number, None
-            self._places[item.number] = (segment, item.offset, item.length)
-            segment.open.add(item.number)
+            entry.number, entry.payload = region.number, None
+            self._locations[region.number] = (segment, region.offset, region.length)
+            segment.open.add(region.number)
             entries.append(entry)
         if not entries:
-            self._remove(segment)
+            self._remove_segment(segment)
         return entries
 
     def _set_aside(self, path: Path, reason: str) -> None:
         """Hard-link a corrupt segment file as ``*.damaged``, so that it can be inspected later, and log ``reason``."""
-        aside = path.with_suffix(".damaged")
-        aside.unlink(missing_ok=True)
-        os.link(path, aside)
+        damaged_path = path.with_suffix(".damaged")
+        damaged_path.unlink(missing_ok=True)
+        os.link(path, damaged_path)
         for old in sorted(self._directory.glob("*.damaged"))[:-MAX_DAMAGED]:
             old.unlink()
-        self._logger.error("%s: %s; kept as %s, the rest is used", path, reason, aside.name)
+        self._logger.error("%s: %s; kept as %s, the rest is used", path, reason, damaged_path.name)
 
 
 def _append(descriptor: int, data: bytes, offset: int, *, is_durable: bool) -> None:

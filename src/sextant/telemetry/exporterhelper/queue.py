@@ -93,7 +93,7 @@ class Queue:
         self.size = 0
         self.partitions: dict[tuple[str, ...], Partition] = {}
         self.listeners: list[Callable[[], None]] = []
-        self._room: deque[asyncio.Future[None]] = deque()
+        self._waiting_producers: deque[asyncio.Future[None]] = deque()
         self._store = store
         for entry in store.recovered() if store is not None else ():
             self.size += entry.size
@@ -133,11 +133,11 @@ class Queue:
             try:
                 written = self._store.add(entry)
             except RefusedError:
-                self._leave(entry)
+                self._release_capacity(entry)
                 raise
             if written is not None:
-                # whoever waits may leave: what is being written is sent all the same
-                written.add_done_callback(lambda done: self._enter(entry, done))
+                # The producer may be cancelled while it waits. The entry is stored anyway, so it must still be sent.
+                written.add_done_callback(lambda done: self._enqueue_stored(entry, done))
                 await asyncio.shield(written)
                 return
         self._partition(entry).entries.append(entry)
@@ -164,7 +164,7 @@ class Queue:
     def finish(self, entries: Sequence[Entry]) -> None:
         """Remove entries that were sent or dropped."""
         for entry in entries:
-            self._leave(entry)
+            self._release_capacity(entry)
         if self._store is not None:
             self._store.finish(entries)
 
@@ -182,14 +182,15 @@ class Queue:
         if self._store is not None:
             await self._store.close()
 
-    def _enter(self, entry: Entry, written: asyncio.Future[None]) -> None:
+    def _enqueue_stored(self, entry: Entry, written: asyncio.Future[None]) -> None:
         if written.cancelled() or written.exception() is not None:
-            self._leave(entry)
+            self._release_capacity(entry)
             return
         self._partition(entry).entries.append(entry)
         self.notify()
 
     def _partition(self, entry: Entry) -> Partition:
+        """Add an entry's weight to its partition, creating that if needed. The caller inserts the entry."""
         partition = self.partitions.get(entry.key)
         if partition is None:
             partition = self.partitions[entry.key] = Partition()
@@ -197,23 +198,23 @@ class Queue:
         return partition
 
     async def _wait_for_room(self) -> None:
-        room = asyncio.get_running_loop().create_future()
-        self._room.append(room)
+        waiter = asyncio.get_running_loop().create_future()
+        self._waiting_producers.append(waiter)
         try:
-            await room
+            await waiter
         except asyncio.CancelledError:
-            if room.done() and not room.cancelled():
-                self._wake()
+            if waiter.done() and not waiter.cancelled():
+                self._wake_producer()
             raise
 
-    def _leave(self, entry: Entry) -> None:
+    def _release_capacity(self, entry: Entry) -> None:
         self.size -= entry.size
-        self._wake()
+        self._wake_producer()
 
-    def _wake(self) -> None:
+    def _wake_producer(self) -> None:
         """Wake one producer that is waiting for room."""
-        while self._room:
-            room = self._room.popleft()
-            if not room.done():
-                room.set_result(None)
+        while self._waiting_producers:
+            waiter = self._waiting_producers.popleft()
+            if not waiter.done():
+                waiter.set_result(None)
                 return

@@ -68,46 +68,46 @@ class QueueSender:
 
     def __init__(
         self,
-        attempts: RetrySender,
+        retry_sender: RetrySender,
         config: QueueConfig | None,
-        held: QueueHandle | None,
+        handle: QueueHandle | None,
         counters: Counters,
         host: Host,
     ) -> None:
-        self._retry_sender = attempts
+        self._retry_sender = retry_sender
         self._config = config or QueueConfig()
         self._batch = self._config.batch
-        self._keys = [key.lower() for key in self._batch.partition.metadata_keys] if self._batch else []
-        self._held = held
+        self._metadata_keys = [key.lower() for key in self._batch.partition.metadata_keys] if self._batch else []
+        self._handle = handle
         self._counters = counters
         self._host = host
-        self._running = 0
+        self._busy_consumers = 0
         self._timer_is_set = False
         self._is_stopping = False
         self._is_closed = False
         self._is_idle = asyncio.Event()
         self._is_idle.set()
-        if held is not None:
-            counters.watch(held.queue)
-            held.queue.listeners.append(self._pump)
-            self._pump()
+        if handle is not None:
+            counters.watch(handle.queue)
+            handle.queue.listeners.append(self._dispatch)
+            self._dispatch()
 
     def send(self, payload: Payload) -> Awaitable[None]:
         """Enqueue a payload. Without a queue, or with ``wait_for_result``, wait until it is sent."""
-        held = self._held
-        if held is None:
-            return self._count(payload)
+        handle = self._handle
+        if handle is None:
+            return self._send_and_record(payload)
         entry = entry_of(payload.shared(), self._config, self._host.clock.monotonic())
-        if not self._config.wait_for_result and held.queue.put_now(entry):
+        if not self._config.wait_for_result and handle.queue.put_now(entry):
             return DONE
-        return self._put(held, entry, payload)
+        return self._enqueue(handle, entry, payload)
 
-    async def _put(self, held: QueueHandle, entry: Entry, payload: Payload) -> None:
+    async def _enqueue(self, handle: QueueHandle, entry: Entry, payload: Payload) -> None:
         config = self._config
         if config.wait_for_result:
             entry.result = asyncio.get_running_loop().create_future()
         try:
-            await held.queue.put(entry, blocks=config.block_on_overflow)
+            await handle.queue.put(entry, blocks=config.block_on_overflow)
         except Exception:
             self._counters.refused.add(payload.item_count)
             raise
@@ -119,123 +119,126 @@ class QueueSender:
 
         A queue that is persistent, or that another exporter took over in a reload, keeps its entries.
         """
-        held = self._held
-        if held is None:
+        handle = self._handle
+        if handle is None:
             return
         self._is_stopping = True
-        if not held.queue.is_persistent and not held.has_successor:
-            self._pump()
-            while held.queue.partitions:
+        if not handle.queue.is_persistent and not handle.has_successor:
+            self._dispatch()
+            while handle.queue.partitions:
                 await self._is_idle.wait()
-                self._pump()
-        held.queue.listeners.remove(self._pump)
+                self._dispatch()
+        handle.queue.listeners.remove(self._dispatch)
         self._is_closed = True
         await self._is_idle.wait()
-        await held.close()
+        await handle.close()
 
-    def _pump(self) -> None:
+    def _dispatch(self) -> None:
         """Dispatch the batches that are ready to idle consumers."""
-        held = self._held
-        if held is None or self._is_closed:
+        handle = self._handle
+        if handle is None or self._is_closed:
             return
-        queue = held.queue
+        queue = handle.queue
         delay: float | None = None
         for key, partition in list(queue.partitions.items()):
-            while partition.entries and self._running < self._config.num_consumers:
-                count, wait = self._ready(partition)
+            while partition.entries and self._busy_consumers < self._config.num_consumers:
+                count, wait = self._next_batch(partition)
                 if not count:
                     delay = wait if delay is None else min(delay, wait)
                     break
-                self._running += 1
+                self._busy_consumers += 1
                 self._is_idle.clear()
-                self._host.spawn(self._deliver(held, queue.take(key, count)), name="send")
+                self._host.spawn(self._consume(handle, queue.take(key, count)), name="send")
         if delay is not None and not self._timer_is_set:
             self._timer_is_set = True
-            self._host.spawn(self._pump_later(delay), name="flush")
+            self._host.spawn(self._dispatch_later(delay), name="flush")
 
-    async def _pump_later(self, delay: float) -> None:
+    async def _dispatch_later(self, delay: float) -> None:
         await self._host.clock.sleep(delay)
         self._timer_is_set = False
-        self._pump()
+        self._dispatch()
 
-    def _ready(self, partition: Partition) -> tuple[int, float]:
+    def _next_batch(self, partition: Partition) -> tuple[int, float]:
         """Return how many entries form a batch now, or 0 and the seconds until one is due."""
         batch = self._batch
         if batch is None:
             return 1, 0.0
-        rest = batch.flush_timeout - (self._host.clock.monotonic() - partition.entries[0].entered)
-        if partition.weight < batch.min_size and rest > 0 and not self._is_stopping:
-            return 0, rest
-        count = total = 0
+        until_flush = batch.flush_timeout - (self._host.clock.monotonic() - partition.entries[0].entered)
+        if partition.weight < batch.min_size and until_flush > 0 and not self._is_stopping:
+            return 0, until_flush
+        count = weight = 0
         for entry in partition.entries:
-            if count and batch.max_size and total + entry.weight > batch.max_size:
+            if count and batch.max_size and weight + entry.weight > batch.max_size:
                 break
             count += 1
-            total += entry.weight
-            if total >= batch.min_size:
+            weight += entry.weight
+            if weight >= batch.min_size:
                 break
         return count, 0.0
 
-    async def _deliver(self, held: QueueHandle, entries: list[Entry]) -> None:
-        is_over = False
+    async def _consume(self, handle: QueueHandle, entries: list[Entry]) -> None:
+        """Send dequeued entries as one consumer. They are requeued if that is interrupted and the queue lives on."""
+        is_finished = False
         try:
-            error = await self._send_entries(held.queue, entries)
-            stays = isinstance(error, InterruptedSendError) and (held.queue.is_persistent or held.has_successor)
-            if not stays:
+            error = await self._send_entries(handle.queue, entries)
+            is_requeued = isinstance(error, InterruptedSendError) and (
+                handle.queue.is_persistent or handle.has_successor
+            )
+            if not is_requeued:
                 if isinstance(error, InterruptedSendError):
-                    self._tell_lost(error, sum(entry.payload.item_count for entry in entries if entry.payload))
-                held.queue.finish(entries)
-                _tell(entries, error)
-                is_over = True
+                    self._log_dropped(error, sum(entry.payload.item_count for entry in entries if entry.payload))
+                handle.queue.finish(entries)
+                _resolve_results(entries, error)
+                is_finished = True
         finally:
-            self._running -= 1
-            if not self._running:
+            self._busy_consumers -= 1
+            if not self._busy_consumers:
                 self._is_idle.set()
-            if not is_over:
-                held.queue.give_back(entries)
-            self._pump()
+            if not is_finished:
+                handle.queue.give_back(entries)
+            self._dispatch()
 
     async def _send_entries(self, queue: Queue, entries: Sequence[Entry]) -> Exception | None:
         payloads = [payload for entry in entries if (payload := queue.load(entry)) is not None]
         if not payloads:
             return None
-        payload = merged(payloads, self._client(payloads[0]))
+        payload = merged(payloads, self._batch_client(payloads[0]))
         pieces = [payload]
         if self._batch is not None:
             self._counters.batches.record(payload.item_count)
             if self._batch.max_size:
-                cut = split_items if self._batch.sizer == "items" else split_bytes
-                pieces = cut(payload, self._batch.max_size)
+                split = split_items if self._batch.sizer == "items" else split_bytes
+                pieces = split(payload, self._batch.max_size)
         errors = []
         for piece in pieces:
             try:
-                await self._count(piece)
+                await self._send_and_record(piece)
             except InterruptedSendError as error:
                 return error
-            except Exception as error:  # noqa: BLE001 - told below; the other pieces are sent all the same
-                self._tell_lost(error, piece.item_count)
+            except Exception as error:  # noqa: BLE001 - logged below; the other pieces are still sent
+                self._log_dropped(error, piece.item_count)
                 errors.append(error)
         return errors[0] if errors else None
 
-    def _tell_lost(self, error: Exception, items: int) -> None:
+    def _log_dropped(self, error: Exception, items: int) -> None:
         text = "Exporting failed. Dropping data."
         self._host.logger.error(
             text, exc_info=fault_in(error), extra={"error": one_sentence(error), "dropped_items": items}
         )
 
-    def _client(self, payload: Payload) -> Client:
+    def _batch_client(self, payload: Payload) -> Client:
         """Return the payload's ``Client``; for a batch, with only the metadata keys that it is partitioned by."""
         if self._batch is None:
             return payload.client
         metadata = payload.client.metadata
-        return Client(metadata={key: metadata[key] for key in self._keys if key in metadata})
+        return Client(metadata={key: metadata[key] for key in self._metadata_keys if key in metadata})
 
-    async def _count(self, payload: Payload) -> None:
-        """Send a payload and count its items by the outcome."""
+    async def _send_and_record(self, payload: Payload) -> None:
+        """Send a payload, and record its items as sent or failed in the self-metrics."""
         items = payload.item_count
         self._counters.in_flight.add(1)
         try:
-            lost = await self._isolate(payload)
+            dropped = await self._send_splitting(payload)
         except InterruptedSendError:
             raise
         except Exception:
@@ -243,10 +246,10 @@ class QueueSender:
             raise
         finally:
             self._counters.in_flight.add(-1)
-        self._counters.sent.add(items - lost)
-        self._counters.failed.add(lost)
+        self._counters.sent.add(items - dropped)
+        self._counters.failed.add(dropped)
 
-    async def _isolate(self, payload: Payload) -> int:
+    async def _send_splitting(self, payload: Payload) -> int:
         """Send a payload, splitting it to isolate rejected parts. Return the number of items lost."""
         try:
             return await self._retry_sender.send(payload)
@@ -258,23 +261,23 @@ class QueueSender:
             if len(payload.parts) == 1:
                 raise
             pieces = [*halves(payload)]
-        lost = 0
+        dropped = 0
         for piece in pieces:
             try:
-                lost += await self._isolate(piece)
+                dropped += await self._send_splitting(piece)
             except Exception as error:
                 if is_retryable(error):
                     raise
-                lost += piece.item_count
+                dropped += piece.item_count
                 self._host.logger.error(  # noqa: TRY400 - a traceback only for a fault
                     "Exporting a part of a batch failed. Dropping that part alone.",
                     exc_info=fault_in(error),
                     extra={"error": one_sentence(error), "dropped_items": piece.item_count},
                 )
-        return lost
+        return dropped
 
 
-def _tell(entries: Sequence[Entry], error: Exception | None) -> None:
+def _resolve_results(entries: Sequence[Entry], error: Exception | None) -> None:
     """Wake the producers that wait for the result of ``entries``: with ``error``, or with success if it is None."""
     for entry in entries:
         if entry.result is None or entry.result.done():

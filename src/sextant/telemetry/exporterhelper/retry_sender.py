@@ -49,18 +49,18 @@ class RetrySender:
 
         """
         config = self._config
-        pause: float = config.initial_interval
-        began = self._clock.monotonic()
+        interval: float = config.initial_interval
+        started_at = self._clock.monotonic()
         while True:
             try:
                 return await self._attempt(payload)
             except Exception as error:
                 if not is_retryable(error) or not config.enabled:
                     raise
-                delay = pause * (1 + config.randomization_factor * self._rng.uniform(-1, 1))
+                delay = interval * (1 + config.randomization_factor * self._rng.uniform(-1, 1))
                 if isinstance(error, ThrottledError):
                     delay = max(delay, min(error.retry_after, config.max_interval))
-                if config.max_elapsed_time and self._clock.monotonic() + delay - began > config.max_elapsed_time:
+                if config.max_elapsed_time and self._clock.monotonic() + delay - started_at > config.max_elapsed_time:
                     raise RefusedError(f"no more retries left: {one_sentence(error)}") from error
                 if self._stopping.is_set():
                     raise InterruptedSendError(f"interrupted due to shutdown: {one_sentence(error)}") from error
@@ -69,7 +69,7 @@ class RetrySender:
                     extra={"error": one_sentence(error), "interval": f"{delay:.3f}s"},
                 )
                 await self._wait(delay, error)
-                pause = min(pause * config.multiplier, config.max_interval) if config.multiplier else pause
+                interval = min(interval * config.multiplier, config.max_interval) if config.multiplier else interval
 
     async def _attempt(self, payload: Payload) -> int:
         try:
@@ -79,12 +79,12 @@ class RetrySender:
             raise RefusedError(str(error) or f"no answer within {self._timeout} s") from error
 
     async def _wait(self, seconds: float, reason: Exception) -> None:
-        pause = asyncio.ensure_future(self._clock.sleep(seconds))
+        backoff = asyncio.ensure_future(self._clock.sleep(seconds))
         stop = asyncio.ensure_future(self._stopping.wait())
         try:
-            await asyncio.wait([pause, stop], return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait([backoff, stop], return_when=asyncio.FIRST_COMPLETED)
         finally:
-            pause.cancel()
+            backoff.cancel()
             stop.cancel()
         if self._stopping.is_set():
             raise InterruptedSendError(f"interrupted due to shutdown: {one_sentence(reason)}") from reason

@@ -82,20 +82,22 @@ def decode_record(record: bytes, signal: Signal) -> Payload | None:
     body = record[_RECORD.size :]
     if mark != MARK or length != len(body) or checksum != _checksum(number, body):
         return None
-    (size,) = _LENGTH.unpack_from(body)
-    start = _LENGTH.size + size
+    (meta_size,) = _LENGTH.unpack_from(body)
+    start = _LENGTH.size + meta_size
     meta = _decoder.decode(body[_LENGTH.size : start])
     parts = []
-    for part in meta.lengths:
-        parts.append(body[start : start + part])
-        start += part
+    for part_length in meta.lengths:
+        parts.append(body[start : start + part_length])
+        start += part_length
     return Payload(signal, parts, Client(metadata=meta.metadata), counts=meta.counts)
 
 
 def scan(data: bytes) -> Iterator[RecordLocation | Damage]:
     """Yield a segment's records in order, and a ``Damage`` for each corrupt range between them."""
     end = HEAD_BYTES
-    for record in intact_records(data, end, MARK, partial(_record_at, data), lambda found: found.offset + found.length):
+    for record in intact_records(
+        data, end, MARK, partial(_record_at, data), lambda location: location.offset + location.length
+    ):
         if record.offset > end:
             yield Damage(end, record.offset - end)
         yield record
@@ -127,5 +129,9 @@ def encode_done(numbers: list[int]) -> bytes:
 
 def decode_done(data: bytes) -> set[int]:
     """Decode the numbers of queue records that were sent or dropped, skipping entries with a bad checksum."""
-    whole = len(data) - len(data) % _DONE.size
-    return {n for n, checksum in _DONE.iter_unpack(data[:whole]) if checksum == zlib.crc32(n.to_bytes(8, "little"))}
+    complete_bytes = len(data) - len(data) % _DONE.size
+    return {
+        number
+        for number, checksum in _DONE.iter_unpack(data[:complete_bytes])
+        if checksum == zlib.crc32(number.to_bytes(8, "little"))
+    }

@@ -30,15 +30,15 @@ class Put(MapEditor):
         self._updates: bool = action.action.lower() != "insert"
         self._from_attribute = key_of(action.from_attribute)
         self._from_context: str = action.from_context
-        self._fixed = _pair_of(action.value)
+        self._constant = _pair_of(action.value)
         self._default = _pair_of(action.default_value)
         self._from_client = from_client
 
     def edit(self, attributes: Attributes, cursor: Cursor) -> None:
-        found = attributes.find(self._key)
-        if not (self._inserts if found is None else self._updates):
+        existing = attributes.find(self._key)
+        if not (self._inserts if existing is None else self._updates):
             return
-        source, from_client = self._fixed, self._from_client
+        source, from_client = self._constant, self._from_client
         if self._from_attribute.length:
             source = attributes.find(self._from_attribute)
         elif self._from_context:
@@ -46,7 +46,7 @@ class Put(MapEditor):
         if source is None:
             source = self._default
         if source is not None:
-            (attributes.add(self._key) if found is None else found).copy_from(source)
+            (attributes.add(self._key) if existing is None else existing).copy_from(source)
 
 
 @final
@@ -82,9 +82,9 @@ class Extract(MapEditor):
     def edit(self, attributes: Attributes, cursor: Cursor) -> None:  # noqa: ARG002
         pair, groups = attributes.find(self._key), self._groups
         text = None if pair is None else pair.text()
-        found = None if text is None else groups(text)
-        if found is not None:
-            for name, value in found.items():
+        captures = None if text is None else groups(text)
+        if captures is not None:
+            for name, value in captures.items():
                 attributes.entry(key_of(name)).set(value or "")
 
 

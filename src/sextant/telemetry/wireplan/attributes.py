@@ -40,7 +40,7 @@ class Pair:
     """One attribute. Its ``AnyValue`` is ``data[at:end]``: empty, or exactly one field of a known type.
 
     ``start`` is where the whole ``KeyValue`` field starts in ``data``, or -1 if it must be written anew. A map or list
-    that a statement has got hold of, and any unusual encoding, is in the decoded ``message`` instead.
+    that a statement has read, and any other encoding, is in the decoded ``message`` instead.
     """
 
     def __init__(self, key: Key, data: bytes, start: i64, at: i64, end: i64) -> None:
@@ -107,22 +107,22 @@ class Pair:
 
     def elements(self) -> "list[Pair] | None":
         """Return copies of a map's entries, or of a list's items with their positions as keys; None for a scalar."""
-        kind, data, at, end = self.kind(), self.data, self.at, self.end
+        kind, data, offset, end = self.kind(), self.data, self.at, self.end
         if kind in (_ARRAY, _KVLIST):
-            at = read_varint(data, at + 1, end)[1]
+            offset = read_varint(data, offset + 1, end)[1]
         elif kind < 0 and (self.is_map() or self.message.value.HasField("array_value")):
             kind = i64(_KVLIST) if self.is_map() else i64(_ARRAY)
             data = getattr(self.message.value, self.message.value.WhichOneof("value")).SerializeToString()
-            at, end = 0, len(data)
+            offset, end = 0, len(data)
         else:
             return None
         if kind == _KVLIST:
-            return read_attributes(data, _VALUES, at, end).pairs()
+            return read_attributes(data, _VALUES, offset, end).pairs()
         items: list[Pair] = []
-        while at < end:
-            tag, start, at = next_field(data, at, end)
+        while offset < end:
+            tag, start, offset = next_field(data, offset, end)
             if tag == _VALUES:
-                item = value_pair(data, start, at)
+                item = value_pair(data, start, offset)
                 item.key = key_of(str(len(items)))
                 items.append(item)
         return items
@@ -185,10 +185,10 @@ class Pair:
         write_bytes(out, _KEY, self.key.data)
         write_bytes(out, _VALUE, self.encoded_value())
 
-    def _point_to(self, data: bytes, at: i64, end: i64) -> None:
+    def _point_to(self, data: bytes, start: i64, end: i64) -> None:
         self.data = data
         self.start = -1
-        self.at = at
+        self.at = start
         self.end = end
         self.cached = UNREAD
 
@@ -200,39 +200,46 @@ def empty_pair(key: Key = _NO_KEY) -> Pair:
 def value_pair(data: bytes, at: i64, end: i64) -> Pair:
     """Return a pair without a key for the encoded ``AnyValue`` in ``data[at:end]``, such as a log record's body."""
     pair = Pair(_NO_KEY, data, at, at, end)
-    if not _is_usual_value(data, at, end):
+    if not _is_canonical_value(data, at, end):
         pair.decoded()
     return pair
 
 
-def _is_usual_value(data: bytes, at: i64, end: i64) -> bool:
-    if at == end:
+def _is_canonical_value(data: bytes, start: i64, end: i64) -> bool:
+    """Whether an encoded ``AnyValue`` is empty or is exactly one field of a known type, as ``Pair`` requires."""
+    if start == end:
         return True
-    tag: i64 = data[at]
-    return tag in (_STRING, _INT, _BOOL, _DOUBLE, _ARRAY, _KVLIST, _BYTES) and next_field(data, at, end)[2] == end
+    tag: i64 = data[start]
+    return tag in (_STRING, _INT, _BOOL, _DOUBLE, _ARRAY, _KVLIST, _BYTES) and next_field(data, start, end)[2] == end
 
 
 def _key_length(data: bytes, start: i64, end: i64) -> i64:
     """Return the length of a ``KeyValue``'s key, or -1 unless it consists of a short key and then a value."""
     if end - start >= 4 and data[start] == _KEY:
         length: i64 = data[start + 1]
-        after = start + 2 + length
-        if length < 0x80 and after + 2 <= end and data[after] == _VALUE:
-            size: i64 = data[after + 1]
-            if (size < 0x80 and after + 2 + size == end) or next_field(data, after, end)[2] == end:
+        key_end = start + 2 + length
+        if length < 0x80 and key_end + 2 <= end and data[key_end] == _VALUE:
+            value_size: i64 = data[key_end + 1]
+            if (value_size < 0x80 and key_end + 2 + value_size == end) or next_field(data, key_end, end)[2] == end:
                 return length
     return -1
 
 
-def _read_pair(data: bytes, field: i64, start: i64, end: i64, length: i64, key: Key | None) -> Pair:
-    """Read the ``KeyValue`` in ``data[start:end]``, whose tag is at ``field``, given its ``_key_length``.
+def _read_pair(data: bytes, field_start: i64, start: i64, end: i64, key_length: i64, key: Key | None) -> Pair:
+    """Read the ``KeyValue`` in ``data[start:end]``, whose tag is at ``field_start``, given its ``_key_length``.
 
     ``key`` is its key, if that is known.
     """
-    if length >= 0:
-        at = read_varint(data, start + 3 + length, end)[1]
-        if _is_usual_value(data, at, end):
-            return Pair(read_key(data, start + 2, start + 2 + length) if key is None else key, data, field, at, end)
+    if key_length >= 0:
+        value_start = read_varint(data, start + 3 + key_length, end)[1]
+        if _is_canonical_value(data, value_start, end):
+            return Pair(
+                read_key(data, start + 2, start + 2 + key_length) if key is None else key,
+                data,
+                field_start,
+                value_start,
+                end,
+            )
     message = KeyValue.FromString(data[start:end])
     pair = empty_pair(key_of(message.key))
     pair.hold(message)
@@ -249,42 +256,44 @@ def _header_size(size: i64) -> i64:
 class Attributes:
     """An ordered attribute map. As in Go's ``pcommon.Map``, a key may occur twice, and the first one is found.
 
-    An attribute becomes a ``Pair`` only when it is asked for. Each has a slot, ``place << 24 | size << 8 | length``:
-    the place and size of its ``KeyValue`` in ``data`` or, with a size of 0, its place among the opened pairs; and the
-    low byte of its key's length. ``tag`` is the one that the attributes have in ``data``.
+    An attribute becomes a ``Pair`` only when it is asked for. Each has a *slot*, the integer
+    ``offset << 24 | size << 8 | key_length``. ``offset`` and ``size`` locate its ``KeyValue`` in ``data``. A size of 0
+    means that it has become a ``Pair``, and the offset is then its index in ``_pairs``. ``key_length`` is the low byte
+    of its key's length. ``tag`` is the protobuf tag of the attributes in ``data``.
     """
 
     def __init__(self, data: bytes = b"", tag: i64 = _VALUES) -> None:
         self.run_start: i64 = -1
         self.run_end: i64 = -1
-        """Where the last attributes that follow each other are in ``data``."""
+        """The byte range in ``data`` of the last run of consecutive attribute fields."""
         self._data = data
         self._tag = tag
         self._slots = vec[i64]()
-        self._opened: list[Pair] = []
+        self._pairs: list[Pair] = []
         self._is_changed = False
 
     def read(self, at: i64, end: i64) -> None:
         """Find the attributes of the message in ``data[at:end]``."""
-        data, wanted, slots = self._data, self._tag, vec[i64](capacity=16)
+        data, attributes_tag, slots = self._data, self._tag, vec[i64](capacity=16)
         while at < end:
-            tag, start, after = next_field(data, at, end)
-            if tag == wanted:
-                length, size = _key_length(data, start, after), after - start
-                if length >= 0 and ((start - at == 2) or (start - at == 3 and size >= 0x80)):
-                    slots = append(slots, start << 24 | size << 8 | length)
+            tag, start, field_end = next_field(data, at, end)
+            if tag == attributes_tag:
+                key_length, size = _key_length(data, start, field_end), field_end - start
+                if key_length >= 0 and ((start - at == 2) or (start - at == 3 and size >= 0x80)):
+                    slots = append(slots, start << 24 | size << 8 | key_length)
                 else:
-                    slots = append(slots, self._slot_of(_read_pair(data, at, start, after, length, None)))
+                    slots = append(slots, self._slot_of(_read_pair(data, at, start, field_end, key_length, None)))
                 if at != self.run_end:
                     self.run_start = at
-                self.run_end = after
-            at = after
+                self.run_end = field_end
+            at = field_end
         self._slots = slots
 
     def _slot_of(self, pair: Pair) -> i64:
-        place: i64 = len(self._opened)
-        self._opened.append(pair)
-        return place << 24 | pair.key.length & 0xFF
+        """Store a pair in ``_pairs``, and return the slot that refers to it."""
+        pair_index: i64 = len(self._pairs)
+        self._pairs.append(pair)
+        return pair_index << 24 | pair.key.length & 0xFF
 
     # by position
 
@@ -294,10 +303,10 @@ class Attributes:
     def at(self, index: i64, key: Key | None = None) -> Pair:
         """Return a pair for reading or changing. Giving its ``key`` saves reading that."""
         slot = self._slots[index]
-        place, size = slot >> 24, slot >> 8 & 0xFFFF
+        offset, size = slot >> 24, slot >> 8 & 0xFFFF
         if not size:
-            return self._opened[place]
-        pair = _read_pair(self._data, place - _header_size(size), place, place + size, slot & 0xFF, key)
+            return self._pairs[offset]
+        pair = _read_pair(self._data, offset - _header_size(size), offset, offset + size, slot & 0xFF, key)
         self._slots[index] = self._slot_of(pair)
         return pair
 
@@ -306,33 +315,33 @@ class Attributes:
 
     def key_at(self, index: i64) -> Key:
         slot = self._slots[index]
-        place = slot >> 24
-        return read_key(self._data, place + 2, place + 2 + (slot & 0xFF)) if slot & 0xFFFF00 else self.at(index).key
+        offset = slot >> 24
+        return read_key(self._data, offset + 2, offset + 2 + (slot & 0xFF)) if slot & 0xFFFF00 else self.at(index).key
 
     def has_at(self, index: i64, key: Key) -> bool:
         slot = self._slots[index]
         if slot & 0xFFFF00:
             return slot & 0xFF == key.length and is_at(key.data, self._data, (slot >> 24) + 2, key.length)
-        return self._opened[slot >> 24].key.text == key.text
+        return self._pairs[slot >> 24].key.text == key.text
 
     def text_at(self, index: i64, least: i64 = 0) -> str | None:
-        """Return a value if it is a string. One of less than ``least`` bytes may be passed over."""
+        """Return a value if it is a string. For one of less than ``least`` bytes, None may be returned."""
         slot, data = self._slots[index], self._data
-        place, size = slot >> 24, slot >> 8 & 0xFFFF
+        offset, size = slot >> 24, slot >> 8 & 0xFFFF
         if size:
-            end = place + size
+            end = offset + size
             if size - (slot & 0xFF) - 6 < least and least:
                 return None
-            at = read_varint(data, place + 3 + (slot & 0xFF), end)[1]
-            if at < end:
-                tag, start, after = next_field(data, at, end)
-                if after == end:
+            value_start = read_varint(data, offset + 3 + (slot & 0xFF), end)[1]
+            if value_start < end:
+                tag, start, field_end = next_field(data, value_start, end)
+                if field_end == end:
                     return read_text(data, start, end) if tag == _STRING else None
         return self.at(index).text()
 
     def rename(self, index: i64, key: Key) -> None:
         pair = self.at(index)
-        pair.key = _checked(key)
+        pair.key = _validated_key(key)
         pair.start = -1
         self._slots[index] = self._slots[index] >> 8 << 8 | key.length & 0xFF
 
@@ -372,7 +381,7 @@ class Attributes:
         return self.add(key) if index < 0 else self.at(index, key)
 
     def add(self, key: Key) -> Pair:
-        return self.adopt(empty_pair(_checked(key)))
+        return self.adopt(empty_pair(_validated_key(key)))
 
     def adopt(self, pair: Pair) -> Pair:
         """Add a pair that no other map will use any more."""
@@ -391,7 +400,7 @@ class Attributes:
 
     def replace(self, other: "Attributes") -> None:
         """Replace all pairs with those of ``other``, which must not be used afterwards."""
-        self._data, self._tag, self._slots, self._opened = other._data, other._tag, other._slots, other._opened  # noqa: SLF001
+        self._data, self._tag, self._slots, self._pairs = other._data, other._tag, other._slots, other._pairs  # noqa: SLF001
         self._is_changed = True
 
     def encoded(self) -> bytes:
@@ -412,38 +421,39 @@ class Attributes:
         """Whether the bytes that the map was read from still describe it."""
         if self._is_changed:
             return False
-        for pair in self._opened:  # noqa: SIM110 - compiled to a plain loop
+        for pair in self._pairs:  # noqa: SIM110 - compiled to a plain loop
             if pair.start < 0:
                 return False
         return True
 
     def write(self, out: BytesWriter, tag: i64) -> None:
-        """Append the attributes as fields with this ``tag``. Untouched neighbours are copied as one."""
+        """Append the attributes as fields with this ``tag``. Adjacent unchanged ones are copied as one slice."""
         data = self._data
+        # data[start:end] is the run of unchanged fields that has yet to be copied.
         start: i64 = 0
         end: i64 = 0
         for slot in self._slots:
-            place, size = slot >> 24, slot >> 8 & 0xFFFF
+            offset, size = slot >> 24, slot >> 8 & 0xFFFF
             if size:
-                first, last = place - _header_size(size), place + size
+                field_start, field_end = offset - _header_size(size), offset + size
             else:
-                first, last = self._opened[place].start, self._opened[place].end
-            is_copied = first >= 0 and tag == self._tag
-            if not is_copied or first != end:
+                field_start, field_end = self._pairs[offset].start, self._pairs[offset].end
+            is_copied = field_start >= 0 and tag == self._tag
+            if not is_copied or field_start != end:
                 if start < end:
                     out.write(data[start:end])
-                start = end = first
+                start = end = field_start
             if is_copied:
-                end = last
+                end = field_end
             elif size:
-                write_bytes(out, tag, data[place:last])
+                write_bytes(out, tag, data[offset:field_end])
             else:
-                self._opened[place].write(out, tag)
+                self._pairs[offset].write(out, tag)
         if start < end:
             out.write(data[start:end])
 
 
-def _checked(key: Key) -> Key:
+def _validated_key(key: Key) -> Key:
     """Refuse a key with a lone surrogate. That fails the statement, and not the request when it is written."""
     if key.length != len(key.text):
         key.text.encode()
@@ -462,9 +472,9 @@ def find_attribute(data: bytes, wanted: i64, at: i64, end: i64, key: Key) -> Pai
     while at < end:
         tag, start, at = next_field(data, at, end)
         if tag == wanted:
-            length = _key_length(data, start, at)
-            if length < 0 or (length == key.length and is_at(key.data, data, start + 2, length)):
-                pair = _read_pair(data, -1, start, at, length, key)
+            key_length = _key_length(data, start, at)
+            if key_length < 0 or (key_length == key.length and is_at(key.data, data, start + 2, key_length)):
+                pair = _read_pair(data, -1, start, at, key_length, key)
                 if pair.key.text == key.text:
                     return pair
     return None
@@ -473,21 +483,21 @@ def find_attribute(data: bytes, wanted: i64, at: i64, end: i64, key: Key) -> Pai
 def attributes_of(value: object) -> Attributes:
     """Return a copy of a dict or a ``Map``. It fails as ``as_map`` does."""
     if isinstance(value, dict):
-        made = Attributes()
+        attributes = Attributes()
         try:
             for key, item in value.items():
                 data = any_value(item)
-                pair = made.add(key_of(key))
+                pair = attributes.add(key_of(key))
                 pair.data = data
                 pair.end = len(data)
                 if isinstance(item, str):
                     pair.cached = item
         except (ValueError, TypeError):
-            return _of_map(as_map(value))
-        return made
-    return _of_map(as_map(value))
+            return _attributes_of_map(as_map(value))
+        return attributes
+    return _attributes_of_map(as_map(value))
 
 
-def _of_map(decoded: Any) -> Attributes:
+def _attributes_of_map(decoded: Any) -> Attributes:
     data: bytes = KeyValueList(values=decoded.pairs).SerializeToString()
     return read_attributes(data, _VALUES, 0, len(data))

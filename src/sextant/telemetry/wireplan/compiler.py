@@ -1,7 +1,7 @@
 """Compiles OTTL to the nodes of a wire plan.
 
-``PlanCompiler`` is OTTL's compiler with other paths. It also puts nodes in place of the most used closures; all the
-others, and every converter, are used as they are.
+``PlanCompiler`` is OTTL's compiler with paths that read encoded messages. It also replaces the most used closures by
+nodes; all the others, and every converter, are used as they are.
 """
 
 from collections.abc import Callable, Sequence
@@ -34,7 +34,7 @@ ROLES: Final = {
     "datapoint": nodes.INNER,
 }
 """The role of each OTTL context's message."""
-_UNCHANGED: Final = {
+_NATIVE_TYPES: Final = {
     signature.STRING: str,
     signature.STRING_LIKE: str,
     signature.INT: int,
@@ -53,8 +53,8 @@ _COSTLY: Final = {
     *("ConvertCase", "Duration", "ExtractPatterns", "FNV", "IsInCIDR", "MD5", "SHA1", "SHA256"),
     *("SHA512", "ToCamelCase", "ToSnakeCase", "URL", "UserAgent"),
 }
-"""The converters of a string whose results are worth remembering."""
-_DEEPEST: Final = 1000
+"""The converters of a string whose results are worth memoizing."""
+_MAX_FLATTEN_DEPTH: Final = 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,15 +125,15 @@ class PlanCompiler(Compiler):
         return _expression(nodes.Arithmetic(first, node.operator, second))
 
     def _items(self, items: Sequence[Expression]) -> Expression:
-        made = super()._items(items)
-        return made if made.is_constant else _expression(nodes.ListOf([_node(item) for item in items]))
+        expression = super()._items(items)
+        return expression if expression.is_constant else _expression(nodes.ListOf([_node(item) for item in items]))
 
     def _converted(self, expression: Expression, kind: Type) -> Expression:
         if kind is signature.ANY or kind is signature.TARGET:
             return expression
         if expression.is_constant:
             return super()._converted(expression, kind)
-        return _expression(nodes.Converted(_node(expression), kind.convert, _UNCHANGED.get(kind)))
+        return _expression(nodes.Converted(_node(expression), kind.convert, _NATIVE_TYPES.get(kind)))
 
     def _field(self, node: syntax.Path) -> Expression:
         keys: list[Expression] = []
@@ -163,63 +163,68 @@ class PlanCompiler(Compiler):
         return _expression(paths.Decoded(role, decoded) if keys else field_node(context, role, path, decoded))
 
     def call(self, node: syntax.Call) -> Expression:
-        made = super().call(node)
+        expression = super().call(node)
         if node.function in {"set", "append"}:
             self._refuse_self_copy(node)
-        return made
+        return expression
 
     def _refuse_self_copy(self, call: syntax.Call) -> None:
-        """Refuse to put a map under one of its own keys: the copy must have that key already, and ours is older."""
-        target = next((one for one in call.arguments if one.name.lower() == "target"), call.arguments[0])
-        place = _node(self.value(target.value))
-        pending = [one.value for one in call.arguments if one is not target]
-        while pending and isinstance(place, paths.Attribute | paths.Nested):
+        """Refuse a statement that copies a map into one of its own keys.
+
+        OTTL creates the target key before it copies the map, so the copy has that key. A plan copies the map first.
+        """
+        target = next((argument for argument in call.arguments if argument.name.lower() == "target"), call.arguments[0])
+        target_node = _node(self.value(target.value))
+        pending = [argument.value for argument in call.arguments if argument is not target]
+        while pending and isinstance(target_node, paths.Attribute | paths.Nested):
             node = pending.pop()
             if isinstance(node, syntax.Path):
                 segments = owner_of(node, self._context)[1]
                 is_map = len(segments) == 1 and segments[0].name in {"attributes", "cache"} and not segments[0].keys
-                if is_map and _map_role(self.value(node)) == place.role:
+                if is_map and _map_role(self.value(node)) == target_node.role:
                     raise UnplannedError(f"it copies {node} into itself")
             elif not isinstance(node, syntax.Call) or node.function in _FORWARDING:
                 pending += syntax.children(node)
 
     def _built(self, function: Function, arguments: list[Expression]) -> Expression:
-        made = super()._built(function, arguments)
-        if made.is_constant:
-            return made
+        expression = super()._built(function, arguments)
+        if expression.is_constant:
+            return expression
         if function.call is not None:
             return _expression(_converter(function.name, function.call, arguments))
         if function.name == "IsRootSpan":
-            return _expression(paths.IsRootSpan(nodes.ITEM, made))
+            return _expression(paths.IsRootSpan(nodes.ITEM, expression))
         if isinstance(function, PlannedFunction):
-            return made
+            return expression
         if function is not STANDARD.get(function.name):
             raise UnplannedError(f"the function {function.name} needs the decoded message")
         is_editor = bool(arguments) and function.parameters[0].type.form is Form.PATH
-        editor = self._editor(function, arguments, made) if is_editor else None
-        return made if editor is None else _expression(editor)
+        editor = self._editor(function, arguments, expression) if is_editor else None
+        return expression if editor is None else _expression(editor)
 
     def _editor(self, function: Function, arguments: list[Expression], decoded: Expression) -> Node | None:
         """Return the node of an editor, or None if OTTL's own, ``decoded``, is to run."""
-        name, (target, *others) = function.name, arguments
+        name, (target, *other_arguments) = function.name, arguments
         if name == "set":
-            return _set(_node(target), _node(others[0]))
+            return _set(_node(target), _node(other_arguments[0]))
         if name in {"replace_pattern", "replace_match"}:
-            return editors.ReplaceOne(_node(target), _replacer(others, is_whole=name == "replace_match"))
+            return editors.ReplaceOne(_node(target), _replacer(other_arguments, is_whole=name == "replace_match"))
         if function.parameters[0].type is not signature.MAP_TARGET:
             return None
-        role, holder = _map_role(target), _unconverted(target)
+        role, target_node = _map_role(target), _unconverted(target)
         if role is None:
-            is_fixed = all(argument.is_constant for argument in others)
-            inner = _map_editor(name, nodes.CACHE, others) if is_fixed else None
-            if inner is None or not isinstance(holder, paths.Value):
+            is_constant = all(argument.is_constant for argument in other_arguments)
+            inner_editor = _map_editor(name, nodes.CACHE, other_arguments) if is_constant else None
+            if inner_editor is None or not isinstance(target_node, paths.Value):
                 return None
-            return editors.OnInnerMap(holder, inner, _node(decoded))
-        editor = _map_editor(name, role, others)
+            return editors.OnInnerMap(target_node, inner_editor, _node(decoded))
+        editor = _map_editor(name, role, other_arguments)
         if editor is not None:
             return editor
-        lent = nodes.Constant(None)
-        return editors.OnDecodedMap(role, lent, function.build(self._environment, _expression(lent), *others))
+        decoded_map = nodes.Constant(None)
+        return editors.OnDecodedMap(
+            role, decoded_map, function.build(self._environment, _expression(decoded_map), *other_arguments)
+        )
 
 
 def _set(target: Node, value: Node) -> Node:
@@ -231,16 +236,16 @@ def _set(target: Node, value: Node) -> Node:
 
 
 def _converter(name: str, call: Callable[..., object], arguments: list[Expression]) -> Node:
-    given = [_node(argument) for argument in arguments]
+    operands = [_node(argument) for argument in arguments]
     if name == "Concat":
-        return nodes.Concat(call, *given)
+        return nodes.Concat(call, *operands)
     if name == "ParseJSON":
-        return nodes.ParseJson(call, given[0])
+        return nodes.ParseJson(call, operands[0])
     if name == "IsMatch" and arguments[1].is_constant:
-        return nodes.IsMatch(given[0], nodes.Matcher(arguments[1].constant.search))
+        return nodes.IsMatch(operands[0], nodes.Matcher(arguments[1].constant.search))
     if name == "Len" and (role := _map_role(arguments[0])) is not None:
         return paths.MapLength(role)
-    return _simple_converter(name, call, arguments) or nodes.Apply(call, given)
+    return _simple_converter(name, call, arguments) or nodes.Apply(call, operands)
 
 
 def _simple_converter(name: str, call: Callable[..., object], arguments: list[Expression]) -> Node | None:
@@ -257,12 +262,12 @@ def _simple_converter(name: str, call: Callable[..., object], arguments: list[Ex
     return None
 
 
-def _replacer(how: Sequence[Expression], *, is_whole: bool) -> editors.Replacer:
-    replace = replace_whole(*how) if is_whole else replace_parts(*how)
-    if not all(argument.is_constant for argument in how):
+def _replacer(arguments: Sequence[Expression], *, is_whole: bool) -> editors.Replacer:
+    replace = replace_whole(*arguments) if is_whole else replace_parts(*arguments)
+    if not all(argument.is_constant for argument in arguments):
         return editors.Replacer(replace, None)
-    fixed = None if is_whole else fixed_replacer(*how[:3])
-    return editors.Replacer(replace, nodes.Memo(fixed or partial(replace, cast("Context", None))))
+    constant_replacer = None if is_whole else fixed_replacer(*arguments[:3])
+    return editors.Replacer(replace, nodes.Memo(constant_replacer or partial(replace, cast("Context", None))))
 
 
 def _map_editor(name: str, role: int, arguments: list[Expression]) -> editors.MapEditor | None:
@@ -289,7 +294,7 @@ def _constant_map_editor(name: str, role: int, values: list[Any]) -> editors.Map
     if name == "limit":
         return editors.Limit(role, values[0], values[1])
     if name == "flatten" and not values[2]:
-        return editors.Flatten(role, values[0], min(values[1] or _DEEPEST, _DEEPEST))
+        return editors.Flatten(role, values[0], min(values[1] or _MAX_FLATTEN_DEPTH, _MAX_FLATTEN_DEPTH))
     if name == "truncate_all" and len(values[2].encode()) <= values[0]:
         return editors.Truncate(role, values[0], values[2])
     return None
@@ -309,17 +314,27 @@ class Planner:
         return ROLES.get(context, nodes.INNER)
 
     def statements(self, context: str, sequence: StatementSequence) -> Node:
-        compiled = self._each([one.text for one in sequence.statements], self._parser(context).statement)
+        compiled = self._parse_each(
+            [statement.text for statement in sequence.statements], self._parser(context).statement
+        )
         planned = [
-            steps.Statement(one.text, node_of(one.edit), None if one.condition is None else node_of(one.condition))
-            for one in compiled
+            steps.Statement(
+                statement.text,
+                node_of(statement.edit),
+                None if statement.condition is None else node_of(statement.condition),
+            )
+            for statement in compiled
         ]
         return steps.Statements(planned, sequence.failed)
 
     def conditions(self, context: str, sequence: ConditionSequence) -> Node:
-        compiled = self._each([one.text for one in sequence.conditions], self._parser(context).condition)
+        compiled = self._parse_each(
+            [condition.text for condition in sequence.conditions], self._parser(context).condition
+        )
         return steps.Conditions(
-            [one.text for one in compiled], [node_of(one.matches) for one in compiled], sequence.failed
+            [condition.text for condition in compiled],
+            [node_of(condition.matches) for condition in compiled],
+            sequence.failed,
         )
 
     def check(self) -> None:
@@ -330,11 +345,11 @@ class Planner:
     def _parser(self, context: str) -> Parser:
         return Parser(context, self._functions_for(context), self._environment, compiler=PlanCompiler)
 
-    def _each(self, texts: list[str], parse: Callable[[str], T]) -> list[T]:
-        found: list[T] = []
+    def _parse_each(self, texts: list[str], parse: Callable[[str], T]) -> list[T]:
+        parsed: list[T] = []
         for text in texts:
             try:
-                found.append(parse(text))
+                parsed.append(parse(text))
             except UnplannedError as error:
                 self._reasons.append(f"{text}: {error}")
-        return found
+        return parsed

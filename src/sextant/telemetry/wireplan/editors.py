@@ -11,8 +11,8 @@ from sextant.telemetry.wireplan.attributes import Attributes, Pair, attributes_o
 from sextant.telemetry.wireplan.nodes import Constant, Converted, Cursor, Matcher, Memo, Node
 from sextant.telemetry.wireplan.paths import Value, WholeMap
 
-_FEW: Final = 8
-"""To look for more keys than these in a map, a dict of it is made first."""
+_MAX_LINEAR_LOOKUPS: Final = 8
+"""To look up more keys than this in a map, it is first indexed in a dict."""
 Replace = Callable[[Any, str], str | None]
 
 
@@ -52,15 +52,15 @@ class SetValue(Node):
         self._constant.set(constant)
 
     def get(self, cursor: Cursor) -> object:
-        found = self._constant if self._source is None else self._source.find(cursor)
-        if found is None or not (found.is_scalar() or found.inner() is not None):
-            self._target.set(cursor, None if found is None else found.get())
+        source_pair = self._constant if self._source is None else self._source.find(cursor)
+        if source_pair is None or not (source_pair.is_scalar() or source_pair.inner() is not None):
+            self._target.set(cursor, None if source_pair is None else source_pair.get())
             return None
         entry = self._target.entry(cursor)
         if entry.message is None:
-            entry.copy_from(found)
+            entry.copy_from(source_pair)
         else:
-            entry.set(found.get())
+            entry.set(source_pair.get())
         return None
 
 
@@ -101,20 +101,23 @@ class OnInnerMap(Node):
 
 @final
 class OnDecodedMap(MapEditor):
-    """An editor from OTTL's compiler, ``run``, whose target ``lent`` is a decoded copy that then replaces the map."""
+    """Runs an editor from OTTL's compiler on a decoded copy of the map, which then replaces the map.
+
+    ``run`` is the editor. ``lent`` is its target argument, which holds the copy while it runs.
+    """
 
     def __init__(self, role: i64, lent: Constant, run: Callable[[Any], object]) -> None:
         super().__init__(role)
-        self._lent = lent
+        self._decoded_map = lent
         self._run = run
 
     def edit(self, attributes: Attributes, cursor: Cursor) -> None:
         run = self._run
-        decoded = self._lent.value = attributes.to_map()
+        decoded = self._decoded_map.value = attributes.to_map()
         try:
             run(cursor)
         finally:
-            self._lent.value = None
+            self._decoded_map.value = None
             attributes.replace(attributes_of(decoded))
 
 
@@ -139,14 +142,14 @@ class KeepKeys(MapEditor):
     def __init__(self, role: i64, matcher: Matcher, kept: bool) -> None:
         super().__init__(role)
         self._matcher = matcher
-        self._kept = kept
+        self._keeps_matches = kept
 
     def edit(self, attributes: Attributes, cursor: Cursor) -> None:  # noqa: ARG002
-        kept = vec[i64](capacity=attributes.count())
+        kept_indexes = vec[i64](capacity=attributes.count())
         for index in range(attributes.count()):
-            if self._matcher.matches(attributes.key_at(index).text) == self._kept:
-                kept = append(kept, index)
-        attributes.keep(kept)
+            if self._matcher.matches(attributes.key_at(index).text) == self._keeps_matches:
+                kept_indexes = append(kept_indexes, index)
+        attributes.keep(kept_indexes)
 
 
 @final
@@ -162,16 +165,16 @@ class Limit(MapEditor):
     def edit(self, attributes: Attributes, cursor: Cursor) -> None:  # noqa: ARG002
         if attributes.count() <= self._limit:
             return
-        room = self._limit
+        remaining = self._limit
         for key in self._priority_keys:
             if attributes.index(key_of(key)) >= 0:
-                room -= 1
+                remaining -= 1
         allowed = set(self._priority)
         keys = [attributes.key_at(index).text for index in range(attributes.count())]
         for key in keys:
-            if room > 0 and key not in self._priority:
+            if remaining > 0 and key not in self._priority:
                 allowed.add(key)
-                room -= 1
+                remaining -= 1
         attributes.keep(vec[i64]([index for index in range(len(keys)) if keys[index] in allowed]))
 
 
@@ -183,7 +186,7 @@ class Truncate(MapEditor):
         super().__init__(role)
         self._limit = limit
         self._marker = marker
-        self._room: i64 = limit - len(marker.encode())
+        self._max_prefix_bytes: i64 = limit - len(marker.encode())
 
     def edit(self, attributes: Attributes, cursor: Cursor) -> None:  # noqa: ARG002
         for index in range(attributes.count()):
@@ -192,13 +195,17 @@ class Truncate(MapEditor):
                 data = text.encode()
                 if len(data) > self._limit:
                     is_ascii = len(data) == len(text)
-                    kept = text[: self._room] if is_ascii else data[: self._room].decode("utf-8", "ignore")
-                    attributes.at(index).set(kept + self._marker)
+                    prefix = (
+                        text[: self._max_prefix_bytes]
+                        if is_ascii
+                        else data[: self._max_prefix_bytes].decode("utf-8", "ignore")
+                    )
+                    attributes.at(index).set(prefix + self._marker)
 
 
 @final
 class Flatten(MapEditor):
-    """``flatten`` without ``resolveConflicts``. Of equal names, the last value remains in the first place."""
+    """``flatten`` without ``resolveConflicts``. For duplicate names, the first position gets the last value."""
 
     def __init__(self, role: i64, prefix: str, depth: i64) -> None:
         super().__init__(role)
@@ -229,35 +236,35 @@ class Merge(MapEditor):
     def __init__(self, role: i64, source: Node, strategy: str) -> None:
         super().__init__(role)
         self._source = source
-        self._fixed = attributes_of(source.value) if isinstance(source, Constant) else None
+        self._constant_source = attributes_of(source.value) if isinstance(source, Constant) else None
         is_whole = isinstance(source, Converted) and isinstance(source.source, WholeMap)
-        self._is_shared = is_whole or self._fixed is not None
-        """Whether ``_read`` gives the source itself, rather than a copy."""
+        self._is_shared = is_whole or self._constant_source is not None
+        """Whether ``_source_attributes`` gives the source itself, rather than a copy."""
         self._inserts = strategy != "update"
         self._updates = strategy != "insert"
 
     def edit(self, attributes: Attributes, cursor: Cursor) -> None:
-        pairs = self._read(cursor).pairs()
-        known: dict[str, Pair] = {}
-        are_many = len(pairs) > _FEW
-        if are_many:
+        pairs = self._source_attributes(cursor).pairs()
+        by_key: dict[str, Pair] = {}
+        uses_index = len(pairs) > _MAX_LINEAR_LOOKUPS
+        if uses_index:
             for pair in reversed(attributes.pairs()):
-                known[pair.key.text] = pair
+                by_key[pair.key.text] = pair
         for pair in pairs:
-            found = known.get(pair.key.text) if are_many else attributes.find(pair.key)
-            if found is None:
+            existing = by_key.get(pair.key.text) if uses_index else attributes.find(pair.key)
+            if existing is None:
                 if self._inserts:
                     added = attributes.add(pair.key) if self._is_shared else attributes.adopt(pair)
                     added.copy_from(pair)
-                    if are_many:
-                        known[pair.key.text] = added
+                    if uses_index:
+                        by_key[pair.key.text] = added
             elif self._updates:
-                found.copy_from(pair)
+                existing.copy_from(pair)
 
-    def _read(self, cursor: Cursor) -> Attributes:
+    def _source_attributes(self, cursor: Cursor) -> Attributes:
         source = self._source
-        if self._fixed is not None:
-            return self._fixed
+        if self._constant_source is not None:
+            return self._constant_source
         if not isinstance(source, Converted):
             return attributes_of(source.get(cursor))
         unconverted = source.source
@@ -272,18 +279,18 @@ class Merge(MapEditor):
 
 @final
 class Replacer:
-    """Replaces within a string, or returns None. ``pure`` does so too, if the result depends on the string alone."""
+    """Applies ``replace`` to strings. ``pure`` is its memoized form, if the result depends on the string alone."""
 
     def __init__(self, replace: Replace, pure: Memo | None) -> None:
         self._replace = replace
-        self._pure = pure
+        self._memo = pure
 
     def replaced(self, cursor: Cursor, text: str | None) -> str | None:
         if text is None:
             return None
         replace = self._replace
-        new = replace(cursor, text) if self._pure is None else self._pure.call(text)
-        return new if isinstance(new, str) else None
+        replacement = replace(cursor, text) if self._memo is None else self._memo.call(text)
+        return replacement if isinstance(replacement, str) else None
 
 
 @final
@@ -296,9 +303,9 @@ class ReplaceOne(Node):
 
     def get(self, cursor: Cursor) -> object:
         text = self._target.get(cursor)
-        new = self._replacer.replaced(cursor, text if isinstance(text, str) else None)
-        if new is not None:
-            self._target.set(cursor, new)
+        replacement = self._replacer.replaced(cursor, text if isinstance(text, str) else None)
+        if replacement is not None:
+            self._target.set(cursor, replacement)
         return None
 
 
@@ -312,15 +319,15 @@ class ReplaceValues(MapEditor):
 
     def edit(self, attributes: Attributes, cursor: Cursor) -> None:
         for index in range(attributes.count()):
-            new = self._replacer.replaced(cursor, attributes.text_at(index))
-            if new is not None:
-                new.encode()  # refuses a lone surrogate, which ``set`` would replace
-                attributes.at(index).set(new)
+            replacement = self._replacer.replaced(cursor, attributes.text_at(index))
+            if replacement is not None:
+                replacement.encode()  # refuses a lone surrogate, which ``set`` would replace
+                attributes.at(index).set(replacement)
 
 
 @final
 class ReplaceKeys(MapEditor):
-    """``replace_all_patterns`` in the mode ``key``. Of equal keys, the last value remains in the first place."""
+    """``replace_all_patterns`` in the mode ``key``. Of duplicate keys, the first position gets the last value."""
 
     def __init__(self, role: i64, replacer: Replacer) -> None:
         super().__init__(role)
@@ -330,9 +337,9 @@ class ReplaceKeys(MapEditor):
         by_key: dict[str, int] = {}
         for index in range(attributes.count()):
             key = attributes.key_at(index).text
-            new = self._replacer.replaced(cursor, key)
-            if new is not None:
-                attributes.rename(index, key_of(new))
-            by_key[key if new is None else new] = index
+            replacement = self._replacer.replaced(cursor, key)
+            if replacement is not None:
+                attributes.rename(index, key_of(replacement))
+            by_key[key if replacement is None else replacement] = index
         if len(by_key) < attributes.count():
             attributes.keep(vec[i64](list(by_key.values())))

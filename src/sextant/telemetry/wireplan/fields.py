@@ -42,25 +42,25 @@ _KINDS: Final = {
 Derive = Callable[[Any], object]
 
 
-def _named(names: list[str]) -> Derive:
+def _enum_names(names: list[str]) -> Derive:
     return lambda number: names[number] if 0 <= number < len(names) else ""
 
 
-def _identifier(name: str, kind: str, length: int) -> dict[str, tuple[str, Derive]]:
-    none = bytes(length)
+def _identifier_paths(name: str, kind: str, length: int) -> dict[str, tuple[str, Derive]]:
+    zeros = bytes(length)
     return {
-        name: (name, lambda data: Identifier(kind, data or none)),
-        f"{name}.string": (name, lambda data: (data or none).hex()),
+        name: (name, lambda data: Identifier(kind, data or zeros)),
+        f"{name}.string": (name, lambda data: (data or zeros).hex()),
     }
 
 
 _DERIVED: Final[dict[str, tuple[str, Derive]]] = {
     **{name: (f"{name}_unix_nano", Time) for name in ("time", "start_time", "end_time", "observed_time")},
-    **_identifier("trace_id", "TraceID", 16),
-    **_identifier("span_id", "SpanID", 8),
-    **_identifier("parent_span_id", "SpanID", 8),
-    "kind.string": ("kind", _named(list(KINDS))),
-    "kind.deprecated_string": ("kind", _named([f"SPAN_KIND_{name.upper()}" for name in KINDS])),
+    **_identifier_paths("trace_id", "TraceID", 16),
+    **_identifier_paths("span_id", "SpanID", 8),
+    **_identifier_paths("parent_span_id", "SpanID", 8),
+    "kind.string": ("kind", _enum_names(list(KINDS))),
+    "kind.deprecated_string": ("kind", _enum_names([f"SPAN_KIND_{name.upper()}" for name in KINDS])),
 }
 """Paths whose value is made from a field's: the field, and how."""
 
@@ -76,13 +76,13 @@ def field_node(context: str, role: int, path: str, decoded: Expression) -> Node:
     name, derive = _DERIVED.get(path, (path, None))
     if context == "datapoint" and name.endswith("time_unix_nano"):
         message = NumberDataPoint  # all types of points have their times in the same fields
-    outer, _, name = name.rpartition(".")
-    descriptor, within = None if message is None else message.DESCRIPTOR, 0
-    if descriptor is not None and outer:
-        holder = descriptor.fields_by_name[outer]
-        descriptor, within = holder.message_type, holder.number << 3 | 2
+    parent_name, _, name = name.rpartition(".")
+    descriptor, parent_tag = None if message is None else message.DESCRIPTOR, 0
+    if descriptor is not None and parent_name:
+        parent_field = descriptor.fields_by_name[parent_name]
+        descriptor, parent_tag = parent_field.message_type, parent_field.number << 3 | 2
     field = None if descriptor is None else descriptor.fields_by_name.get(name)
     if field is None or field.type not in _KINDS:
         return paths.Decoded(role, decoded)
     kind, wire_type = _KINDS[field.type]
-    return paths.Scalar(role, decoded, kind, (within, field.number << 3 | wire_type), derive)
+    return paths.Scalar(role, decoded, kind, (parent_tag, field.number << 3 | wire_type), derive)

@@ -28,10 +28,10 @@ INNER: Final = 5
 """A span event or a data point."""
 CACHE: Final = 6
 
-_SAFE: Final = (1 << 62) - 1
-_DEEPEST_JSON: Final = 64
-_REMEMBERED_TEXTS: Final = 1024
-_LONGEST_REMEMBERED: Final = 256
+_MAX_SAFE_OPERAND: Final = (1 << 62) - 1
+_MAX_JSON_DEPTH: Final = 64
+_MEMO_ENTRIES: Final = 1024
+_MAX_MEMO_LENGTH: Final = 256
 
 
 @final
@@ -232,7 +232,7 @@ class Concat(Node):
 
 @final
 class ParseJson(Node):
-    """``ParseJSON`` with a faster parser. Its Python ``function`` gets what that refuses or reads otherwise."""
+    """``ParseJSON`` with a faster parser. It falls back to ``function`` for text that the two read differently."""
 
     def __init__(self, function: Callable[..., object], target: Node) -> None:
         self._function = function
@@ -246,17 +246,17 @@ class ParseJson(Node):
             if isinstance(value, (dict, list)) and not _has_negative_zero(text):
                 return _with_doubles(value, 0)
         except ValueError:
-            pass  # the function says what is wrong, if anything
+            pass  # the fallback below reports the error, if it is one
         return function(text)
 
 
 def _has_negative_zero(text: str) -> bool:
     """Whether ``-0`` may be a number in ``text``, which would lose its sign as an integer. Dates do not count."""
-    at = text.find("-0")
-    while at >= 0:
-        if not text[at + 2 : at + 3].isdigit():
+    index = text.find("-0")
+    while index >= 0:
+        if not text[index + 2 : index + 3].isdigit():
             return True
-        at = text.find("-0", at + 2)
+        index = text.find("-0", index + 2)
     return False
 
 
@@ -264,7 +264,7 @@ def _with_doubles(value: object, depth: i64) -> object:
     """Turn the integers in a parsed value into doubles, in place."""
     if isinstance(value, (str, bool)):
         return value
-    if depth > _DEEPEST_JSON:
+    if depth > _MAX_JSON_DEPTH:
         raise ValueError("the value is nested too deeply")
     if isinstance(value, int):
         return float(value)
@@ -279,40 +279,40 @@ def _with_doubles(value: object, depth: i64) -> object:
 
 @final
 class Memo:
-    """A pure function of a string that remembers its latest short results, as keys, names and most values recur.
+    """Memoizes a pure function of a string for short arguments and results, as keys, names and most values recur.
 
-    Where they do not, it stops remembering for a while.
+    If the hit rate is low when the cache fills up, it is bypassed for a number of calls.
     """
 
     def __init__(self, function: Callable[[str], object]) -> None:
         self._function = function
         self._results: dict[str, object] = {}
         self._hits: i64 = 0
-        self._pause: i64 = 0
+        self._calls_to_bypass: i64 = 0
 
     def call(self, text: str) -> object:
         function = self._function
-        self._pause -= 1
-        if self._pause > 0 or len(text) > _LONGEST_REMEMBERED:
+        self._calls_to_bypass -= 1
+        if self._calls_to_bypass > 0 or len(text) > _MAX_MEMO_LENGTH:
             return function(text)
         result = self._results.get(text, UNREAD)
         if result is not UNREAD:
             self._hits += 1
             return result
         result = function(text)
-        if len(self._results) >= _REMEMBERED_TEXTS:
-            if self._hits < _REMEMBERED_TEXTS // 4:
-                self._pause = 16 * _REMEMBERED_TEXTS
+        if len(self._results) >= _MEMO_ENTRIES:
+            if self._hits < _MEMO_ENTRIES // 4:
+                self._calls_to_bypass = 16 * _MEMO_ENTRIES
             self._hits = 0
             self._results.clear()
-        if not isinstance(result, str) or len(result) <= _LONGEST_REMEMBERED:
+        if not isinstance(result, str) or len(result) <= _MAX_MEMO_LENGTH:
             self._results[text] = result
         return result
 
 
 @final
 class Matcher:
-    """A test of strings that remembers its latest answers."""
+    """A memoized predicate on strings."""
 
     def __init__(self, test: Callable[[str], bool]) -> None:
         self._memo = Memo(test)
@@ -323,7 +323,7 @@ class Matcher:
 
 @final
 class Remembered(Node):
-    """A call of a costly converter whose only variable argument is a string. Nothing edits a converter's result."""
+    """A memoized call of a costly converter of one string. Results can be shared, as nothing edits them."""
 
     def __init__(self, memo: Memo, argument: Node) -> None:
         self._memo = memo
@@ -367,7 +367,7 @@ class Comparison(Predicate):
 
     def __init__(self, left: Node, sign: str, right: Node) -> None:
         self._left = left
-        self._sign = sign
+        self._operator = sign
         self._right = right
         self._if_less = sign in ("<", "<=", "!=")
         self._if_equal = sign in ("==", "<=", ">=")
@@ -383,7 +383,7 @@ class Comparison(Predicate):
                 return self._if_equal
             return self._if_less if self._if_less == self._if_greater or left < right else self._if_greater
         if isinstance(left, bool) or isinstance(right, bool) or not (isinstance(left, int) and isinstance(right, int)):
-            return compare(left, self._sign, right)
+            return compare(left, self._operator, right)
         if left == right:
             return self._if_equal
         return self._if_less if left < right else self._if_greater
@@ -395,12 +395,12 @@ class Arithmetic(Node):
 
     def __init__(self, left: Node, sign: str, right: Node) -> None:
         self._left = left
-        self._sign = sign
+        self._operator = sign
         self._right = right
 
     def get(self, cursor: Cursor) -> object:
-        left, sign, right = self._left.get(cursor), self._sign, self._right.get(cursor)
-        if type(left) is int and type(right) is int and 0 <= left < _SAFE and 0 < right < _SAFE:
+        left, sign, right = self._left.get(cursor), self._operator, self._right.get(cursor)
+        if type(left) is int and type(right) is int and 0 <= left < _MAX_SAFE_OPERAND and 0 < right < _MAX_SAFE_OPERAND:
             if sign == "-":
                 return left - right
             if sign == "+":
@@ -427,10 +427,10 @@ class Junction(Predicate):
 
     def __init__(self, operands: list[Node], deciding: bool) -> None:
         self._operands = operands
-        self._deciding = deciding
+        self._short_circuit_value = deciding
 
     def test(self, cursor: Cursor) -> bool:
         for operand in self._operands:
-            if operand.test(cursor) == self._deciding:
-                return self._deciding
-        return not self._deciding
+            if operand.test(cursor) == self._short_circuit_value:
+                return self._short_circuit_value
+        return not self._short_circuit_value

@@ -21,7 +21,7 @@ FIXED64: Final = 2
 FIXED32: Final = 3
 BINARY: Final = 4
 
-_LARGE: Final = 1024
+_MAX_SCANNED_BYTES: Final = 1024
 """An enclosing message of more bytes is decoded once, rather than searched or rewritten for each item in it."""
 
 
@@ -33,7 +33,7 @@ class Decoded(Node):
         self._expression = expression
 
     def _needs_decoded(self, cursor: Cursor, view: View) -> bool:
-        return view.is_decoded or (self.role != cursor.role and view.end - view.start > _LARGE)
+        return view.is_decoded or (self.role != cursor.role and view.end - view.start > _MAX_SCANNED_BYTES)
 
     def get(self, cursor: Cursor) -> object:
         return self._expression.get(cursor)
@@ -55,7 +55,7 @@ class Scalar(Decoded):
     ) -> None:
         super().__init__(role, expression)
         self._kind = kind
-        self._within: i64 = tags[0]
+        self._parent_tag: i64 = tags[0]
         self._tag: i64 = tags[1]
         self._derive = derive
         self.is_time = derive is Time
@@ -63,14 +63,14 @@ class Scalar(Decoded):
     def _reads_encoded(self, cursor: Cursor, view: View) -> bool:
         if view.is_decoded:
             return False
-        return (view.is_enclosing() and not self._within) or not self._needs_decoded(cursor, view)
+        return (view.is_enclosing() and not self._parent_tag) or not self._needs_decoded(cursor, view)
 
     def get(self, cursor: Cursor) -> object:
         view, kind, derive = cursor.view(self.role), self._kind, self._derive
         if not self._reads_encoded(cursor, view):
             return super().get(cursor)
-        if self._within:
-            view = view.inner(self._within)
+        if self._parent_tag:
+            view = view.inner(self._parent_tag)
         value: object
         if kind == TEXT:
             value = view.text(self._tag)
@@ -101,11 +101,11 @@ class Scalar(Decoded):
                 self._write(out, value.nanoseconds)
         if not len(out):
             super().set(cursor, value)
-        elif self._within:
-            holder, outer = view.inner(self._within), BytesWriter()
-            holder.replace_field(self._tag, out.getvalue())
-            write_bytes(outer, self._within, holder.data)
-            view.replace_field(self._within, outer.getvalue())
+        elif self._parent_tag:
+            parent, parent_field = view.inner(self._parent_tag), BytesWriter()
+            parent.replace_field(self._tag, out.getvalue())
+            write_bytes(parent_field, self._parent_tag, parent.data)
+            view.replace_field(self._parent_tag, parent_field.getvalue())
         else:
             view.replace_field(self._tag, out.getvalue())
 
@@ -198,10 +198,10 @@ def _nested_scalar(pair: Pair, names: list[Key] | None) -> object:
         inner: Attributes | None = pair.inner()
         if inner is None:
             return UNREAD
-        found = inner.find(name)
-        if found is None:
+        entry = inner.find(name)
+        if entry is None:
             return None
-        pair = found
+        pair = entry
     value = pair.get()
     return value if pair.message is None else UNREAD
 

@@ -16,7 +16,7 @@ from sextant.telemetry.wireplan.views import PayloadView
 NOT_COMPILED: Final = "this installation is not compiled"
 
 
-def log_form(logger: logging.Logger, reasons: Sequence[str]) -> None:
+def log_engine(logger: logging.Logger, reasons: Sequence[str]) -> None:
     """Log at debug level whether a component works on encoded messages, or the ``reasons`` why it does not."""
     for reason in reasons:
         logger.debug("Working on decoded messages, which is slower", extra={"reason": reason})
@@ -27,7 +27,7 @@ def log_form(logger: logging.Logger, reasons: Sequence[str]) -> None:
 class PlannedProcessor(StatelessProcessor):
     """A processor that runs its ``steps`` on encoded payloads or, while those are None, works on decoded messages.
 
-    Neighbours with steps hand their view of a payload on, so that together they read it once and write it once.
+    Adjacent planned processors pass on their view of a payload, so that together they parse and encode it once.
     """
 
     drops = False
@@ -36,7 +36,7 @@ class PlannedProcessor(StatelessProcessor):
     def __init__(self, next_: Consumer) -> None:
         super().__init__(next_)
         self.steps: list[Step] | None = None
-        self.decoded_for: Sequence[str] = ()
+        self.decode_reasons: Sequence[str] = ()
         """The reasons why some of the steps decode the payload, if they do. ``plan`` sets them."""
 
     def plan(self) -> list[Step]:
@@ -47,16 +47,16 @@ class PlannedProcessor(StatelessProcessor):
         """Do what the steps do, on the decoded message."""
         raise NotImplementedError
 
-    def planned(self, logger: logging.Logger) -> Self:
-        """Switch to a wire plan if there can be one, and log the reasons if not."""
+    def enable_plan(self, logger: logging.Logger) -> Self:
+        """Set ``steps`` if the configuration has a wire plan, log which engine runs, and return this processor."""
         reasons: Sequence[str] = [NOT_COMPILED]
         if prefers_encoded():
             try:
                 self.steps, self.needs = self.plan(), Level.COUNT
-                reasons = self.decoded_for
+                reasons = self.decode_reasons
             except UnplannedError as error:
                 reasons = error.args
-        log_form(logger, reasons)
+        log_engine(logger, reasons)
         return self
 
     def process(self, payload: Payload) -> Payload | None:
@@ -70,17 +70,17 @@ class PlannedProcessor(StatelessProcessor):
     def _run(self, steps: list[Step], payload: Payload) -> Payload | None:
         if not steps:
             return payload
-        view = _edited(steps, payload)
+        view = _edited_view(steps, payload)
         if self.drops and not view.requests:
             return None
-        counts = view.counts() if self.drops or self.decoded_for else payload.counts
-        neighbour = getattr(self.next, "target", self.next)
-        if isinstance(neighbour, PlannedProcessor) and neighbour.steps:
-            return payload.with_view(view, counts, lambda: _edited(steps, payload))
+        counts = view.counts() if self.drops or self.decode_reasons else payload.counts
+        next_processor = getattr(self.next, "target", self.next)
+        if isinstance(next_processor, PlannedProcessor) and next_processor.steps:
+            return payload.with_view(view, counts, lambda: _edited_view(steps, payload))
         return Payload(payload.signal, view.parts(), payload.client, counts=counts)
 
 
-def _edited(steps: list[Step], payload: Payload) -> PayloadView:
+def _edited_view(steps: list[Step], payload: Payload) -> PayloadView:
     view: PayloadView = payload.taken_view() or PayloadView(payload.signal.value, payload.parts)
     run_steps(steps, view, payload.client)
     return view

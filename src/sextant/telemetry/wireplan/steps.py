@@ -31,7 +31,7 @@ class Statements(Node):
 
     def __init__(self, statements: list[Statement], failed: Failed) -> None:
         self._statements = statements
-        self._failed = failed
+        self._on_error = failed
 
     def get(self, cursor: Cursor) -> object:
         for statement in self._statements:
@@ -40,8 +40,8 @@ class Statements(Node):
                 if condition is None or condition.test(cursor):
                     statement.edit.get(cursor)
             except (EvalError, ValueError, OverflowError) as error:
-                failed = self._failed
-                failed(statement.text, error)
+                on_error = self._on_error
+                on_error(statement.text, error)
         return None
 
 
@@ -52,7 +52,7 @@ class Conditions(Predicate):
     def __init__(self, texts: list[str], conditions: list[Node], failed: Failed) -> None:
         self._texts = texts
         self._conditions = conditions
-        self._failed = failed
+        self._on_error = failed
 
     def test(self, cursor: Cursor) -> bool:
         for index in range(len(self._conditions)):
@@ -60,8 +60,8 @@ class Conditions(Predicate):
                 if self._conditions[index].test(cursor):
                     return True
             except (EvalError, ValueError, OverflowError) as error:
-                failed = self._failed
-                failed(self._texts[index], error)
+                on_error = self._on_error
+                on_error(self._texts[index], error)
         return False
 
 
@@ -129,51 +129,55 @@ class Drop(Step):
     """Removes the messages that meet the condition of their role, and the groups that are left empty."""
 
     def __init__(self, conditions: dict[int, Node]) -> None:
-        self._of_resource = conditions.get(RESOURCE)
-        self._of_scope = conditions.get(SCOPE)
-        self._of_item = conditions.get(ITEM)
-        self._of_inner = conditions.get(INNER)
-        self._looks_at_items = ITEM in conditions or INNER in conditions
-        self._looks_inside = self._looks_at_items or SCOPE in conditions
+        self._resource_condition = conditions.get(RESOURCE)
+        self._scope_condition = conditions.get(SCOPE)
+        self._item_condition = conditions.get(ITEM)
+        self._inner_condition = conditions.get(INNER)
+        self._visits_items = ITEM in conditions or INNER in conditions
+        self._visits_scopes = self._visits_items or SCOPE in conditions
 
     def run(self, payload: PayloadView, cursor: Cursor, caches: dict[int, Attributes]) -> None:  # noqa: ARG002
         for request in payload.requests:
-            request.keep_children([one for one in request.children() if self._keeps_resource(payload, cursor, one)])
+            request.keep_children(
+                [resource for resource in request.children() if self._keeps_resource(payload, cursor, resource)]
+            )
         payload.requests = [request for request in payload.requests if request.children()]
 
     def _keeps_resource(self, payload: PayloadView, cursor: Cursor, resource: View) -> bool:
         cursor.resource_group, cursor.role = resource, RESOURCE
-        if self._of_resource is not None and self._of_resource.test(cursor):
+        if self._resource_condition is not None and self._resource_condition.test(cursor):
             return False
-        if self._looks_inside:
-            resource.keep_children([one for one in resource.children() if self._keeps_scope(payload, cursor, one)])
+        if self._visits_scopes:
+            resource.keep_children(
+                [scope for scope in resource.children() if self._keeps_scope(payload, cursor, scope)]
+            )
         return bool(resource.children())
 
     def _keeps_scope(self, payload: PayloadView, cursor: Cursor, scope: View) -> bool:
         cursor.scope_group, cursor.role = scope, SCOPE
-        if self._of_scope is not None and self._of_scope.test(cursor):
+        if self._scope_condition is not None and self._scope_condition.test(cursor):
             return False
-        if self._looks_at_items:
-            scope.keep_children([one for one in scope.children() if self._keeps_item(payload, cursor, one)])
+        if self._visits_items:
+            scope.keep_children([item for item in scope.children() if self._keeps_item(payload, cursor, item)])
         return bool(scope.children())
 
     def _keeps_item(self, payload: PayloadView, cursor: Cursor, item: View) -> bool:
         cursor.item, cursor.role = item, ITEM
-        if self._of_item is not None and self._of_item.test(cursor):
+        if self._item_condition is not None and self._item_condition.test(cursor):
             return False
-        condition = self._of_inner
+        condition = self._inner_condition
         group = None if condition is None else _inner_group(payload, item)
         if condition is None or group is None:
             return True
-        kept: list[View] = []
+        kept_children: list[View] = []
         cursor.role = INNER
         for index, inner in enumerate(group.children()):
             cursor.inner = inner
             cursor.event_index = index
             if not condition.test(cursor):
-                kept.append(inner)
-        group.keep_children(kept)
-        return bool(kept) or not payload.is_metrics
+                kept_children.append(inner)
+        group.keep_children(kept_children)
+        return bool(kept_children) or not payload.is_metrics
 
 
 @final

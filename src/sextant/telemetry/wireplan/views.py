@@ -52,28 +52,32 @@ def _tag_of(message_type: Any, name: str) -> i64:
     return number << 3 | 2
 
 
-def _resource(module: Any, signal: str, items: str, item: Layout) -> Layout:
+def _resource_layout(module: Any, signal: str, items: str, item: Layout) -> Layout:
     name = signal.capitalize()
     scope = Layout(getattr(module, f"Scope{name}"), (items, item), {"scope": Layout(common_pb2.InstrumentationScope)})
     heads = {"resource": Layout(resource_pb2.Resource)}
     return Layout(getattr(module, f"Resource{name}"), (f"scope_{signal}", scope), heads)
 
 
-def _points(data: Any, point: Any) -> Layout:
+def _points_layout(data: Any, point: Any) -> Layout:
     return Layout(data, ("data_points", Layout(point)))
 
 
 _METRIC_DATA: Final = {
-    "gauge": _points(metrics_pb2.Gauge, metrics_pb2.NumberDataPoint),
-    "sum": _points(metrics_pb2.Sum, metrics_pb2.NumberDataPoint),
-    "histogram": _points(metrics_pb2.Histogram, metrics_pb2.HistogramDataPoint),
-    "exponential_histogram": _points(metrics_pb2.ExponentialHistogram, metrics_pb2.ExponentialHistogramDataPoint),
-    "summary": _points(metrics_pb2.Summary, metrics_pb2.SummaryDataPoint),
+    "gauge": _points_layout(metrics_pb2.Gauge, metrics_pb2.NumberDataPoint),
+    "sum": _points_layout(metrics_pb2.Sum, metrics_pb2.NumberDataPoint),
+    "histogram": _points_layout(metrics_pb2.Histogram, metrics_pb2.HistogramDataPoint),
+    "exponential_histogram": _points_layout(
+        metrics_pb2.ExponentialHistogram, metrics_pb2.ExponentialHistogramDataPoint
+    ),
+    "summary": _points_layout(metrics_pb2.Summary, metrics_pb2.SummaryDataPoint),
 }
 SPAN: Final = Layout(trace_pb2.Span, ("events", Layout(trace_pb2.Span.Event)))
-RESOURCE_SPANS: Final = _resource(trace_pb2, "spans", "spans", SPAN)
-_RESOURCE_LOGS: Final = _resource(logs_pb2, "logs", "log_records", Layout(logs_pb2.LogRecord))
-_RESOURCE_METRICS: Final = _resource(metrics_pb2, "metrics", "metrics", Layout(metrics_pb2.Metric, None, _METRIC_DATA))
+RESOURCE_SPANS: Final = _resource_layout(trace_pb2, "spans", "spans", SPAN)
+_RESOURCE_LOGS: Final = _resource_layout(logs_pb2, "logs", "log_records", Layout(logs_pb2.LogRecord))
+_RESOURCE_METRICS: Final = _resource_layout(
+    metrics_pb2, "metrics", "metrics", Layout(metrics_pb2.Metric, None, _METRIC_DATA)
+)
 LAYOUTS: Final = {
     "traces": Layout(trace_pb2.TracesData, ("resource_spans", RESOURCE_SPANS)),
     "logs": Layout(logs_pb2.LogsData, ("resource_logs", _RESOURCE_LOGS)),
@@ -103,13 +107,13 @@ class View:
         self._children: list[View] | None = None
         self._has_lost_children = False
         self._message: Any = None
-        # What the first pass over the fields learns for the later ones: a bit for each field number that occurs, and
-        # a run of attributes to jump over.
-        self._present: i64 = 0
+        # The first scan of the fields records these to speed up later ones: a bit for each field number (modulo 32)
+        # that occurs, or 0 before that scan, and the byte range of a run of attributes, which can be skipped.
+        self._field_bitmap: i64 = 0
         self._run_start: i64 = -1
         self._run_end: i64 = -1
         self._was_peeked = False
-        self._found: dict[int, tuple[int, int]] | None = None
+        self._field_ranges: dict[int, tuple[int, int]] | None = None
 
     # scalar fields, by tag
 
@@ -133,49 +137,49 @@ class View:
         start, end = self._find(tag)
         return read_uint64(self.data, start) if start < end else 0
 
-    def _find(self, wanted: i64) -> tuple[i64, i64]:
+    def _find(self, wanted_tag: i64) -> tuple[i64, i64]:
         """Return where the content of the last field with this tag starts and ends. A missing one is empty."""
         if not self.is_enclosing():
-            return self._search(wanted)
-        found = self._found
-        if found is None:
-            found = self._found = {}
-        if wanted not in found:
-            start, end = self._search(wanted)
-            found[wanted] = int(start), int(end)
-        first, last = found[wanted]
-        return first, last
+            return self._scan_fields(wanted_tag)
+        ranges = self._field_ranges
+        if ranges is None:
+            ranges = self._field_ranges = {}
+        if wanted_tag not in ranges:
+            start, end = self._scan_fields(wanted_tag)
+            ranges[wanted_tag] = int(start), int(end)
+        content_start, content_end = ranges[wanted_tag]
+        return content_start, content_end
 
     def is_enclosing(self) -> bool:
-        """Whether messages in this one have been opened. It then remembers where its fields are, as each may ask."""
+        """Whether nested messages have views. Field ranges are then cached, as each of those may read them."""
         return self._children is not None or self._head is not None
 
-    def _search(self, wanted: i64) -> tuple[i64, i64]:
-        data, at, end, attributes_tag = self.data, self.start, self.end, self.layout.attributes_tag
-        first: i64 = 0
-        last: i64 = 0
-        if self._present and not self._present >> ((wanted >> 3) & 31) & 1:
-            return first, last
-        present: i64 = 1
-        while at < end:
-            if at == self._run_start:
-                at = self._run_end
+    def _scan_fields(self, wanted_tag: i64) -> tuple[i64, i64]:
+        data, offset, end, attributes_tag = self.data, self.start, self.end, self.layout.attributes_tag
+        content_start: i64 = 0
+        content_end: i64 = 0
+        if self._field_bitmap and not self._field_bitmap >> ((wanted_tag >> 3) & 31) & 1:
+            return content_start, content_end
+        bitmap: i64 = 1
+        while offset < end:
+            if offset == self._run_start:
+                offset = self._run_end
                 continue
-            tag, start, after = next_field(data, at, end)
-            present |= 1 << ((tag >> 3) & 31)
-            if tag == wanted:
-                first, last = start, after
-            elif tag == attributes_tag and not self._present:
-                if at != self._run_end:
-                    self._run_start = at
-                self._run_end = after
-            at = after
-        self._present |= present
-        return first, last
+            tag, start, field_end = next_field(data, offset, end)
+            bitmap |= 1 << ((tag >> 3) & 31)
+            if tag == wanted_tag:
+                content_start, content_end = start, field_end
+            elif tag == attributes_tag and not self._field_bitmap:
+                if offset != self._run_end:
+                    self._run_start = offset
+                self._run_end = field_end
+            offset = field_end
+        self._field_bitmap |= bitmap
+        return content_start, content_end
 
     def inner(self, tag: i64) -> "View":
         """Return a singular message field, such as a span's status, for reading its scalar fields."""
-        if self._present and not self._present >> ((tag >> 3) & 31) & 1:
+        if self._field_bitmap and not self._field_bitmap >> ((tag >> 3) & 31) & 1:
             return View(self.layout, self.data, -1, 0, 0)
         data, start, end = find_message(self.data, tag, self.start, self.end)
         return View(self.layout, data, -1, start, end)
@@ -210,18 +214,18 @@ class View:
         self.field = -1
         self.start = 0
         self.end = len(data)
-        self._present = 0
-        self._found = None
+        self._field_bitmap = 0
+        self._field_ranges = None
         self._run_start = self._run_end = -1
 
     # parts that are opened
 
     def attributes(self) -> Attributes:
-        found = self._attributes
-        if found is None:
-            found = self._attributes = read_attributes(self.data, self.layout.attributes_tag, self.start, self.end)
-            self._run_start, self._run_end = found.run_start, found.run_end
-        return found
+        attributes = self._attributes
+        if attributes is None:
+            attributes = self._attributes = read_attributes(self.data, self.layout.attributes_tag, self.start, self.end)
+            self._run_start, self._run_end = attributes.run_start, attributes.run_end
+        return attributes
 
     def peek(self, key: Key) -> Pair | None:
         """Return an attribute for reading only, without opening the others."""
@@ -230,7 +234,7 @@ class View:
         return find_attribute(self.data, self.layout.attributes_tag, self.start, self.end, key)
 
     def lookup(self, key: Key) -> Pair | None:
-        """Return an attribute; a map or list can be edited. One scalar is not worth opening the others, but two are."""
+        """Return an attribute; a map or list can be edited. Only a first lookup of a scalar avoids indexing all."""
         if self._attributes is None and not self._was_peeked:
             self._was_peeked = True
             pair = self.peek(key)
@@ -240,21 +244,21 @@ class View:
 
     def body(self) -> Pair:
         """Return a log record's body."""
-        found = self._body
-        if found is None:
+        body = self._body
+        if body is None:
             data, start, end = find_message(self.data, _BODY, self.start, self.end)
-            found = self._body = value_pair(data, start, end)
-        return found
+            body = self._body = value_pair(data, start, end)
+        return body
 
     def head(self) -> "View":
         """Return the resource or the scope of a group, or the data of a metric that ``has_data``."""
-        found = self._head
-        if found is None:
+        head = self._head
+        if head is None:
             if self.head_tag == _NO_TAG:
                 self.head_tag = next(iter(self.layout.heads))
             data, start, end = find_message(self.data, self.head_tag, self.start, self.end)
-            found = self._head = View(self.layout.heads[self.head_tag], data, 0, start, end)
-        return found
+            head = self._head = View(self.layout.heads[self.head_tag], data, 0, start, end)
+        return head
 
     def has_data(self) -> bool:
         """Whether a metric has a type, which ``head_tag`` then tells."""
@@ -265,9 +269,9 @@ class View:
 
     def _find_data(self) -> i64:
         count: i64 = 0
-        at = self.start
-        while at < self.end:
-            tag, _start, at = next_field(self.data, at, self.end)
+        offset = self.start
+        while offset < self.end:
+            tag, _start, offset = next_field(self.data, offset, self.end)
             if tag in self.layout.heads:
                 self.head_tag = tag
                 count += 1
@@ -275,19 +279,25 @@ class View:
 
     def children(self) -> "list[View]":
         """Return the resources of a request, the scopes of a resource, a scope's items, a span's events and so on."""
-        found = self._children
-        if found is not None:
-            return found
-        found = []
-        data, at, end, wanted, layout = self.data, self.start, self.end, self.layout.children_tag, self.layout.child
+        children = self._children
+        if children is not None:
+            return children
+        children = []
+        data, offset, end, wanted_tag, layout = (
+            self.data,
+            self.start,
+            self.end,
+            self.layout.children_tag,
+            self.layout.child,
+        )
         assert layout is not None
-        while at < end:
-            tag, start, after = next_field(data, at, end)
-            if tag == wanted:
-                found.append(View(layout, data, at, start, after))
-            at = after
-        self._children = found
-        return found
+        while offset < end:
+            tag, start, field_end = next_field(data, offset, end)
+            if tag == wanted_tag:
+                children.append(View(layout, data, offset, start, field_end))
+            offset = field_end
+        self._children = children
+        return children
 
     def keep_children(self, kept: "list[View]") -> None:
         if len(kept) < len(self.children()):
@@ -324,18 +334,18 @@ class View:
         if self.is_decoded:
             self._store_decoded()
         head, body, attributes = self._head, self._body, self._attributes
-        singular = attributes_tag = children_tag = i64(_NO_TAG)
+        singular_tag = attributes_tag = children_tag = i64(_NO_TAG)
         if attributes is not None and not attributes.is_intact():
             attributes_tag = self.layout.attributes_tag
         if not self._are_children_intact():
             children_tag = self.layout.children_tag
         if head is not None and not head.is_intact():
-            singular = self.head_tag
-            head.write_field(out, singular, 0)
+            singular_tag = self.head_tag
+            head.write_field(out, singular_tag, 0)
         elif body is not None and body.start < 0:
-            singular = _BODY
-            write_bytes(out, singular, body.encoded_value())
-        self._copy_except(out, singular, attributes_tag, children_tag)
+            singular_tag = _BODY
+            write_bytes(out, singular_tag, body.encoded_value())
+        self._copy_except(out, singular_tag, attributes_tag, children_tag)
         if attributes is not None and attributes_tag != _NO_TAG:
             attributes.write(out, attributes_tag)
         if children_tag != _NO_TAG:
@@ -349,21 +359,22 @@ class View:
     def write_field(self, out: BytesWriter, tag: i64, growth: i64) -> i64:
         """Append the message as a field, and return by how much it has grown.
 
-        It is written in place, behind a length that is guessed from the expected ``growth``, and again if the true
-        length needs other room. An enclosing message does not take that risk where it is high.
+        Its length is estimated from the expected ``growth`` and patched afterwards. If the true length takes another
+        number of varint bytes, the message is written again. An enclosing message whose estimate is near such a
+        boundary is encoded separately instead, as writing it twice would be costly.
         """
-        field, guess = len(out), max(self.end - self.start + growth, i64(0))
-        if self.is_enclosing() and varint_size(guess >> 1) != varint_size(guess << 1):
+        field_start, estimate = len(out), max(self.end - self.start + growth, i64(0))
+        if self.is_enclosing() and varint_size(estimate >> 1) != varint_size(estimate << 1):
             write_bytes(out, tag, self.encoded())
             return 0
-        write_header(out, tag, guess)
+        write_header(out, tag, estimate)
         start = len(out)
         self._write(out)
         length = len(out) - start
-        if varint_size(length) == varint_size(guess):
+        if varint_size(length) == varint_size(estimate):
             rewrite_length(out, start - varint_size(length), length)
         else:
-            out.truncate(field)
+            out.truncate(field_start)
             write_header(out, tag, length)
             self._write(out)
         return length - (self.end - self.start)
@@ -374,21 +385,21 @@ class View:
         self._copy_except(out, self.layout.children_tag, _NO_TAG, _NO_TAG)
         return out.getvalue()
 
-    def _copy_except(self, out: BytesWriter, first: i64, second: i64, third: i64) -> None:
-        data, at, end = self.data, self.start, self.end
-        kept = at
-        while at < end:
-            if at == self._run_start:
-                tag, after = self.layout.attributes_tag, self._run_end
+    def _copy_except(self, out: BytesWriter, first_tag: i64, second_tag: i64, third_tag: i64) -> None:
+        data, offset, end = self.data, self.start, self.end
+        copy_from = offset
+        while offset < end:
+            if offset == self._run_start:
+                tag, field_end = self.layout.attributes_tag, self._run_end
             else:
-                tag, _start, after = next_field(data, at, end)
-            if tag == first or tag == second or tag == third:  # noqa: PLR1714, SIM109 - no tuple is built
-                if kept < at:
-                    out.write(data[kept:at])
-                kept = after
-            at = after
-        if kept < end:
-            out.write(data[kept:end])
+                tag, _start, field_end = next_field(data, offset, end)
+            if tag == first_tag or tag == second_tag or tag == third_tag:  # noqa: PLR1714, SIM109 - no tuple is built
+                if copy_from < offset:
+                    out.write(data[copy_from:offset])
+                copy_from = field_end
+            offset = field_end
+        if copy_from < end:
+            out.write(data[copy_from:end])
 
 
 @final

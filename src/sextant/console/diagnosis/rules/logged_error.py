@@ -22,7 +22,7 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
             line, signature = key_line(tail.lines[-3:])
             if (
                 signature
-                and signature.is_lasting
+                and signature.warns_while_running
                 and sum(bool(signature.pattern.search(text)) for text in tail.lines) >= _REPETITIONS
             ):
                 cause = f"{container.title} keeps logging an error: {shorten(line)}"

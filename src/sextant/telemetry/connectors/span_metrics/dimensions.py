@@ -7,7 +7,7 @@ from opentelemetry.proto.common.v1.common_pb2 import AnyValue
 
 from sextant.foundation.regex import PatternError, Regex
 from sextant.telemetry.component import Config
-from sextant.telemetry.connectors.span_metrics.signatures import Signer
+from sextant.telemetry.connectors.span_metrics.series_keys import SeriesKeyReader
 from sextant.telemetry.ottl.values import Map
 from sextant.telemetry.wireplan.nodes import Matcher
 
@@ -95,10 +95,10 @@ class Dimensions:
     def __bool__(self) -> bool:
         return bool(self._named or self._globs)
 
-    def signer(self, *, counts_events: bool) -> Signer:
-        """Return the reader of signatures that include these dimensions."""
+    def key_reader(self, *, counts_events: bool) -> SeriesKeyReader:
+        """Return a reader of series keys that include these dimensions."""
         globs = Matcher(lambda key: any(pattern.fullmatch(key) for pattern in self._globs)) if self._globs else None
-        return Signer([name for name, _ in self._named], globs, counts_events)
+        return SeriesKeyReader([name for name, _ in self._named], globs, counts_events)
 
     def read(self, *owners: Any) -> Iterator[tuple[str, AnyValue]]:
         """Yield each dimension's name and value, from the first attribute list in ``owners`` that has the attribute."""

@@ -20,8 +20,8 @@ from sextant.telemetry.connectors.span_metrics.config import SpanMetricsConfig
 from sextant.telemetry.connectors.span_metrics.dimensions import Dimensions
 from sextant.telemetry.connectors.span_metrics.selftime import self_times
 from sextant.telemetry.connectors.span_metrics.series import Counter, Key, Series, Table
-from sextant.telemetry.connectors.span_metrics.signatures import (
-    Signature,
+from sextant.telemetry.connectors.span_metrics.series_keys import (
+    EncodedSeriesKey,
     duration_of,
 )
 from sextant.telemetry.isolation import Faults, send_detached
@@ -30,7 +30,7 @@ from sextant.telemetry.pdata.engine import prefers_encoded
 from sextant.telemetry.pdata.identity import identity
 from sextant.telemetry.processors.probabilistic_sampler.sampling_state import SpanCarrier
 from sextant.telemetry.processors.probabilistic_sampler.thresholds import SamplingError, probability_of
-from sextant.telemetry.wireplan.processor import NOT_COMPILED, log_form
+from sextant.telemetry.wireplan.processor import NOT_COMPILED, log_engine
 from sextant.telemetry.wireplan.views import PayloadView, View
 
 _TEMPORALITIES: Final = {
@@ -40,7 +40,7 @@ _TEMPORALITIES: Final = {
 _KINDS: Final = {number: name for name, number in Span.SpanKind.items()}
 _CODES: Final = {number: name for name, number in Status.StatusCode.items()}
 AnyHistogram = ExplicitHistogram | ExponentialHistogram
-_Shortcuts = dict[Signature, tuple[Series[Counter], Series[AnyHistogram] | None]]
+_Shortcuts = dict[EncodedSeriesKey, tuple[Series[Counter], Series[AnyHistogram] | None]]
 
 
 class ResourceSeries:
@@ -55,8 +55,8 @@ class ResourceSeries:
         self.duration: Table[AnyHistogram] = Table(make, *sizes)
         self.events: Table[Counter] = Table(Counter, *sizes)
         self.self_time: Table[AnyHistogram] = Table(make, *sizes)
-        self.shortcuts: dict[Signature, _Shortcuts] = {}
-        """The series of calls and durations until the next flush, by the signatures of scope and span."""
+        self.shortcuts: dict[EncodedSeriesKey, _Shortcuts] = {}
+        """The series of calls and durations until the next flush, by the series keys of scope and span."""
         self.shortcut_count = 0
 
     @property
@@ -84,10 +84,10 @@ class SpanMetrics(Connector):
         self._evicted: dict[bytes, ResourceSeries] = {}
         self._last_times: OrderedDict[tuple[bytes, Key], int] = OrderedDict()
         every = Dimensions([*config.dimensions, *config.calls_dimensions, *config.histogram.dimensions])
-        self._signer = every.signer(counts_events=config.events.enabled)
+        self._key_reader = every.key_reader(counts_events=config.events.enabled)
         reasons = ["self times need the decoded spans"] if config.histogram.self_time else []
         reasons += [] if prefers_encoded() else [NOT_COMPILED]
-        log_form(settings.logger, reasons)
+        log_engine(settings.logger, reasons)
         self.needs = Level.FULL if reasons else Level.COUNT
 
     async def start(self, host: Host) -> None:
@@ -118,7 +118,7 @@ class SpanMetrics(Connector):
             series.seen_at = now
             for scope in group.children():
                 around = _Span(None, scope.head().decoded(), resource, service if isinstance(service, str) else "")
-                self._count_scope(series, around, self._signer.dimensions(group.head()), scope, now, faults)
+                self._count_scope(series, around, self._key_reader.dimensions(group.head()), scope, now, faults)
 
     def _count_scope(
         self,
@@ -129,19 +129,21 @@ class SpanMetrics(Connector):
         now: float,
         faults: Faults,
     ) -> None:
-        """Count the spans of a scope. Only those with a new signature are decoded."""
-        config, signature_of = self._config, self._signer.of_span
+        """Count the spans of a scope. Only those with a new series key are decoded."""
+        config, key_of_span = self._config, self._key_reader.of_span
         is_named = around.scope.name in config.include_instrumentation_scope
-        outer = (around.service, (around.scope.name, around.scope.version) if is_named else None, *of_resource)
-        shortcuts = series.shortcuts.get(outer, {})
-        room = 2 * config.aggregation_cardinality_limit or math.inf  # overflowing spans have signatures without end
+        scope_key = (around.service, (around.scope.name, around.scope.version) if is_named else None, *of_resource)
+        shortcuts = series.shortcuts.get(scope_key, {})
+        max_shortcuts = (
+            2 * config.aggregation_cardinality_limit or math.inf
+        )  # overflowing spans can have any number of keys
         unit = config.histogram.nanoseconds
         for span in scope.children():
             try:
-                signature = signature_of(span)
-                found = None if signature is None else shortcuts.get(signature)
-                if found is not None:
-                    calls, duration = found
+                series_key = key_of_span(span)
+                shortcut = None if series_key is None else shortcuts.get(series_key)
+                if shortcut is not None:
+                    calls, duration = shortcut
                     calls.value.value += 1
                     calls.seen_at = now
                     if duration is not None:
@@ -156,9 +158,9 @@ class SpanMetrics(Connector):
             settled = series.calls.settled(of_calls)
             duration = None if of_durations is None else series.duration.settled(of_durations)
             is_settled = duration is not None or of_durations is None
-            if signature is not None and settled is not None and is_settled and series.shortcut_count < room:
-                shortcuts[signature] = settled, duration
-                series.shortcuts[outer] = shortcuts
+            if series_key is not None and settled is not None and is_settled and series.shortcut_count < max_shortcuts:
+                shortcuts[series_key] = settled, duration
+                series.shortcuts[scope_key] = shortcuts
                 series.shortcut_count += 1
 
     def _count_decoded(self, own_times: Mapping[bytes, int], now: float, faults: Faults, holder: Any) -> None:

@@ -6,7 +6,7 @@ from sextant.telemetry.processors.attributes.config import AttributesConfig
 
 
 def build(signal: Signal, config: AttributesConfig, settings: Settings, next_: Consumer) -> Attributes:
-    return Attributes(signal, config, next_).planned(settings.logger)
+    return Attributes(signal, config, next_).enable_plan(settings.logger)
 
 
 FACTORY = processor("attributes", AttributesConfig, build, dict.fromkeys(Signal, Stability.BETA))

@@ -6,7 +6,7 @@ from sextant.telemetry.processors.filter.filter import Filter
 
 
 def build(signal: Signal, config: FilterConfig, settings: Settings, next_: Consumer) -> Filter:
-    return Filter(signal, config, settings, next_).planned(settings.logger)
+    return Filter(signal, config, settings, next_).enable_plan(settings.logger)
 
 
 FACTORY = processor("filter", FilterConfig, build, dict.fromkeys(Signal, Stability.BETA))

@@ -52,7 +52,7 @@ class Resource(PlannedProcessor):
 
 def build(signal: Signal, config: ResourceConfig, settings: Settings, next_: Consumer) -> Resource:
     del signal
-    return Resource(config, next_).planned(settings.logger)
+    return Resource(config, next_).enable_plan(settings.logger)
 
 
 FACTORY = processor("resource", ResourceConfig, build, dict.fromkeys(Signal, Stability.BETA))

@@ -44,12 +44,12 @@ class Transform(PlannedProcessor):
                 steps.append(self._step(group))
             except UnplannedError as error:
                 reasons[index] = error.args
-        self.decoded_for = [reason for some in reasons.values() for reason in some]
+        self.decode_reasons = [reason for some in reasons.values() for reason in some]
         if not reasons:
             return steps
         first, end = min(reasons), max(reasons) + 1
         if end - first == len(self._groups) or any(group.shares_cache for group in self._groups):
-            raise UnplannedError(*self.decoded_for)
+            raise UnplannedError(*self.decode_reasons)
         steps[first : end - len(reasons)] = [OnDecoded(partial(self._change, self._groups[first:end]))]
         return steps
 

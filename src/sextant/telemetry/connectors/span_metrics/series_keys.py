@@ -1,4 +1,4 @@
-"""Span signatures: what decides a span's series, read from the encoded span. Equal signatures mean the same series."""
+"""Series keys that are read from encoded spans. Spans with equal keys are counted in the same series."""
 
 from typing import Final, final
 
@@ -9,14 +9,14 @@ from sextant.telemetry.wireplan.views import SPAN_END_TIME, SPAN_START_TIME, Vie
 _TRACE_STATE: Final = 0x1A
 _NAME: Final = 0x2A
 _KIND: Final = 0x30
-_MOST_PEEKS: Final = 3
+_MAX_PEEKS: Final = 3
 """With more dimensions, reading all attributes once is faster than searching for each."""
-Signature = tuple[object, ...]
+EncodedSeriesKey = tuple[object, ...]
 
 
 @final
-class Signer:
-    """Reads signatures. The dimensions are the attributes with these ``names``, and those that match ``globs``."""
+class SeriesKeyReader:
+    """Builds series keys. The dimensions are the attributes with these ``names``, and those that match ``globs``."""
 
     def __init__(self, names: list[str], globs: Matcher | None, counts_events: bool) -> None:
         self._keys = [key_of(name) for name in names]
@@ -32,15 +32,15 @@ class Signer:
                 name = attributes.key_at(index).text
                 if self._globs.matches(name):
                     values.append((name, attributes.at(index).encoded_value()))
-        elif len(self._keys) > _MOST_PEEKS:
+        elif len(self._keys) > _MAX_PEEKS:
             view.attributes()
         for key in self._keys:
-            found = view.peek(key)
-            values.append(None if found is None else found.encoded_value())
+            pair = view.peek(key)
+            values.append(None if pair is None else pair.encoded_value())
         return values
 
-    def of_span(self, span: View) -> Signature | None:
-        """Return a span's signature, or None if there is more to count: its events, or the spans it stands for."""
+    def of_span(self, span: View) -> EncodedSeriesKey | None:
+        """Return a span's series key, or None if it must be decoded: for its events, or for its sampling weight."""
         if "ot=" in span.text(_TRACE_STATE) or (self._counts_events and span.children()):
             return None
         values = self.dimensions(span)

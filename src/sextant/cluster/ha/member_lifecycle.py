@@ -1,4 +1,4 @@
-"""The supervisor's care of the local etcd member: promotion, certificate renewal, and noticing its removal."""
+"""The lifecycle of the local etcd member: learner promotion, certificate renewal, and detecting its removal."""
 
 import asyncio
 import logging
@@ -35,17 +35,17 @@ logger = logging.getLogger("sextant.etcd")
 
 async def wait_for_vote(layout: Layout, clock: Clock) -> None:
     """Wait until the local member is a voter and knows a leader. A learner is promoted as soon as etcd allows it."""
-    pause, told = _POLL_SECONDS, ""
+    interval, last_error = _POLL_SECONDS, ""
     while True:
         try:
             if await _is_voter(layout):
                 await _record_members(layout)
                 return
         except (SextantError, StoreError, OSError) as error:
-            if str(error) != told:
-                logger.info("etcd is not ready: %s", told := str(error))
-        await clock.sleep(pause)
-        pause = min(pause * 1.3, _LONGEST_POLL_SECONDS)
+            if str(error) != last_error:
+                logger.info("etcd is not ready: %s", last_error := str(error))
+        await clock.sleep(interval)
+        interval = min(interval * 1.3, _LONGEST_POLL_SECONDS)
 
 
 async def _is_voter(layout: Layout) -> bool:
@@ -81,15 +81,15 @@ async def missing_majority(layout: Layout) -> list[str]:
     peers = member.peers if member.phase == "member" else {}
     answers = await asyncio.gather(*map(is_listening, peers.values()))
     listening = {name: peers[name] for name, is_up in zip(peers, answers, strict=True) if is_up}
-    left = await peers_in_new_cluster(layout, replace(member, peers=listening))
-    absent = [name for name in peers if name in left or name not in listening]
+    departed = await peers_in_new_cluster(layout, replace(member, peers=listening))
+    absent = [name for name in peers if name in departed or name not in listening]
     return absent if 2 * len(absent) > len(peers) else []
 
 
 async def why_left_behind(layout: Layout) -> str:
     """Return what to do if a peer of this machine's member runs a new cluster, else ""."""
-    left = await peers_in_new_cluster(layout, require_member(layout))
-    return rejoin_advice(layout, left[0]) if left else ""
+    departed = await peers_in_new_cluster(layout, require_member(layout))
+    return rejoin_advice(layout, departed[0]) if departed else ""
 
 
 async def watch_membership(layout: Layout, clock: Clock, on_removed: Callable[[], None]) -> None:
@@ -140,10 +140,10 @@ async def renew_certificates(layout: Layout, clock: Clock, restart: Callable[[],
         pki = EtcdPKI(layout, clock)
         try:
             await asyncio.to_thread(pki.ensure_member, address)
-            due, former, authority = pki.next_renewal, authority, pki.ca_file.read_bytes()
+            due, previous_authority, authority = pki.next_renewal, authority, pki.ca_file.read_bytes()
         except (SextantError, OSError, ValueError) as error:
             logger.warning("etcd's certificates were not renewed: %s", error)
             continue
-        if authority != former:
+        if authority != previous_authority:
             await clock.sleep(zlib.crc32(address.encode()) % _STAGGER_SECONDS)
             restart()
