@@ -18,6 +18,8 @@ RENAMED_MEMBERS: dict[str, str] = {
     "sextant.controllers.job.planning:is_complete(ledger)": "counters",
     "sextant.controllers.job.planning:next_status(ledger)": "counters",
     "sextant.controllers.job.planning:wanted_active(ledger)": "counters",
+    "sextant.dev.delivery.stages:Choices(rehearsal)": "report_preflight",
+    "sextant.dev.delivery.stages:Choices.rehearsal": "report_preflight",
     "sextant.mesh.generate.httproutes:ingress_routes(site)": "context",
     "sextant.mesh.generate.httproutes:localhost_routes(site)": "context",
     "sextant.mesh.generate.httproutes:ranked_routes(site)": "context",

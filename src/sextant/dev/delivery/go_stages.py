@@ -17,7 +17,7 @@ from sextant.images.building.host import CA_BUNDLE
 _PORT = 8080
 _PROGRAM, _WORKDIR = ".tekton/app/program", "/srv"
 _WORKSPACES = "source dependencies cache"
-_REHEARSAL_SECONDS = 1800
+_PREFLIGHT_SECONDS = 1800
 _NOT_CHECKED = re.compile(r"(^|/)(vendor|testdata)/")
 _NOT_BUILT = re.compile(r"(^|/)([._][^/]*|vendor|testdata|examples?|hack|tools)/|_test\.go$")
 _BUILD_IGNORED = re.compile(r"^//(go:| \+)build (ignore|tools|mage)\b", re.MULTILINE)
@@ -74,16 +74,16 @@ def _version(text: str) -> list[int]:
 
 
 async def _passes_vet(repository: Repository, choices: Choices) -> bool:
-    """In a rehearsal, run ``go vet``. Raise if the dependencies cannot be fetched."""
+    """In a preflight, run ``go vet``. Raise if the dependencies cannot be fetched."""
 
     async def run(*arguments: str) -> Outcome:
         env = {"GOPROXY": choices.proxy, "GOTOOLCHAIN": "local", "GOFLAGS": "", "CGO_ENABLED": "0"}
         command = [go, "-C", str(repository.checkout), *arguments, "./..."]
-        return await run_program(*command, env=env, timeout_seconds=_REHEARSAL_SECONDS)
+        return await run_program(*command, env=env, timeout_seconds=_PREFLIGHT_SECONDS)
 
-    if not choices.rehearsal or not (go := find_program("go")):
+    if not choices.report_preflight or not (go := find_program("go")):
         return True
-    choices.rehearsal("trying the dependencies and go vet")
+    choices.report_preflight("trying the dependencies and go vet")
     if (listed := await run("list", "-deps", "-test")).code:
         lines = [line for line in listed.err.decode(errors="replace").splitlines() if "go: downloading" not in line]
         raise DevError("\n".join(["the task dependencies would fail:", *lines[:10]]))

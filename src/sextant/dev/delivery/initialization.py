@@ -57,7 +57,10 @@ class Options:
     port: int | None = None
     force: bool = False
     data_dir: Path | None = None
-    """That of the node whose images and mirrors provide a Dockerfile's bases. Without it, runs pull them."""
+    """The local node's data directory. A Dockerfile's base images are copied from its image store and mirrors.
+
+    If it is None, each pipeline run pulls them.
+    """
     commit_status: str | None = None
     trust: Trust = field(default_factory=Trust)
 
@@ -73,7 +76,7 @@ async def initialize(options: Options, namespace: str, client: RestClient | None
     if installation:
         await installation.require_controller()
     registry = options.registry or (await installation.local_registry() if installation else _DEFAULT_REGISTRY)
-    flow = await _plan(options, namespace, registry, say, asks_registry=client is not None)
+    flow = await _plan(options, namespace, registry, say, has_cluster=client is not None)
     flow = replace(flow, commit_status=options.commit_status or "")
     for name, text in flow.files().items():
         file = options.directory / name
@@ -102,7 +105,7 @@ async def initialize(options: Options, namespace: str, client: RestClient | None
     say(f"commit .tekton and push to {flow.repository.branch}, then: sextant -n {namespace} pipeline logs --last")
 
 
-async def _plan(options: Options, namespace: str, registry: str, say: Progress, *, asks_registry: bool) -> Flow:
+async def _plan(options: Options, namespace: str, registry: str, say: Progress, *, has_cluster: bool) -> Flow:
     repository = await find_repository(options.directory, options.url, options.branch)
     boundary = Boundary.of(repository.root, options.trust.allowed_paths)
     check_checkout(repository, boundary)
@@ -114,14 +117,14 @@ async def _plan(options: Options, namespace: str, registry: str, say: Progress, 
     except ValueError as problem:
         raise DevError(f"--command: {problem}") from problem
     ecosystem = rules.GO if is_go(options.directory) else rules.PYPI
-    proxy = options.dependency_proxy or (await _proxy_of(registry, ecosystem) if asks_registry else "")
+    proxy = options.dependency_proxy or (await _proxy_of(registry, ecosystem) if has_cluster else "")
     if not proxy:
-        proxy = await _configured_index(ecosystem) if asks_registry else _PUBLIC_INDEXES[ecosystem]
+        proxy = await _configured_index(ecosystem) if has_cluster else _PUBLIC_INDEXES[ecosystem]
         say(f"note: dependencies come straight from {proxy}: give the registry an upstream, or --dependency-proxy")
     image = f"{registry}/{namespace}/{name}"
     is_new = options.force or not (options.directory / PIPELINE).exists()
     copy_image: CopyImage | None = None
-    if asks_registry and options.data_dir:
+    if has_cluster and options.data_dir:
         cache = open_build_cache(Layout(options.data_dir), user_access(), say)
         copy_image = partial(copy_base_image, cache, registry)
     choices = Choices(
@@ -130,7 +133,7 @@ async def _plan(options: Options, namespace: str, registry: str, say: Progress, 
         package=options.package,
         command=options.command,
         port=options.port,
-        rehearsal=say if asks_registry and is_new else None,
+        report_preflight=say if has_cluster and is_new else None,
         sandbox=BuildSandbox(
             boundary, options.data_dir or default_data_dir(), say, is_required=options.trust.is_strict
         ),

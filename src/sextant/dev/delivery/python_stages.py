@@ -39,7 +39,7 @@ _TEST_TOOLS = {
 
 @dataclass(frozen=True, slots=True)
 class _Tools:
-    """The formatter and the linter: those that a rehearsal has installed into ``site``, else this machine's."""
+    """The formatter and the linter: those that a preflight has installed into ``site``, else this machine's."""
 
     site: Path
     launcher: Launcher
@@ -80,8 +80,10 @@ async def checks(repository: Repository, choices: Choices, *, has_own_build: boo
     start = [] if has_own_build else _command(directory, choices)
     with tempfile.TemporaryDirectory(prefix="sextant-pipeline-") as site:
         tools = _Tools(Path(site), choices.sandbox or UNCONFINED)
-        obstacle = await _rehearse(directory, choices, tools.site, [*linters, *for_tests], has_own_build=has_own_build)
-        if start and choices.rehearsal:
+        obstacle = await _run_preflight(
+            directory, choices, tools.site, [*linters, *for_tests], has_own_build=has_own_build
+        )
+        if start and choices.report_preflight:
             _require_program(start, tools.site, directory)
         wanted = [await tools.pinned(name) for name in linters] + ([] if obstacle else for_tests)
         installed = posixpath.join(place, ".tekton/app") if obstacle else place  # no project: only the tools
@@ -103,12 +105,14 @@ async def checks(repository: Repository, choices: Choices, *, has_own_build: boo
     return stages
 
 
-async def _rehearse(directory: Path, choices: Choices, site: Path, tools: list[str], *, has_own_build: bool) -> str:
+async def _run_preflight(
+    directory: Path, choices: Choices, site: Path, tools: list[str], *, has_own_build: bool
+) -> str:
     """Return why the project cannot run on the steps' Python, or "". That is an error unless it has its own build."""
 
     async def install(project: Path) -> None:
-        if choices.rehearsal:
-            choices.rehearsal("trying the dependencies")
+        if choices.report_preflight:
+            choices.report_preflight("trying the dependencies")
             # As in a step: one index, and no compiler.
             env = {"PIP_INDEX_URL": choices.proxy, "PIP_NO_CACHE_DIR": "1", "CC": "false", "CXX": "false"}
             env |= {"PIP_CONFIG_FILE": os.devnull, "PIP_EXTRA_INDEX_URL": "", "PIP_FIND_LINKS": ""}

@@ -22,10 +22,10 @@ class Choices:
     package: str = ""
     command: str = ""
     port: int | None = None
-    rehearsal: Progress | None = None
-    """If set, the dependencies are fetched and the sources checked now, as a run would, with progress reported here."""
+    report_preflight: Progress | None = None
+    """If set, a preflight fetches the dependencies and checks the sources, as a run would, and reports here."""
     sandbox: BuildSandbox | None = None
-    """Where the rehearsal runs the code of the project's dependencies."""
+    """Where the preflight runs the code of the project's dependencies."""
 
 
 @dataclass(slots=True)
