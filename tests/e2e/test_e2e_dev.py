@@ -197,7 +197,7 @@ def test_a_dockerfile_is_built_on_the_nodes_image_and_its_failures_leave_nothing
     assert "Using cache" in loaded.err
     (project.folder / "Dockerfile").write_text(f"FROM {IMAGE}\nRUN true")  # its history has no dates
     builds = [project.cluster.sextant("image build", "--load", "-t", "site:2", str(project.folder)) for _ in range(2)]
-    assert ["Using cache" in build.err for build in builds] == [False, True]
+    assert ["Using cache" in build.err.partition("RUN true")[2] for build in builds] == [False, True]
     assert "docker.io/library/site:1" in project.cluster.sextant("image ls").out
     assert project.cluster.sextant("image prune", timeout=120).code == 0
     assert not (cache / "v1").exists()

@@ -55,6 +55,7 @@ def test_buildah_gets_images_by_id_and_stages_keep_their_numbers(tmp_path):
         "FROM scratch",
         "COPY --from=build /out /out",
     ]
+    assert parse(tmp_path, STAGES).for_buildah({}, {"PIP_CERT": "/ca"}).count("\nARG PIP_CERT=/ca\n") == 1
 
 
 @pytest.mark.parametrize(

@@ -177,7 +177,7 @@ class Dockerfile:
 
         ``image_ids`` maps each image name to its id. Stages that the target does not need are emptied, ``--link`` is
         dropped, and a ``RUN`` with here-documents becomes the shell command that BuildKit would run. Build arguments
-        that name a package index are declared in every stage, and so are those with ``defaults``.
+        that name a package index are declared in every stage, and ``defaults`` in those with a ``RUN``.
         """
         lines, needed = [f"# escape={self._escape}", *map(str, self._preamble)], self._needed_stages()
         for stage in self.stages[: self.stages.index(self._final) + 1]:
@@ -185,7 +185,8 @@ class Dockerfile:
             base = base.lower() if stage in needed else "scratch"
             lines.append(" ".join(["FROM", *stage.flags, base, *(["AS", stage.name] if stage.name else [])]))
             lines += [f"ARG {name}" for name in _INDEX_ARGUMENTS if name in self.build_args and stage in needed]
-            lines += [f"ARG {name}={value}" for name, value in (defaults or {}).items() if stage in needed]
+            if defaults and stage in needed and any(one.keyword == "RUN" for one in stage.instructions):
+                lines += [f"ARG {name}={value}" for name, value in defaults.items()]
             shell = ["/bin/sh", "-c"]
             for ancestor in self._ancestry(stage) if stage in needed else ():
                 for instruction in ancestor.instructions:
