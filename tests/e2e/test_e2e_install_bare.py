@@ -8,7 +8,6 @@ import fcntl
 import hashlib
 import json
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -20,13 +19,13 @@ import pytest
 
 from tests.support.clusters import until
 from tests.support.demos import ROOT, demos, matches
+from tests.support.package_clients import copy_client_settings
 from tests.support.wheels import CACHE
 
 PACKAGES = "python3,python3-pip,make,curl,ca-certificates"
 PROGRAMS = ("debootstrap", "slirp4netns", "unshare", "chroot")
 CHECKOUT = "root/bücher/sextant"
 MARKER = "@@@ next step @@@"
-SET_UP = re.compile(r"PIP_\w+|\w+_PROXY|\w+_proxy|SSL_CERT_FILE|CURL_CA_BUNDLE|REQUESTS_CA_BUNDLE")
 
 START = """
 mount --make-rprivate / && mount --bind "$1" "$1" && cd "$1"
@@ -94,26 +93,10 @@ def debian(tmp_path: Path) -> Iterator[Path]:
     shutil.rmtree(root)
 
 
-def taken_over(root: Path) -> dict[str, str]:
-    """The variables of package clients, and the files that they and the clients' own settings name."""
-    variables = {name: value for name, value in os.environ.items() if SET_UP.fullmatch(name)}
-    files = [Path("/etc/resolv.conf"), Path("/etc/pip.conf"), *Path("/etc/apt/apt.conf.d").glob("99*")]
-    for file in (*files, *(Path(value) for value in variables.values() if value.startswith("/"))):
-        if file.exists():
-            target = root / file.relative_to("/")
-            target.parent.mkdir(parents=True, exist_ok=True)
-            if file.is_dir():
-                shutil.copytree(file, target, dirs_exist_ok=True)
-            else:
-                target.unlink(missing_ok=True)
-                shutil.copy(file, target)
-    return variables
-
-
 def run_inside(debian: Path, script: list[str]) -> tuple[int, str]:
     """Boot the Debian, run the script's lines there, and return its exit code and its output."""
     (debian / "root/first-screen.sh").write_text("\n".join(["exec 2>&1 </dev/null", *script]))
-    variables = taken_over(debian) | {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root"}
+    variables = copy_client_settings(debian) | {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root"}
     machine = subprocess.Popen(
         ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "sh", "-ec", START, "sh", str(debian)],
         env=variables,

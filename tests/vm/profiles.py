@@ -1,0 +1,98 @@
+"""The machines that Sextant is tested on, and how it is installed there."""
+
+import functools
+import os
+import platform
+import shlex
+import shutil
+import sys
+import tomllib
+from collections.abc import Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.support.wheels import ROOT, build_inputs, built_wheel
+from tests.vm.layers import BINFMT, HOST_ARCHITECTURE, Root
+
+SETUP = Path(__file__).with_name("setup")
+QEMU = {"amd64": "qemu-system-x86_64", "arm64": "qemu-system-aarch64"}
+PYTHONS = {"bookworm": (3, 11), "trixie": (3, 13)}
+
+
+@dataclass(frozen=True)
+class Profile:
+    """A machine.
+
+    ``setups`` names the scripts in ``setup/`` that make it out of a stock Debian, and ``data`` those that then write
+    files with the installed Sextant.
+    """
+
+    name: str
+    suite: str
+    setups: tuple[str, ...] = ()
+    data: tuple[str, ...] = ()
+    architecture: str = "amd64"
+    cpu: str = "Haswell-noTSX,erms=off,check=off"  # with ERMS, memory is copied a byte at a time
+
+    @property
+    def is_compiled(self) -> bool:
+        """Whether the wheel is built with a C compiler, which takes too long under emulation."""
+        return self.architecture == HOST_ARCHITECTURE and os.environ.get("SEXTANT_NATIVE") != "0"
+
+    def why_not(self) -> str:
+        """Return why this host cannot run the profile; "" if it can."""
+        if sys.platform != "linux" or os.geteuid() != 0 or HOST_ARCHITECTURE != "amd64":
+            return "virtual machines are built as root on x86-64 Linux"
+        programs = ("debootstrap", "mke2fs", "setpriv", "unshare", QEMU[self.architecture])
+        missing = [name for name in programs if shutil.which(name) is None]
+        missing += ["qemu-user-static"] if self.architecture == "arm64" and not BINFMT.exists() else []
+        return f"not installed: {', '.join(missing)}" if missing else ""
+
+    def build(self) -> Root:
+        """Return the machine's root file system, with the checkout's Sextant installed."""
+        stock = _with_setup(Root.bootstrap(self.suite, self.architecture), "stock")
+        wheel = self._wheel(stock)
+        files = {wheel.name: wheel.read_bytes(), **_read(ROOT.glob("examples/01-hello/**/*"))}
+        installed = _with_setup(_with_setup(stock, "dependencies", _requirements()), "install", files)
+        installed = functools.reduce(_with_setup, self.data, installed)
+        return functools.reduce(_with_setup, self.setups, stock).merged(installed)
+
+    def _wheel(self, stock: Root) -> Path:
+        """Build the wheel as ``pip install .`` does, for the machine's Python. The compiler stays out of the guest."""
+        script, builder = _script("wheel"), stock
+        if self.is_compiled:
+            host = (platform.freedesktop_os_release().get("VERSION_CODENAME"), sys.version_info[:2])
+            if host == (self.suite, PYTHONS[self.suite]):
+                return built_wheel()
+            builder = _with_setup(stock, "compiler")
+            if level := os.environ.get("SEXTANT_NATIVE_OPTIMIZATION"):
+                script = f"export SEXTANT_NATIVE_OPTIMIZATION={shlex.quote(level)}\n{script}"
+        (wheel,) = builder.extended("wheel", script, _read(build_inputs())).layers[-1].glob("wheels/*.whl")
+        return wheel
+
+
+DEBIAN_13 = Profile("debian13", "trixie")
+FIREWALLD = Profile("firewalld", "bookworm", ("workstation", "firewalld"))
+UFW = Profile("ufw", "bookworm", ("workstation", "ufw"))
+WITHOUT_AVX2 = Profile("nehalem", "trixie", data=("metrics",), cpu="Nehalem")
+ARM64 = Profile("arm64", "trixie", architecture="arm64", cpu="cortex-a72")
+PROFILES = (DEBIAN_13, FIREWALLD, WITHOUT_AVX2, UFW, ARM64)
+
+
+def _script(name: str) -> str:
+    return (SETUP / "functions.sh").read_text() + (SETUP / f"{name}.sh").read_text()
+
+
+def _with_setup(root: Root, name: str, files: dict[str, bytes] | None = None) -> Root:
+    return root.extended(name, _script(name), files)
+
+
+def _requirements() -> dict[str, bytes]:
+    dependencies = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
+    return {"requirements.txt": "\n".join(dependencies).encode()}
+
+
+def _read(paths: Iterable[Path]) -> dict[str, bytes]:
+    """Return the contents of the files among these paths of the checkout, by their relative names."""
+    files = (ROOT / path for path in paths)
+    return {str(file.relative_to(ROOT)): file.read_bytes() for file in files if file.is_file()}

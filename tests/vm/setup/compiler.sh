@@ -1,0 +1,1 @@
+apt_install gcc libc6-dev python3-dev
