@@ -18,8 +18,9 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import Response, TransportError
+from sextant.wire.http.pool import Origin, Pool
 from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.limits import Limits
+from sextant.wire.limits import ClientLimits, Limits
 from sextant.wire.tls import ClientTLS, ServerTLS, identity_of
 from tests.support.stalls import ignoring_stalls
 from tests.support.waits import until
@@ -65,6 +66,18 @@ async def test_client_certificate_is_asked_for_and_not_required(authority):
         pair = authority.issue("jane", ("system:masters", "devs"))
         reply = await ask(server, authority.client_tls(pair))
         assert (reply.body, reply.headers.get("x-tls")) == (b"jane system:masters/devs", "True")
+
+
+async def test_a_connection_that_was_closed_twice_can_be_aborted(authority):
+    async with Serving(authority.server_tls()) as server:
+        pool = Pool(Origin.parse(url(server)), authority.client_tls(), ClientLimits(), SystemClock())
+        connection = await pool.connect()
+        connection.close()
+        connection.close()
+        connection.abort()
+        for _ in range(3):  # too few turns for an orderly shutdown
+            await SystemClock().sleep(0)
+        assert connection.is_lost
 
 
 async def test_certificate_files_and_host_names(authority, tmp_path: Path):

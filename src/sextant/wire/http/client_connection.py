@@ -105,7 +105,9 @@ class ClientConnection(asyncio.Protocol):
         return RawConnection(self._transport, self._outbound, self._parser.take_rest(), self.connection_lost)
 
     def close(self) -> None:
-        self._transport.close()
+        # A second close disables abort on asyncio's TLS transport; on Python 3.11.2, abort then raises.
+        if not self._transport.is_closing():
+            self._transport.close()
 
     def abort(self) -> None:
         self._transport.abort()

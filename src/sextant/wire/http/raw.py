@@ -63,7 +63,8 @@ class RawConnection(asyncio.Protocol):
         """Flush the written data and close the connection."""
         if not self._outbound.is_lost:
             await self._outbound.drain()
-            self._transport.close()
+            if not self._transport.is_closing():  # see ClientConnection.close
+                self._transport.close()
 
     def abort(self) -> None:
         self._transport.abort()
