@@ -1,5 +1,7 @@
 """Watches: what is told, in which order, and how they end."""
 
+import asyncio
+
 import pytest
 
 from sextant.apimachinery.status import StatusError
@@ -292,3 +294,13 @@ async def test_an_observer_misses_nothing_over_a_compaction(api):
     await cache._load()
     listed = (await api.get(CONFIG_MAPS)).json["items"]
     assert seen == {item["metadata"]["name"]: item["metadata"]["resourceVersion"] for item in listed}
+
+
+async def test_a_revision_that_arrives_with_the_timeout_is_not_too_large():
+    clock = VirtualClock()
+    cache = WatchCache(None, b"/registry/", clock, lambda *_: None)
+    waiting = asyncio.create_task(cache._wait(5, 3))
+    await SystemClock().sleep(0)
+    cache.revision = 5
+    await clock.advance(3)
+    await waiting

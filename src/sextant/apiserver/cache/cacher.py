@@ -225,7 +225,8 @@ class WatchCache:
             async with timeout(self._clock, timeout_seconds):
                 await future
         except TimeoutError as exc:
-            raise status.too_large_resource_version(revision, self.revision) from exc
+            if self.revision < revision:  # after a stall, the timer and the awaited event come in the same turn
+                raise status.too_large_resource_version(revision, self.revision) from exc
         finally:
             if waiter in self._waiters:
                 self._waiters.remove(waiter)
