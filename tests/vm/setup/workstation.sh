@@ -10,6 +10,8 @@ head -c 200000 /dev/zero >/srv/company/download
 
 # podman0 gets 10.88.0.1/16.
 start_at_boot podman-container 'network.target firewalld.service ufw.service' <<'END'
+# firewalld flushes the rules after systemd counts it as started.
+if command -v firewall-cmd; then until firewall-cmd --state; do sleep 1; done; fi
 podman run --detach --replace --name box --ip 10.88.7.7 --rootfs /srv/box /bin/busybox httpd -f -h /www
 END
 
