@@ -29,10 +29,13 @@ _KERNEL_OPTIONS = (
     # Work that is slow to emulate, and that no test depends on.
     "quiet mitigations=off init_on_alloc=0 norandmaps cryptomgr.notests",
     "systemd.getty_auto=no systemd.mask=getty.target systemd.condition_needs_update=0",
+    # QEMU 7.2 faults on an AVX2 gather whose index is in ymm4, which numpy has.
+    "systemd.setenv=NPY_DISABLE_CPU_FEATURES=X86_V3",
     # A busy host pauses the guest.
     "no_timer_check tsc=reliable nowatchdog",
     f"systemd.default_timeout_start_sec={PATIENCE_SECONDS} systemd.default_device_timeout_sec={PATIENCE_SECONDS}",
 )
+_LOGIN = ("--login", "--whitelist-environment=NPY_DISABLE_CPU_FEATURES")
 _CLUSTER_STATE = "exec 2>&1; set -x; sextant status -o wide; sextant doctor; sextant get pods -A -o wide; sextant why"
 _MACHINE_STATE = """
 exec 2>&1; shopt -s nullglob; set -x
@@ -83,7 +86,7 @@ class Guest:
         return result
 
     def _execute(self, script: str, *, stdin: str = "", user: str = "root") -> Result:
-        shell = ["bash", "-c", f"cd\n{script}"] if user == "root" else ["runuser", "--login", user, "-c", script]
+        shell = ["bash", "-c", f"cd\n{script}"] if user == "root" else ["runuser", *_LOGIN, user, "-c", script]
         arguments = {
             "path": "/usr/bin/timeout",
             "arg": ["--foreground", "--verbose", str(PATIENCE_SECONDS), "env", "HOME=/root", *shell],

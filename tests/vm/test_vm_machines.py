@@ -95,7 +95,7 @@ def assert_first_screen(guest: Guest, user: str = "root") -> None:
 def assert_clean_stop(guest: Guest, logs: str, user: str = "root") -> None:
     guest.ok("sextant down", user=user)
     lines = guest.ok(f"grep --text -H '' {logs}/*.log").splitlines()
-    assert [line for line in lines if re.search(r"level=(error|critical)|Traceback", line)] == []
+    assert [line for line in lines if re.search(r"level=(error|critical)|Traceback|SIG(SEGV|ILL|ABRT|BUS)", line)] == []
     assert guest.run("pgrep --list-full --full '/opt/sextan[t]|sleep infinit[y]'").out == ""
 
 
