@@ -168,10 +168,9 @@ class Route:
             return await dial(self.origin, context, tls, make)
         if self.egress is not None:
             await self.egress.check_proxied(self.origin.host, self.origin.port)
-        proxy_context = ClientTLS().context() if self.proxy.is_tls else None
         if self.is_absolute:
-            return await dial(self.proxy, proxy_context, None, make)
-        tunnel = await dial(self.proxy, proxy_context, None, Tunnel)
+            return await _dial_proxy(self.proxy, make)
+        tunnel = await _dial_proxy(self.proxy, Tunnel)
         try:
             if self.socks_login is None:
                 await tunnel.open_by_connect(self.origin, self.proxy_fields)
@@ -186,3 +185,17 @@ class Route:
             tunnel.abort()
             raise
         return connection
+
+
+async def _dial_proxy(proxy: Origin, make: Callable[[], P]) -> P:
+    """Connect to ``proxy``. A failure names it, since callers' messages name only the server behind it."""
+    context = ClientTLS().context() if proxy.is_tls else None
+    try:
+        return await dial(proxy, context, None, make)
+    except OSError as error:  # reworded in place: callers decide by its class and errno
+        subject = f"cannot connect to the proxy at {proxy.host}, port {proxy.port}"
+        if error.strerror:
+            error.strerror = f"{subject}: {error.strerror}"
+        else:
+            error.args = (f"{subject}: {error}",)
+        raise
