@@ -152,4 +152,9 @@ async def _refusal_of(package: str, url: str) -> str:
         return ""
     finally:
         await client.close()
-    return reply.body[:500].decode(errors="replace").strip() if reply.status in (403, 502) else ""
+    if reply.status not in (403, 502):
+        return ""
+    reason = reply.body[:500].decode(errors="replace").strip()
+    if reason.startswith("<"):  # the error page of a company's proxy or of a web server
+        return f"the index at {index.hostname}, or a proxy on the way, answered {reply.status} for {package}"
+    return reason
