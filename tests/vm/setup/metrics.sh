@@ -1,5 +1,6 @@
 # The same samples as a data directory of Prometheus, and as one that Sextant has converted on the host's processor.
 grep -qw avx2 /proc/cpuinfo
+PATH=/opt/sextant/bin:$PATH
 mkdir /srv/metrics && cd /srv/metrics
 echo '{}' >prometheus.yml
 python3 - >samples.txt <<'END'
