@@ -13,6 +13,7 @@ from sextant.dev.ports import listening_sockets, reachable_ports
 from sextant.dev.workloads import PROJECT_LABEL, describe
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.steps import Progress
+from sextant.wire.http.messages import TransportError
 
 _POLL_SECONDS = 0.1
 _REPORT_SECONDS = 5.0
@@ -41,7 +42,7 @@ class Rollout:
         began = reported_at = clock.monotonic()
         excused: dict[str, int] = {}
         reported: dict[str, str] = {}
-        while problems := await self._problems():
+        while problems := await self._problems_by(began + seconds):
             is_late = clock.monotonic() - began > seconds
             starting = {name for name, problem in problems.items() if not problem.exits and name not in excused}
             for name, problem in sorted(problems.items(), key=lambda item: (not item[1].is_fatal, -item[1].exits)):
@@ -59,6 +60,16 @@ class Rollout:
                         reported[name] = text
                         self._progress(f"waiting for {name}: {text}")
             await clock.sleep(_POLL_SECONDS)
+
+    async def _problems_by(self, deadline: float) -> dict[str, Problem]:
+        """Ask again until the monotonic time ``deadline`` if the API server is too busy to accept a connection."""
+        while True:
+            try:
+                return await self._problems()
+            except TransportError as error:
+                if not isinstance(error.__cause__, TimeoutError) or self._client.clock.monotonic() > deadline:
+                    raise
+                self._progress(f"waiting for the API server: {error}")
 
     async def _problems(self) -> dict[str, Problem]:
         problems = {}

@@ -1,0 +1,37 @@
+"""Waiting for a rollout on a machine so slow that connections to the API server time out."""
+
+import pytest
+
+from sextant.client.resources import PODS, SERVICEACCOUNTS
+from sextant.dev import workloads
+from sextant.dev.deploying import Applied
+from sextant.dev.errors import DevError
+from sextant.dev.rollout import Rollout
+from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant.wire.http.messages import TransportError
+
+
+@pytest.mark.parametrize(
+    ("cause", "seconds", "outcome"),
+    [(TimeoutError(), 600, DevError), (TimeoutError(), -1, TransportError), (ConnectionError(), 600, TransportError)],
+    ids=["in time", "too late", "refused"],
+)
+async def test_only_a_timeout_is_tried_again_and_only_in_time(monkeypatch, cause, seconds, outcome):
+    async with Cluster(ClusterOptions(controllers=(), scheduler=False)) as cluster:
+        client = cluster.client()
+        await client.create(SERVICEACCOUNTS, {"metadata": {"name": "default"}}, "default")
+        spec = {"containers": [{"name": "app", "image": "shop:1"}]}
+        pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "shop", "namespace": "default"}, "spec": spec}
+        workloads.mark_objects([pod], "shop")
+        applied = Applied(PODS, await client.create(PODS, pod, "default"), None)
+        waiting = {"reason": "InvalidImageName", "message": "no such image"}
+        status = {"containerStatuses": [{"name": "app", "state": {"waiting": waiting}}]}
+        await client.patch(PODS, "shop", {"status": status}, "default", subresource="status")
+
+        async def fail_once(*_):
+            monkeypatch.undo()
+            raise TransportError("cannot connect", sent=False) from cause
+
+        monkeypatch.setattr(type(client), "get", fail_once)
+        with pytest.raises(outcome, match=r"InvalidImageName|no such image|cannot connect"):
+            await Rollout(client, "shop", [applied], print).wait(seconds)
