@@ -79,6 +79,7 @@ def test_iterating_over_signals_does_not_declare_profiles():
     assert Signal("profiles") is Signal.PROFILES
 
 
+@pytest.mark.usefixtures("each_engine")
 def test_samples_are_counted_and_ids_are_hex_in_json():
     assert received(Signal.PROFILES, profiles("f").SerializeToString()).item_count == 2
     document = json.loads(to_json(profiles("f")))
@@ -86,6 +87,7 @@ def test_samples_are_counted_and_ids_are_hex_in_json():
     assert document["resourceProfiles"][0]["scopeProfiles"][0]["profiles"][0]["profileId"] == (b"p" * 16).hex()
 
 
+@pytest.mark.usefixtures("each_engine")
 def test_references_are_checked_and_their_copies_bounded():
     message = profiles("f" * (1 << 20))
     attributes = message.resource_profiles[0].resource.attributes

@@ -43,7 +43,8 @@ def received(signal: Signal, data: bytes, client: Client = NOBODY, *, keeps_mess
     kind = MESSAGE_TYPES[signal]
     if exceeds_decode_limit(kind.DESCRIPTOR, data):
         raise MalformedError(TOO_MANY_MESSAGES)
-    if prefers_encoded() and (count := _checker(signal).count(data)) >= 0:
+    # The checker neither counts the samples of profiles nor follows their references to the dictionary.
+    if prefers_encoded() and signal is not Signal.PROFILES and (count := _checker(signal).count(data)) >= 0:
         return Payload(
             signal, (data,), client, counts=(count,), message=kind.FromString(data) if keeps_message else None
         )
