@@ -264,7 +264,7 @@ def test_an_empty_tls_section_turns_tls_on():
 
 def test_without_the_extra_the_error_says_how_to_install_it(monkeypatch):
     monkeypatch.setitem(sys.modules, "confluent_kafka", None)
-    with pytest.raises(SextantError, match=r"sextant-cloud\[kafka]"):
+    with pytest.raises(SextantError, match="install 'confluent-kafka>="):
         exporter("kafka", "{}")
 
 

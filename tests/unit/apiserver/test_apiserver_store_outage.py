@@ -53,11 +53,11 @@ def test_a_store_error_ends_a_process_without_a_traceback():
 
 
 async def test_a_watch_cache_that_cannot_start_tries_again(server, engine, monkeypatch):
-    fail_once(monkeypatch, engine, "range", lambda request: b"/cronjobs/" in request.key)
+    fail_once(monkeypatch, engine, "range", lambda request: b"/ingress" in request.key)
 
     async def code():
         try:
-            await admin(server).list(resources.CRONJOBS)
+            await admin(server).list(resources.INGRESSES)
         except StatusError as error:
             return error.code
         return 200

@@ -60,8 +60,9 @@ class Result:
 Run = Callable[..., Result]
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
+    """One for each file, so that no test depends on the order of the files."""
     options = ClusterOptions(listen=True, fake_node=True)
     with in_thread(lambda: Cluster(options)) as found:
         yield found

@@ -7,8 +7,6 @@ import pytest
 from sextant.cli.kubectl.describe.generic import title
 from sextant.cli.kubectl.describe.text import align
 
-pytestmark = pytest.mark.xdist_group("cli-cluster")
-
 APP = textwrap.dedent("""
     apiVersion: apps/v1
     kind: Deployment

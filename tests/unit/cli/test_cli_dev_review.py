@@ -11,8 +11,6 @@ import pytest
 from sextant.client.kubeconfig import load
 from sextant.dev.scaffold import create_operator_project
 
-pytestmark = pytest.mark.xdist_group("cli-cluster")
-
 RBAC = "rbac.authorization.k8s.io"
 
 

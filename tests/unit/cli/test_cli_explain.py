@@ -2,10 +2,6 @@
 
 import json
 
-import pytest
-
-pytestmark = pytest.mark.xdist_group("cli-cluster")
-
 PICKY = """
 apiVersion: apps/v1
 kind: Deployment

@@ -5,8 +5,6 @@ import pytest
 
 from sextant.foundation import yamlio
 
-pytestmark = pytest.mark.xdist_group("cli-cluster")
-
 NAMESPACES = ["default", "kube-node-lease", "kube-public", "kube-system"]
 
 

@@ -8,8 +8,6 @@ from http.server import HTTPServer, SimpleHTTPRequestHandler
 
 import pytest
 
-pytestmark = pytest.mark.xdist_group("cli-cluster")
-
 CONFIG_MAP = "{apiVersion: v1, kind: ConfigMap, metadata: {name: %s}, data: {greeting: %s}}\n"
 
 
