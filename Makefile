@@ -28,7 +28,7 @@ peers: $(VENV)/.stamp ## install kubectl, helm, etcd, Prometheus and the other p
 test: $(TEST_TOOLS) ## the quick tests of every system; what this machine cannot run is skipped with a reason
 	$(BIN)/python $(PYTEST_ARGUMENTS) --tier $(TIER) $(PYTEST_FLAGS)
 
-test-all: $(TEST_TOOLS) ## every test: long ones, virtual machines, and the unit tests on each Python (hours)
+test-all: $(TEST_TOOLS) $(VENV)/.site ## every test: long ones, virtual machines, and the unit tests on each Python (hours)
 	SEXTANT_LONG=1 $(BIN)/python $(PYTEST_ARGUMENTS) --tier all $(PYTEST_FLAGS)
 	scripts/test_other_pythons.sh $(BIN)/python
 
@@ -51,7 +51,7 @@ bench: $(if $(NAME),build/native/.stamp,$(VENV)/.stamp) $(if $(filter inference%
 docs: $(VENV)/.stamp ## regenerate the reference pages
 	$(BIN)/python scripts/generate_docs.py
 
-site: $(VENV)/.stamp ## the manual as a web site, in build/site; search needs a web server
+site: $(VENV)/.site ## the manual as a web site, in build/site; search needs a web server
 	$(BIN)/python -m mkdocs build
 
 # the checkers of the pages' JavaScript, and axe-core; only developers need Node
@@ -68,8 +68,8 @@ $(VENV)/.stamp: pyproject.toml requirements.lock package-lock.json
 	  if LC_ALL=C grep -q '[^ -~]' $$file; then echo ../../../../src >$$file; fi; done
 	touch $@
 
-$(VENV)/.bench: $(VENV)/.stamp
-	SEXTANT_NATIVE=0 $(PY) -m pip --python $(BIN)/python install -q -e '.[bench]' -c requirements.lock
+$(VENV)/.bench $(VENV)/.site: $(VENV)/.%: $(VENV)/.stamp
+	SEXTANT_NATIVE=0 $(PY) -m pip --python $(BIN)/python install -q -e '.[$*]' -c requirements.lock
 	touch $@
 
 build/native/.stamp: $(VENV)/.stamp hatch_build.py $(shell find src -type f ! -name '*.pyc')

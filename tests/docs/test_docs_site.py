@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+from importlib.util import find_spec
 
 import pytest
 
@@ -10,6 +11,7 @@ from tests.support.demos import ROOT
 
 
 @pytest.mark.long
+@pytest.mark.skipif(find_spec("mkdocs") is None, reason="MkDocs is not installed: `make site` installs it")
 @pytest.mark.timeout(600)
 def test_the_site_can_be_searched_for_components_and_public_names(tmp_path):
     command = [sys.executable, "-m", "mkdocs", "build", "--site-dir", tmp_path]
