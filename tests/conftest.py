@@ -8,6 +8,7 @@ import os
 import signal
 from pathlib import Path
 
+import pytest
 from hypothesis import HealthCheck, settings
 
 from tests.support.browsers import page
@@ -48,6 +49,11 @@ SLOW_MACHINES = [HealthCheck.too_slow]
 settings.register_profile("fixed", derandomize=True, deadline=None, suppress_health_check=SLOW_MACHINES)
 settings.register_profile("explore", deadline=None, suppress_health_check=SLOW_MACHINES, print_blob=True)
 settings.load_profile("fixed")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    # Hypothesis says this of its own generator on Python 3.14, when the collector shows it no referrer.
+    config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed an object")
 
 
 def pytest_collection_finish() -> None:

@@ -43,6 +43,10 @@ def test_every_document_comes_back_without_duplicates(value):
     assert loads_strict(orjson.dumps(value)) == (value, [])
 
 
-def test_duplicate_keys_deep_down_are_an_error_not_a_crash():
-    with pytest.raises(JSONError, match="max depth"):
-        loads_strict(b'{"b":1,"b":2,"a":' * 1000 + b"1" + b"}" * 1000)
+def test_duplicate_keys_deep_down_are_all_found_or_an_error():
+    """How deep the standard library's decoder goes depends on the version of Python."""
+    try:
+        outcome = len(loads_strict(b'{"b":1,"b":2,"a":' * 1000 + b"1" + b"}" * 1000)[1])
+    except JSONError as error:
+        outcome = str(error)
+    assert outcome in (1000, "exceeded max depth")

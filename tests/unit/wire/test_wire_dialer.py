@@ -1,6 +1,7 @@
 """Clients race a host's addresses. A listener on loopback with a full backlog stands for a route to nowhere."""
 
 import asyncio
+import os
 import socket
 from contextlib import ExitStack
 from pathlib import Path
@@ -87,8 +88,10 @@ async def test_a_pull_that_cannot_connect_names_the_time_that_it_waited(port, re
         await pull(port, dial_seconds=0.05)
 
 
-def descriptors():
-    return len(list(Path("/proc/self/fd").iterdir()))
+def open_sockets():
+    """Identify them by inode: a count would also change when an earlier socket is closed."""
+    targets = (os.path.realpath(link) for link in Path("/proc/self/fd").iterdir())
+    return {target for target in targets if "socket:" in target}
 
 
 @pytest.mark.parametrize("run", [asyncio.run, uvloop.run])
@@ -104,14 +107,14 @@ def test_a_race_leaves_no_socket_open(listener, run):
     async def scenario():
         await race(LIVE)  # the loop opens descriptors of its own
         await asyncio.to_thread(int)
-        before = descriptors()
+        before = open_sockets()
         assert await race(SILENT, LIVE) == LIVE
         with pytest.raises(ConnectionRefusedError):
             await race(CLOSED, "127.0.0.4")
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(race(CLOSED, SILENT), 0.05)
         await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()}, return_exceptions=True)
-        assert descriptors() == before
+        assert open_sockets() - before == set()
 
     run(scenario())
 

@@ -222,7 +222,7 @@ async def test_what_is_not_valid_is_told_and_the_rest_is_stored(metric: dict[str
         (b"\x00\xff", {}, 400, "pars"),
         (b"[1", {"content_type": "application/json"}, 400, "Expecting"),
         (b'{"resourceMetrics": 3}', {"content_type": "application/json"}, 400, "resourceMetrics"),
-        (b"[" * 100_000, {"content_type": "application/json"}, 400, "recursion"),
+        (b"[" * 100_000, {"content_type": "application/json"}, 400, "while decoding a JSON array"),
         (gzip.compress(bytes(33 << 20)), {"content_encoding": "gzip"}, 413, "exceeds the"),
         (b"hello", {"content_encoding": "gzip"}, 400, "gzip"),
     ],
