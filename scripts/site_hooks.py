@@ -17,7 +17,7 @@ from mkdocs.structure.pages import Page
 
 ROOT = Path(__file__).resolve().parents[1]
 INDEX = "docs/index.md"
-PROJECT_PAGES = ("CHANGELOG.md", "CONTRIBUTING.md", "SCOPE.md", "SECURITY.md")
+PROJECT_PAGES = ("CHANGELOG.md", "CONTRIBUTING.md", "SCOPE.md", "SECURITY.md", "tests/vm/README.md")
 TELEMETRY = "src/sextant/telemetry"
 PUBLISHED_PREFIXES = {"docs/": "", "src/sextant/": "components/"}
 LINK_TARGET = re.compile(r"(?<=\]\()(?![a-z]+:)[^)#\s]+")
