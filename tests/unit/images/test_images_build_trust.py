@@ -52,7 +52,8 @@ async def test_pip_in_the_sandbox(authority, tmp_path):
 
     async with mock_registry(tls=authority.server_tls()) as server:
         server.override = serve
-        os.environ.update(PIP_INDEX_URL=f"{server.url}/simple", PIP_CONFIG_FILE=os.devnull, PIP_RETRIES="0")
+        url = server.url.replace("127.0.0.1", "localhost")  # pip 24.2 and 25.0 fail on TLS to an IP address
+        os.environ.update(PIP_INDEX_URL=f"{url}/simple", PIP_CONFIG_FILE=os.devnull, PIP_RETRIES="0")
         open_build_cache(layout := Layout(tmp_path / "data").create(), Access(), print)
         sandbox = BuildSandbox(Boundary.of(project), layout.root, print, is_required=True)
         await install_dependencies(project, site, [], None, sandbox=sandbox)

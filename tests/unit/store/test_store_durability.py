@@ -110,9 +110,10 @@ async def test_kill_9_loses_nothing_acknowledged(open_store, tmp_path):
     rng = random.Random(4)
     revision = acknowledged = 0
     for _ in range(CRASH_ROUNDS):
-        acked, revision = await asyncio.to_thread(
+        acked, last_acked = await asyncio.to_thread(
             run_writer_and_kill_it, str(tmp_path / "store"), rng.uniform(0.02, 0.25)
         )
+        revision = max(revision, last_acked)  # a writer may be killed before its first write
         acknowledged += sum(acked.values())
         async with open_store() as store:
             assert (await store.status()).revision >= revision
