@@ -7,38 +7,27 @@ from typing import Final
 import numpy as np
 
 from sextant.foundation.go.floats import format_float, format_general
-from sextant.metrics.model.histogram_table import BucketSchema, HistogramTable, concatenated
-from sextant.metrics.promql.columns.histogram_tables import GroupSums, group_sums
 from sextant.metrics.promql.columns.reductions import Groups, extremes, groups_of, means, quantiles, sums, variances
-from sextant.metrics.promql.evaluation.vector_matching import metric_name
-from sextant.metrics.promql.histograms.arithmetic import HistogramSum, IncompatibleHistogramsError, mean
+from sextant.metrics.promql.evaluation.histogram_aggregation import aggregate_histograms
 from sextant.metrics.promql.histograms.buckets import describe
-from sextant.metrics.promql.histograms.tables import irregular_rows
 from sextant.metrics.promql.syntax.ast import Aggregation, StringLiteral
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.syntax.text import is_label_name
 from sextant.metrics.promql.values.annotations import (
-    MIXED_KINDS,
     Annotations,
     ignored_in_aggregation,
     invalid_quantile,
-    mixed_schemas,
-    reconciled_bounds,
-    reset_conflict,
 )
 from sextant.metrics.promql.values.frames import (
     Bools,
     Floats,
     Frame,
     Ints,
-    Objects,
     drops_of,
     empty_frame,
     histograms_of,
 )
 from sextant.metrics.promql.values.grouping import dropping, grouped, keeping
-from sextant.metrics.promql.values.histogram_cells import HistogramCells
-from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.model.labels import Labels, labels_of
 
 _Reduction = Callable[[Groups, Frame, Ints, Floats | None], Floats]
@@ -75,14 +64,19 @@ def aggregate(node: Aggregation, frame: Frame, parameter: Floats | None, notes: 
     ids, labels = grouped(frame.labels, key)
     groups = groups_of(ids, len(labels))
     if frame.histograms is not None and node.op in ("sum", "avg"):
-        return _histogram_aggregate(node, frame, groups, labels, notes)
+        floats = _reduce(node.op, frame.floats_only(), groups, labels, None)
+        return aggregate_histograms(node, frame, groups, floats, notes).without_empty_rows()
     if frame.histograms is not None and node.op not in _TAKES_HISTOGRAMS:
         if frame.is_histogram.any():
             notes.info(ignored_in_aggregation(node.op), node.expr.span)
         frame = frame.floats_only()
+    return _reduce(node.op, frame, groups, labels, parameter).without_empty_rows()
+
+
+def _reduce(op: str, frame: Frame, groups: Groups, labels: list[Labels], parameter: Floats | None) -> Frame:
     counts = groups.counts(frame.present)
-    values = _REDUCTIONS[node.op](groups, frame, counts, parameter)
-    return Frame(labels, values, counts > 0, None, _group_drops(frame, groups)).without_empty_rows()
+    values = _REDUCTIONS[op](groups, frame, counts, parameter)
+    return Frame(labels, values, counts > 0, None, _group_drops(frame, groups))
 
 
 def _group_drops(frame: Frame, groups: Groups) -> np.ndarray[tuple[int], np.dtype[np.bool_]] | None:
@@ -100,88 +94,6 @@ def _check_quantile(node: Aggregation, parameter: Floats, notes: Annotations) ->
     invalid += [float(limit) for limit in (non_nan.max(initial=0.0), non_nan.min(initial=0.0)) if not 0 <= limit <= 1]
     for q in invalid:
         notes.warn(invalid_quantile(q), node.parameter.span)
-
-
-def _histogram_aggregate(
-    node: Aggregation, frame: Frame, groups: Groups, labels: list[Labels], notes: Annotations
-) -> Frame:
-    """Aggregate groups that hold either histograms or floats. Mixed groups give no result."""
-    assert frame.histograms is not None
-    is_histogram = frame.is_histogram
-    floats = frame.floats_only()
-    float_counts = groups.counts(floats.present)
-    histogram_counts = groups.counts(is_histogram)
-    is_mixed = (float_counts > 0) & (histogram_counts > 0)
-    if is_mixed.any():
-        notes.warn(f"{MIXED_KINDS} aggregation", node.expr.span)
-    values = _REDUCTIONS[node.op](groups, floats, float_counts, None)
-    present = (float_counts > 0) & ~is_mixed
-    has_histogram_result = (histogram_counts > 0) & ~is_mixed
-    if (cells := _combine_tables(node, frame, groups, has_histogram_result, notes)) is not None:
-        return Frame(
-            labels, values, present | has_histogram_result, cells, _group_drops(frame, groups)
-        ).without_empty_rows()
-    histograms: Objects = np.full(values.shape, None, dtype=object)
-    input_histograms = histograms_of(frame)
-    for group, column in np.argwhere(has_histogram_result).tolist():
-        rows = [row for row in np.flatnonzero(groups.ids == group).tolist() if is_histogram[row, column]]
-        parts = [input_histograms[row, column] for row in rows]
-        combined = _combine_histograms(node, parts, [frame.labels[row] for row in rows], notes)
-        histograms[group, column] = combined
-        present[group, column] = combined is not None
-    return Frame(labels, values, present, histograms, _group_drops(frame, groups)).without_empty_rows()
-
-
-def _combine_tables(
-    node: Aggregation, frame: Frame, groups: Groups, has_histogram_result: Bools, notes: Annotations
-) -> HistogramCells | None:
-    """Return the sum or mean of columnar histograms for the groups and steps ``has_histogram_result``.
-
-    Return None if they must be combined one by one, as when a group has histograms with different bucket schemas.
-    """
-    if not isinstance(frame.histograms, HistogramCells):
-        return None
-    by_schema: dict[BucketSchema, list[tuple[Ints, HistogramTable]]] = {}
-    for cells, table in frame.histograms.by_table(frame.present & has_histogram_result[groups.ids]):
-        by_schema.setdefault(table.schema, []).append((cells, table))
-    index, results = np.full(has_histogram_result.size, -1), list[GroupSums]()
-    for parts in by_schema.values():
-        cells, table = np.concatenate([cells for cells, _ in parts]), concatenated([table for _, table in parts])
-        if len(parts) > 1:
-            cells, table = np.sort(cells), table.take(cells.argsort())
-        rows, columns = np.divmod(cells, has_histogram_result.shape[1])
-        # ``cells`` index the flattened (series, steps) input, and ``targets`` the flattened (groups, steps) result.
-        targets, ids = np.unique(groups.ids[rows] * has_histogram_result.shape[1] + columns, return_inverse=True)
-        if (index[targets] >= 0).any() or irregular_rows(table).any():
-            return None
-        index[targets] = np.arange(len(targets)) + sum(len(result.table) for result in results)
-        results.append(group_sums(table, Groups(ids, len(targets)), is_mean=node.op == "avg"))
-        if not np.isfinite(results[-1].table.numbers).all():
-            return None
-    if any(result.has_conflict for result in results):
-        notes.warn(reset_conflict("aggregation"), node.expr.span)
-    return HistogramCells(index.reshape(has_histogram_result.shape), tuple(result.table for result in results))
-
-
-def _combine_histograms(
-    node: Aggregation, parts: list[Histogram], labels: list[Labels], notes: Annotations
-) -> Histogram | None:
-    try:
-        if node.op == "avg":
-            running = mean(parts)
-        else:
-            running = HistogramSum(parts[0])
-            for part in parts[1:]:
-                running.add(part)
-    except IncompatibleHistogramsError:
-        mismatch_index = next(index for index, part in enumerate(parts) if (part.schema < -4) != (parts[0].schema < -4))
-        notes.warn(mixed_schemas(metric_name(labels[mismatch_index])), node.expr.span)
-        return None
-    if {CounterResetHint.RESET, CounterResetHint.NO_RESET} <= {part.reset_hint for part in parts}:
-        notes.warn(reset_conflict("aggregation"), node.expr.span)
-    if running.is_reconciled:
-        notes.info(reconciled_bounds("aggregation"), node.expr.span)
-    return running.result()
 
 
 def count_values(node: Aggregation, frame: Frame) -> Frame:
