@@ -15,21 +15,24 @@ from sextant.metrics.promql.values.annotations import Annotations
 from sextant.metrics.promql.values.frames import Frame, Grid, Ints, merged, stacked, without_reserved
 from sextant.metrics.promql.values.histogram_cells import as_objects
 from sextant.metrics.promql.values.histogram_stats import selectors_of_totals
+from sextant.metrics.promql.values.label_cache import LabelCache, reusable
 from sextant.metrics.promql.values.result import Result, SparseResult
 from sextant.metrics.promql.values.source import Guard, Limits, Options, Reader
 from sextant.metrics.promql.values.sparse import SparseFrame, Vector
 from sextant.prometheus.model.histogram import Histogram
+from sextant.prometheus.model.labels import Labels
 
 NO_LIMITS = Limits()
 _MAX_PLANS: Final = 1024
 
 
 class Engine:
-    """Evaluates expressions on any storage. It keeps no state: one engine may serve many threads."""
+    """Evaluates expressions on any storage. One engine may serve many threads."""
 
     def __init__(self, options: Options = Options(), dialect: ParserOptions = ParserOptions()) -> None:  # noqa: B008 - frozen
         self.options = options
         self.dialect = dialect
+        self.label_cache = LabelCache()
 
     def instant(self, query: str | Expr, source: Queryable, time: int, limits: Limits = NO_LIMITS) -> Result:
         """Evaluate an instant query at ``time``, in Unix milliseconds.
@@ -46,7 +49,7 @@ class Engine:
             return run.matrix()
         if kind is ValueType.STRING:
             return run.text()
-        return run.vector(kind)
+        return self.label_cache.run(id(expr), lambda: run.vector(kind))
 
     def range(
         self, query: str | Expr, source: Queryable, start: int, end: int, step: int, limits: Limits = NO_LIMITS
@@ -66,7 +69,7 @@ class Engine:
         if step <= 0:
             raise QueryError("zero or negative query resolution step widths are not accepted. Try a positive integer")
         run = _Run(expr, Times(start, end, step), Reader(source, self.options, Guard(limits)), query)
-        return run.vector(ValueType.MATRIX)
+        return self.label_cache.run((id(expr), step), lambda: run.vector(ValueType.MATRIX))
 
 
 class _Plan(NamedTuple):
@@ -121,7 +124,7 @@ class _Run:
         }
         if isinstance(frame, SparseFrame):
             return SparseResult(frame, **others)
-        return Result(labels=frame.labels, values=frame.values, present=frame.present, **others)
+        return Result(labels=frame.labels.copy(), values=frame.values, present=frame.present, **others)
 
     def text(self) -> Result:
         expr = unwrap(self._expr)
@@ -168,8 +171,15 @@ def _in_order(frame: Vector) -> Vector:
         return frame.relabeled(frame.labels, frame.drops_name, in_order=True)
     if len(frame.labels) < 2:
         return frame
-    order = sorted(range(len(frame.labels)), key=frame.labels.__getitem__)
-    return frame if order == list(range(len(order))) else frame.rows(np.array(order, dtype=np.int64))
+    order = _label_order(frame.labels)
+    return frame if order is None else frame.rows(order)
+
+
+@reusable
+def _label_order(series: list[Labels]) -> Ints | None:
+    """Return the rows sorted by their labels, or None if they are in that order."""
+    order = sorted(range(len(series)), key=series.__getitem__)
+    return None if order == list(range(len(order))) else np.array(order, dtype=np.int64)
 
 
 def _by_row(frame: Vector) -> dict[int, dict[int, Histogram]]:

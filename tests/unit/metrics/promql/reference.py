@@ -2,10 +2,13 @@
 
 import math
 import operator
+import re
 import statistics
+from collections import Counter
 from dataclasses import dataclass, field
 from itertools import pairwise
 
+from sextant.foundation.go.floats import format_float
 from sextant.metrics.promql import parse
 from sextant.metrics.promql.syntax.ast import (
     Aggregation,
@@ -14,11 +17,13 @@ from sextant.metrics.promql.syntax.ast import (
     Cardinality,
     NumberLiteral,
     Paren,
+    StringLiteral,
     Subquery,
     Unary,
     VectorSelector,
 )
-from sextant.prometheus.model.labels import matches_all
+from sextant.metrics.promql.windows.overtime import float_mean, float_sum, quantile
+from sextant.prometheus.model.labels import labels_of, matches_all
 
 LOOKBACK = 300_000
 OPERATORS = {
@@ -54,7 +59,7 @@ class Reference:
         match expr:
             case str():
                 return self.at(parse(expr), time)
-            case NumberLiteral(value=value):
+            case NumberLiteral(value=value) | StringLiteral(value=value):
                 return value
             case Paren(expr=inner):
                 return self.at(inner, time)
@@ -64,7 +69,7 @@ class Reference:
             case VectorSelector():
                 return self.select(expr, self.moved(expr.shift, time))
             case Aggregation():
-                return self.aggregate(expr, self.at(expr.expr, time))
+                return self.aggregate(expr, self.at(expr.expr, time), self.at(expr.parameter, time))
             case Binary():
                 return self.binary(expr, self.at(expr.left, time), self.at(expr.right, time))
             case Call():
@@ -98,6 +103,10 @@ class Reference:
         return found, end
 
     def call(self, expr, time):
+        if expr.function.name == "time":
+            return time / 1000
+        if expr.function.name == "label_replace":
+            return label_replace(self.at(expr.arguments[0], time), *(text.value for text in expr.arguments[1:]))
         windows, end = self.windows(expr.arguments[-1], time)
         length, result = expr.arguments[-1].range, {}
         for labels, samples in windows.items():
@@ -109,22 +118,33 @@ class Reference:
                 result[name] = value
         return result
 
-    def aggregate(self, expr, vector):
+    def aggregate(self, expr, vector, parameter):
         groups = {}
         for labels, value in vector.items():
             key = tuple(
                 pair for pair in labels if (pair[0] in expr.grouping) != expr.is_without and pair[0] != "__name__"
             )
-            groups.setdefault(key, []).append(value)
+            groups.setdefault(key, {})[labels] = value
+        if expr.op in ("topk", "bottomk"):
+            sign, chosen = -1 if expr.op == "topk" else 1, {}
+            for group in groups.values():
+                chosen.update(
+                    sorted(group.items(), key=lambda item: nan_last(sign * item[1]))[: max(int(parameter), 0)]
+                )
+            return chosen
+        if expr.op == "count_values":
+            samples = [(key, format_float(value)) for key, group in groups.items() for value in group.values()]
+            return Counter(labels_of([*key, (parameter, text)]) for key, text in samples)
         functions = {
-            "sum": math.fsum,
-            "avg": statistics.fmean,
-            "min": min,
-            "max": max,
+            "sum": float_sum,
+            "avg": float_mean,
+            "min": lambda values: min(values, key=nan_last),
+            "max": lambda values: min(values, key=lambda value: nan_last(-value)),
             "count": lambda values: float(len(values)),
-            "stddev": statistics.pstdev,
+            "stddev": lambda values: statistics.pstdev(values) if all(map(math.isfinite, values)) else math.nan,
+            "quantile": lambda values: quantile(parameter, values),
         }
-        return {key: functions[expr.op](values) for key, values in groups.items()}
+        return {key: functions[expr.op](list(group.values())) for key, group in groups.items()}
 
     def binary(self, expr, left, right):
         apply = OPERATORS.get(expr.op)
@@ -144,22 +164,7 @@ class Reference:
             if expr.op == "or":
                 return {**left, **{k: v for k, v in right.items() if key(k) not in theirs}}
             return {k: v for k, v in left.items() if (key(k) in theirs) == (expr.op == "and")}
-        if not left or not right:
-            return {}
-        one = {}
-        for labels, value in right.items():
-            if key(labels) in one:
-                raise DuplicateError
-            one[key(labels)] = value
-        result = {}
-        for labels, value in left.items():
-            if key(labels) not in one:
-                continue
-            name = key(labels) if matching.card is Cardinality.ONE_TO_ONE else plain(labels)
-            if name in result:
-                raise DuplicateError
-            result[name] = apply(value, one[key(labels)])
-        return result
+        return join(expr, left, right, key)
 
     def with_scalar(self, expr, left, right):
         vector = left if isinstance(left, dict) else right
@@ -174,6 +179,51 @@ class Reference:
                 raise DuplicateError
             result[plain(labels)] = float(found)
         return result
+
+
+def nan_last(value):
+    return (1, 0) if math.isnan(value) else (0, value)
+
+
+def unique(items, message="same labelset"):
+    if len(dict(items)) < len(items):
+        raise DuplicateError(message)
+    return dict(items)
+
+
+def label_replace(vector, target, replacement, source, pattern):
+    def replaced(labels):
+        match = re.fullmatch(pattern, dict(labels).get(source, ""))
+        return labels_of([*labels, (target, match.expand(replacement.replace("$", "\\")))]) if match else labels
+
+    return unique([(replaced(labels), value) for labels, value in vector.items()])
+
+
+def join(expr, left, right, key):
+    matching = expr.matching
+    direction = -1 if matching.card is Cardinality.ONE_TO_MANY else 1
+    (many, fill_many), (one, fill_one) = [(left, matching.fill_left), (right, matching.fill_right)][::direction]
+    if not (many and one) and fill_many is None and fill_one is None:
+        return {}
+    partners = unique([(key(sample[0]), sample) for sample in one.items()], "found duplicate series")
+    pairs = [(sample, partners.get(key(sample[0]), (key(sample[0]), fill_one))) for sample in many.items()]
+    pairs += [((group, fill_many), partners[group]) for group in partners.keys() - map(key, many)]
+    matched, result = [], []
+    for (labels, value), (one_labels, one_value) in pairs:
+        if value is None or one_value is None:
+            continue
+        operands = (value, one_value)[::direction]
+        found = OPERATORS[expr.op](*operands)
+        is_filter = isinstance(found, bool) and not expr.is_bool
+        name = labels if is_filter else plain(labels)
+        name = labels_of([*name, *((label, dict(one_labels).get(label, "")) for label in matching.include)])
+        if matching.card is Cardinality.ONE_TO_ONE:
+            name = tuple(pair for pair in name if (pair[0] in matching.labels) == matching.is_on)
+        matched.append(((key(labels), matching.card is Cardinality.ONE_TO_ONE or name), None))
+        if found or not is_filter:
+            result.append((name, operands[0] if is_filter else float(found)))
+    unique(matched, "must be explicit" if matching.card is Cardinality.ONE_TO_ONE else "must ensure unique matches")
+    return unique(result)
 
 
 def plain(labels):

@@ -9,9 +9,9 @@ import numpy as np
 
 from sextant.metrics.model.histogram_table import COUNT, HistogramTable
 from sextant.metrics.promql.columns.rates import extrapolation_factors
-from sextant.metrics.promql.columns.reductions import Groups
 from sextant.metrics.promql.columns.windows import ColumnWindows
 from sextant.metrics.promql.values.frames import Bools, Ints
+from sextant.metrics.promql.values.grouping import Groups
 from sextant.prometheus.model.histogram import CounterResetHint
 
 

@@ -1,71 +1,22 @@
 """Vectorized aggregation of float series by group, for all steps at once."""
 
-from collections.abc import Callable, Iterator
-from functools import lru_cache
+from collections.abc import Callable
 from typing import Final
 
 import numpy as np
 
 from sextant.metrics.promql.values.frames import Bools, Floats, Ints, is_full
+from sextant.metrics.promql.values.grouping import Groups
 from sextant.metrics.promql.windows.overtime import float_mean, float_sum
 
 FEW_SAMPLES: Final = 512
-"""The most samples of an instant query that are summed one by one, in Prometheus' order.
+"""The most samples of an instant query that are evaluated one by one, in Prometheus' order.
 
 Rule unit tests compare results to the last bit, so the rounding must match.
 """
-
-
-class Groups:
-    """The groups of an aggregation: the series' row indexes, sorted by group."""
-
-    def __init__(self, ids: Ints, count: int) -> None:
-        self.count = count
-        self.ids = ids
-        self.order = np.argsort(ids, kind="stable")
-        self.sizes = np.bincount(ids, minlength=count)
-        self.starts = np.concatenate(([0], np.cumsum(self.sizes)[:-1]))
-        self._is_sorted = bool((self.order == np.arange(len(ids))).all())
-
-    def sorted(self, values: Floats) -> Floats:
-        return values if self._is_sorted else values[self.order]
-
-    def counts(self, present: Bools) -> Ints:
-        """Return how many series of each group have a sample, by step."""
-        if is_full(present):
-            return self.sizes[:, np.newaxis].repeat(present.shape[1], axis=1)
-        ordered = present if self._is_sorted else present[self.order]
-        counts: Ints = np.add.reduceat(ordered, self.starts, axis=0, dtype=np.int64)
-        return counts
-
-    def members(self) -> Iterator[tuple[Ints, Ints]]:
-        """For each n, yield the aggregation groups that have an n-th series, and the row indexes of those series."""
-        by_size = np.argsort(-self.sizes, kind="stable")
-        largest = int(self.sizes.max(initial=0))
-        for position in range(largest):
-            groups = by_size[: int((self.sizes > position).sum())]
-            yield groups, self.order[self.starts[groups] + position]
-
-
-def groups_of(ids: Ints, count: int) -> Groups:
-    """Return the ``count`` groups of series with the group indexes ``ids``. Small ones are shared between queries."""
-    return _small_groups(ids.tobytes(), count) if len(ids) <= FEW_SAMPLES else Groups(ids, count)
-
-
-@lru_cache(maxsize=64)
-def _small_groups(ids: bytes, count: int) -> Groups:
-    return Groups(np.frombuffer(ids, np.int64), count)
-
-
-def _is_small(values: Floats) -> bool:
-    return values.shape[1] == 1 and values.size <= FEW_SAMPLES
-
-
-def _one_by_one(groups: Groups, values: Floats, present: Bools, reduce: Callable[[list[float]], float]) -> Floats:
-    members: list[list[float]] = [[] for _ in range(groups.count)]
-    for group, value in zip(groups.ids[present[:, 0]].tolist(), values[present].tolist(), strict=True):
-        members[group].append(value)
-    return np.array([reduce(found) if found else 0.0 for found in members]).reshape(-1, 1)
+_MAX_CANCELLATION: Final = 16
+"""A range query's sum is compensated if the magnitudes of its terms add up to more than this many times the sum."""
+_TINY: Final = 2.0**-36
 
 
 def _running_variance(values: list[float]) -> float:
@@ -82,19 +33,56 @@ def sums(groups: Groups, values: Floats, present: Bools) -> Floats:
 
     ``values`` is a matrix of series by steps, and ``present`` masks the cells that have a sample.
     """
-    if _is_small(values):
-        return _one_by_one(groups, values, present, float_sum)
+    totals, rests = _compensated_sums(groups, values, present)
+    return totals if rests is None else _recomputed(totals + rests, groups, values, present, float_sum)
+
+
+def means(groups: Groups, values: Floats, present: Bools) -> Floats:
+    """Return the mean of each aggregation group at each step, also where the sum overflows."""
+    totals, rests = _compensated_sums(groups, values, present)
+    counts = np.maximum(groups.counts(present), 1)
+    result = totals / counts if rests is None else totals / counts + rests / counts
+    return _recomputed(result, groups, values, present, float_mean)
+
+
+def _compensated_sums(groups: Groups, values: Floats, present: Bools) -> tuple[Floats, Floats | None]:
+    """Return the plain sums, and their rounding errors unless those are negligible.
+
+    An instant query always gets them, and is summed in Prometheus' order, as rule unit tests compare to the last bit.
+    An error is NaN if it is unknown: near overflow, and where huge terms cancel out and leave only tiny ones.
+    """
     if not is_full(present):
         values = np.where(present, values, 0.0)
-    with np.errstate(all="ignore"):
-        if groups.count and (values.min(initial=0.0) >= 0 or values.max(initial=0.0) <= 0):
-            plain: Floats = np.add.reduceat(groups.sorted(values), groups.starts, axis=0)
-            return plain
-        total = np.zeros((groups.count, values.shape[1]))
-        rest = np.zeros_like(total)
-        for chosen, rows in groups.members():
-            total[chosen], rest[chosen] = compensated_columns(values[rows], total[chosen], rest[chosen])
-        return np.where(np.isinf(total), total, total + rest)
+    is_instant = values.shape[1] == 1
+
+    def add(terms: Floats) -> Floats:
+        return np.bincount(groups.ids, terms[:, 0])[:, np.newaxis] if is_instant else groups.reduce(np.add, terms)
+
+    if groups.is_distinct:
+        return groups.reduce(np.add, values) + 0.0, None
+    totals, has_negatives = add(values), np.count_nonzero(values < 0)
+    magnitudes = add(np.abs(values)) if has_negatives else totals
+    if not is_instant and not (has_negatives and (magnitudes / _MAX_CANCELLATION > np.abs(totals)).any()):
+        return totals, None
+    # Error-free extraction: adding and subtracting a larger number rounds the terms so that their sum is exact.
+    shifts = (4 * magnitudes).take(groups.ids, axis=0)
+    rounded = (values + shifts) - shifts
+    rests = (add(rounded) - totals) + add(values - rounded)
+    if has_negatives and (is_cancelled := np.abs(totals) < magnitudes * _TINY).any():
+        rests[is_cancelled & groups.any((values != 0) & (np.abs(values) < shifts * _TINY))] = np.nan
+    return totals, np.where(np.isfinite(totals), rests, 0.0)
+
+
+def _recomputed(
+    result: Floats, groups: Groups, values: Floats, present: Bools, reduce: Callable[[list[float]], float]
+) -> Floats:
+    """Compute anew, one by one, the results that are not finite although all their samples are."""
+    is_finite = np.isfinite(result)
+    if not is_full(is_finite):
+        for group, column in np.argwhere(~(is_finite | groups.any(present & ~np.isfinite(values)))).tolist():
+            rows = groups.rows(group)
+            result[group, column] = reduce(values[rows, column][present[rows, column]].tolist())
+    return result
 
 
 def compensated_columns(increment: Floats, total: Floats, rest: Floats) -> tuple[Floats, Floats]:
@@ -108,25 +96,6 @@ def compensated_columns(increment: Floats, total: Floats, rest: Floats) -> tuple
     return new, np.where(np.isinf(new), 0.0, rest + lost)
 
 
-def means(groups: Groups, values: Floats, present: Bools, counts: Ints) -> Floats:
-    if _is_small(values):
-        return _one_by_one(groups, values, present, float_mean)
-    result = sums(groups, values, present) / counts
-    overflown = np.isinf(result)
-    if np.count_nonzero(overflown):
-        for group, column in np.argwhere(overflown).tolist():
-            rows = _rows(groups, group)
-            used = values[rows, column][present[rows, column]]
-            if np.isfinite(used).all():
-                result[group, column] = float_mean(used.tolist())
-    return result
-
-
-def _rows(groups: Groups, group: int) -> Ints:
-    start = groups.starts[group]
-    return groups.order[start : start + groups.sizes[group]]
-
-
 def extremes(groups: Groups, values: Floats, present: Bools, *, is_max: bool) -> Floats:
     """Return the maximum or minimum of each aggregation group at each step.
 
@@ -134,23 +103,20 @@ def extremes(groups: Groups, values: Floats, present: Bools, *, is_max: bool) ->
     """
     if not is_full(present):
         values = np.where(present, values, np.nan)
-    function = np.fmax if is_max else np.fmin
-    result: Floats = function.reduceat(groups.sorted(values), groups.starts, axis=0)
-    return result
+    return groups.reduce(np.fmax if is_max else np.fmin, values)
 
 
-def variances(groups: Groups, values: Floats, present: Bools, counts: Ints) -> Floats:
-    """Return the variance of each aggregation group at each step. Equal values give exactly zero.
-
-    ``present`` masks the ``values`` that are samples, and ``counts`` is their number by group and step.
-    """
-    if _is_small(values):
-        return _one_by_one(groups, values, present, _running_variance)
-    with np.errstate(all="ignore"):
-        distances = values - extremes(groups, values, present, is_max=False)[groups.ids]
-        averages = sums(groups, distances, present) / counts
-        squares = np.where(present, (distances - averages[groups.ids]) ** 2, 0.0)
-        return sums(groups, squares, present) / counts
+def variances(groups: Groups, values: Floats, present: Bools) -> Floats:
+    """Return the variance of each aggregation group at each step. Equal values give exactly zero."""
+    if values.shape[1] == 1 and values.size <= FEW_SAMPLES:
+        members: list[list[float]] = [[] for _ in range(groups.count)]
+        for group, value in zip(groups.ids[present[:, 0]].tolist(), values[present].tolist(), strict=True):
+            members[group].append(value)
+        return np.array([[_running_variance(found) if found else 0.0] for found in members])
+    counts = groups.counts(present)
+    distances = values - extremes(groups, values, present, is_max=False)[groups.ids]
+    averages = sums(groups, distances, present) / counts
+    return sums(groups, (distances - averages[groups.ids]) ** 2, present) / counts
 
 
 def quantiles(groups: Groups, values: Floats, present: Bools, q: Floats) -> Floats:
@@ -159,10 +125,37 @@ def quantiles(groups: Groups, values: Floats, present: Bools, q: Floats) -> Floa
     ``values`` is a matrix of series by steps, and ``present`` masks the cells that have a sample.
     """
     result = np.empty((groups.count, values.shape[1]))
-    for group in range(groups.count):
-        rows = _rows(groups, group)
-        result[group] = column_quantiles(values[rows], present[rows], q)
+    for batch, rows in groups.by_size:
+        shape = (rows.shape[1], -1)  # a column for each group and step
+        is_sample = present[rows.T] & (rows.T >= 0)[:, :, np.newaxis]
+        found = column_quantiles(values[rows.T].reshape(shape), is_sample.reshape(shape), np.tile(q, len(batch)))
+        result[batch] = found.reshape(len(batch), -1)
     return result
+
+
+def smallest(groups: Groups, keys: Floats, present: Bools, k: Ints) -> Bools:
+    """Return a mask of the samples with the ``k`` smallest keys of their group, with a ``k`` for each step.
+
+    NaN ranks last, and ties go to the earlier series.
+    """
+    is_selected, least = present.copy(), k.min()
+    for _, rows in groups.by_size:
+        if rows.shape[1] <= least:
+            continue
+        is_member = rows >= 0
+        is_sample = present[rows] & is_member[:, :, np.newaxis]  # by group, member and step
+        members = np.where(is_sample, keys[rows], np.nan)
+        if k.max() == 1:
+            kth = np.fmin.reduce(members, axis=1, keepdims=True)
+        else:
+            kth = np.sort(members, axis=1)[:, np.clip(k, 1, rows.shape[1]) - 1, np.arange(len(k))][:, np.newaxis]
+        is_better = ~(members >= kth) & ~np.isnan(members)
+        is_tied = is_sample & ~is_better & ((members == kth) | np.isnan(kth))
+        places_left = k - is_better.sum(axis=1, keepdims=True)
+        if (is_tied.sum(axis=1, keepdims=True) > places_left).any():
+            is_tied &= is_tied.cumsum(axis=1) <= places_left
+        is_selected[rows[is_member]] = (is_better | is_tied)[is_member]
+    return is_selected
 
 
 def column_quantiles(values: Floats, present: Bools, q: Floats) -> Floats:

@@ -2,12 +2,13 @@
 
 import math
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 import numpy as np
 
 from sextant.foundation.go.floats import format_float, format_general
-from sextant.metrics.promql.columns.reductions import Groups, extremes, groups_of, means, quantiles, sums, variances
+from sextant.metrics.promql.columns.reductions import extremes, means, quantiles, smallest, sums, variances
 from sextant.metrics.promql.evaluation.histogram_aggregation import aggregate_histograms
 from sextant.metrics.promql.histograms.buckets import describe
 from sextant.metrics.promql.syntax.ast import Aggregation, StringLiteral
@@ -23,46 +24,39 @@ from sextant.metrics.promql.values.frames import (
     Floats,
     Frame,
     Ints,
-    drops_of,
     empty_frame,
-    histograms_of,
 )
-from sextant.metrics.promql.values.grouping import dropping, grouped, keeping
+from sextant.metrics.promql.values.grouping import RESERVED, Groups, grouped, grouping_keys, numbered
+from sextant.metrics.promql.values.histogram_cells import as_objects
 from sextant.prometheus.model.labels import Labels, labels_of
 
-_Reduction = Callable[[Groups, Frame, Ints, Floats | None], Floats]
-_REDUCTIONS: Final[dict[str, _Reduction]] = {
-    "sum": lambda groups, frame, _counts, _q: sums(groups, frame.values, frame.present),
-    "avg": lambda groups, frame, counts, _q: means(groups, frame.values, frame.present, counts),
-    "count": lambda _groups, _frame, counts, _q: counts.astype(np.float64),
-    "group": lambda _groups, _frame, counts, _q: np.ones(counts.shape),
-    "min": lambda groups, frame, _counts, _q: extremes(groups, frame.values, frame.present, is_max=False),
-    "max": lambda groups, frame, _counts, _q: extremes(groups, frame.values, frame.present, is_max=True),
-    "stdvar": lambda groups, frame, counts, _q: variances(groups, frame.values, frame.present, counts),
-    "stddev": lambda groups, frame, counts, _q: np.sqrt(variances(groups, frame.values, frame.present, counts)),
-    "quantile": lambda groups, frame, _counts, q: quantiles(groups, frame.values, frame.present, _required(q)),
+_REDUCTIONS: Final[dict[str, Callable[[Groups, Floats, Bools], Floats]]] = {
+    "sum": sums,
+    "avg": means,
+    "count": lambda groups, _values, present: groups.counts(present).astype(np.float64),
+    "group": lambda groups, values, _present: np.ones((groups.count, values.shape[1])),
+    "min": partial(extremes, is_max=False),
+    "max": partial(extremes, is_max=True),
+    "stdvar": variances,
+    "stddev": lambda groups, values, present: np.sqrt(variances(groups, values, present)),
 }
 _TAKES_HISTOGRAMS: Final = ("sum", "avg", "count", "group")
 
 
-def _required(parameter: Floats | None) -> Floats:
-    assert parameter is not None
-    return parameter
+def _groups(node: Aggregation, frame: Frame) -> tuple[Groups, list[Labels]]:
+    return grouped(grouping_keys(frame.labels, node.grouping, is_without=node.is_without))
 
 
 def aggregate(node: Aggregation, frame: Frame, parameter: Floats | None, notes: Annotations) -> Frame:
     """Evaluate an aggregation such as ``sum`` or ``avg``, reducing each group of ``frame`` to one series.
 
-    ``parameter`` is the operator's scalar parameter at each step, such as the quantile. Annotations are added to
-    ``notes``.
+    ``parameter`` is the quantile at each step, for ``quantile``. Annotations are added to ``notes``.
     """
-    key = dropping(node.grouping) if node.is_without else keeping(node.grouping)
-    if node.op == "quantile":
-        _check_quantile(node, _required(parameter), notes)
+    if parameter is not None:
+        _check_quantile(node, parameter, notes)
     if not frame.labels:
         return frame
-    ids, labels = grouped(frame.labels, key)
-    groups = groups_of(ids, len(labels))
+    groups, labels = _groups(node, frame)
     if frame.histograms is not None and node.op in ("sum", "avg"):
         floats = _reduce(node.op, frame.floats_only(), groups, labels, None)
         return aggregate_histograms(node, frame, groups, floats, notes).without_empty_rows()
@@ -74,17 +68,9 @@ def aggregate(node: Aggregation, frame: Frame, parameter: Floats | None, notes: 
 
 
 def _reduce(op: str, frame: Frame, groups: Groups, labels: list[Labels], parameter: Floats | None) -> Frame:
-    counts = groups.counts(frame.present)
-    values = _REDUCTIONS[op](groups, frame, counts, parameter)
-    return Frame(labels, values, counts > 0, None, _group_drops(frame, groups))
-
-
-def _group_drops(frame: Frame, groups: Groups) -> np.ndarray[tuple[int], np.dtype[np.bool_]] | None:
-    if frame.drops_name is None or not frame.drops_name.any():
-        return None
-    drops = np.zeros(groups.count, dtype=np.bool_)
-    np.logical_or.at(drops, groups.ids, frame.drops_name)
-    return drops
+    reduce = _REDUCTIONS[op] if parameter is None else partial(quantiles, q=parameter)
+    drops = None if frame.drops_name is None else groups.any(frame.drops_name)
+    return Frame(labels, reduce(groups, frame.values, frame.present), groups.any(frame.present), None, drops)
 
 
 def _check_quantile(node: Aggregation, parameter: Floats, notes: Annotations) -> None:
@@ -102,102 +88,68 @@ def count_values(node: Aggregation, frame: Frame) -> Frame:
     name = node.parameter.value
     if not is_label_name(name):
         raise QueryError(f"invalid label name {node.parameter}")
-    key = dropping(node.grouping) if node.is_without else keeping((*node.grouping, name))
-    rows: dict[Labels, Floats] = {}
-    is_histogram = frame.is_histogram
-    histograms = None if frame.histograms is None else histograms_of(frame)
-    for row, labels in enumerate(frame.labels):
-        base = dict(labels)
-        targets: dict[str, Floats] = {}
-        for column in np.flatnonzero(frame.present[row]).tolist():
-            if is_histogram[row, column]:
-                assert histograms is not None
-                text = describe(histograms[row, column])
-            else:
-                text = format_float(float(frame.values[row, column]))
-            if text not in targets:
-                target = key(labels_of({**base, name: text}))
-                targets[text] = rows.setdefault(target, np.zeros(frame.values.shape[1]))
-            targets[text][column] += 1
-    if not rows:
-        return empty_frame(frame.values.shape[1])
-    values = np.stack(list(rows.values()))
-    return Frame(list(rows), values, values > 0)
+    rows, columns = frame.present.nonzero()
+    steps = frame.values.shape[1]
+    if not len(rows):
+        return empty_frame(steps)
+    groups, keys = _groups(node, frame)
+    texts, text_ids = _value_texts(frame)
+    pairs, firsts, pair_ids = np.unique(
+        groups.ids[rows] * len(texts) + text_ids, return_index=True, return_inverse=True
+    )
+    is_dropped = node.is_without and (name in node.grouping or name in RESERVED)
+    order, numbers = firsts.argsort(), dict[Labels, int]()
+    labels = (
+        labels_of({**dict(keys[pair // len(texts)]), name: "" if is_dropped else texts[pair % len(texts)]})
+        for pair in pairs[order].tolist()
+    )
+    targets = numbered(labels, numbers)[order.argsort()][pair_ids]
+    counts = np.bincount(targets * steps + columns, minlength=len(numbers) * steps).reshape(-1, steps)
+    return Frame(list(numbers), counts.astype(np.float64), counts > 0)
+
+
+def _value_texts(frame: Frame) -> tuple[list[str], Ints]:
+    """Return the sample values as label values, and for each sample, row by row, the index of its text."""
+    bits, ids = np.unique(frame.values[frame.present].view(np.int64), return_inverse=True)
+    texts = list(map(format_float, bits.view(np.float64).tolist()))
+    if frame.histograms is not None:
+        is_histogram = frame.is_histogram
+        ids[is_histogram[frame.present]] = len(texts) + np.arange(np.count_nonzero(is_histogram))
+        texts += map(describe, as_objects(frame.histograms[is_histogram]))
+    return texts, ids
 
 
 def choose(node: Aggregation, frame: Frame, parameter: Floats, notes: Annotations) -> Frame:
     """Evaluate ``topk``, ``bottomk`` or ``limitk``, with ``parameter`` as ``k`` at each step.
 
-    The highest-ranked series come first. Annotations are added to ``notes``.
+    In an instant query, the highest-ranked series of a group come first. Annotations are added to ``notes``.
     """
-    if not (np.isnan(parameter) | (parameter >= 1)).any():
+    lowest, highest = float(parameter.min()), float(parameter.max())
+    if highest < 1:
         return empty_frame(frame.values.shape[1])
-    _check_k(parameter)
+    _check_k(lowest, highest)
     if not frame.labels:
         return frame
-    if node.op != "limitk" and frame.is_histogram.any():
-        notes.info(ignored_in_aggregation(node.op), node.span)
-    if node.op != "limitk":
+    if node.op != "limitk" and frame.histograms is not None:
+        if frame.is_histogram.any():
+            notes.info(ignored_in_aggregation(node.op), node.span)
         frame = frame.floats_only()
-    key = dropping(node.grouping) if node.is_without else keeping(node.grouping)
-    ids, labels = grouped(frame.labels, key)
-    order: list[int] = []
-    is_selected = np.zeros_like(frame.present)
-    for group in range(len(labels)):
-        rows = np.flatnonzero(ids == group)
-        if frame.values.shape[1] > 1 and (top_k := _top_k_mask(node.op, frame, rows, parameter)) is not None:
-            is_selected[rows] = top_k
-            order += rows.tolist()
-            continue
-        ranks = _ranks(node.op, frame.values[rows], frame.present[rows])
-        is_selected[rows] = frame.present[rows] & (ranks < np.trunc(parameter))
-        order += rows[np.argsort(ranks[:, 0], kind="stable")].tolist()
-    selected = Frame(frame.labels, frame.values, is_selected, frame.histograms, drops_of(frame))
-    return selected.rows(np.array(order, dtype=np.int64)).without_empty_rows()
+    groups, _ = _groups(node, frame)
+    if groups.is_distinct and lowest >= 1:
+        return frame.without_empty_rows()
+    keys = np.zeros(frame.values.shape) if node.op == "limitk" else frame.values * (-1 if node.op == "topk" else 1)
+    is_selected = smallest(groups, keys, frame.present, parameter.astype(np.int64))
+    selected = Frame(frame.labels, frame.values, is_selected, frame.histograms, frame.drops_name)
+    rows = groups.order[selected.is_used[groups.order]]
+    if len(parameter) == 1 and highest >= 2:
+        rows = rows[np.lexsort((keys[rows, 0], groups.ids[rows]))]
+    return selected.rows(rows)
 
 
-def _check_k(parameter: Floats) -> None:
-    if np.isnan(parameter).any():
+def _check_k(lowest: float, highest: float) -> None:
+    if math.isnan(lowest):
         raise QueryError("Parameter value is NaN")
-    lowest, highest = float(parameter.min()), float(parameter.max())
     if lowest <= -(2.0**63):
         raise QueryError(f"Scalar value {format_general(lowest)} underflows int64")
     if highest >= 2.0**63:
         raise QueryError(f"Scalar value {format_general(highest)} overflows int64")
-
-
-def _top_k_mask(op: str, frame: Frame, rows: Ints, parameter: Floats) -> Bools | None:
-    """Return a mask of the samples among the series ``rows`` that ``topk`` or ``bottomk`` selects, without sorting.
-
-    ``parameter`` is ``k`` at each step. Return None if this fast path does not apply: for ``limitk``, if there are
-    NaNs, or if ``k`` varies or is below 1.
-    """
-    k, values, present = int(parameter[0]), frame.values[rows], frame.present[rows]
-    if op == "limitk" or k < 1 or (parameter != parameter[0]).any():
-        return None
-    keys = np.where(present, values if op == "topk" else -values, -np.inf)
-    if np.isnan(keys).any():
-        return None
-    if k >= len(rows):
-        return present
-    # The k-th largest key at each step. Ties with it are taken in series order until there are k.
-    kth_key = np.partition(keys, len(rows) - k, axis=0)[len(rows) - k]
-    is_better, is_tied = keys > kth_key, present & (keys == kth_key)
-    is_selected: Bools = is_better | (is_tied & (np.cumsum(is_tied, axis=0) <= k - is_better.sum(axis=0)))
-    return is_selected
-
-
-def _ranks(op: str, values: Floats, present: np.ndarray[tuple[int, int], np.dtype[np.bool_]]) -> Ints:
-    """Return the rank of each series at each step for ``op``: ``topk``, ``bottomk`` or ``limitk``.
-
-    ``present`` masks the ``values`` that are samples. NaN ranks last.
-    """
-    if op == "limitk":
-        ranks: Ints = np.where(present, np.cumsum(present, axis=0) - 1, len(values))
-        return ranks
-    keys = np.where(np.isnan(values), np.inf, -values if op == "topk" else values)
-    sort_class = np.where(present, np.isnan(values).astype(np.int8), 2)
-    order = np.lexsort((keys, sort_class), axis=0)
-    sorted_ranks = np.empty_like(order)
-    np.put_along_axis(sorted_ranks, order, np.arange(len(values))[:, np.newaxis], axis=0)
-    return sorted_ranks

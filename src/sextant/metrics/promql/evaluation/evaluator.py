@@ -3,7 +3,6 @@
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
-from itertools import compress
 from typing import ClassVar, Final, TypeAlias
 
 import numpy as np
@@ -62,9 +61,11 @@ from sextant.metrics.promql.values.frames import (
     empty_frame,
     histograms_of,
     merged,
+    nameless,
     stacked,
     without_names,
 )
+from sextant.metrics.promql.values.label_cache import reusable
 from sextant.metrics.promql.values.samples import Samples, from_frame
 from sextant.metrics.promql.values.source import Reader, Selected
 from sextant.metrics.promql.values.sparse import SparseFrame, Vector, compact
@@ -243,7 +244,7 @@ class Evaluator:
         if self._options.removes_names_late:
             drops = np.ones(len(frame.labels), dtype=np.bool_)
             return Frame(frame.labels, frame.values, frame.present, frame.histograms, drops)
-        return merged(Frame(without_names(frame.labels), frame.values, frame.present, frame.histograms))
+        return nameless(frame)
 
     def _vector_without_name(self, frame: Vector) -> Vector:
         """Do the same as ``_without_name`` for a frame that may be sparse."""
@@ -450,7 +451,7 @@ class Evaluator:
         def in_tile(samples: Samples, steps: slice) -> Frame:
             frame = ranges.apply(name, samples, windows.at(steps), self._notes)
             if name in ("rate", "increase"):
-                self._annotate_non_counters(compress(frame.labels, frame.floats_only().is_used.tolist()), windows.span)
+                self._annotate_non_counters(frame.floats_only().without_empty_rows().labels, windows.span)
             return frame
 
         visible = Windows(windows.moments, *windows.reach)
@@ -512,12 +513,12 @@ class Evaluator:
         guard.hold(frame)
         return compact(frame, guard.limits.max_samples), times
 
-    def _annotate_non_counters(self, series: Iterable[Labels], span: Span) -> None:
+    def _annotate_non_counters(self, series: list[Labels], span: Span) -> None:
         """Add a query annotation for each metric of ``series`` that does not look like a counter by its name or type.
 
         ``span`` is the position in the query that the annotation refers to.
         """
-        for name, kind in set(map(_name_and_type, series)):
+        for name, kind in _names_and_types(series):
             if not name:
                 continue
             if self._options.has_type_labels:
@@ -565,7 +566,12 @@ def _absent_over_time(argument: Expr, operands: Sequence[DenseValue], grid: Grid
     return Frame([labels], np.ones((1, len(missing))), missing[np.newaxis, :]).without_empty_rows()
 
 
-def _name_and_type(labels: tuple[tuple[str, str], ...]) -> tuple[str, str]:
+@reusable
+def _names_and_types(series: list[Labels]) -> set[tuple[str, str]]:
+    return set(map(_name_and_type, series))
+
+
+def _name_and_type(labels: Labels) -> tuple[str, str]:
     name = kind = ""
     for label, value in labels:
         if label == "__name__":

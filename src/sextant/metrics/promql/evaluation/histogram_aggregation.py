@@ -4,7 +4,6 @@ import numpy as np
 
 from sextant.metrics.model.histogram_table import BucketSchema, HistogramTable, concatenated
 from sextant.metrics.promql.columns.histogram_tables import GroupSums, group_sums
-from sextant.metrics.promql.columns.reductions import Groups
 from sextant.metrics.promql.evaluation.vector_matching import metric_name
 from sextant.metrics.promql.histograms.arithmetic import HistogramSum, IncompatibleHistogramsError, mean
 from sextant.metrics.promql.histograms.tables import irregular_rows
@@ -23,6 +22,7 @@ from sextant.metrics.promql.values.frames import (
     Objects,
     histograms_of,
 )
+from sextant.metrics.promql.values.grouping import Groups
 from sextant.metrics.promql.values.histogram_cells import HistogramCells
 from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.model.labels import Labels

@@ -11,7 +11,8 @@ import numpy as np
 from sextant.metrics.promql.evaluation.selectors import Lookup
 from sextant.metrics.promql.evaluation.vector_matching import labels_text, metric_name
 from sextant.metrics.promql.syntax.errors import QueryError
-from sextant.metrics.promql.values.frames import RESERVED, Floats, Frame, Objects, drops_of, empty_frame, histograms_of
+from sextant.metrics.promql.values.frames import Floats, Frame, Objects, drops_of, empty_frame, histograms_of
+from sextant.metrics.promql.values.grouping import RESERVED
 from sextant.prometheus.model.labels import NAME, Labels, Matcher, MatchOp, labels_of
 
 IDENTIFYING: Final = ("instance", "job")

@@ -1,6 +1,7 @@
 """PromQL's label functions, such as ``label_replace``, ``label_join`` and ``sort_by_label``."""
 
 import re
+from bisect import bisect_left
 from functools import cmp_to_key
 from typing import Final
 
@@ -9,10 +10,14 @@ import numpy as np
 from sextant.foundation.regex import PatternError, Regex
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.syntax.text import is_label_name
-from sextant.metrics.promql.values.frames import RESERVED, Frame, drops_of, merged
+from sextant.metrics.promql.values.frames import Frame, merged
+from sextant.metrics.promql.values.grouping import RESERVED
+from sextant.metrics.promql.values.label_cache import per_series, stop_caching
 from sextant.prometheus.model.labels import NAME, Labels, Matcher, MatchOp, labels_of
 
 _CHUNK: Final = re.compile(r"[0-9]+|[^0-9]+")
+_MAX_CACHED_VALUE: Final = 256
+"""The length of the longest new label value that the label cache keeps, as it does not weigh them."""
 
 
 def replaced(frame: Frame, target: str, replacement: str, source: str, pattern: str) -> Frame:
@@ -30,18 +35,37 @@ def replaced(frame: Frame, target: str, replacement: str, source: str, pattern: 
         raise QueryError(f"invalid destination label name in label_replace(): {target}")
     if not frame.labels:
         return frame
-    expansions: dict[str, str | None] = {}
-    labels: list[Labels] = []
-    drops = drops_of(frame).copy()
-    for row, old in enumerate(frame.labels):
-        value = next((value for name, value in old if name == source), "")
-        if value not in expansions:
-            expansions[value] = regex.expand(value, replacement)
-        expansion = expansions[value]
-        labels.append(old if expansion is None else labels_of({**dict(old), target: expansion}))
-        if expansion is not None and target == NAME:
-            drops[row] = False
+    labels, drops = _replaced_labels(frame.labels, target, replacement, source, pattern), frame.drops_name
+    if target == NAME and drops is not None and drops.any():
+        drops = drops & np.array([not regex.fullmatch(_value(old, source)) for old in frame.labels])
     return merged(Frame(labels, frame.values, frame.present, frame.histograms, drops))
+
+
+@per_series
+def _replaced_labels(series: list[Labels], target: str, replacement: str, source: str, pattern: str) -> list[Labels]:
+    regex = Regex(pattern, dot_takes_newline=True)
+    values = [_value(labels, source) for labels in series]
+    expansions = {value: regex.expand(value, replacement) for value in set(values)}
+    return [
+        labels if (expansion := expansions[value]) is None else _with_label(labels, target, expansion)
+        for labels, value in zip(series, values, strict=True)
+    ]
+
+
+def _value(labels: Labels, name: str) -> str:
+    for label, value in labels:
+        if label == name:
+            return value
+    return ""
+
+
+def _with_label(labels: Labels, name: str, value: str) -> Labels:
+    """Set a label, or remove it if ``value`` is empty."""
+    if len(value) > _MAX_CACHED_VALUE:
+        stop_caching()
+    start = bisect_left(labels, (name, ""))
+    end = start + (start < len(labels) and labels[start][0] == name)
+    return (*labels[:start], (name, value), *labels[end:]) if value else labels[:start] + labels[end:]
 
 
 def joined(frame: Frame, target: str, separator: str, sources: list[str]) -> Frame:
@@ -56,13 +80,14 @@ def joined(frame: Frame, target: str, separator: str, sources: list[str]) -> Fra
         raise QueryError(f"invalid source label name in label_join(): {invalid_name}")
     if not is_label_name(target):
         raise QueryError(f"invalid destination label name in label_join(): {target}")
-    labels: list[Labels] = []
-    for old in frame.labels:
-        values = dict(old)
-        values[target] = separator.join(values.get(source, "") for source in sources)
-        labels.append(labels_of(values))
-    drops = np.zeros(len(labels), dtype=np.bool_) if target == NAME else drops_of(frame)
+    labels = _joined_labels(frame.labels, target, separator, tuple(sources))
+    drops = None if target == NAME else frame.drops_name
     return merged(Frame(labels, frame.values, frame.present, frame.histograms, drops))
+
+
+@per_series
+def _joined_labels(series: list[Labels], target: str, separator: str, sources: tuple[str, ...]) -> list[Labels]:
+    return [_with_label(old, target, separator.join([_value(old, source) for source in sources])) for old in series]
 
 
 def sorted_by_labels(frame: Frame, names: list[str], *, is_descending: bool) -> Frame:

@@ -22,6 +22,7 @@ from sextant.metrics.promql.syntax.ast import COMPARISONS
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.values.annotations import reconciled_bounds, reset_conflict
 from sextant.metrics.promql.values.frames import Bools, Floats, Objects
+from sextant.metrics.promql.values.histogram_cells import Cells, as_objects, has_histogram
 from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 
 
@@ -86,45 +87,37 @@ def lesser(left: Floats, right: Floats) -> Floats:
 def of_scalars(op: str, left: Floats, right: Floats) -> Floats:
     if op in TRIMS:
         raise QueryError(f"operator {quote(op)} not allowed for Scalar operations")
-    with np.errstate(all="ignore"):
-        result: Floats = (ARITHMETIC.get(op) or _COMPARISONS[op])(left, right).astype(np.float64)
+    result: Floats = (ARITHMETIC.get(op) or _COMPARISONS[op])(left, right).astype(np.float64, copy=False)
     return result
 
 
-def of_floats(op: str, left: Floats, right: Floats) -> Outcome:
-    """Apply a binary operator to two float arrays.
-
-    A comparison returns the left values and a mask of where it holds.
-    """
-    if left.shape != right.shape:
-        left, right = np.broadcast_arrays(left, right)
+def _of_floats(op: str, left: Floats, right: Floats, present: Bools) -> Outcome:
+    """Apply a binary operator to the floats that are ``present``. A comparison keeps the left values where it holds."""
     if op in TRIMS:
-        return Outcome(np.zeros_like(left), np.zeros(left.shape, dtype=np.bool_), None)
-    with np.errstate(all="ignore"):
-        if op in COMPARISONS:
-            return Outcome(left, _COMPARISONS[op](left, right), None)
-        return Outcome(ARITHMETIC[op](left, right), np.ones(left.shape, dtype=np.bool_), None)
+        notes = dict.fromkeys(np.flatnonzero(present.any(axis=0)).tolist(), incompatible(op, 0.0, 0.0))
+        return Outcome(np.zeros(present.shape), np.zeros_like(present), None, notes, present)
+    if op in COMPARISONS:
+        return Outcome(left, _COMPARISONS[op](left, right) & present, None)
+    return Outcome(ARITHMETIC[op](left, right), present, None)
 
 
-def of_operands(op: str, left: "Operand", right: "Operand") -> Outcome:
-    """Apply a binary operator to two matrices of float or histogram samples, wherever both have a sample.
+def of_operands(op: str, left: "Operand", right: "Operand", present: Bools) -> Outcome:
+    """Apply a binary operator to float or histogram samples, wherever both are ``present``.
 
     Only the last annotation of each step is kept.
     """
-    both_present = left.present & right.present
-    outcome = of_floats(op, left.values, right.values)
+    outcome = _of_floats(op, left.values, right.values, present)
     if left.histograms is None and right.histograms is None:
-        if op in TRIMS:
-            notes = dict.fromkeys(np.flatnonzero(both_present.any(axis=0)).tolist(), incompatible(op, 0.0, 0.0))
-            return Outcome(outcome.values, outcome.kept, None, notes, both_present)
-        return Outcome(outcome.values, outcome.kept & both_present, None)
-    values, is_kept = outcome.values.copy(), outcome.kept & both_present
+        return outcome
+    values, is_kept = np.broadcast_to(outcome.values, present.shape).copy(), outcome.kept.copy()
     histograms: Objects = np.full(values.shape, None, dtype=object)
     last_notes: dict[int, Note] = {}
     failed = np.zeros(is_kept.shape, dtype=np.bool_)
-    has_histogram = both_present & (left.has_histogram | right.has_histogram)
-    for row, column in np.argwhere(has_histogram | (both_present if op in TRIMS else has_histogram)).tolist():
-        result, note = of_samples(op, left.sample(row, column), right.sample(row, column))
+    cells = present if op in TRIMS else present & (left.is_histogram | right.is_histogram)
+    for (row, column), *samples in zip(
+        np.argwhere(cells).tolist(), left.samples(cells), right.samples(cells), strict=True
+    ):
+        result, note = of_samples(op, *samples)
         if note is not None:
             last_notes[column] = note
             failed[row, column] = result is None
@@ -138,22 +131,20 @@ def of_operands(op: str, left: "Operand", right: "Operand") -> Outcome:
 
 @dataclass(slots=True)
 class Operand:
-    """One operand of a binary operation, as arrays of series by steps that have the shape of the result."""
+    """One operand of a binary operation: a matrix of series by steps, or a scalar's value at each step."""
 
     values: Floats
-    present: Bools
-    histograms: Objects | None = None
+    histograms: Cells | None = None
 
     @property
-    def has_histogram(self) -> Bools:
-        if self.histograms is None:
-            return np.zeros(self.present.shape, dtype=np.bool_)
-        mask: Bools = self.histograms != None  # noqa: E711 - by element
-        return mask
+    def is_histogram(self) -> Bools:
+        return np.zeros(1, np.bool_) if self.histograms is None else has_histogram(self.histograms)
 
-    def sample(self, row: int, column: int) -> float | Histogram:
-        histogram = None if self.histograms is None else self.histograms[row, column]
-        return histogram if histogram is not None else float(self.values[row, column])
+    def samples(self, cells: Bools) -> list[float | Histogram]:
+        floats: list[float | Histogram] = np.broadcast_to(self.values, cells.shape)[cells].tolist()
+        if self.histograms is None:
+            return floats
+        return [histogram or value for histogram, value in zip(as_objects(self.histograms[cells]), floats, strict=True)]
 
 
 def of_samples(

@@ -1,12 +1,14 @@
 """Vector matching for binary operations between two vectors."""
 
-from collections import defaultdict
 from collections.abc import Mapping
+from dataclasses import replace
+from typing import NamedTuple
 
 import numpy as np
 
 from sextant.foundation.go.quoting import quote
-from sextant.metrics.promql.evaluation.operators import ARITHMETIC, CHANGES_MEANING, Note, Operand, of_operands
+from sextant.metrics.model.arrays import ranges
+from sextant.metrics.promql.evaluation.operators import CHANGES_MEANING, Note, Operand, of_operands
 from sextant.metrics.promql.syntax.ast import SET_OPERATORS, Binary, Cardinality, VectorMatching, label_text
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.values.annotations import Annotations
@@ -15,75 +17,111 @@ from sextant.metrics.promql.values.frames import (
     Floats,
     Frame,
     Ints,
-    Objects,
-    drops_of,
+    coalesced,
     empty_frame,
-    histograms_of,
     is_distinct,
-    is_full,
     merged,
+    nameless,
     stacked,
     without_names,
-    without_reserved,
 )
-from sextant.metrics.promql.values.grouping import Key, dropping, grouped, keeping
-from sextant.prometheus.model.labels import NAME, Labels, labels_of
+from sextant.metrics.promql.values.grouping import RESERVED, Groups, dropping, grouping_keys, keeping, numbered
+from sextant.metrics.promql.values.label_cache import per_series, reusable
+from sextant.prometheus.model.labels import NAME, Labels
 
 _MANY_MATCHES = "multiple matches for labels: many-to-one matching must be explicit (group_left/group_right)"
 _SAME_RESULT = "multiple matches for labels: grouping labels must ensure unique matches"
-_DEFAULT_MATCHING = VectorMatching()
 
 
-def match_key(matching: VectorMatching) -> Key:
-    return keeping(matching.labels) if matching.is_on else dropping(matching.labels)
+class _Matches(NamedTuple):
+    """The match groups of one operand, and the series of the other operand that fall into them."""
+
+    groups: Groups
+    rows: Ints
+    """The series of the other operand that have a match group."""
+    ids: Ints
+    """The match group of each of ``rows``."""
+
+    def any(self, present: Bools, height: int) -> Bools:
+        """Return where each of the other operand's ``height`` series has a match among the samples ``present``."""
+        found = np.zeros((height, present.shape[1]), np.bool_)
+        found[self.rows] = self.groups.any(present).take(self.ids, axis=0)
+        return found
+
+
+class _Join(NamedTuple):
+    """The pairs of series that match, in the order of the "many" side."""
+
+    matches: _Matches
+    partners: Groups
+    """The series of the "one" side by match group and included labels. Those of a group can stand in for each other."""
+    many_rows: Ints
+    partner_ids: Ints
+    many_labels: list[Labels]
+    included: list[Labels]
+    by_match_group: Groups
+    """The pairs, grouped by their match group."""
+
+
+def _signatures(frame: Frame, matching: VectorMatching) -> list[Labels]:
+    if not matching.is_on and not matching.labels:
+        return without_names(frame.labels)
+    return grouping_keys(frame.labels, matching.labels, is_without=not matching.is_on)
+
+
+def _match(signatures: list[Labels], others: list[Labels]) -> _Matches:
+    numbers: dict[Labels, int] = {}
+    groups = Groups(numbered(signatures, numbers), len(numbers))
+    ids = np.array([numbers.get(signature, -1) for signature in others], np.int64)
+    rows = (ids >= 0).nonzero()[0]
+    return _Matches(groups, rows, ids[rows])
+
+
+_match_sets = reusable(_match)
+
+
+@reusable
+def _join(many_labels: list[Labels], many: list[Labels], one: list[Labels], included: list[Labels]) -> _Join:
+    """Pair series by the signatures ``many`` and ``one``. ``included`` has the labels that the latter pass on."""
+    matches = _match(one, many)
+    partners, rows, ids = matches
+    one_rows = partner_ids = ids
+    if not partners.is_distinct:
+        partners = Groups.of(zip(matches.groups.ids.tolist(), included, strict=True))
+        candidates = Groups(matches.groups.ids[partners.firsts], matches.groups.count)
+        counts = candidates.sizes[ids]
+        partner_ids = candidates.order[ranges(candidates.starts[ids], counts)]
+        rows, ids, one_rows = rows.repeat(counts), ids.repeat(counts), partners.firsts[partner_ids]
+    is_matched = np.bincount(ids) > 0
+    by_match_group = Groups(is_matched.cumsum()[ids] - 1, int(np.count_nonzero(is_matched)))
+    labels, included = [many_labels[row] for row in rows.tolist()], [included[row] for row in one_rows.tolist()]
+    return _Join(matches, partners, rows, partner_ids, labels, included, by_match_group)
 
 
 def combine_sets(op: str, left: Frame, right: Frame, matching: VectorMatching) -> Frame:
     """Evaluate ``and``, ``or`` and ``unless``."""
+    count = left.values.shape[1]
     if not left.labels or not right.labels:
         if op == "or":
             return merged((left if left.labels else right).without_empty_rows())
-        return left.without_empty_rows() if op == "unless" else empty_frame(left.values.shape[1])
-    count = left.values.shape[1]
-    match_groups: dict[Labels, int] = {}
-    key = match_key(matching)
-    left_ids, _ = grouped(left.labels, key, match_groups)
-    right_ids, _ = grouped(right.labels, key, match_groups)
-    if op == "or":
-        present = _any_present(left, left_ids, len(match_groups))
-        unmatched_right = Frame(
-            right.labels, right.values, right.present & ~present[right_ids], right.histograms, right.drops_name
-        )
-        return merged(stacked([left.without_empty_rows(), unmatched_right.without_empty_rows()], count))
-    has_match = _any_present(right, right_ids, len(match_groups))[left_ids]
-    is_kept = left.present & (has_match if op == "and" else ~has_match)
-    return Frame(left.labels, left.values, is_kept, left.histograms, left.drops_name).without_empty_rows()
-
-
-def _is_distinct(ids: Ints) -> bool:
-    return len(set(ids.tolist())) == len(ids)
-
-
-def _any_present(frame: Frame, ids: Ints, count: int) -> Bools:
-    present = np.zeros((count, frame.values.shape[1]), dtype=np.bool_)
-    if _is_distinct(ids):
-        present[ids] = frame.present
-    else:
-        np.logical_or.at(present, ids, frame.present)
-    return present
+        return left.without_empty_rows() if op == "unless" else empty_frame(count)
+    filtered, other = (right, left) if op == "or" else (left, right)
+    matches = _match_sets(_signatures(other, matching), _signatures(filtered, matching))
+    has_match = matches.any(other.present, len(filtered.labels))
+    is_kept = filtered.present & (has_match if op == "and" else ~has_match)
+    kept = Frame(filtered.labels, filtered.values, is_kept, filtered.histograms, filtered.drops_name)
+    kept = kept.without_empty_rows()
+    return merged(stacked([left.without_empty_rows(), kept], count)) if op == "or" else kept
 
 
 def combine(node: Binary, left: Frame, right: Frame, notes: Annotations, *, removes_names_late: bool) -> Frame:
     """Evaluate any binary operator between two instant vectors."""
-    assert node.matching is not None
+    matching = node.matching
+    assert matching is not None
     if node.op in SET_OPERATORS:
-        return combine_sets(node.op, left, right, node.matching)
-    is_arithmetic = node.op in ARITHMETIC and left.histograms is None and right.histograms is None
-    if is_arithmetic and node.matching == _DEFAULT_MATCHING:
-        labels = without_names(left.labels)
-        if labels == without_names(right.labels) and is_distinct(labels):  # row n matches row n, and no other
-            present = left.present if is_full(right.present) else left.present & right.present
-            return Frame(labels, ARITHMETIC[node.op](left.values, right.values), present).without_empty_rows()
+        return combine_sets(node.op, left, right, matching)
+    if not (left.labels and right.labels) and matching.fill_left is None and matching.fill_right is None:
+        return empty_frame(left.values.shape[1])
     return VectorOperation(node, notes, removes_names_late=removes_names_late).evaluate(left, right)
 
 
@@ -95,200 +133,121 @@ class VectorOperation:
         self._node = node
         self._matching = node.matching
         self._notes = notes
-        self._removes_names_late = removes_names_late
+        self._drops_name = node.op in CHANGES_MEANING or (node.is_bool and not removes_names_late)
+        self._is_one_to_one = self._matching.card is Cardinality.ONE_TO_ONE
         self._is_swapped = self._matching.card is Cardinality.ONE_TO_MANY
         fills = (self._matching.fill_left, self._matching.fill_right)
+        self._has_fill = fills != (None, None)
         self._fill_many, self._fill_one = fills[::-1] if self._is_swapped else fills
         self._last_notes: dict[int, Note] = {}
-        self._is_matched: Bools = np.zeros((0, 0), dtype=np.bool_)
-        """A mask by match group and step of where a matched pair had a defined result, and so needs no fill value."""
 
     def evaluate(self, left: Frame, right: Frame) -> Frame:
         """Evaluate the operation.
 
         Raises:
-            QueryError: a match is ambiguous, as the "one" side has duplicates.
+            QueryError: a match is ambiguous, or the result has duplicates.
 
         """
-        if not (left.labels and right.labels) and self._fill_many is None and self._fill_one is None:
-            return empty_frame(left.values.shape[1])
-        many_side, one_side = (right, left) if self._is_swapped else (left, right)
-        many_side, one_side = self._mask_one_sided_steps(many_side, one_side)
-        match_groups: dict[Labels, int] = {}
-        key = match_key(self._matching)
-        many_ids, _ = grouped(many_side.labels, key, match_groups)
-        one_ids, _ = grouped(one_side.labels, key, match_groups)
-        self._check_one_side(one_side, one_ids, len(match_groups))
-        one_side, one_ids = self._merge_one_side(one_side, one_ids)
-        count = left.values.shape[1]
-        self._is_matched = np.zeros((len(match_groups), count), dtype=np.bool_)
-        frames = [self._matched(many_side, one_side, many_ids, one_ids)]
-        if self._fill_one is not None:
-            is_unmatched = ~_any_present(one_side, one_ids, len(match_groups))[many_ids]
-            frames.append(self._filled(many_side, many_ids, is_unmatched, is_one_missing=True))
-        if self._fill_many is not None:
-            frames.append(self._filled(one_side, one_ids, ~self._is_matched[one_ids], is_one_missing=False))
-        _add_annotations(self._last_notes, self._notes, self._node)
-        return merged(stacked(frames, count).without_empty_rows())
-
-    def _mask_one_sided_steps(self, many_side: Frame, one_side: Frame) -> tuple[Frame, Frame]:
-        """Mask out, in both operands, the steps at which either has no sample, unless a fill value is set.
-
-        Such steps can produce neither matches nor errors.
-        """
-        if self._fill_many is not None or self._fill_one is not None:
-            return many_side, one_side
-        if many_side.present.all() and one_side.present.all():
-            return many_side, one_side
-        is_used = many_side.present.any(axis=0) & one_side.present.any(axis=0)
-        if is_used.all():
-            return many_side, one_side
-        return (
-            Frame(
-                many_side.labels,
-                many_side.values,
-                many_side.present & is_used,
-                many_side.histograms,
-                many_side.drops_name,
-            ),
-            Frame(
-                one_side.labels, one_side.values, one_side.present & is_used, one_side.histograms, one_side.drops_name
-            ),
+        many, one = (right, left) if self._is_swapped else (left, right)
+        many_keys, one_keys = _signatures(many, self._matching), _signatures(one, self._matching)
+        join = _join(many.labels, many_keys, one_keys, self._included(one.labels))
+        partners = one
+        if not join.matches.groups.is_distinct:
+            if not self._has_fill:  # a step without samples on the other side has neither matches nor errors
+                one = replace(one, present=one.present & many.present.any(axis=0))
+            self._check_one_side(one, join.matches.groups, one_keys)
+            partners = coalesced(one, join.partners)
+        result, is_defined = self._apply_operator(
+            (_operand(many, join.many_rows), _operand(partners, join.partner_ids)),
+            many.present.take(join.many_rows, axis=0) & partners.present.take(join.partner_ids, axis=0),
+            self._result_labels(join.many_labels, join.included),
+            join.by_match_group,
         )
+        frames = [result]
+        if self._fill_one is not None:
+            has_match = join.matches.any(one.present, len(many.labels))
+            frames.append(self._filled(many, many_keys, has_match, is_one_missing=True))
+        if self._fill_many is not None:
+            pair_keys = [many_keys[row] for row in join.many_rows.tolist()]
+            has_match = _match_sets(pair_keys, one_keys).any(is_defined, len(one.labels))
+            frames.append(self._filled(one, one_keys, has_match, is_one_missing=False))
+        _add_annotations(self._last_notes, self._notes, self._node)
+        return merged(stacked(frames, left.values.shape[1]).without_empty_rows())
 
-    def _check_one_side(self, one_side: Frame, ids: Ints, count: int) -> None:
-        if _is_distinct(ids):
+    def _check_one_side(self, one: Frame, groups: Groups, signatures: list[Labels]) -> None:
+        """Raise ``QueryError`` for the first series whose match group already has a sample at the same step."""
+        if not groups.overlap(one.present):
             return
-        counts = np.zeros((count, one_side.values.shape[1]), dtype=np.int64)
-        np.add.at(counts, ids, one_side.present)
-        duplicates = np.argwhere(counts > 1)
-        if not len(duplicates):
-            return
-        group, column = duplicates[np.argmin(duplicates[:, 1])].tolist()
-        rows = [row for row in np.flatnonzero(ids == group).tolist() if one_side.present[row, column]]
-        series = sorted(labels_text(one_side.labels[row]) for row in rows[:2])
-        side = "left" if self._is_swapped else "right"
-        matched = labels_text(match_key(self._matching)(one_side.labels[rows[0]]))
+        column = (groups.counts(one.present) > 1).any(axis=0).argmax()
+        firsts: dict[Labels, int] = {}
+        rows = one.present[:, column].nonzero()[0].tolist()
+        row = next(row for row in rows if firsts.setdefault(signatures[row], row) != row)
+        series = sorted(labels_text(one.labels[duplicate]) for duplicate in (row, firsts[signatures[row]]))
+        side, matched = "left" if self._is_swapped else "right", labels_text(signatures[row])
         raise QueryError(
             f"found duplicate series for the match group {matched} on the {side} hand-side of the operation: "
             f"[{', '.join(series)}];many-to-many matching not allowed: matching labels must be unique on one side"
         )
 
-    def _merge_one_side(self, one_side: Frame, ids: Ints) -> tuple[Frame, Ints]:
-        """Merge the series of a vector match's "one" side that do not overlap in time and give the same result labels.
-
-        ``ids`` is the match group of each series. Return the merged series and their match groups.
-        """
-        if _is_distinct(ids):
-            return one_side, ids
-        included, key = keeping(self._matching.include), match_key(self._matching)
-        stand_ins = [
-            (("", str(group)), *sorted({*included(labels), *key(labels)}))
-            for group, labels in zip(ids.tolist(), one_side.labels, strict=True)
-        ]
-        frame = merged(Frame(stand_ins, one_side.values, one_side.present, one_side.histograms))
-        new_ids = np.fromiter((int(labels[0][1]) for labels in frame.labels), np.int64, len(frame.labels))
-        frame.labels = [labels[1:] for labels in frame.labels]
-        return frame, new_ids
-
-    def _matched(self, many_side: Frame, one_side: Frame, many_ids: Ints, one_ids: Ints) -> Frame:
-        by_id: defaultdict[int, list[int]] = defaultdict(list)
-        for row, group in enumerate(one_ids.tolist()):
-            by_id[group].append(row)
-        rows = [(row, one_row) for row, group in enumerate(many_ids.tolist()) for one_row in by_id.get(group, ())]
-        if not rows:
-            return empty_frame(many_side.values.shape[1])
-        pairs = np.array(rows, dtype=np.int64)
-        operands = [_operand(many_side, pairs[:, 0]), _operand(one_side, pairs[:, 1])]
-        labels = [self._result_labels(many_side.labels[row], one_side.labels[one_row]) for row, one_row in rows]
-        return self._apply_operator(operands, labels, many_ids[pairs[:, 0]])
-
-    def _apply_operator(self, operands: list[Operand], labels: list[Labels], ids: Ints) -> Frame:
+    def _apply_operator(
+        self, operands: tuple[Operand, Operand], present: Bools, labels: list[Labels], match_groups: Groups
+    ) -> tuple[Frame, Bools]:
+        """Return the results for pairs of a "many" and a "one" series, and a mask of where the operator is defined."""
         left, right = operands[::-1] if self._is_swapped else operands
-        outcome = of_operands(self._node.op, left, right)
-        self._last_notes.update(outcome.notes)
-        defined = left.present & right.present
+        outcome = of_operands(self._node.op, left, right, present)
         if outcome.failed is not None:
-            defined &= ~outcome.failed
-        self._check_many_side(ids, defined, labels)
-        if self._fill_many is not None:
-            np.logical_or.at(self._is_matched, ids, defined)
-        drops = np.full(len(labels), self._node.is_bool)
-        if not self._node.is_bool:
-            return Frame(labels, outcome.values, outcome.kept, outcome.histograms, drops)
-        return Frame(labels, outcome.kept.astype(np.float64), defined, None, drops)
+            self._last_notes.update(outcome.notes)
+            present = present & ~outcome.failed
+        self._check_many_side(match_groups, present, labels)
+        if self._node.is_bool:
+            return Frame(
+                labels, outcome.kept.astype(np.float64), present, None, np.ones(len(labels), np.bool_)
+            ), present
+        return Frame(labels, outcome.values, outcome.kept, outcome.histograms), present
 
-    def _check_many_side(self, ids: Ints, present: Bools, labels: list[Labels]) -> None:
-        """Raise ``QueryError`` if a vector match would produce duplicate result series at some step.
-
-        For each matched pair, ``ids`` is its match group, ``present`` the mask of its steps, and ``labels`` its result
-        labels.
-        """
-        if self._matching.card is Cardinality.ONE_TO_ONE:
-            if _has_duplicates(ids, present):
+    def _check_many_side(self, match_groups: Groups, present: Bools, labels: list[Labels]) -> None:
+        """Raise ``QueryError`` if the pairs of a match group, with the result ``labels``, collide at some step."""
+        if self._is_one_to_one:
+            if match_groups.overlap(present):
                 raise QueryError(_MANY_MATCHES)
-            return
-        result_ids: dict[tuple[int, Labels], int] = {}
-        keys = (result_ids.setdefault(key, len(result_ids)) for key in zip(ids.tolist(), labels, strict=True))
-        if _has_duplicates(np.fromiter(keys, np.int64, len(labels)), present):
-            raise QueryError(_SAME_RESULT)
+        elif not match_groups.is_distinct and not is_distinct(labels):
+            results = Groups.of(zip(match_groups.ids.tolist(), labels, strict=True))
+            if results.overlap(present):
+                raise QueryError(_SAME_RESULT)
 
-    def _filled(self, frame: Frame, ids: Ints, is_unmatched: Bools, *, is_one_missing: bool) -> Frame:
-        """Return the results for the unmatched series of one operand, using the fill value for the missing operand.
+    def _filled(self, frame: Frame, signatures: list[Labels], has_match: Bools, *, is_one_missing: bool) -> Frame:
+        """Return the results for the unmatched samples of one operand, using the fill value for the missing operand."""
+        side = Operand(frame.values, frame.histograms)
+        fill = Operand(np.full(frame.values.shape, self._fill_one if is_one_missing else self._fill_many))
+        many, one = (frame.labels, signatures) if is_one_missing else (signatures, frame.labels)
+        operands = (side, fill) if is_one_missing else (fill, side)
+        labels = self._result_labels(many, self._included(one))
+        return self._apply_operator(operands, frame.present & ~has_match, labels, Groups.of(signatures))[0]
 
-        ``is_unmatched`` masks the unmatched samples, and ``ids`` is each series' match group. ``is_one_missing`` tells
-        whether the missing operand is the "one" side.
-        """
-        present = frame.present & is_unmatched
-        side = Operand(frame.values, present, _histogram_objects(frame))
-        fill = self._fill_one if is_one_missing else self._fill_many
-        fill_operand = Operand(np.full(frame.values.shape, fill), present)
-        key = match_key(self._matching)
-        labels = [
-            self._result_labels(labels, key(labels)) if is_one_missing else self._result_labels(key(labels), labels)
-            for labels in frame.labels
-        ]
-        if not present.any():
-            return empty_frame(frame.values.shape[1])
-        return self._apply_operator([side, fill_operand] if is_one_missing else [fill_operand, side], labels, ids)
+    def _included(self, one: list[Labels]) -> list[Labels]:
+        return grouping_keys(one, self._matching.include, is_without=False)
 
-    def _result_labels(self, many_labels: Labels, one_labels: Labels) -> Labels:
-        matching = self._matching
-        drops_now = self._node.is_bool and not self._removes_names_late
-        labels = without_reserved(many_labels) if drops_now or self._node.op in CHANGES_MEANING else many_labels
-        if matching.card is Cardinality.ONE_TO_ONE:
-            matching_names = frozenset(matching.labels)
-            return tuple(pair for pair in labels if (pair[0] in matching_names) == matching.is_on)
-        if not matching.include:
-            return labels
-        values = dict(labels)
-        one_values = dict(one_labels)
-        for name in matching.include:
-            values[name] = one_values.get(name, "")
-        return labels_of(values)
+    def _result_labels(self, many: list[Labels], included: list[Labels]) -> list[Labels]:
+        matching, reserved = self._matching, RESERVED if self._drops_name else frozenset[str]()
+        if matching.include:
+            return _with_included(many, included, reserved.union(matching.include))
+        if self._is_one_to_one and matching.is_on:
+            return keeping(many, frozenset(matching.labels) - reserved)
+        if self._is_one_to_one and matching.labels:
+            return dropping(many, reserved.union(matching.labels))
+        return without_names(many) if self._drops_name else many
 
 
-def _histogram_objects(frame: Frame) -> Objects | None:
-    return None if frame.histograms is None else histograms_of(frame)
+@per_series
+def _with_included(series: list[Labels], included: list[Labels], dropped: frozenset[str]) -> list[Labels]:
+    return [
+        tuple(sorted([*[pair for pair in labels if pair[0] not in dropped], *added]))
+        for labels, added in zip(series, included, strict=True)
+    ]
 
 
 def _operand(frame: Frame, rows: Ints) -> Operand:
-    histograms = None if frame.histograms is None else histograms_of(frame)[rows]
-    if len(rows) == len(frame.labels) and rows.tolist() == list(range(len(rows))):
-        return Operand(frame.values, frame.present, histograms)
-    return Operand(frame.values[rows], frame.present[rows], histograms)
-
-
-def _has_duplicates(ids: Ints, present: Bools) -> bool:
-    """Whether two series of the same match group have a sample at the same step.
-
-    ``ids`` is the group of each series, and ``present`` the mask of samples by series and step.
-    """
-    if _is_distinct(ids):
-        return False
-    counts = np.zeros((int(ids.max()) + 1, present.shape[1]), dtype=np.int64)
-    np.add.at(counts, ids, present)
-    return bool((counts > 1).any())
+    return Operand(frame.values.take(rows, axis=0), None if frame.histograms is None else frame.histograms[rows])
 
 
 def labels_text(labels: Labels) -> str:
@@ -308,27 +267,21 @@ def operate_with_scalar(
 
     ``removes_names_late`` is the ``promql-delayed-name-removal`` feature. Annotations are added to ``notes``.
     """
-    if node.op in ARITHMETIC and frame.histograms is None and not removes_names_late:
-        values = ARITHMETIC[node.op](scalar, frame.values) if is_left else ARITHMETIC[node.op](frame.values, scalar)
-        return merged(Frame(without_names(frame.labels), values, frame.present).without_empty_rows())
-    side = Operand(frame.values, frame.present, _histogram_objects(frame))
-    number = Operand(np.broadcast_to(scalar, frame.values.shape), frame.present)
-    outcome = of_operands(node.op, *((number, side) if is_left else (side, number)))
+    if not frame.labels:
+        return frame
+    side, number = Operand(frame.values, frame.histograms), Operand(scalar)
+    left, right = (number, side) if is_left else (side, number)
+    outcome = of_operands(node.op, left, right, frame.present)
     _add_annotations(outcome.notes, notes, node)
     drops_name = node.op in CHANGES_MEANING or node.is_bool
     values, present, histograms = outcome.values, outcome.kept, outcome.histograms
     if node.is_bool:
-        is_refused = frame.is_histogram
-        values, present, histograms = present.astype(np.float64), frame.present & ~is_refused, None
+        values, present, histograms = present.astype(np.float64), frame.floats_only().present, None
     elif is_left and node.op not in CHANGES_MEANING:
         values = frame.values
-    labels = frame.labels
-    drops = drops_of(frame)
-    if drops_name:
-        labels = labels if removes_names_late else list(map(without_reserved, labels))
-        drops = np.ones_like(drops)
-    result = Frame(labels, values, present, histograms, drops).without_empty_rows()
-    return result if removes_names_late or not drops_name else merged(result)
+    drops = np.ones(len(frame.labels), np.bool_) if drops_name and removes_names_late else frame.drops_name
+    result = Frame(frame.labels, values, present, histograms, drops).without_empty_rows()
+    return nameless(result) if drops_name and not removes_names_late else result
 
 
 def metric_name(labels: Labels) -> str:

@@ -9,13 +9,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.promql.syntax.errors import QueryError
+from sextant.metrics.promql.values.grouping import RESERVED, Groups, grouped
 from sextant.metrics.promql.values.histogram_cells import (
     Cells,
     as_objects,
     concatenated_cells,
     has_histogram,
-    scattered_cells,
 )
+from sextant.metrics.promql.values.label_cache import per_series, reusable
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import NAME, Labels
 
@@ -24,8 +25,6 @@ Bools: TypeAlias = NDArray[np.bool_]
 Ints: TypeAlias = NDArray[np.int64]
 Objects: TypeAlias = NDArray[Any]
 
-RESERVED: Final = frozenset((NAME, "__type__", "__unit__"))
-"""The name, type and unit labels, which are dropped by operations that drop the metric name."""
 SAME_LABELS: Final = "vector cannot contain metrics with the same labelset"
 SHARED_MASK_CELLS: Final = 1 << 16
 _TRUE: Final = np.ones(SHARED_MASK_CELLS, np.bool_)
@@ -101,11 +100,12 @@ class Frame:
         return used
 
     def rows(self, chosen: Ints | Bools) -> "Frame":
-        indexes = np.flatnonzero(chosen) if chosen.dtype == np.bool_ else chosen
+        indexes = chosen.nonzero()[0] if chosen.dtype.kind == "b" else chosen
+        labels = self.labels
         return Frame(
-            [self.labels[index] for index in indexes.tolist()],
-            self.values[indexes],
-            self.present[indexes],
+            [labels[index] for index in indexes.tolist()],
+            self.values.take(indexes, axis=0),
+            self.present.take(indexes, axis=0),
             None if self.histograms is None else self.histograms[indexes],
             None if self.drops_name is None else self.drops_name[indexes],
         )
@@ -115,7 +115,7 @@ class Frame:
         if not self.labels or (self.present.size and is_full(self.present)):
             return self
         used = self.is_used
-        return self if used.all() else self.rows(used)
+        return self if is_full(used) else self.rows(used)
 
     def repeated(self, count: int) -> "Frame":
         """Repeat a result that was evaluated at a single step for ``count`` steps."""
@@ -159,13 +159,24 @@ def drops_of(frame: Frame) -> Bools:
 
 
 def without_reserved(labels: Labels) -> Labels:
-    if labels and labels[0][0] == NAME and not (len(labels) > 1 and labels[1][0].startswith("__")):
-        return labels[1:]
-    return tuple(pair for pair in labels if pair[0] not in RESERVED)
+    if labels and labels[0][0] == NAME:
+        labels = labels[1:]
+    if not labels or labels[0][0] >= "a":  # the reserved names sort before that
+        return labels
+    return tuple([pair for pair in labels if pair[0] not in RESERVED])
 
 
+@per_series
 def without_names(all_labels: list[Labels]) -> list[Labels]:
     return list(map(without_reserved, all_labels))
+
+
+def nameless(frame: Frame) -> Frame:
+    """Drop the reserved labels of distinct series, and merge those that become equal, as ``merged`` does."""
+    labels = without_names(frame.labels)
+    if labels == frame.labels:
+        return frame
+    return merged(Frame(labels, frame.values, frame.present, frame.histograms))
 
 
 def merged(frame: Frame) -> Frame:
@@ -175,27 +186,35 @@ def merged(frame: Frame) -> Frame:
         QueryError: two of them have a sample at the same step.
 
     """
-    if is_distinct(frame.labels):
+    if len(frame.labels) < 2 or is_distinct(frame.labels):
         return frame
-    first: dict[Labels, int] = {}
-    targets = np.fromiter((first.setdefault(labels, len(first)) for labels in frame.labels), np.int64)
-    shape = (len(first), frame.values.shape[1])
-    counts = np.zeros(shape, dtype=np.int64)
-    np.add.at(counts, targets, frame.present)
-    if (counts > 1).any():
+    groups, _ = grouped(frame.labels)
+    if groups.overlap(frame.present):
         raise QueryError(SAME_LABELS)
-    values, histograms = np.zeros(shape), None
-    rows, columns = np.nonzero(frame.present)
-    values[targets[rows], columns] = frame.values[rows, columns]
+    return coalesced(frame, groups)
+
+
+def coalesced(frame: Frame, groups: Groups) -> Frame:
+    """Merge each group's series, which do not overlap in time, into its first."""
+    firsts = groups.firsts
+    result = frame.rows(firsts)
+    later = (firsts[groups.ids] != np.arange(len(groups.ids))).nonzero()[0]
+    rows, columns = frame.present[later].nonzero()
+    rows = later[rows]
+    targets = groups.ids[rows], columns
+    result.values[targets], result.present[targets] = frame.values[rows, columns], True
     if frame.histograms is not None:
-        histograms = scattered_cells(frame.histograms[rows, columns], targets[rows] * shape[1] + columns, shape)
-    drops = np.zeros(len(first), dtype=np.bool_)
-    np.logical_or.at(drops, targets, drops_of(frame))
-    return Frame(list(first), values, counts > 0, histograms, drops)
+        sources = firsts[:, np.newaxis].repeat(frame.values.shape[1], axis=1)
+        sources[targets] = rows
+        result.histograms = frame.histograms[sources, np.arange(sources.shape[1])]
+    if frame.drops_name is not None:
+        result.drops_name = groups.any(frame.drops_name)
+    return result
 
 
+@reusable
 def is_distinct(all_labels: list[Labels]) -> bool:
-    return len(all_labels) < 2 or len(set(all_labels)) == len(all_labels)
+    return len(set(all_labels)) == len(all_labels)
 
 
 def map_histograms(frame: Frame, function: Callable[[Histogram], float]) -> Frame:

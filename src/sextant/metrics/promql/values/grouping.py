@@ -1,40 +1,118 @@
 """Grouping of series by labels, for aggregation and vector matching."""
 
-from collections.abc import Callable, Iterable, Sequence
-from typing import TypeAlias
+from collections.abc import Hashable, Iterable, Sequence
+from functools import cached_property
+from typing import Any, Final, TypeAlias
 
 import numpy as np
+from numpy.typing import NDArray
 
-from sextant.metrics.promql.values.frames import RESERVED, Ints
-from sextant.prometheus.model.labels import Labels
+from sextant.metrics.promql.values.label_cache import per_series, reusable
+from sextant.prometheus.model.labels import NAME, Labels
 
-Key: TypeAlias = Callable[[Labels], Labels]
+_Ints: TypeAlias = NDArray[np.int64]
 
-
-def keeping(names: Iterable[str]) -> Key:
-    """Return a grouping key function that keeps only these labels, as for ``by`` and ``on``."""
-    kept = frozenset(names)
-    if not kept:
-        return lambda _: ()
-    if len(kept) == 1:
-        (only,) = kept
-        return lambda labels: next(((pair,) for pair in labels if pair[0] == only), ())
-    return lambda labels: tuple([pair for pair in labels if pair[0] in kept])
+RESERVED: Final = frozenset((NAME, "__type__", "__unit__"))
+"""The name, type and unit labels, which are dropped by operations that drop the metric name."""
 
 
-def dropping(names: Iterable[str]) -> Key:
-    """Return a grouping key function that drops these labels and the reserved ones, as for ``without``."""
-    gone = RESERVED | frozenset(names)
-    return lambda labels: tuple([pair for pair in labels if pair[0] not in gone])
+class Groups:
+    """A partition of series into ``count`` groups, none of them empty. ``ids`` is the group of each series."""
+
+    def __init__(self, ids: _Ints, count: int) -> None:
+        self.count = count
+        self.ids = ids
+        self.order = ids.argsort(kind="stable")
+        """The series' rows, sorted by group."""
+        self.sizes = np.bincount(ids, minlength=count)
+        self.starts = self.sizes.cumsum() - self.sizes
+        """Where each group begins in ``order``."""
+        self.is_distinct = count == len(ids)
+        """Whether each series is alone in its group."""
+        self._is_sorted = not np.count_nonzero(ids[1:] < ids[:-1])
+
+    @classmethod
+    def of(cls, keys: Iterable[Hashable]) -> "Groups":
+        """Group series with equal keys. Groups are numbered in the order of their first series."""
+        numbers: dict[Hashable, int] = {}
+        return cls(numbered(keys, numbers), len(numbers))
+
+    @property
+    def firsts(self) -> _Ints:
+        """The row of each group's first series."""
+        return self.order[self.starts]
+
+    def rows(self, group: int) -> _Ints:
+        return self.order[self.starts[group] : self.starts[group] + self.sizes[group]]
+
+    @cached_property
+    def by_size(self) -> list[tuple[_Ints, _Ints]]:
+        """Batches of groups of similar size: their indexes, and a matrix of their series' rows, padded with -1."""
+        classes, batches = np.frexp(self.sizes - 1)[1], []
+        for size_class in np.bincount(classes).nonzero()[0].tolist():
+            groups = (classes == size_class).nonzero()[0]
+            sizes = self.sizes[groups, np.newaxis]
+            positions = np.arange(sizes.max())
+            rows = self.order.take(self.starts[groups, np.newaxis] + positions, mode="clip")
+            batches.append((groups, np.where(positions < sizes, rows, -1)))
+        return batches
+
+    def reduce(self, function: np.ufunc, values: NDArray[Any]) -> NDArray[Any]:
+        """Reduce the rows of each group to one. The result may be ``values`` itself."""
+        if not self._is_sorted:
+            values = values.take(self.order, axis=0)
+        if self.is_distinct:
+            return values
+        if self.count * self.sizes.max() == len(self.ids) and values.size > len(values):  # faster on wide rows
+            return np.asarray(function.reduce(values.reshape(self.count, -1, values.shape[1]), axis=1))
+        return function.reduceat(values, self.starts, axis=0)
+
+    def counts(self, present: NDArray[np.bool_]) -> _Ints:
+        """Return how many series of each group have a sample, by step."""
+        if np.count_nonzero(present) == present.size:
+            return self.sizes[:, np.newaxis].repeat(present.shape[1], axis=1)
+        return self.reduce(np.add, present).astype(np.int64, copy=False)
+
+    def any(self, present: NDArray[np.bool_]) -> NDArray[np.bool_]:
+        """Return whether any series of each group has a sample, by step."""
+        if np.count_nonzero(present) == present.size:
+            return present[: self.count].copy()
+        return self.reduce(np.logical_or, present)
+
+    def overlap(self, present: NDArray[np.bool_]) -> bool:
+        """Whether two series of a group have a sample at the same step."""
+        return not self.is_distinct and bool(np.count_nonzero(self.any(present)) < np.count_nonzero(present))
 
 
-def grouped(
-    all_labels: Sequence[Labels], key: Key, known: dict[Labels, int] | None = None
-) -> tuple[Ints, list[Labels]]:
-    """Group series by ``key``. Return each series' group index, and the groups' labels in order of first appearance.
+def numbered(keys: Iterable[Hashable], numbers: dict[Any, int]) -> _Ints:
+    """Return the number of each key in ``numbers``, to which new keys are added."""
+    return np.array([numbers.setdefault(key, len(numbers)) for key in keys], np.int64)
 
-    ``known`` maps group labels to indexes and is updated in place, so that several calls can share one numbering.
-    """
-    groups: dict[Labels, int] = {} if known is None else known
-    ids = [groups.setdefault(key(labels), len(groups)) for labels in all_labels]
-    return np.array(ids, np.int64), list(groups)
+
+@reusable
+def grouped(keys: list[Labels]) -> tuple[Groups, list[Labels]]:
+    """Group series with equal keys. Return the groups and their keys, in the order of their first series."""
+    numbers: dict[Labels, int] = {}
+    return Groups(numbered(keys, numbers), len(numbers)), list(numbers)
+
+
+def grouping_keys(series: list[Labels], names: Sequence[str], *, is_without: bool) -> list[Labels]:
+    """Return each series' labels ``names``, as for ``by`` and ``on``, or else all but those and the reserved ones."""
+    if is_without:
+        return dropping(series, RESERVED.union(names))
+    return keeping(series, frozenset(names)) if names else [()] * len(series)
+
+
+@per_series
+def keeping(series: list[Labels], names: frozenset[str]) -> list[Labels]:
+    return _shared([tuple([pair for pair in labels if pair[0] in names]) for labels in series])
+
+
+@per_series
+def dropping(series: list[Labels], names: frozenset[str]) -> list[Labels]:
+    return [tuple([pair for pair in labels if pair[0] not in names]) for labels in series]
+
+
+def _shared(keys: list[Labels]) -> list[Labels]:
+    """Use one object for equal keys, which saves memory and comparisons."""
+    return list(map(dict[Labels, Labels]().setdefault, keys, keys))
