@@ -18,6 +18,7 @@ from sextant.telemetry.pipeline.graph import Pipelines, StartError
 from sextant.telemetry.pipeline.host import ComponentHost, StatusBoard
 from sextant.telemetry.pipeline.plan import Node
 from sextant.telemetry.reload_state import ReloadState
+from sextant.telemetry.self_telemetry.sampling import LogSampler, SampledLogger
 
 VERSION = "0.166.0"
 """The OpenTelemetry Collector release whose configuration and behaviour this collector follows."""
@@ -41,6 +42,7 @@ class Collector:
         self._gates = dict(gates or {})
         self._started = clock.now()
         self._logger = logging.getLogger("sextant.telemetry")
+        self._sampler = LogSampler(clock)
         self._kept = ReloadState()
         self._extensions: dict[str, RunningExtension] = {}
         self.board = StatusBoard(clock)
@@ -55,11 +57,13 @@ class Collector:
         """
         before = dict(self._extensions)
         changed = self._changed_extensions(config)
-        state = self.pipelines.prepare(config, changed)
+        sampling, self._sampler.config = self._sampler.config, config.service.telemetry.logs.sampling
         try:
+            state = self.pipelines.prepare(config, changed)
             await self._start_extensions(config, changed)
             errors = await self.pipelines.exchange(state)
         except BaseException:
+            self._sampler.config = sampling
             fresh = [item for id_, item in self._extensions.items() if before.get(id_) is not item]
             self._extensions.clear()
             self._extensions.update(before)
@@ -145,7 +149,7 @@ class Collector:
                 (running.component.pipelines_ready if is_ready else running.component.pipelines_not_ready)()
 
     def _host(self, node: Node) -> ComponentHost:
-        logger = logging.getLogger(f"sextant.telemetry.{node.kind}.{node.id}")
+        logger = SampledLogger(f"sextant.telemetry.{node.kind}.{node.id}", self._sampler)
         key = (node.kind, f"{node.id} in {node.pipeline}" if node.pipeline else node.id)
         return ComponentHost(key, self.board, logger, self._on_crash)
 
@@ -161,7 +165,7 @@ class Collector:
         """
         return Settings(
             id=id_,
-            logger=logging.getLogger(f"sextant.telemetry.{kind}.{id_}"),
+            logger=SampledLogger(f"sextant.telemetry.{kind}.{id_}", self._sampler),
             clock=self._clock,
             meter=self._instruments.meter({kind: str(id_)}),
             extensions=ExtensionView(self._extensions),

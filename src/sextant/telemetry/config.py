@@ -49,6 +49,15 @@ class LogProcessor(Config, frozen=True):
     simple: LogProcessing | None = None
 
 
+class LogSampling(Config, frozen=True):
+    """Of the entries with one level and message in a ``tick``, the ``initial`` ones are written, then every nth."""
+
+    enabled: bool = True
+    tick: Duration = Duration(10)
+    initial: int = 10
+    thereafter: int = 100
+
+
 class LogsConfig(Config, frozen=True):
     """How the collector writes its own log."""
 
@@ -57,7 +66,7 @@ class LogsConfig(Config, frozen=True):
     encoding: Literal["console", "json"] = "console"
     disable_caller: bool = False
     disable_stacktrace: bool = False
-    sampling: Any = None
+    sampling: LogSampling | None = LogSampling()
     output_paths: OutputFile[list[str]] = msgspec.field(default_factory=lambda: ["stderr"])
     error_output_paths: OutputFile[list[str]] = msgspec.field(default_factory=lambda: ["stderr"])
     initial_fields: dict[str, Any] = msgspec.field(default_factory=dict)

@@ -15,6 +15,7 @@ from sextant.telemetry.ottl.compiler import Compiler, calculation
 from sextant.telemetry.ottl.context import Context, Expression
 from sextant.telemetry.ottl.functions.replace import fixed_replacer, replace_parts, replace_whole
 from sextant.telemetry.ottl.functions.standard import STANDARD
+from sextant.telemetry.ottl.functions.strings import CONCAT_VALUES
 from sextant.telemetry.ottl.paths.contexts import SENDER, find, owner_of
 from sextant.telemetry.ottl.signature import Environment, Form, Function, Functions, Type
 from sextant.telemetry.ottl.statements import ConditionSequence, Parser, StatementSequence
@@ -43,6 +44,7 @@ _NATIVE_TYPES: Final = {
     signature.FLOAT_LIKE: float,
     signature.BOOL: bool,
     signature.LIST: list,
+    CONCAT_VALUES: list,
 }
 """The type of the values that each parameter type takes as they are."""
 _FORWARDING: Final = {"Coalesce", "Filter", "Find", "MapEach", "MapKeys", "Reduce", "Sort", "When"}

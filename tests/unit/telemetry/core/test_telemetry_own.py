@@ -6,10 +6,11 @@ from pathlib import Path
 import pytest
 
 from sextant.distribution import BUILTIN_FACTORIES
+from sextant.foundation.clock import VirtualClock
 from sextant.foundation.registry import Registry
 from sextant.telemetry.catalog import Catalog
-from sextant.telemetry.collector import dry_run
-from sextant.telemetry.component import Payload, Signal
+from sextant.telemetry.collector import Collector, dry_run
+from sextant.telemetry.component import ComponentID, Payload, Signal
 from sextant.telemetry.config import CollectorConfig
 from sextant.telemetry.config_loader import load_config
 from sextant.telemetry.feature_gates import QUEUE_BATCHES, Gates
@@ -60,3 +61,28 @@ async def test_validation_finds_a_component_in_the_wrong_pipeline() -> None:
 async def test_a_gate_gives_queues_their_batches() -> None:
     config = await loaded("exporters::otlp::endpoint: 127.0.0.1:0", QUEUE_BATCHES)
     assert config.encoded()["exporters"]["otlp"]["sending_queue"]["batch"]["min_size"] == 8192
+
+
+@pytest.mark.parametrize(
+    ("logs", "written"),
+    [
+        ("{level: info}", [*range(10), 109]),
+        ("{sampling: {initial: 2, thereafter: 50}}", [0, 1, 51, 101]),
+        ("{sampling: {initial: 1, thereafter: 0}}", [0]),
+        ("{sampling: {enabled: false}}", [*range(120)]),
+    ],
+)
+async def test_the_log_is_sampled_by_message(logs: str, written: list[int], caplog: pytest.LogCaptureFixture) -> None:
+    clock = VirtualClock()
+    running = Collector(clock, lambda _: None, Instruments())
+    await running.apply(await loaded(f"service::telemetry::logs: {logs}"))
+    loggers = [running.settings("receiver", ComponentID(name)).logger for name in "ab"]
+    for _ in range(2):
+        caplog.clear()
+        for number in range(120):
+            loggers[number % 2].error("line %d failed", number)
+        for text in "xyz":
+            loggers[0].error("%s", text)
+        assert caplog.messages == [*(f"line {number} failed" for number in written), *"xyz"]
+        await clock.advance(10)
+    await running.stop()

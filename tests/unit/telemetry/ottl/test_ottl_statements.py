@@ -108,6 +108,7 @@ CONVERTERS = [
         {"user.name": "smith", "word": "pass123"},
     ),
     ('FNV("pass")', 266877920130663416),
+    ('Format("%v %v %v", [0.0000001, 1234567.0, [0.00001]])', "1e-07 1.234567e+06 [1e-05]"),
     ('Format("%03d-%s", [7, "test"])', "007-test"),
     ('Format("%d %s", ["x"])', "%!d(string=x) %!s(MISSING)"),
     ("Hex(1.0)", "3ff0000000000000"),

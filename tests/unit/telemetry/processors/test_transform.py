@@ -277,3 +277,17 @@ async def test_exponential_histograms_of_different_offsets_become_one() -> None:
     (found,) = await changed(Signal.METRICS, config, {"exponential_histogram": {"data_points": points}})
     merged = {"count": 9, "positive": {"offset": 2, "bucket_counts": [1, 3, 2, 0, 1, 2]}}
     assert found["exponential_histogram"]["data_points"] == [merged]
+
+
+@pytest.mark.parametrize("call", ['attributes("sum", [])', 'attribute_value("sum", "a", ["x", "y"], "z")'])
+async def test_a_summary_is_not_aggregated(call: str, caplog: pytest.LogCaptureFixture) -> None:
+    metric = {"summary": {"data_points": [{"attributes": {"a": value}, "count": 1} for value in "xy"]}}
+    config = f"metric_statements: [{{context: metric, error_mode: ignore, statements: ['aggregate_on_{call}']}}]"
+    assert await changed(Signal.METRICS, config, metric) == [metric]
+    assert "does not support aggregating Summary metrics" in caplog.text
+
+
+async def test_concat_writes_the_items_of_a_list_attribute_as_attribute_values() -> None:
+    config = """log_statements: ['set(log.body, Concat(log.attributes["a"], "|"))']"""
+    (found,) = await changed(Signal.LOGS, config, {"attributes": {"a": ["x", None, b"\x01", 1.5, ["<"]]}})
+    assert found["body"] == 'x||AQ==|1.5|["<"]'

@@ -3,8 +3,9 @@
 from typing import Final
 
 from sextant.foundation.go.durations import format_nanoseconds
+from sextant.foundation.go.floats import format_general
 from sextant.foundation.go.printf import Printer
-from sextant.telemetry.ottl.values import Duration, Time, Value, float_text, raw, rfc3339, to_json, type_name
+from sextant.telemetry.ottl.values import Duration, Time, Value, raw, rfc3339, to_json, type_name
 
 MAX_WIDTH: Final = 10_000
 
@@ -24,7 +25,7 @@ def _plain(value: Value) -> str:
         case bool():
             return "true" if value else "false"
         case float():
-            return float_text(value)
+            return format_general(value)
         case bytes():
             return "[" + " ".join(map(str, value)) + "]"
         case list():

@@ -19,12 +19,13 @@ from sextant.telemetry.ottl.signature import (
     STRING,
     STRING_LIKE,
     Functions,
+    Type,
     declare,
     list_of,
     one_of,
     text_like,
 )
-from sextant.telemetry.ottl.values import Value, type_name
+from sextant.telemetry.ottl.values import Slice, Value, to_text, type_name
 from sextant.telemetry.pdata.charsets import charset_named
 
 TEXTS: Final[Functions] = {}
@@ -39,7 +40,16 @@ def is_match(target: str | None, pattern: Regex) -> bool:
     return target is not None and pattern.search(target)
 
 
-@declare(TEXTS, "Concat", ("values", LIST), ("delimiter", STRING))
+def _concatenated(value: Value) -> Value:
+    """Convert ``Concat``'s list. The items of a list in telemetry are written as ``pcommon.Value.AsString`` does."""
+    items = LIST.convert(value)
+    return [to_text(item) for item in items] if isinstance(value, Slice) else items
+
+
+CONCAT_VALUES: Final = Type(_concatenated)
+
+
+@declare(TEXTS, "Concat", ("values", CONCAT_VALUES), ("delimiter", STRING))
 def concat(values: list[Value], delimiter: str) -> str:
     return delimiter.join(["<nil>" if text is None else text for text in map(text_like, values)])
 

@@ -122,18 +122,21 @@ def _add_counts(target: Any, source: Sequence[int]) -> None:
     target[: len(source)] = [count + more for count, more in zip(target, source, strict=False)]
 
 
-def _points(metric: Any) -> Any:
+def _mergeable_points(metric: Any, editor: str) -> Any:
+    """Return a metric's data points. Those of a summary are refused: relabelled, they would be duplicates."""
     kind = metric.WhichOneof("data")
+    if kind == "summary":
+        raise EvalError(f"{editor} does not support aggregating Summary metrics")
     return () if kind is None else getattr(metric, kind).data_points
 
 
 @declare_builder(AGGREGATION, "aggregate_on_attributes", _FUNCTION, ("attributes", optional(list_of(STRING)), None))
 def build_aggregate_on_attributes(_: Environment, function: Expression, attributes: Expression) -> Getter:
     def run(context: Context) -> None:
-        kept = attributes.get(context)
+        points, kept = _mergeable_points(context.metric, "aggregate_on_attributes"), attributes.get(context)
         if kept is not None:
             names = set(kept)
-            for point in _points(context.metric):
+            for point in points:
                 Map(point.attributes).keep_if(lambda pair: pair.key in names)
         aggregate(context.metric, function.get(context))
 
@@ -153,7 +156,7 @@ def build_aggregate_on_value(
 ) -> Getter:
     def run(context: Context) -> None:
         known = set(values.get(context))
-        for point in _points(context.metric):
+        for point in _mergeable_points(context.metric, "aggregate_on_attribute_value"):
             found = Map(point.attributes).find(attribute.get(context))
             if found is not None and isinstance(get_value(found), str) and raw(get_value(found)) in known:
                 found.string_value = new_value.get(context)
