@@ -1,26 +1,29 @@
 """The expression parser, which compiles expressions to closures that take an environment of variables."""
 
 import operator
-from collections.abc import Callable, Mapping, Sequence
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from sextant.foundation.regex import PatternError, Regex
-from sextant.telemetry.expr.functions import FUNCTIONS, ITEMWISE, METHODS
-from sextant.telemetry.expr.times import arithmetic
+from sextant.foundation.regex import Regex
+from sextant.telemetry.expr import runtime
+from sextant.telemetry.expr.functions import BACKWARDS, FUNCTIONS, ITEMWISE, METHODS
 from sextant.telemetry.expr.tokens import ExprError, Token, tokenize
-from sextant.telemetry.ottl.errors import EvalError
 
 Environment = Mapping[str, Any]
 Evaluate = Callable[[Environment], Any]
+Warn = Callable[[str], None]
 MAX_NESTING: Final = 60
 MAX_CHAINED: Final = 2000
 """The most operators and member accesses in an expression: evaluation recurses, unchecked in compiled code."""
 _ITEM: Final = "#"
 _INDEX: Final = "#index"
 _ACCUMULATOR: Final = "#acc"
-_CALL_ERRORS: Final = (TypeError, AttributeError, LookupError, ValueError, ArithmeticError, EvalError)
+_CHAINED: Final = "#chained"
+_EXACT: Final = 1 << 53
+"""Integers below this cannot overflow a sum, and equal their floats."""
 _BINARY: Final = {
-    "??": 8,
+    "??": 10,
     "||": 1,
     "or": 1,
     "&&": 2,
@@ -37,48 +40,44 @@ _BINARY: Final = {
     "**": 9,
     "^": 9,
 }
-_ORDER: Final[dict[str, Callable[[Any, Any], Any]]] = {
-    "<": operator.lt,
-    "<=": operator.le,
-    ">": operator.gt,
-    ">=": operator.ge,
-    "+": operator.add,
-    "-": operator.sub,
-    "*": operator.mul,
-    "%": operator.mod,
-    "**": operator.pow,
-    "^": operator.pow,
-}
 
 
-def compile_expression(text: str, names: Sequence[str] = ()) -> Evaluate:
+def compile_expression(text: str, names: Sequence[str] = (), warn: Warn | None = None) -> Evaluate:
     """Compile an expression to a function. If ``names`` is given, other variables are rejected.
 
+    With ``warn``, unknown names are reported to it instead: such a variable is nil, and such a function fails.
+
     Raises:
-        ExprError: the expression is invalid. The function raises it too, for data of the wrong type.
+        ExprError: the expression is invalid. It is also the only error that the function raises.
 
     """
-    parser = _Parser(text, names)
-    evaluate = parser.expression()
-    parser.end()
-    return evaluate
+    evaluate = _Parser(text, names, warn).whole()
+    return lambda env: _run(evaluate, env)
 
 
-def compile_condition(text: str, names: Sequence[str] = ()) -> Callable[[Environment], bool]:
-    """Compile an expression that must evaluate to a boolean. If ``names`` is given, other variables are rejected."""
-    evaluate = compile_expression(text, names)
+def compile_condition(text: str, names: Sequence[str] = (), warn: Warn | None = None) -> Callable[[Environment], bool]:
+    """Compile an expression as ``compile_expression`` does. It must give a boolean, or nil for false."""
+    evaluate = _Parser(text, names, warn).whole()
 
-    def run(environment: Environment) -> bool:
-        result = evaluate(environment)
-        if not isinstance(result, bool):
-            raise ExprError(f"expected bool, but got {type(result).__name__}")
-        return result
+    def run(env: Environment) -> bool:
+        result = _run(evaluate, env)
+        return result is not None and _truth(result)
 
     return run
 
 
+def _run(evaluate: Evaluate, env: Environment) -> Any:
+    try:
+        return evaluate(env)
+    except ExprError:
+        raise
+    except Exception as error:  # as Expr recovers from every panic
+        raise ExprError(f"invalid operation: {error}") from error
+
+
 class _Parser:
-    def __init__(self, text: str, names: Sequence[str]) -> None:
+    def __init__(self, text: str, names: Sequence[str], warn: Warn | None) -> None:
+        self._warn = warn
         self._text = text
         self._names = frozenset(names)
         self._tokens = tokenize(text)
@@ -108,9 +107,18 @@ class _Parser:
         found = f"unexpected token {token.text!r}" if token.text else "unexpected end"
         return ExprError(f"{found}, {problem} at {token.offset} in {self._text!r}")
 
-    def end(self) -> None:
+    def _unknown(self, name: str, valid: list[str]) -> None:
+        problem = f"unknown name {name} (valid values: {', '.join(sorted(valid))})"
+        if self._warn is None:
+            raise ExprError(problem)
+        self._warn(f"{problem} in {self._text!r}")
+
+    def whole(self) -> Evaluate:
+        evaluate = self.expression()
+        self._take(";")
         if self._next.kind != "end":
             raise self._fail("expected the end")
+        return evaluate
 
     def expression(self, floor: int = 0) -> Evaluate:
         self._depth += 1
@@ -125,7 +133,7 @@ class _Parser:
             while self._next.kind in {"sign", "name"} and self._next.text in _BINARY:
                 left = self._binary(left)
         if floor == 0 and self._take("?"):
-            first = self.expression()
+            first = left if self._next.text == ":" else self.expression()
             self._expect(":")
             left = _choice(left, first, self.expression())
         self._depth -= 1
@@ -172,42 +180,63 @@ class _Parser:
             inner = self._take("in", "contains", "startsWith", "endsWith", "matches")
             if not inner:
                 raise self._fail('expected "in" or a test of strings after "not"')
-            return _negated(_operation(inner, left, self.expression(5)))
+            return _negated(_operation(inner, left, self._collection() if inner == "in" else self.expression(5)))
+        if sign == "in":
+            return _operation(sign, left, self._collection())
+        if sign in runtime.ORDERINGS:
+            return self._comparisons(sign, left)
         is_power = sign in {"**", "^"}
         return _operation(sign, left, self.expression(_BINARY[sign] + (not is_power)))
+
+    def _collection(self) -> Evaluate:
+        """Parse the right side of ``in``. As in Expr, an array of string literals becomes a map with those keys."""
+        start = self._position
+        items = self.expression(5)
+        shape = "".join(
+            ['"' if token.kind == "string" else token.text for token in self._tokens[start : self._position]]
+        )
+        return _constant(dict.fromkeys(items({}))) if re.fullmatch(r'\["[",]*\]', shape) else items
+
+    def _comparisons(self, sign: str, left: Evaluate) -> Evaluate:
+        """Parse the rest of ``a < b``, or of ``a < b < c``, which means ``a < b && b < c``."""
+        right = self.expression(5)
+        chain = _operation(sign, left, right)
+        while sign := self._take(*runtime.ORDERINGS):
+            self._chain()
+            left, right = right, self.expression(5)
+            chain = _operation("&&", chain, _operation(sign, left, right))
+        return chain
 
     def _unary(self) -> Evaluate:
         if self._take("not", "!"):
             return _negated(self.expression(3))
         if sign := self._take("-", "+"):
-            operand = self.expression(7)
-            return (lambda env: _apply(operator.sub, 0, operand(env), "-")) if sign == "-" else operand
+            operand = self.expression(8)
+            return _arithmetic("*", _constant(-1), operand) if sign == "-" else operand
         return self._postfix(self._primary())
 
     def _postfix(self, value: Evaluate) -> Evaluate:
+        links: list[Evaluate] = []
         while sign := self._take(".", "?.", "["):
             self._chain()
-            if sign == "[":
+            if sign == "?.":
+                links.append(value)
+                value = _variable(_CHAINED)
+            if sign == "[" or (sign == "?." and self._take("[")):
                 value = self._subscript(value)
                 continue
             name = self._name()
-            value = self._call(name, [value]) if self._next.text == "(" else _member(value, _constant(name))
-        return value
+            value = self._call(name, [value]) if self._next.text == "(" else _field(value, name)
+        return _optional([*links, value]) if links else value
 
     def _subscript(self, value: Evaluate) -> Evaluate:
-        if self._take(":"):
-            end = self.expression()
-            self._expect("]")
-            return lambda env: value(env)[: end(env)]
-        start = self.expression()
+        start = _constant(0) if self._next.text == ":" else self.expression()
         if not self._take(":"):
             self._expect("]")
-            return _member(value, start)
-        if self._take("]"):
-            return lambda env: value(env)[start(env) :]
-        end = self.expression()
+            return lambda env: _member(value(env), start(env))
+        end = _constant(_EXACT) if self._next.text == "]" else self.expression()
         self._expect("]")
-        return lambda env: value(env)[start(env) : end(env)]
+        return lambda env: _slice(value(env), start(env), end(env))
 
     def _primary(self) -> Evaluate:
         token = self._next
@@ -237,35 +266,41 @@ class _Parser:
     def _named(self, token: Token) -> Evaluate:
         constants = {"true": True, "false": False, "nil": None, "null": None}
         if token.text in constants:
-            return lambda _: constants[token.text]
+            return _constant(constants[token.text])
         if token.text == "if":
             return self._if()
         if self._next.text == "(":
             return self._call(token.text, [])
         if self._names and token.text not in self._names and token.text not in self._variables:
-            raise ExprError(f"unknown name {token.text} (valid values: {', '.join(sorted(self._names))})")
+            self._unknown(token.text, list(self._names))
         return _variable(token.text)
 
     def _list(self, end: str) -> list[Evaluate]:
         items: list[Evaluate] = []
         while not self._take(end):
-            if items:
-                self._expect(",")
             items.append(self.expression())
+            if self._next.text != end:
+                self._expect(",")
         return items
 
     def _map(self) -> Evaluate:
-        pairs: list[tuple[str, Evaluate]] = []
+        pairs: list[tuple[Evaluate, Evaluate]] = []
         while not self._take("}"):
-            if pairs:
+            pairs.append((self._key(), self.expression()))
+            if self._next.text != "}":
                 self._expect(",")
-            key = self._next
-            if key.kind not in {"name", "string", "number"}:
-                raise self._fail("expected a key")
+        return lambda env: {_string(key(env)): value(env) for key, value in pairs}
+
+    def _key(self) -> Evaluate:
+        if self._next.text == "(":
+            key = self.expression()
+        elif self._next.kind in {"name", "string", "number"}:
+            key = _constant(str(self._next.value))
             self._position += 1
-            self._expect(":")
-            pairs.append((str(key.value), self.expression()))
-        return lambda env: {key: value(env) for key, value in pairs}
+        else:
+            raise self._fail("expected a key")
+        self._expect(":")
+        return key
 
     def _call(self, name: str, first: list[Evaluate]) -> Evaluate:
         self._expect("(")
@@ -274,12 +309,13 @@ class _Parser:
         arguments = first + self._list(")")
         function = FUNCTIONS.get(name) or (METHODS.get(name) if first else None)
         if function is None and name not in self._names:
-            raise ExprError(f"unknown name {name} (valid values: {', '.join(sorted({*FUNCTIONS, *self._names}))})")
+            self._unknown(name, [*FUNCTIONS, *(METHODS if first else self._names)])
 
         def run(env: Environment) -> Any:
+            values = [argument(env) for argument in arguments]
             try:
-                return (function or env[name])(*[argument(env) for argument in arguments])
-            except _CALL_ERRORS as error:
+                return (function or env[name])(*values)
+            except Exception as error:
                 raise ExprError(f"cannot call {name}: {error}") from error
 
         return run
@@ -295,22 +331,23 @@ class _Parser:
         items = piped[0] if piped else self.expression()
         has_predicate = self._next.text != ")" if piped else self._take(",")
         predicate = self._predicate() if has_predicate else operator.itemgetter(_ITEM)
-        extra = [self.expression()] if self._take(",") else []
-        self._expect(")")
+        if self._next.text != ")":
+            self._expect(",")
+        extra = self._list(")")
 
         def run(env: Environment) -> Any:
-            found, arguments = items(env), [argument(env) for argument in extra]
-            if not isinstance(found, list):
-                raise ExprError(f"{name} needs an array")
-            try:
-                if name == "reduce":
-                    return _reduce(found, arguments, predicate, env)
-                results = [predicate({**env, _ITEM: item, _INDEX: index}) for index, item in enumerate(found)]
-                return ITEMWISE[name](found, results, *arguments)
-            except _CALL_ERRORS as error:
-                raise ExprError(f"cannot call {name}: {error}") from error
+            found, arguments = runtime.items_of(items(env)), [argument(env) for argument in extra]
+            if name == "reduce":
+                return _reduce(found, arguments, predicate, env)
+            return ITEMWISE[name](found, _results(found, predicate, env, is_backwards=name in BACKWARDS), *arguments)
 
         return run
+
+
+def _results(items: list[Any], predicate: Evaluate, env: Environment, *, is_backwards: bool) -> Iterator[Any]:
+    for step in range(len(items)):
+        index = len(items) - 1 - step if is_backwards else step
+        yield predicate({**env, _ITEM: items[index], _INDEX: index})
 
 
 def _reduce(items: list[Any], initial: list[Any], predicate: Evaluate, env: Environment) -> Any:
@@ -328,26 +365,36 @@ def _variable(name: str) -> Evaluate:
     return lambda env: env.get(name)
 
 
+def _truth(value: Any) -> bool:
+    return value if isinstance(value, bool) else runtime.expect(bool, value)
+
+
+def _string(value: Any) -> str:
+    return value if isinstance(value, str) else runtime.expect(str, value)
+
+
 def _choice(condition: Evaluate, first: Evaluate, second: Evaluate) -> Evaluate:
-    return lambda env: first(env) if condition(env) else second(env)
+    return lambda env: first(env) if _truth(condition(env)) else second(env)
 
 
 def _negated(value: Evaluate) -> Evaluate:
-    return lambda env: not value(env)
+    return lambda env: not _truth(value(env))
 
 
-def _member(value: Evaluate, key: Evaluate) -> Evaluate:
-    """Compile a member access. Any member of nil is nil."""
+def _field(value: Evaluate, name: str) -> Evaluate:
+    return lambda env: _member(value(env), name)
+
+
+def _optional(links: list[Evaluate]) -> Evaluate:
+    """Compile the parts between the ``?.`` of a chain. Each reads the value of the one before; nil ends the chain."""
 
     def run(env: Environment) -> Any:
-        whole, wanted = value(env), key(env)
-        if whole is None:
-            return None
-        if isinstance(whole, dict):
-            return whole.get(wanted)
-        if isinstance(whole, (list, str)) and isinstance(wanted, int):
-            return whole[wanted] if -len(whole) <= wanted < len(whole) else None
-        raise ExprError(f"cannot fetch {wanted} from {type(whole).__name__}")
+        scope = dict(env)
+        for link in links:
+            scope[_CHAINED] = link(scope)
+            if scope[_CHAINED] is None:
+                break
+        return scope[_CHAINED]
 
     return run
 
@@ -355,50 +402,77 @@ def _member(value: Evaluate, key: Evaluate) -> Evaluate:
 def _operation(sign: str, left: Evaluate, right: Evaluate) -> Evaluate:
     match sign:
         case "and" | "&&":
-            return lambda env: bool(left(env)) and bool(right(env))
+            return lambda env: right(env) if _truth(left(env)) else False
         case "or" | "||":
-            return lambda env: bool(left(env)) or bool(right(env))
+            return lambda env: True if _truth(left(env)) else right(env)
         case "??":
             return lambda env: found if (found := left(env)) is not None else right(env)
         case "==":
-            return lambda env: _same(left(env), right(env))
+            return lambda env: _equal(left(env), right(env))
         case "!=":
-            return lambda env: not _same(left(env), right(env))
+            return lambda env: not _equal(left(env), right(env))
         case "in":
-            return lambda env: _contains(right(env), left(env))
-        case "..":
-            return lambda env: list(range(left(env), min(right(env), left(env) + 100_000) + 1))
-        case "/":
-            return lambda env: _apply(_divide, left(env), right(env), "/")
+            return lambda env: _is_in(left(env), right(env))
         case "matches":
             return _matching(left, right)
         case "contains" | "startsWith" | "endsWith":
             return _string_test(sign, left, right)
         case _:
-            function = _ORDER[sign]
-            return lambda env: _apply(function, left(env), right(env), sign)
+            return _arithmetic(sign, left, right)
 
 
-def _same(left: Any, right: Any) -> bool:
-    return isinstance(left, bool) == isinstance(right, bool) and bool(left == right)
+# The usual operands are handled here, in compiled code, and all others by ``runtime``.
 
 
-def _contains(items: Any, item: Any) -> bool:
-    return isinstance(items, (list, dict)) and item in items
+def _is_exact(value: Any) -> bool:
+    return isinstance(value, float) or (type(value) is int and -_EXACT < value < _EXACT)
 
 
-def _divide(left: float, right: float) -> float:
-    if not right:
-        raise ExprError("integer divide by zero")
-    return left / right
+def _member(whole: Any, key: Any) -> Any:
+    if isinstance(whole, dict) and isinstance(key, str):
+        return whole.get(key)
+    if isinstance(whole, list) and type(key) is int:
+        return whole[key]
+    return runtime.fetch(whole, key)
 
 
-def _apply(function: Callable[[Any, Any], Any], left: Any, right: Any, sign: str) -> Any:
-    try:
-        return function(left, right) if isinstance(left, (str, int, float)) else arithmetic(function, left, right)
-    except (TypeError, OverflowError, ZeroDivisionError) as error:
-        kinds = f"{type(left).__name__} and {type(right).__name__}"
-        raise ExprError(f"invalid operation: {sign} (mismatched types {kinds})") from error
+def _slice(whole: Any, start: Any, end: Any) -> Any:
+    if isinstance(whole, str) and type(start) is int and type(end) is int and whole.isascii():
+        return whole[start:end]
+    return runtime.sliced(whole, start, end)
+
+
+def _equal(left: Any, right: Any) -> bool:
+    if left is None or right is None or isinstance(right, bool):
+        return left is right
+    if isinstance(left, str) or isinstance(right, str) or (_is_exact(left) and _is_exact(right)):
+        return bool(left == right)
+    return runtime.equal(left, right)
+
+
+def _is_in(item: Any, items: Any) -> bool:
+    if isinstance(items, list):
+        return any(_equal(item, candidate) for candidate in items)
+    if isinstance(items, dict):
+        return (item if isinstance(item, str) else runtime.map_key(items, item)) in items
+    if items is not None:
+        raise ExprError(f'operator "in" not defined on {type(items).__name__}')
+    return False
+
+
+def _arithmetic(sign: str, left: Evaluate, right: Evaluate) -> Evaluate:
+    function, takes_strings = runtime.OPERATORS[sign], sign == "+" or sign in runtime.ORDERINGS
+
+    def run(env: Environment) -> Any:
+        first, second = left(env), right(env)
+        if takes_strings and isinstance(first, str) and isinstance(second, str):
+            return function(first, second)
+        if _is_exact(first) and _is_exact(second):
+            result = function(first, second)
+            return result if isinstance(result, bool) or _is_exact(result) else runtime.wrapped(result)
+        return runtime.calculate(sign, first, second)
+
+    return run
 
 
 def _string_test(sign: str, left: Evaluate, right: Evaluate) -> Evaluate:
@@ -406,9 +480,7 @@ def _string_test(sign: str, left: Evaluate, right: Evaluate) -> Evaluate:
 
     def run(env: Environment) -> bool:
         text, part = left(env), right(env)
-        if not isinstance(text, str) or not isinstance(part, str):
-            raise ExprError(f"invalid operation: {sign} needs two strings, but got {type(text).__name__}")
-        return bool(test(text, part))
+        return text is not None and part is not None and bool(test(_string(text), _string(part)))
 
     return run
 
@@ -418,13 +490,10 @@ def _matching(left: Evaluate, right: Evaluate) -> Evaluate:
 
     def run(env: Environment) -> bool:
         text, pattern = left(env), right(env)
-        if not isinstance(text, str) or not isinstance(pattern, str):
-            raise ExprError(f"invalid operation: matches needs two strings, but got {type(text).__name__}")
-        try:
-            if last[0].pattern != pattern:
-                last[0] = Regex(pattern)
-            return last[0].search(text)
-        except PatternError as error:
-            raise ExprError(str(error)) from error
+        if text is None or pattern is None:
+            return False
+        if last[0].pattern != _string(pattern):
+            last[0] = Regex(pattern)
+        return last[0].search(text.decode(errors="replace") if isinstance(text, bytes) else _string(text))
 
     return run

@@ -7,6 +7,7 @@ from datetime import UTC
 from typing import Any, Final
 
 from sextant.foundation.clock import SystemClock
+from sextant.foundation.go import time_layout
 from sextant.foundation.go.durations import parse_nanoseconds
 from sextant.telemetry.expr.tokens import ExprError
 from sextant.telemetry.ottl.errors import EvalError
@@ -27,12 +28,34 @@ _LAYOUTS: Final = (
 
 
 def _date(text: str, layout: str = "", zone: str = "") -> Time:
+    if not all(isinstance(argument, str) for argument in (text, layout, zone)):
+        raise ExprError("expected strings")
     if layout:
         return go_layout(layout).parse(text, zone_named(zone))
     for candidate in _LAYOUTS:
         with contextlib.suppress(EvalError):  # the next layout may fit
             return go_layout(candidate).parse(text, UTC)
     raise ExprError(f"invalid date {text}")
+
+
+def format_time(time: Time, layout: str) -> str:
+    """Format a time in its own zone, like Go's ``Time.Format``."""
+    pieces = time_layout.chunks(layout)
+    pieces[1::2] = [_element(time, chunk) for chunk in pieces[1::2]]
+    return "".join(pieces)
+
+
+def _element(time: Time, chunk: str) -> str:
+    if chunk[0] in ".,":
+        fraction = f"{chunk[0]}{time.nanoseconds % SECOND:09}"[: len(chunk)]
+        return fraction if chunk[1] == "0" else fraction.rstrip("0").rstrip(".,")
+    local = time.local
+    if not local.utcoffset() or (chunk != "MST" and chunk[0] not in "Z-"):
+        return time_layout.format_time(local, chunk)
+    name, offset = f"{local:%Z}", f"{local:%z}"
+    if chunk == "MST":
+        return name if name.isalpha() else offset
+    return offset[:3] + chunk[3:].replace("00", offset[3:5], 1)
 
 
 def arithmetic(function: Callable[[Any, Any], Any], left: Any, right: Any) -> Any:
@@ -58,7 +81,7 @@ FUNCTIONS: Final[dict[str, Callable[..., Any]]] = {
     "now": lambda: Time(int(_CLOCK.now() * SECOND), local_zone()),
     "duration": lambda text: Duration(parse_nanoseconds(text)),
     "date": _date,
-    "timezone": zone_named,
+    "timezone": lambda name: zone_named(str.strip(name)),
 }
 METHODS: Final[dict[str, Callable[..., Any]]] = {
     "Unix": lambda time: time.nanoseconds // SECOND,
@@ -69,6 +92,7 @@ METHODS: Final[dict[str, Callable[..., Any]]] = {
     **{name: operator.attrgetter(f"local.{name.lower()}") for name in ("Month", "Day", "Hour", "Minute", "Second")},
     "Weekday": lambda time: time.local.isoweekday() % 7,
     "YearDay": lambda time: time.local.timetuple().tm_yday,
+    "Format": format_time,
     "In": lambda time, zone: Time(time.nanoseconds, zone),
     "UTC": lambda time: Time(time.nanoseconds),
     "Add": lambda time, duration: arithmetic(operator.add, time, duration),

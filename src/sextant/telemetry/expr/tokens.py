@@ -23,9 +23,10 @@ _SIGNS: Final = (
     *("??", "?.", "==", "!=", "<=", ">=", "&&", "||", "**", ".."),
     *"+-*/%^<>!?:.,()[]{}#|;=",
 )
-_ESCAPES: Final = {"n": "\n", "t": "\t", "r": "\r", "\\": "\\", '"': '"', "'": "'", "`": "`"}
+_ESCAPES: Final = dict(zip("abfnrtv\\\"'`", "\a\b\f\n\r\t\v\\\"'`", strict=True))
+_NUMBER: Final = re.compile(r"0[xX]\w*|\.?\d(?:[eE][+-]|\w|\.(?!\.))*")
 _SKIPPED: Final = re.compile(r"\s+|//[^\n]*|/\*.*?\*/", re.DOTALL)
-_CODE_POINT: Final = re.compile(r"u[0-9a-fA-F]{4}|x[0-9a-fA-F]{2}")
+_CODE_POINT: Final = re.compile(r"u[0-9a-fA-F]{4}|x[0-9a-fA-F]{2}|U00(?:0[0-9a-fA-F]|10)[0-9a-fA-F]{4}|[0-3][0-7]{2}")
 
 
 def tokenize(text: str) -> list[Token]:
@@ -44,11 +45,8 @@ def _next(text: str, start: int) -> tuple[Token, int]:
     char = text[start]
     if char in "\"'`":
         return _string(text, start)
-    if char.isdecimal():
-        end = start
-        while end < len(text) and (text[end].isalnum() or (text[end] == "." and text[end + 1 : end + 2].isdecimal())):
-            end += 1
-        return Token("number", text[start:end], _number(text[start:end]), start), end
+    if number := _NUMBER.match(text, start):
+        return Token("number", number[0], _number(number[0]), start), number.end()
     if char.isalpha() or char in "_$":
         end = start
         while end < len(text) and (text[end].isalnum() or text[end] in "_$"):
@@ -82,7 +80,7 @@ def _string(text: str, start: int) -> tuple[Token, int]:
         if char == "\\" and quote != "`":
             escape = text[position + 1 : position + 2]
             if code := _CODE_POINT.match(text, position + 1):
-                pieces.append(chr(int(code[0][1:], 16)))
+                pieces.append(chr(int(code[0], 8) if code[0].isdecimal() else int(code[0][1:], 16)))
                 position = code.end()
                 continue
             if escape not in _ESCAPES or not escape:

@@ -46,6 +46,27 @@ async def test_entries_become_records_and_a_restart_continues_after_the_cursor(t
     ]
 
 
+async def test_a_failed_write_of_the_cursor_is_retried_without_a_new_entry(tmp_path, caplog):
+    program = tmp_path / "journalctl"
+    program.write_text(f"""#!/bin/sh
+    find {tmp_path}/store -type d -name '*journald*' -exec mkdir {{}}/cursor ';'
+    echo '{{"__CURSOR": "c1", "__REALTIME_TIMESTAMP": "1"}}'
+    exec sleep 600
+    """)
+    program.chmod(0o755)
+    (tmp_path / "store").mkdir()
+    async with collector(f"""
+    extensions: {{file_storage: {{directory: {tmp_path}/store}}}}
+    receivers: {{journald: {{journalctl_path: {program}, storage: file_storage}}}}
+    exporters: {{sink: }}
+    service: {{extensions: [file_storage], pipelines: {{logs: {{receivers: [journald], exporters: [sink]}}}}}}
+    """):
+        await eventually(lambda: "Failed to save the cursor" in caplog.text, 20)
+        (cursor,) = tmp_path.rglob("cursor")
+        cursor.rmdir()
+    assert cursor.read_text() == "c1"
+
+
 def test_filters_become_arguments_that_cannot_be_taken_for_options():
     config = "{units: ['--rotate'], grep: a b, dmesg: true, files: [f], matches: [{B: '1', A: '2'}, {_UID: '0'}]}"
     command = configured("telemetry.receiver", "journald", config)[1].command("")

@@ -169,19 +169,19 @@ def pipeline_of(operators):
     return LogPipeline(as_map(read_document(f"operators: {operators}"))["operators"], logging.getLogger("sextant.test"))
 
 
-def test_an_unexpected_exception_behind_recombine_costs_one_entry(caplog):
+def test_a_failure_behind_recombine_costs_no_entry(caplog):
     pipeline = pipeline_of("""[
         {type: recombine, combine_field: body, is_first_entry: 'true'},
         {type: add, field: attributes.a, value: 'EXPR(body[body:])', if: 'body == "bad"'}]""")
     entries = pipeline.run([Entry(body) for body in ("a", "bad", "b", "bad")], NOW) + pipeline.flush(NOW, is_end=True)
-    assert [entry.body for entry in entries] == ["a", "b"]
-    assert [record.exc_info[0] for record in caplog.records] == [TypeError, TypeError]
+    assert [entry.body for entry in entries] == ["a", "bad", "b", "bad"]
+    assert len(caplog.records) == 2
 
 
-def test_a_failing_expression_of_a_receiver_costs_one_entry(caplog):
+def test_a_failing_expression_of_a_receiver_costs_one_attribute(caplog):
     stamp = Stamp({"n": "EXPR(int(body))"}, {}, logging.getLogger("sextant.test"))
-    assert [entry.attributes for entry in stamp.apply([Entry("1"), Entry("x"), Entry("2")])] == [{"n": 1}, {"n": 2}]
-    assert "Failed to create entry" in caplog.text
+    assert [entry.attributes for entry in stamp.apply([Entry("1"), Entry("x"), Entry("2")])] == [{"n": 1}, {}, {"n": 2}]
+    assert "Failed to set attribute n" in caplog.text
 
 
 def test_values_that_otlp_cannot_hold_become_strings():
@@ -191,7 +191,11 @@ def test_values_that_otlp_cannot_hold_become_strings():
         Entry("fine", {"big": 2**64}, {"\ud800": 1}),
     ]
     records = items(Payload.of(Signal.LOGS, log_records(entries)))
-    assert [record["body"] for record in records] == ["2026-03-05T00:00:00+00:00", {"a": "\ufffd", "b": 1.0}, "fine"]
+    assert [record["body"] for record in records] == [
+        "2026-03-05 00:00:00 +0000 UTC",
+        {"a": "\ufffd", "b": 1.0},
+        "fine",
+    ]
     assert records[2]["attributes"] == {"big": str(2**64)}
 
 

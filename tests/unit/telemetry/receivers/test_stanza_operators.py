@@ -267,7 +267,7 @@ def test_no_fields(text: str) -> None:
         ("[{type: regex_parser, regex: '(a)'}]", "no named capture groups"),
         ("[{type: add, field: attributes.x, value: 'EXPR(1 +)'}]", "failed to compile expression"),
         ("[{type: move, from: body}]", "missing required field 'to'"),
-        ("[{type: noop, extra: 1}]", "extra"),
+        ("[{type: noop, on_error: extra}]", "extra"),
         ("[{type: time_parser, parse_from: body, layout: '%!'}]", "invalid strptime layout"),
     ],
 )

@@ -57,6 +57,8 @@ class FileLog:
         self._matcher = FileMatcher(config.criteria)
         self._splitter = config.splitter()
         self._pipeline = LogPipeline(config.operators, settings.logger)
+        if config.header is not None:
+            LogPipeline(config.header.metadata_operators, settings.logger)  # for its warnings
         self._entries = EntryMaker(config, settings.logger)
         self._header = None if config.header is None else Regex(config.header.pattern)
         self._checkpoints = Checkpoints()
@@ -284,7 +286,7 @@ class FileLog:
             return False
         checkpoint.is_in_header = isinstance(record.body, str) and self._header.search(record.body)
         if checkpoint.is_in_header:
-            operators = LogPipeline(self._config.header.metadata_operators, self._settings.logger)
+            operators = LogPipeline(self._config.header.metadata_operators, self._settings.logger, warns=False)
             for entry in operators.run([Entry(record.body)], self._now()):
                 checkpoint.attributes |= entry.attributes
         return checkpoint.is_in_header

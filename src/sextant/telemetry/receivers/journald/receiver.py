@@ -19,7 +19,7 @@ from sextant.telemetry.interfaces import Storage
 from sextant.telemetry.receivers.journald.config import JournaldConfig
 from sextant.telemetry.receivers.stanza.emitter import LogEmitter
 from sextant.telemetry.receivers.stanza.entry import Entry
-from sextant.telemetry.receivers.stanza.operators.base import template
+from sextant.telemetry.receivers.stanza.expressions import Stamp
 from sextant.telemetry.receivers.stanza.pipeline import LogPipeline
 from sextant.telemetry.reload_state import Handover
 
@@ -37,12 +37,11 @@ class Journald:
         self._settings = settings
         self._sender = LogEmitter(next_[Signal.LOGS], settings, config.retry_on_failure, scope=_SCOPE)
         self._pipeline = LogPipeline(config.operators, settings.logger)
-        self._attributes = {key: template(value) for key, value in config.attributes.items()}
-        self._resource = {key: template(value) for key, value in config.resource.items()}
+        self._stamp = Stamp(config.attributes, config.resource, settings.logger)
         self._tasks = TaskSet(self._on_failure)
         self._turn = asyncio.Lock()
         self._store: Path | None = None
-        self._cursor = self._saved = ""
+        self._cursor = self._saved = self._unsaved = ""
         self._handover = Handover(settings.kept, settings.id, self._follow_from)
 
     async def start(self, host: Host) -> None:
@@ -120,8 +119,7 @@ class Journald:
             message = body.get("MESSAGE")
             if self._config.convert_message_bytes and isinstance(message, list):
                 body["MESSAGE"] = bytes(byte for byte in message if isinstance(byte, int)).decode(errors="replace")
-            entry.attributes |= {key: value(entry) for key, value in self._attributes.items()}
-            entry.resource |= {key: value(entry) for key, value in self._resource.items()}
+            self._stamp.apply([entry])
         except Exception as error:  # noqa: BLE001 - it costs this line only
             self._settings.logger.warning("Failed to parse journal entry", extra={"error": repr(error)})
             return None
@@ -139,11 +137,14 @@ class Journald:
         await self._sender.send(self._pipeline.flush(self._now(), is_end=is_end))
         cursor = self._cursor
         if self._store is not None and cursor != self._saved:
-            self._saved = cursor
             try:
                 await asyncio.to_thread(write_atomic, self._store, cursor)
             except OSError as error:
-                self._settings.logger.warning("Failed to save the cursor", extra={"error": one_sentence(error)})
+                if cursor != self._unsaved:  # every flush retries, but only the first warns
+                    self._settings.logger.warning("Failed to save the cursor", extra={"error": one_sentence(error)})
+                self._unsaved = cursor
+            else:
+                self._saved = cursor
 
     def _now(self) -> int:
         return int(self._settings.clock.now() * 1e9)

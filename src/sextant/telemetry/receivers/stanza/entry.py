@@ -12,8 +12,8 @@ MAY_READ_ENVIRONMENT: Final = ContextVar("may_read_environment", default=True)
 
 False applies to the task that sets it and the tasks that it starts.
 """
-_MAX_DEPTH: Final = 900
-"""Compiled code has no recursion limit of its own."""
+_MAX_DEPTH: Final = 200
+"""Copies share what is nested deeper, where no operator's field reaches, so copying never overflows the stack."""
 
 
 @dataclass(init=False, slots=True)
@@ -93,7 +93,7 @@ class Entry:
 def copy_of(value: Any, depth: int = 0) -> Any:
     """Return a deep copy of a field's value."""
     if depth > _MAX_DEPTH:
-        raise RecursionError(f"a value is nested more than {_MAX_DEPTH} levels deep")
+        return value
     if isinstance(value, dict):
         return {key: copy_of(item, depth + 1) for key, item in value.items()}
     if isinstance(value, list):
@@ -101,5 +101,5 @@ def copy_of(value: Any, depth: int = 0) -> Any:
     return value
 
 
-def _variable(name: str) -> str:
-    return os.environ.get(name, "") if MAY_READ_ENVIRONMENT.get() else ""
+def _variable(name: str | None) -> str:
+    return os.environ.get("" if name is None else name, "") if MAY_READ_ENVIRONMENT.get() else ""

@@ -5,8 +5,10 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from sextant.telemetry.expr.language import compile_condition, compile_expression
+from sextant.telemetry.expr.runtime import to_string
 from sextant.telemetry.expr.tokens import ExprError
 from sextant.telemetry.receivers.stanza.entry import NAMES, Entry, copy_of
+from sextant.telemetry.receivers.stanza.tolerance import tolerate, tolerated
 
 
 def condition(text: str) -> Callable[[dict[str, Any]], bool]:
@@ -17,7 +19,7 @@ def condition(text: str) -> Callable[[dict[str, Any]], bool]:
 
     """
     try:
-        return compile_condition(text, NAMES)
+        return compile_condition(text, NAMES, tolerate)
     except ExprError as error:
         raise ValueError(f"failed to compile expression '{text}': {error}") from error
 
@@ -42,37 +44,42 @@ def template(value: Any) -> Callable[[Entry], Any]:
         if not found:
             break
         end = _closing(after)
+        if end < 0:
+            tolerate(f"an unclosed expression is taken as text: {found}{after}")
+            parts.append(_constant(found + after))
+            break
         parts.append(_computed(after[:end]))
         rest = after[end + 1 :]
     if len(parts) == 1:
         return parts[0]
-    return lambda entry: "".join([str(part(entry)) for part in parts])
+    return lambda entry: "".join([to_string(part(entry)) for part in parts])
 
 
 class Stamp:
     """Adds a receiver's configured ``attributes`` and ``resource`` to its entries."""
 
     def __init__(self, attributes: Mapping[str, Any], resource: Mapping[str, Any], logger: logging.Logger) -> None:
-        self._attributes = [(key, template(value)) for key, value in attributes.items()]
-        self._resource = [(key, template(value)) for key, value in resource.items()]
+        with tolerated() as mistakes:
+            self._attributes = [(key, template(value)) for key, value in attributes.items()]
+            self._resource = [(key, template(value)) for key, value in resource.items()]
+        for mistake in mistakes:
+            logger.warning("%s", mistake)
         self._logger = logger
 
     def apply(self, entries: list[Entry]) -> list[Entry]:
-        """Change the entries and return them. As upstream, one for which an expression fails is logged and left out."""
-        if not self._attributes and not self._resource:
-            return entries
-        stamped: list[Entry] = []
-        for entry in entries:
+        """Change the entries and return them all. An attribute whose expression fails is logged and left out."""
+        if self._attributes or self._resource:
+            for entry in entries:
+                self._set(entry.attributes, self._attributes, entry)
+                self._set(entry.resource, self._resource, entry)
+        return entries
+
+    def _set(self, target: dict[str, Any], values: list[tuple[str, Callable[[Entry], Any]]], entry: Entry) -> None:
+        for key, value in values:
             try:
-                for key, value in self._attributes:
-                    entry.attributes[key] = value(entry)
-                for key, value in self._resource:
-                    entry.resource[key] = value(entry)
-            except Exception as error:  # noqa: BLE001 - whatever it is, the other entries go on
-                self._logger.error("Failed to create entry: %s", error)  # noqa: TRY400 - it says what happened
-            else:
-                stamped.append(entry)
-        return stamped
+                target[key] = value(entry)
+            except ExprError as error:
+                self._logger.error("Failed to set attribute %s: %s", key, error)  # noqa: TRY400 - it says what happened
 
 
 def _constant(text: str) -> Callable[[Entry], Any]:
@@ -81,21 +88,23 @@ def _constant(text: str) -> Callable[[Entry], Any]:
 
 def _computed(text: str) -> Callable[[Entry], Any]:
     try:
-        evaluate = compile_expression(text, NAMES)
+        evaluate = compile_expression(text, NAMES, tolerate)
     except ExprError as error:
         raise ValueError(f"failed to compile expression '{text}': {error}") from error
     return lambda entry: copy_of(evaluate(entry.environment()))
 
 
 def _closing(text: str) -> int:
-    depth, quote = 0, ""
+    """Return the index of the first unmatched ``)`` outside string literals, or -1."""
+    depth, quote, is_escaped = 0, "", False
     for index, char in enumerate(text):
         if quote:
-            quote = "" if char == quote and text[index - 1] != "\\" else quote
-        elif char in "'\"":
+            quote = "" if char == quote and not is_escaped else quote
+            is_escaped = char == "\\" and quote != "`" and not is_escaped
+        elif char in "'\"`":
             quote = char
         elif char == ")" and not depth:
             return index
         else:
             depth += {"(": 1, ")": -1}.get(char, 0)
-    raise ValueError(f"found unclosed expression in EXPR({text}")
+    return -1

@@ -15,12 +15,13 @@ MISSING: Final[Any] = object()
 class Field:
     """A reference to a field of an entry. Setting it creates missing parent maps."""
 
-    __slots__ = ("_root", "keys", "root")
+    __slots__ = ("_root", "_text", "keys", "root")
 
     def __init__(self, root: str, keys: tuple[str, ...] = ()) -> None:
         self.root = root
         self.keys = keys
         self._root = _ROOTS.index(root)
+        self._text = root + "".join([f'["{key}"]' if "." in key else f".{key}" for key in keys])
 
     @classmethod
     def parse(cls, text: str) -> "Field":
@@ -44,7 +45,7 @@ class Field:
         return cls(root, tuple(keys))
 
     def __str__(self) -> str:
-        return self.root + "".join([f'["{key}"]' if "." in key else f".{key}" for key in self.keys])
+        return self._text
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Field) and (self.root, self.keys) == (other.root, other.keys)

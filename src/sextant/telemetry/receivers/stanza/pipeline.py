@@ -1,8 +1,8 @@
 """The stanza pipeline: a chain or graph of operators."""
 
 import logging
-from collections import Counter
 from collections.abc import Iterable, Sequence
+from graphlib import CycleError, TopologicalSorter
 from typing import Any, Final
 
 from sextant.telemetry.confmap.decoding import DecodingError, InvalidError, decode
@@ -29,6 +29,7 @@ from sextant.telemetry.receivers.stanza.operators.self_log import SelfLog
 from sextant.telemetry.receivers.stanza.operators.standard import PARSERS
 from sextant.telemetry.receivers.stanza.operators.syslog_parser import SyslogParser
 from sextant.telemetry.receivers.stanza.operators.transformers import CHANGES
+from sextant.telemetry.receivers.stanza.tolerance import tolerated
 
 _TYPES: Final[dict[str, tuple[Any, Any]]] = {
     **PARSERS,
@@ -59,43 +60,24 @@ class _Collector(Operator):
 class LogPipeline:
     """Sends entries through operators, each to the next unless its ``output`` names others.
 
+    Mistakes that otelcol ignores are logged as warnings if ``warns``.
+
     Raises:
         ValueError: an operator is unknown or wrongly configured, or an output does not exist or leads back.
 
     """
 
-    def __init__(self, operators: Sequence[Any], logger: logging.Logger) -> None:
+    def __init__(self, operators: Sequence[Any], logger: logging.Logger, *, warns: bool = True) -> None:
         self._end = _Collector(logger)
-        self._operators = [_built(index, raw, logger) for index, raw in enumerate(operators)]
+        built: list[Operator] = []
+        for index, raw in enumerate(operators):
+            with tolerated() as mistakes:
+                built.append(_built(index, raw, logger))
+            if warns and mistakes:
+                logger.warning("operators[%d] (%s): %s", index, built[index].name, "; ".join(mistakes))
         self._start = Operator(OperatorConfig(), logger)
-        self._start.outputs = self._operators[:1] or [self._end]
-        names = Counter(operator.name for operator in self._operators)
-        seen: Counter[str] = Counter()
-        for operator in self._operators:
-            # as upstream: further ones of a type without an id get numbers
-            seen[operator.name] += 1
-            if names[operator.name] > 1 and seen[operator.name] > 1:
-                operator.name = f"{operator.name}{seen[operator.name] - 1}"
-        by_name: dict[str, Operator] = {operator.name: operator for operator in self._operators}
-        by_name[self._end.name] = self._end
-        for index, operator in enumerate(self._operators):
-            following = self._operators[index + 1 : index + 2] or [self._end]
-            wanted = operator.output_names
-            if isinstance(operator, Router):
-                operator.by_name = by_name
-                targets = [name for _, _, names_ in operator.routes for name in names_]
-                self._check(operator, targets, by_name, index)
-                continue
-            self._check(operator, wanted, by_name, index)
-            operator.outputs = [by_name[name] for name in wanted] if wanted else list(following)
-
-    def _check(self, operator: Operator, names: Iterable[str], by_name: dict[str, Operator], index: int) -> None:
-        for name in names:
-            if name not in by_name:
-                raise ValueError(f"operator '{operator.name}' wants output '{name}', which does not exist")
-            target = by_name[name]
-            if target is not self._end and self._operators.index(target) <= index:
-                raise ValueError(f"operator '{operator.name}' has a circular dependency: output '{name}' is before it")
+        self._start.outputs = built[:1] or [self._end]
+        self._operators = _connected(built, self._end)
 
     def run(self, entries: Iterable[Entry], now: int) -> list[Entry]:
         """Run entries through the pipeline and return the output. Some operators buffer entries."""
@@ -115,6 +97,38 @@ class LogPipeline:
     def _taken(self) -> list[Entry]:
         entries, self._end.entries = self._end.entries, []
         return entries
+
+
+def _connected(operators: list[Operator], end: Operator) -> list[Operator]:
+    """Connect the operators, and return them in an order in which each precedes its outputs."""
+    by_name = {end.name: end} | _by_name(operators)
+    graph: dict[Operator, list[Operator]] = {}
+    for index, operator in enumerate(operators):
+        wanted = operator.output_names
+        if isinstance(operator, Router):
+            operator.by_name = by_name
+            wanted = [name for _, _, names in operator.routes for name in names]
+        for name in wanted:
+            if name not in by_name:
+                raise ValueError(f"operator '{operator.name}' wants output '{name}', which does not exist")
+        operator.outputs = [by_name[name] for name in wanted] or operators[index + 1 : index + 2] or [end]
+        graph[operator] = operator.outputs
+    try:
+        return list(TopologicalSorter(graph).static_order())[::-1]
+    except CycleError as error:
+        cycle = " -> ".join([member.name for member in error.args[1][::-1]])
+        raise ValueError(f"operators have a circular dependency: {cycle}") from error
+
+
+def _by_name(operators: list[Operator]) -> dict[str, Operator]:
+    """Index the operators by name. As upstream, a repeated name gets the lowest free number appended."""
+    by_name = {operator.name: operator for operator in reversed(operators)}
+    for operator in operators:
+        name, number = operator.name, 0
+        while by_name.setdefault(operator.name, operator) is not operator:
+            number += 1
+            operator.name = f"{name}{number}"
+    return by_name
 
 
 def _built(index: int, raw: Any, logger: logging.Logger) -> Operator:

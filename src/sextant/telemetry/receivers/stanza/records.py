@@ -7,7 +7,7 @@ from librt.strings import BytesWriter
 from mypy_extensions import i64
 from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 
-from sextant.telemetry.ottl.values import Time
+from sextant.telemetry.expr.runtime import to_string
 from sextant.telemetry.pdata.wire_writer import (
     field_size,
     write_any_value,
@@ -55,7 +55,7 @@ def encode_logs(entries: list[Entry], scope: str = "") -> bytes:
     for entry in entries:
         try:
             request.add(entry)
-        except ValueError:
+        except (ValueError, TypeError):
             request.add(_sanitized(entry))
     return request.encoded()
 
@@ -178,4 +178,4 @@ def _plain(value: Any) -> Any:
         return [_plain(item) for item in value]
     if value is None or isinstance(value, (str, int, float, bytes)):
         return value
-    return sanitize_value(value.local.isoformat() if isinstance(value, Time) else str(value))
+    return sanitize_value(to_string(value))

@@ -64,7 +64,9 @@ class LayoutReader:
     def read(self, value: Any, now: int) -> int:
         """Return the Unix nanoseconds of a text. ``now`` supplies a missing year. Raises ``ValueError``."""
         if not isinstance(value, str):
-            raise ValueError(f"type {type(value).__name__} cannot be parsed as a time")  # noqa: TRY004 - data, not code
+            if isinstance(value, bytes):
+                return self.read(value.decode(), now)
+            raise ValueError(f"type {type(value).__name__} cannot be parsed as a time")
         last = self._last
         if last is not None and (last.now is None or last.now == now):
             within = last.nanoseconds_in(value)
@@ -144,6 +146,13 @@ def with_year(time: Time, now: int) -> int:
     return time.nanoseconds if time.nanoseconds > 0 else in_current_year(time, now).nanoseconds
 
 
+def read_native(value: Any, now: int) -> int:
+    """Return the Unix nanoseconds of a time that an expression made. Raises ``ValueError``."""
+    if isinstance(value, Time):
+        return with_year(value, now)
+    raise ValueError(f"native time.Time field required, but found type {type(value).__name__}")
+
+
 def by_epoch(layout: str) -> ReadTime:
     """Return a parser for epoch times: ``s``, ``ms``, ``us``, ``ns``, ``s.ms``, ``s.us`` or ``s.ns``.
 
@@ -162,9 +171,11 @@ def by_epoch(layout: str) -> ReadTime:
             value = f"{value:.{digits}f}" if digits else str(int(value))
         elif isinstance(value, int):
             value = f"{value}.0" if digits else str(value)
-        whole, dot, fraction = str(value).strip().partition(".")
-        if bool(dot) != bool(digits) or not whole.lstrip("-").isdecimal() or (digits and not fraction.isdecimal()):
+        whole, dot, fraction = str(value).partition(".")
+        if bool(dot) != bool(digits) or not whole.lstrip("+-").isdecimal() or (digits and not fraction.isdecimal()):
             raise ValueError(f"invalid value '{value}' for layout '{layout}'")
+        if len(whole) > 18 and abs(int(whole)) >> 63:
+            raise ValueError(f"value '{value}' is out of range")
         if not digits:
             return int(whole) * _EPOCHS[layout]
         return int(whole) * _SECOND + int(fraction.ljust(digits, "0")[:digits].ljust(9, "0"))

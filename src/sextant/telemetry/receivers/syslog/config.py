@@ -97,11 +97,11 @@ class SyslogConfig(SyslogSettings, frozen=True):
         is_framed = self.enable_octet_counting or self.non_transparent_framing_trailer is not None
         if self.tcp is None and is_framed:
             raise ValueError("octet_counting and non_transparent_framing is not compatible with UDP")
-        self.pipeline(logging.getLogger(__name__))
+        self.pipeline(logging.getLogger(__name__), warns=False)
         for value in (*self.attributes.values(), *self.resource.values()):
             template(value)
 
-    def pipeline(self, logger: logging.Logger) -> LogPipeline:
+    def pipeline(self, logger: logging.Logger, *, warns: bool = True) -> LogPipeline:
         """Build the operator pipeline: the syslog parser, followed by the configured operators.
 
         Raises:
@@ -113,4 +113,6 @@ class SyslogConfig(SyslogSettings, frozen=True):
             for name in SyslogSettings.__struct_fields__
             if getattr(self, name) not in (None, "", False, 0)
         }
-        return LogPipeline([{"type": "syslog_parser", "on_error": self.on_error, **own}, *self.operators], logger)
+        return LogPipeline(
+            [{"type": "syslog_parser", "on_error": self.on_error, **own}, *self.operators], logger, warns=warns
+        )

@@ -24,7 +24,8 @@ class Operator:
         self.output_names = config.output
         self.outputs: list[Operator] = []
         self.logger = logger
-        self._on_error = config.on_error
+        self._error_level = logging.DEBUG if config.on_error.endswith("quiet") else logging.ERROR
+        self._sends_failed = config.on_error.startswith("send")
         self._condition = condition(config.if_) if config.if_ else None
 
     def process(self, entry: Entry, now: int) -> None:
@@ -32,7 +33,7 @@ class Operator:
         try:
             if self.applies(entry):
                 entry = self.change(entry, now)
-        except (OperatorError, ValueError, ArithmeticError, RecursionError) as error:
+        except Exception as error:  # noqa: BLE001 - whatever it is, on_error decides
             self.fail(entry, now, error)
         else:
             self.send(entry, now)
@@ -60,7 +61,7 @@ class Operator:
             outputs[0].process(entry, now)
 
     def send_alone(self, entry: Entry, now: int) -> None:
-        """Send an entry, and drop it if an operator raises an unexpected exception, so that no other is affected."""
+        """Send an entry. If an overridden ``process`` lets an exception escape, no other entry is affected."""
         try:
             self.send(entry, now)
         except Exception:
@@ -69,10 +70,14 @@ class Operator:
 
     def fail(self, entry: Entry, now: int, error: Exception) -> None:
         """Handle a failed entry according to ``on_error``."""
-        level = logging.DEBUG if self._on_error.endswith("quiet") else logging.ERROR
-        self.logger.log(level, "Failed to process entry: operator %s: %s", self.name, error)
-        if self._on_error.startswith("send"):
+        if self.survives(error):
             self.send(entry, now)
+
+    def survives(self, error: Exception) -> bool:
+        """Log an entry's failure, and return whether ``on_error`` sends it on. Only a written line is formatted."""
+        if self.logger.isEnabledFor(self._error_level):
+            self.logger.log(self._error_level, "Failed to process entry: operator %s: %s", self.name, error)
+        return self._sends_failed
 
     def flush(self, now: int, *, is_end: bool = False) -> None:
         """Emit the buffered entries that have timed out, or all of them if ``is_end`` (at shutdown)."""

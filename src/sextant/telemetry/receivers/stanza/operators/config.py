@@ -9,17 +9,18 @@ from typing import Any, Final, Literal
 import msgspec
 
 from sextant.foundation.regex import PatternError, Regex
-from sextant.telemetry.component import Config, Duration
+from sextant.telemetry.component import Duration
 from sextant.telemetry.receivers.stanza.expressions import condition, template
 from sextant.telemetry.receivers.stanza.fields import Field, RootableField
 from sextant.telemetry.receivers.stanza.sizes import ByteSize
+from sextant.telemetry.receivers.stanza.tolerance import TolerantConfig, tolerate
 
 _ANSI: Final = r"\x1B\[[\x30-\x3F]*[\x20-\x2F]*[\x40-\x7E]"
 _CLOSED: Final = RootableField("body", ("",))
 """Stands for a field that was not configured."""
 
 
-class OperatorConfig(Config, frozen=True):
+class OperatorConfig(TolerantConfig, frozen=True):
     """Settings common to all stanza operators.
 
     ``output`` names the downstream operators, and defaults to the next one in the list.
@@ -35,7 +36,7 @@ class OperatorConfig(Config, frozen=True):
     def prepared(cls, raw: Mapping[str, Any]) -> dict[str, Any]:
         """Accept a single ``output`` in place of a list."""
         output = raw.get("output")
-        return {**raw, "output": [output]} if isinstance(output, str) else dict(raw)
+        return super().prepared({**raw, "output": [output]} if output and isinstance(output, str) else raw)
 
     def __post_init__(self) -> None:
         if self.if_:
@@ -61,6 +62,8 @@ class AddConfig(OperatorConfig, frozen=True):
         super().__post_init__()
         _required(self.field, "field")
         template(self.value)
+        if self.value is None:
+            tolerate("'value' is missing, so every entry fails")
 
 
 class FieldConfig(OperatorConfig, frozen=True):
@@ -71,6 +74,12 @@ class FieldConfig(OperatorConfig, frozen=True):
     def __post_init__(self) -> None:
         super().__post_init__()
         _required(self.field, "field")
+
+
+class SanitizeConfig(FieldConfig, frozen=True):
+    """Configuration of ``sanitize_utf8``, whose field defaults to the body."""
+
+    field: RootableField = RootableField("body")
 
 
 class FromToConfig(OperatorConfig, frozen=True):
@@ -148,20 +157,17 @@ class FilterConfig(OperatorConfig, frozen=True):
             raise ValueError("drop_ratio must be a number between 0 and 1")
 
 
-class Route(Config, frozen=True):
+class Route(TolerantConfig, frozen=True):
     """A route of the ``router`` operator: entries that match ``expr`` go to ``output``."""
 
     expr: str = ""
     output: list[str] = msgspec.field(default_factory=list)
     attributes: dict[str, str] = msgspec.field(default_factory=dict)
 
-    @classmethod
-    def prepared(cls, raw: Mapping[str, Any]) -> dict[str, Any]:
-        """Accept a single ``output`` in place of a list."""
-        return OperatorConfig.prepared(raw)
-
     def __post_init__(self) -> None:
         condition(self.expr)
+        if not self.output:
+            tolerate(f"the route {self.expr!r} has no output, so it drops its entries")
         for value in self.attributes.values():
             template(value)
 
@@ -176,7 +182,7 @@ class RouterConfig(OperatorConfig, frozen=True):
     def prepared(cls, raw: Mapping[str, Any]) -> dict[str, Any]:
         """Accept a single ``default`` in place of a list."""
         default = raw.get("default")
-        return {**super().prepared(raw), **({"default": [default]} if isinstance(default, str) else {})}
+        return {**super().prepared(raw), **({"default": [default]} if default and isinstance(default, str) else {})}
 
 
 class RecombineConfig(OperatorConfig, frozen=True):

@@ -37,6 +37,8 @@ class Container(ParserOperator):
         super().__init__(config, logger)
         self._format: str = config.format
         self._reads_path = config.add_metadata_from_filepath
+        self._is_docker = False
+        """The format of the last entry."""
         self._path = ""
         self._metadata: dict[str, Any] | None = None
         """What ``_path``, the last entry's, says of its container."""
@@ -59,10 +61,10 @@ class Container(ParserOperator):
             applies = self.applies(entry)
             if applies:
                 entry = self.change(entry, now)
-        except (OperatorError, ValueError) as error:
+        except Exception as error:  # noqa: BLE001 - whatever it is, on_error decides
             self.fail(entry, now, error)
             return
-        tag = entry.attributes.get("logtag") if applies else None
+        tag = entry.attributes.get("logtag") if applies and not self._is_docker else None
         if tag is None:
             self.send(entry, now)
         else:
@@ -70,7 +72,8 @@ class Container(ParserOperator):
 
     def parse(self, value: Any) -> Any:
         text = text_of(value, "container logs")
-        if self._format == "docker" or (not self._format and text.startswith("{")):
+        self._is_docker = self._format == "docker" or (not self._format and text.startswith("{"))
+        if self._is_docker:
             try:
                 found = parse_json(text)
             except (ValueError, RecursionError) as error:
@@ -79,21 +82,21 @@ class Container(ParserOperator):
                 raise OperatorError("failed to process the docker log: it is no object")
             return found
         parts = text.split(" ", 3)
-        if len(parts) < 3 or not parts[0] or parts[1] not in {"stdout", "stderr"}:
+        if len(parts) < 3 or parts[1] not in {"stdout", "stderr"}:
             raise OperatorError("failed to detect a valid container log format")
         return {"time": parts[0], "stream": parts[1], "logtag": parts[2], "log": parts[3] if len(parts) > 3 else ""}
 
     def finish(self, entry: Entry, now: int) -> None:
         attributes = entry.attributes
-        for name in ("time", "log", "stream"):
-            if name not in attributes:
-                raise OperatorError(f"move: field {name} does not exist")
         try:
-            entry.time = self._time.read(attributes.pop("time"), now)
+            entry.time = self._time.read(attributes.get("time"), now)
+            del attributes["time"]
+            entry.body = attributes.pop("log")
+            attributes["log.iostream"] = attributes.pop("stream")
         except ValueError as error:
             raise OperatorError(f"failed to parse time: {error}") from error
-        entry.body = attributes.pop("log")
-        attributes["log.iostream"] = attributes.pop("stream")
+        except KeyError as error:
+            raise OperatorError(f"move: field {error.args[0]} does not exist") from error
         if self._reads_path:
             self._read_path(entry)
         super().finish(entry, now)

@@ -15,13 +15,14 @@ from sextant.telemetry.receivers.stanza.operators.config import OperatorConfig
 from sextant.telemetry.receivers.stanza.operators.severity import SeverityBlock
 from sextant.telemetry.receivers.stanza.sizes import ByteSize
 from sextant.telemetry.receivers.stanza.syslog import Syslog
-from sextant.telemetry.receivers.stanza.times import ReadTime, by_epoch, by_layout, zone
+from sextant.telemetry.receivers.stanza.times import ReadTime, by_epoch, by_layout, read_native, zone
+from sextant.telemetry.receivers.stanza.tolerance import TolerantConfig
 
 _COMMON: Final = ("type", "id", "output", "on_error", "if")
 _PROTOCOLS: Final = ("rfc3164", "rfc5424", "none")
 
 
-class TimeBlock(Config, frozen=True):
+class TimeBlock(TolerantConfig, frozen=True):
     """The ``timestamp`` block: the source field and its layout."""
 
     parse_from: Field | None = None
@@ -43,11 +44,13 @@ class TimeBlock(Config, frozen=True):
         """
         if self.parse_from is None:
             raise ValueError("missing required parameter 'parse_from'")
+        if self.layout_type == "native":
+            return read_native
         if not self.layout:
             raise ValueError("missing required configuration parameter `layout`")
         if self.layout_type == "epoch":
             return by_epoch(self.layout)
-        if self.layout_type not in {"strptime", "gotime"}:
+        if self.layout_type not in {"", "strptime", "gotime"}:
             raise ValueError(
                 f"unsupported layout_type {self.layout_type}: valid values are 'strptime', 'gotime', and 'epoch'"
             )
@@ -62,13 +65,13 @@ class TimeBlock(Config, frozen=True):
         return by_layout(layout, zone(self.location, default_zone(self.layout)), others)
 
 
-class FieldBlock(Config, frozen=True):
+class FieldBlock(TolerantConfig, frozen=True):
     """A block that only names a source field."""
 
     parse_from: Field | None = None
 
 
-class TraceBlock(Config, frozen=True):
+class TraceBlock(TolerantConfig, frozen=True):
     """The ``trace`` block: the fields that hold the hexadecimal trace and span IDs."""
 
     trace_id: Section[FieldBlock] = None

@@ -1,10 +1,12 @@
 """The base of parser operators, and their embedded ``timestamp``, ``severity`` and ``trace`` blocks."""
 
 import logging
+from binascii import unhexlify
 from typing import Any, Final
 
 from mypy_extensions import mypyc_attr
 
+from sextant.telemetry.expr.runtime import to_string
 from sextant.telemetry.receivers.stanza.entry import Entry, copy_of
 from sextant.telemetry.receivers.stanza.fields import MISSING, Field
 from sextant.telemetry.receivers.stanza.operators.base import Operator, OperatorError
@@ -31,7 +33,7 @@ def parse_time(block: TimeBlock, read: ReadTime, entry: Entry, now: int) -> None
     value = _expected(field, entry)
     try:
         entry.time = read(value, now)
-    except ValueError as error:
+    except (ValueError, OverflowError) as error:
         raise OperatorError(f"time parser: {error}") from error
     if block.drop_field:
         field.delete(entry)
@@ -64,8 +66,10 @@ class SeverityReader:
         value = _expected(self._field, entry)
         if isinstance(value, str):
             text = value
+        elif isinstance(value, bytes):
+            text = value.decode(errors="replace")
         elif (isinstance(value, int) and not isinstance(value, bool)) or (
-            isinstance(value, float) and value.is_integer()
+            isinstance(value, float) and value.is_integer() and abs(value) < 2.0**63
         ):
             text = str(int(value))
         else:
@@ -80,27 +84,30 @@ def parse_trace(block: Any, entry: Entry) -> None:
     """Copy the trace context from its fields into the entry. As upstream, an ID is cut or padded with zeros to size.
 
     Raises:
-        OperatorError: an ID is invalid.
+        OperatorError: an ID is invalid. The others are set all the same.
 
     """
-    if found := _identifier(block.trace_id, _TRACE_ID, entry, 16):
-        entry.trace_id = found if found != bytes(16) else b""
-    if found := _identifier(block.span_id, _SPAN_ID, entry, 8):
-        entry.span_id = found if found != bytes(8) else b""
-    if found := _identifier(block.trace_flags, _TRACE_FLAGS, entry, 1):
-        entry.flags = found[0]
+    trace_id = _identifier(block.trace_id, _TRACE_ID, entry, 16)
+    span_id = _identifier(block.span_id, _SPAN_ID, entry, 8)
+    flags = _identifier(block.trace_flags, _TRACE_FLAGS, entry, 1)
+    entry.trace_id = trace_id if trace_id and trace_id != bytes(16) else b""
+    entry.span_id = span_id if span_id and span_id != bytes(8) else b""
+    entry.flags = flags[0] if flags else 0
+    if trace_id is None or span_id is None or flags is None:
+        name = "trace_id" if trace_id is None else "span_id" if span_id is None else "trace_flags"
+        raise OperatorError(f"trace parser: {name} is not hexadecimal")
 
 
-def _identifier(place: Any, default: Field, entry: Entry, size: int) -> bytes:
-    """Return the ``size`` bytes that a field has in hexadecimal, or none if it is missing."""
+def _identifier(place: Any, default: Field, entry: Entry, size: int) -> bytes | None:
+    """Return the ``size`` bytes that a field has in hexadecimal: no bytes if it is missing, None if it is invalid."""
     field: Field = default if place is None or place.parse_from is None else place.parse_from
     value = field.get(entry)
     if value is MISSING:
         return b""
     try:
-        found = bytes.fromhex(value if isinstance(value, str) else "!")
-    except ValueError as error:
-        raise OperatorError(f"trace parser: {default.keys[0]}: {value!r} is not hexadecimal") from error
+        found = unhexlify(value if isinstance(value, str) else to_string(value))
+    except ValueError:
+        return None
     return found if len(found) == size else found[:size].ljust(size, b"\0")
 
 

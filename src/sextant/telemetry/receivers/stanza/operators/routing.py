@@ -6,7 +6,7 @@ from typing import Final
 from sextant.telemetry.expr.tokens import ExprError
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.fields import Field
-from sextant.telemetry.receivers.stanza.operators.base import Operator, condition, template
+from sextant.telemetry.receivers.stanza.operators.base import Operator, OperatorError, condition, template
 from sextant.telemetry.receivers.stanza.operators.config import RecombineConfig, RouterConfig
 
 
@@ -29,14 +29,19 @@ class Router(Operator):
             try:
                 if not test(environment):
                     continue
-                if attributes:
-                    entry.attributes.update({key: value(entry) for key, value in attributes.items()})
             except ExprError as error:
                 self.logger.warning("router %s: running expression returned an error: %s", self.name, error)
                 continue
+            try:
+                for key, value in attributes.items():
+                    entry.attributes[key] = value(entry)
+            except ExprError as error:
+                if not self.survives(error):
+                    return
             for index in range(1, len(names)):
                 self.by_name[names[index]].process(entry.copied(), now)
-            self.by_name[names[0]].process(entry, now)
+            if names:
+                self.by_name[names[0]].process(entry, now)
             return
 
 
@@ -89,18 +94,22 @@ class Recombine(Operator):
     def combine(self, entry: Entry, now: int, *, is_match: bool) -> None:
         """Add an entry to its source's group. ``is_match`` is the value of ``is_first_entry`` or ``is_last_entry``."""
         is_last = is_match and not self._matches_first
-        if is_last and not self._groups and isinstance(self._field.get(entry), str):
+        text = self._field.get(entry)
+        if is_last and not self._groups and isinstance(text, str):
             self.send(entry, now)  # it is complete by itself
             return
         found = self._source.get(entry)
         source = found if isinstance(found, str) else ""
         if is_match and self._matches_first:
             self._finish(source, now)
-        self._add(source, entry, now, is_match=is_match)
+        if isinstance(text, str):
+            self._add(source, entry, text, now, is_match=is_match)
+        else:
+            self.fail(entry, now, OperatorError("entry does not contain the combine_field"))
         if is_last:
             self._finish(source, now)
 
-    def _add(self, source: str, entry: Entry, now: int, *, is_match: bool) -> None:
+    def _add(self, source: str, entry: Entry, text: str, now: int, *, is_match: bool) -> None:
         group = self._groups.get(source)
         if group is None:
             if len(self._groups) >= self._max_sources:
@@ -111,12 +120,10 @@ class Recombine(Operator):
             group.base = entry
         group.count += 1
         group.is_matched = group.is_matched or is_match
-        text = self._field.get(entry)
-        if not isinstance(text, str):
-            self.logger.error("recombine %s: entry does not contain the combine_field", self.name)
-            return
-        group.texts.append(text)
-        group.size += len(text) + (len(self._separator) if len(group.texts) > 1 else 0)
+        if text or group.texts:
+            if self._max_size:
+                group.size += _size(text) + (_size(self._separator) if group.texts else 0)
+            group.texts.append(text)
         if (
             0 < self._max_size < group.size
             or 0 < self._max_count <= group.count
@@ -134,6 +141,11 @@ class Recombine(Operator):
         for source, group in list(self._groups.items()):
             if is_end or group.since <= now - self._period:
                 self._finish(source, now)
+
+
+def _size(text: str) -> int:
+    """Return the length of a text in UTF-8."""
+    return len(text) if text.isascii() else len(text.encode(errors="surrogatepass"))
 
 
 ROUTING: Final = {"router": (RouterConfig, Router), "recombine": (RecombineConfig, Recombine)}

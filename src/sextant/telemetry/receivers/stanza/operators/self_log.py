@@ -23,7 +23,8 @@ class SelfLog(Operator):
         del now
         if not isinstance(entry.body, str) or not entry.body.strip():
             raise OperatorError("empty line cannot be parsed as an otelcol self-log")
-        found = _object(entry.body) if entry.body.startswith("{") else _fields(entry.body)
+        line = entry.body.strip()
+        found = _object(line) if line.startswith("{") else _fields(line)
         resource = found.pop("resource", None)
         if isinstance(resource, dict):
             entry.resource |= resource
@@ -44,7 +45,7 @@ class SelfLog(Operator):
 
 def _object(line: str) -> dict[str, Any]:
     try:
-        found = json.loads(line)
+        found = json.loads(line, parse_int=float)
     except (ValueError, RecursionError) as error:
         raise OperatorError(f"line cannot be parsed as a json-encoded otelcol self-log: {error}") from error
     assert isinstance(found, dict), "it begins with a brace"
@@ -69,7 +70,7 @@ def _fields(line: str) -> dict[str, Any]:
 
 def _split(line: str) -> tuple[str, dict[str, Any], str]:
     """Split a console log line into the text before its JSON fields, the fields, and the trailing stack trace."""
-    decoder = json.JSONDecoder()
+    decoder = json.JSONDecoder(parse_int=float)
     end = len(line)
     for _ in range(_MOST_TRIES):
         end = line.rfind("\t{", 0, end)

@@ -5,8 +5,8 @@ from typing import Any, Final
 
 import msgspec
 
-from sextant.telemetry.component import Config
 from sextant.telemetry.receivers.stanza.fields import Field
+from sextant.telemetry.receivers.stanza.tolerance import TolerantConfig, tolerate
 
 _NAMES: Final = ("trace", "debug", "info", "warn", "error", "fatal")
 ALIASES: Final = {
@@ -23,7 +23,7 @@ _CLASSES: Final = {f"{digit}xx": (100 * digit, 100 * digit + 99) for digit in ra
 _MAX_NUMBERS: Final = 100_000
 
 
-class SeverityBlock(Config, frozen=True):
+class SeverityBlock(TolerantConfig, frozen=True):
     """The ``severity`` block: the source field, and a mapping in addition to the preset."""
 
     parse_from: Field | None = None
@@ -39,7 +39,7 @@ class SeverityBlock(Config, frozen=True):
         """Return the mapping from severity values as they appear in logs to OpenTelemetry severity numbers.
 
         Raises:
-            ValueError: a severity or value is invalid, or ``parse_from`` is missing.
+            ValueError: a value is invalid, or ``parse_from`` is missing.
 
         """
         if self.parse_from is None:
@@ -50,9 +50,9 @@ class SeverityBlock(Config, frozen=True):
         for name, values in self.mapping.items():
             number = 0 if name == "default" else _OTEL.get(str(name).lower())
             if number is None:
-                raise ValueError(f"unknown severity {name} (valid values: default, {', '.join(ALIASES)})")
-            for value in values if isinstance(values, list) else [values]:
-                found |= dict.fromkeys(_written(value), number)
+                tolerate(f"unknown severity {name} is taken as default (valid values: default, {', '.join(ALIASES)})")
+            for value in values if isinstance(values, list) else [] if values is None else [values]:
+                found |= dict.fromkeys(_written(value), number or 0)
         return found
 
 

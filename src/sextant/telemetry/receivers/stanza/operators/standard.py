@@ -3,13 +3,14 @@
 import json
 import logging
 from typing import Any, Final
-from urllib.parse import parse_qs, urlsplit
 
 import msgspec
 
 from sextant.foundation.regex import Regex
+from sextant.telemetry.expr.runtime import number
 from sextant.telemetry.ottl.errors import EvalError
 from sextant.telemetry.ottl.functions.csv import csv_fields, split_quoted
+from sextant.telemetry.receivers.sanitize import sanitize_value
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.operators.base import OperatorError
 from sextant.telemetry.receivers.stanza.operators.parser_config import (
@@ -21,6 +22,7 @@ from sextant.telemetry.receivers.stanza.operators.parser_config import (
     RegexParserConfig,
 )
 from sextant.telemetry.receivers.stanza.operators.parsers import ParserOperator
+from sextant.telemetry.receivers.stanza.uri import parse_uri
 
 _decode_json: Final = msgspec.json.Decoder().decode
 
@@ -38,30 +40,33 @@ def text_of(value: Any, what: str) -> str:
 
 
 def parse_json(text: str, *, keeps_ints: bool = False) -> Any:
-    """Parse JSON. As in Go, all numbers become floats, unless ``keeps_ints``.
+    """Parse JSON. As in Go, all numbers become floats, except integers of 64 bits if ``keeps_ints``.
 
     Raises:
         ValueError: the text is not JSON.
+        OverflowError: a number is beyond the range of floats.
         RecursionError: it is nested too deeply.
 
     """
     try:
         found = _decode_json(text)
-        return found if keeps_ints else _with_floats(found)
-    except (ValueError, OverflowError, msgspec.DecodeError):
-        # the standard library is slower, but takes lone surrogates and numbers of any size
-        return json.loads(text, parse_int=int if keeps_ints else float)
+    except (ValueError, msgspec.DecodeError) as error:
+        if "\\u" not in text:
+            raise ValueError(str(error)) from error
+        # the standard library is slower, but takes lone surrogates
+        return sanitize_value(_with_floats(json.loads(text, parse_constant=number), keeps_ints=keeps_ints))
+    return _with_floats(found, keeps_ints=keeps_ints)
 
 
-def _with_floats(value: Any) -> Any:
-    """Return ``value`` with floats for its integers, changing maps in place."""
+def _with_floats(value: Any, *, keeps_ints: bool) -> Any:
+    """Return ``value`` with floats for its integers, or for only the too large ones, changing maps in place."""
     if isinstance(value, dict):
         for key, item in value.items():
-            if not isinstance(item, str):
-                value[key] = _with_floats(item)
+            if not isinstance(item, str) and (changed := _with_floats(item, keeps_ints=keeps_ints)) is not item:
+                value[key] = changed
     elif isinstance(value, list):
-        return [_with_floats(item) for item in value]
-    elif isinstance(value, int) and not isinstance(value, bool):
+        return [_with_floats(item, keeps_ints=keeps_ints) for item in value]
+    elif type(value) is int and not (keeps_ints and -2 <= value >> 62 <= 1):
         return float(value)
     return value
 
@@ -78,6 +83,8 @@ class JsonParser(ParserOperator):
             found = parse_json(text_of(value, "JSON"), keeps_ints=self._keeps_ints)
         except (ValueError, RecursionError) as error:
             raise OperatorError(f"failed to parse JSON: {error}") from error
+        if found is None:
+            return {}
         if not isinstance(found, dict):
             raise OperatorError(f"failed to parse JSON: {type(found).__name__} is no object")
         return found
@@ -103,8 +110,9 @@ class CsvParser(ParserOperator):
     def __init__(self, config: CsvParserConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
         self._csv = config
+        self._delimiter = config.delimiter or ","
         self._header = config.header
-        self._names = config.header.split(config.header_delimiter or config.delimiter)
+        self._names = config.header.split(config.header_delimiter or self._delimiter)
 
     def change(self, entry: Entry, now: int) -> Entry:
         if self._csv.header_attribute:
@@ -112,16 +120,18 @@ class CsvParser(ParserOperator):
             if not isinstance(header, str):
                 raise OperatorError(f"failed to read dynamic header attribute {self._csv.header_attribute}")
             if header != self._header:
-                self._header, self._names = header, header.split(self._csv.header_delimiter or self._csv.delimiter)
+                self._header, self._names = header, header.split(self._csv.header_delimiter or self._delimiter)
         return super().change(entry, now)
 
     def parse(self, value: Any) -> Any:
         config, text, names = self._csv, text_of(value, "csv"), self._names
+        if "\n" in text and not config.ignore_quotes:
+            text = text.replace("\r\n", "\n").strip("\n")
         try:
             fields = (
-                text.split(config.delimiter)
+                text.split(self._delimiter)
                 if config.ignore_quotes
-                else csv_fields(text, config.delimiter, is_lazy=config.lazy_quotes)
+                else csv_fields(text, self._delimiter, is_lazy=config.lazy_quotes)
             )
         except EvalError as error:
             raise OperatorError(str(error)) from error
@@ -145,12 +155,10 @@ class KeyValueParser(ParserOperator):
         found: dict[str, Any] = {}
         try:
             for pair in split_quoted(text, pairs):
-                if not pair.strip():
-                    continue
                 at = pair.find(delimiter)
                 if at < 0:
                     raise OperatorError(f"expected '{pair}' to split by '{delimiter}' into two items, got 1")
-                found[pair[:at].strip().strip("\"'")] = pair[at + len(delimiter) :].strip().strip("\"'")
+                found[pair[:at].strip()] = pair[at + len(delimiter) :].strip()
         except EvalError as error:
             raise OperatorError(str(error)) from error
         return found
@@ -160,29 +168,14 @@ class UriParser(ParserOperator):
     """The ``uri_parser`` operator, for URIs and query strings."""
 
     def parse(self, value: Any) -> Any:
-        text = text_of(value, "URI")
-        if text.startswith("?"):
-            return {"query": parse_qs(text[1:], keep_blank_values=True)}
         try:
-            parts = urlsplit(text)
-            port = parts.port
+            return parse_uri(text_of(value, "URI"))
         except ValueError as error:
             raise OperatorError(f"failed to parse URI: {error}") from error
-        if not parts.scheme and not text.startswith("/"):
-            raise OperatorError(f'parse "{text}": invalid URI for request')
-        found = {
-            "scheme": parts.scheme,
-            "user": parts.username or "",
-            "host": parts.hostname or "",
-            "port": "" if port is None else str(port),
-            "path": parts.path,
-            "query": parse_qs(parts.query, keep_blank_values=True) if parts.query else "",
-        }
-        return {key: part for key, part in found.items() if part}
 
 
 class JsonArrayParser(ParserOperator):
-    """The ``json_array_parser`` operator."""
+    """The ``json_array_parser`` operator. Objects in the array stay JSON text."""
 
     def __init__(self, config: JsonArrayParserConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
@@ -190,11 +183,12 @@ class JsonArrayParser(ParserOperator):
 
     def parse(self, value: Any) -> Any:
         try:
-            found = parse_json(text_of(value, "JSON array"))
+            found = parse_json(text_of(value, "JSON array"), keeps_ints=True)
         except (ValueError, RecursionError) as error:
             raise OperatorError(f"failed to parse JSON array: {error}") from error
         if not isinstance(found, list):
             raise OperatorError(f"failed to parse JSON array: {type(found).__name__} is no array")
+        found = [msgspec.json.encode(item).decode() if isinstance(item, dict) else item for item in found]
         if not self._names:
             return found
         if len(found) != len(self._names):

@@ -23,6 +23,7 @@ from sextant.telemetry.receivers.stanza.operators.config import (
     OperatorConfig,
     RegexReplaceConfig,
     RetainConfig,
+    SanitizeConfig,
 )
 
 
@@ -39,10 +40,12 @@ class Add(Operator):
     def __init__(self, config: AddConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
         self._field = config.field
-        self._value = template(config.value)
+        self._value = None if config.value is None else template(config.value)
 
     def change(self, entry: Entry, now: int) -> Entry:
         del now
+        if self._value is None:
+            raise OperatorError("add: missing required field 'value'")
         try:
             self._field.set(entry, self._value(entry))
         except ValueError as error:
@@ -69,7 +72,11 @@ class Remove(FieldOperator):
 
 
 class Flatten(FieldOperator):
-    """The ``flatten`` operator, which moves a map's members up one level."""
+    """The ``flatten`` operator, which moves a map's members up one level. Maps of the same name are merged."""
+
+    def __init__(self, config: FieldConfig, logger: logging.Logger) -> None:
+        super().__init__(config, logger)
+        self._parent = Field(config.field.root, config.field.keys[:-1])
 
     def change(self, entry: Entry, now: int) -> Entry:
         del now
@@ -77,7 +84,12 @@ class Flatten(FieldOperator):
         if not isinstance(value, dict):
             raise OperatorError(f"apply flatten: field {self.field} is not a map")
         self.field.delete(entry)
-        Field(self.field.root, self.field.keys[:-1]).set(entry, value)
+        siblings = self._parent.get(entry)
+        if isinstance(siblings, dict):
+            for key, member in value.items():
+                if isinstance(member, dict) and isinstance(siblings.get(key), dict):
+                    value[key] = siblings[key] | member
+        self._parent.set(entry, value)
         return entry
 
 
@@ -86,13 +98,15 @@ class Unquote(FieldOperator):
 
     def change(self, entry: Entry, now: int) -> Entry:
         del now
-        value = _there(self.field, entry, "unquote")
+        value = self.field.get(entry)
+        if value is MISSING:
+            return entry
         if not isinstance(value, str):
-            raise OperatorError(f"unquote: {value!r}: invalid syntax")
+            raise OperatorError(f"type {type(value).__name__} cannot be unquoted")
         try:
             plain = unquote(value)
         except ValueError as error:
-            raise OperatorError(f"unquote: {value!r}: {error}") from error
+            raise OperatorError(f"unquote: {error}") from error
         self.field.set(entry, plain)
         return entry
 
@@ -102,7 +116,9 @@ class Sanitize(FieldOperator):
 
     def change(self, entry: Entry, now: int) -> Entry:
         del now
-        value = _there(self.field, entry, "sanitize_utf8")
+        value = self.field.get(entry)
+        if value is MISSING:
+            return entry
         if isinstance(value, bytes):
             value = value.decode(errors="replace")
         if not isinstance(value, str):
@@ -135,8 +151,10 @@ class Move(Copy):
 
     def change(self, entry: Entry, now: int) -> Entry:
         del now
-        _there(self._from, entry, self.name)
-        self._put(entry, self._from.delete(entry))
+        value = self._from.delete(entry)
+        if value is MISSING:
+            raise OperatorError(f"move: field does not exist: {self._from}")
+        self._put(entry, value)
         return entry
 
 
@@ -167,7 +185,9 @@ class RegexReplace(FieldOperator):
 
     def change(self, entry: Entry, now: int) -> Entry:
         del now
-        value = _there(self.field, entry, "regex_replace")
+        value = self.field.get(entry)
+        if value is MISSING:
+            return entry
         if not isinstance(value, str):
             raise OperatorError(f"type {type(value).__name__} cannot be handled")
         self.field.set(entry, self._pattern.replace_all(value, self._with))
@@ -186,8 +206,7 @@ class Retain(Operator):
         del now
         kept = [(field, field.get(entry)) for field in self._fields]
         for root in self._roots:
-            if root != "body" or isinstance(entry.body, dict):
-                setattr(entry, root, {})
+            setattr(entry, root, None if root == "body" else {})
         for field, value in kept:
             if value is not MISSING:
                 field.set(entry, value)
@@ -207,8 +226,8 @@ class Filter(Operator):
         try:
             is_unwanted = self._unwanted(entry.environment())
         except ExprError as error:
-            self.logger.error("filter %s: %s", self.name, error)  # noqa: TRY400 - it says what happened
-            is_unwanted = False
+            self.fail(entry, now, error)
+            return
         if not is_unwanted or (self._ratio < 1 and self._random.random() >= self._ratio):
             self.send(entry, now)
 
@@ -225,7 +244,7 @@ CHANGES: Final = {
     "remove": (FieldConfig, Remove),
     "flatten": (FieldConfig, Flatten),
     "unquote": (FieldConfig, Unquote),
-    "sanitize_utf8": (FieldConfig, Sanitize),
+    "sanitize_utf8": (SanitizeConfig, Sanitize),
     "copy": (FromToConfig, Copy),
     "move": (FromToConfig, Move),
     "assign_keys": (AssignKeysConfig, AssignKeys),
