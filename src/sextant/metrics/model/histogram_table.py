@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from sextant.prometheus.model.histogram import CounterResetHint, Histogram
+from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, CounterResetHint, Histogram
 
 COUNT: Final = 0
 SUM: Final = 1
@@ -61,6 +61,14 @@ class HistogramTable:
     def __len__(self) -> int:
         return len(self.hints)
 
+    @property
+    def size(self) -> int:
+        return self.numbers.size
+
+    @property
+    def is_custom(self) -> bool:
+        return self.schema.schema == CUSTOM_BUCKETS
+
     def take(self, rows: slice | NDArray[np.intp]) -> "HistogramTable":
         return self.holding(self.numbers[rows], self.hints[rows])
 
@@ -100,9 +108,11 @@ def united_buckets(tables: Sequence[HistogramTable]) -> tuple[tuple[int, ...], t
 
 def concatenated(tables: Sequence[HistogramTable]) -> HistogramTable:
     """Concatenate one or more tables that have the same bucket schema. The result has the buckets of all."""
-    if len(tables) == 1:
-        return tables[0]
-    positive, negative = united_buckets(tables)
+    return tables[0] if len(tables) == 1 else widened(tables, *united_buckets(tables))
+
+
+def widened(tables: Sequence[HistogramTable], positive: tuple[int, ...], negative: tuple[int, ...]) -> HistogramTable:
+    """Concatenate tables into one with the given bucket indexes, which include theirs."""
     hints = np.concatenate([table.hints for table in tables])
     width = FIRST_BUCKET + len(positive) + len(negative)
     if all(table.numbers.shape[1] == width for table in tables):
@@ -111,12 +121,12 @@ def concatenated(tables: Sequence[HistogramTable]) -> HistogramTable:
     above = {index: column for column, index in enumerate(positive, FIRST_BUCKET)}
     below = {index: column for column, index in enumerate(negative, FIRST_BUCKET + len(positive))}
     numbers, first = np.zeros((len(hints), width)), 0
+    columns_of: dict[tuple[tuple[int, ...], ...], slice | NDArray[np.intp]] = {(positive, negative): slice(None)}
     for table in tables:
-        columns = [
-            *range(FIRST_BUCKET),
-            *map(above.__getitem__, table.positive),
-            *map(below.__getitem__, table.negative),
-        ]
+        if (columns := columns_of.get((table.positive, table.negative))) is None:
+            columns = columns_of[table.positive, table.negative] = np.array(
+                [*range(FIRST_BUCKET), *map(above.__getitem__, table.positive), *map(below.__getitem__, table.negative)]
+            )
         numbers[first : first + len(table), columns] = table.numbers
         first += len(table)
     return HistogramTable(tables[0].schema, positive, negative, numbers, hints)

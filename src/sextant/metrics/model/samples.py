@@ -7,7 +7,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from sextant.metrics.model.histogram_table import HistogramTable
+from sextant.metrics.model.histogram_cells import HistogramRows
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels
 
@@ -60,7 +60,7 @@ class RaggedGroup:
     times: NDArray[np.int64]
     values: NDArray[np.float64]
     """The sample values. None is ``ABSENT``."""
-    table: HistogramTable | None = None
+    table: HistogramRows | None = None
     """If given, the series are native histograms, and each value is a row number of this table or ``STALE``.
 
     The table has the histograms in the order of the samples.

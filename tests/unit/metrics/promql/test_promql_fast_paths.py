@@ -19,7 +19,7 @@ from sextant.metrics.model.samples import STALE
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.promql import EVERYTHING, Engine, Limits, QueryError, TooManySamplesError, parse_selector
 from sextant.metrics.promql import Options as QueryOptions
-from sextant.metrics.promql.evaluation import evaluator, gapless, tiles
+from sextant.metrics.promql.evaluation import evaluator, tiles
 from sextant.metrics.promql.values import sparse
 from sextant.metrics.tsdb import Options, Storage
 from sextant.metrics.tsdb.core import scan
@@ -252,7 +252,6 @@ async def test_the_series_of_one_target_have_exactly_the_results_of_the_general_
             await storage.write_blocks()
     storage.append([Sample(series[0], END, 2e6)])
     forms = ["{}", "{} offset 1m", "rate({}[1m])", "increase({}[35s])", "irate({}[1m])", "max_over_time({}[1m])"]
-    gapless._rate_windows.cache_clear()
     for query in (form.format(kind) for form in forms for kind in [*kinds, "missing"]):
         for _ in range(4):
             start = rng.randrange(START - MINUTE, END)
@@ -260,7 +259,6 @@ async def test_the_series_of_one_target_have_exactly_the_results_of_the_general_
             found, expected = (engine.range(query, source, start, end, 20_000) for source in (storage, Plain(storage)))
             assert render(found) == render(expected), query
             assert (found.infos, found.samples) == (expected.infos, expected.samples), query
-    assert gapless._rate_windows.cache_info().misses > 10
 
 
 async def test_selections_are_reused_and_release_what_is_gone(storage):

@@ -4,15 +4,11 @@ from typing import NamedTuple
 
 import numpy as np
 
+from sextant.metrics.model.arrays import run_starts
+from sextant.metrics.promql.columns.slices import in_batches
 from sextant.metrics.promql.columns.windows import ColumnWindows
 from sextant.metrics.promql.values.frames import Bools, Floats, Ints
 from sextant.metrics.promql.values.samples import NEVER
-
-_FEW_RESETS = 16
-"""The most counter resets per window that are summed directly.
-
-Prefix sums, the alternative, lose precision to large earlier values.
-"""
 
 
 def rate(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, Bools]:
@@ -27,25 +23,27 @@ def delta(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, Bools]
     return _extrapolated(windows, is_counter=False)
 
 
-def _lost_in_resets(windows: ColumnWindows) -> Floats | float:
-    """Return each window's counter reset correction: the sum of the values before resets, or exactly 0."""
-    values = windows.block.values
-    drops = values[:, 1:] < values[:, :-1]
-    if windows.block.counts is not None:
-        drops &= windows.block.times[:, 1:] != NEVER
-    if not drops.any():
-        return 0.0
-    columns = np.flatnonzero(drops.any(axis=0))
-    amounts = np.where(drops[:, columns], values[:, columns], 0.0)
-    first, last = np.searchsorted(columns, windows.first), np.searchsorted(columns, windows.last)
-    if (limit := int((last - first).max())) > _FEW_RESETS:
-        sums = np.zeros((len(values), len(columns) + 1), np.longdouble)
-        np.cumsum(amounts, axis=1, dtype=np.longdouble, out=sums[:, 1:])
-        return np.asarray(windows.at(sums, last) - windows.at(sums, first), np.float64)
-    lost = np.zeros(windows.shape)
-    for place in range(limit):
-        lost += windows.at(amounts, first + place) * (first + place < last)
-    return lost
+def add_resets(windows: ColumnWindows, change: Floats) -> None:
+    """Add to the ``change`` in each window the values before its counter resets, one after another."""
+    block = windows.block
+    is_reset = block.values[:, 1:] < block.values[:, :-1]
+    if block.counts is not None:
+        is_reset &= block.times[:, 1:] != NEVER
+    resets, width = is_reset.ravel().nonzero()[0], is_reset.shape[1]
+    if not len(resets):
+        return
+    owners, columns = np.divmod(resets, width)
+    lost, rows = block.values[owners, columns], owners[run_starts(owners)]
+    own = slice(None) if len(windows.first) == 1 else rows
+    starts = windows.first[own] + (rows * width)[:, np.newaxis]
+    firsts = resets.searchsorted(starts).ravel()
+    counts = resets.searchsorted(starts + (windows.counts[own] - 1)).ravel() - firsts
+    affected, corrected = (counts > 0).nonzero()[0], change[rows]
+    for batch in in_batches(firsts[affected], counts[affected]):
+        terms, cells = batch.pad(batch.rows(lost)), affected[batch.places]
+        terms[:, 0] += corrected.take(cells)
+        corrected.put(cells, terms.cumsum(axis=1)[:, -1])
+    change[rows] = corrected
 
 
 def _extrapolated(windows: ColumnWindows, *, is_counter: bool, seconds: float = 1.0) -> tuple[Floats, Bools]:
@@ -57,13 +55,11 @@ def _extrapolated(windows: ColumnWindows, *, is_counter: bool, seconds: float = 
     begin = windows.at(windows.block.values, windows.first)
     change = windows.at(windows.block.values, windows.last) - begin
     if is_counter:
-        change += _lost_in_resets(windows)
+        add_resets(windows, change)
     factors = extrapolation_factors(windows, begin if is_counter else None, change)
-    with np.errstate(all="ignore"):
-        return change * (factors / seconds), windows.has(2)
+    return change * (factors / seconds), windows.has(2)
 
 
-@np.errstate(all="ignore")
 def extrapolation_factors(windows: ColumnWindows, begin: Floats | None, change: Floats) -> Floats:
     """Return the factors that extrapolate the ``change`` in each window to its boundaries.
 
@@ -91,8 +87,8 @@ def extrapolation(first: Ints, last: Ints, counts: Ints, moments: Ints, length: 
     threshold, half = average * 1.1, average / 2
     to_start = (first - (moments - length)) / 1000
     to_end = (moments - last) / 1000
-    to_start = np.where(to_start >= threshold, half, to_start)
-    to_end = np.where(to_end >= threshold, half, to_end)
+    np.putmask(to_start, to_start >= threshold, half)
+    np.putmask(to_end, to_end >= threshold, half)
     return Extrapolation(sampled, to_start, to_end, (sampled + to_start + to_end) / sampled)
 
 
@@ -109,14 +105,12 @@ def limited_factors(found: Extrapolation, begin: Floats, change: Floats) -> Floa
 
 def irate(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, Bools]:
     value, before, seconds = _last_two(windows)
-    with np.errstate(all="ignore"):
-        return np.where(value < before, value, value - before) / seconds, windows.has(2)
+    return np.where(value < before, value, value - before) / seconds, windows.has(2)
 
 
 def idelta(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, Bools]:
     value, before, _seconds = _last_two(windows)
-    with np.errstate(all="ignore"):
-        return value - before, windows.has(2)
+    return value - before, windows.has(2)
 
 
 def _last_two(windows: ColumnWindows) -> tuple[Floats, Floats, Floats]:

@@ -7,8 +7,9 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from sextant.metrics.promql.columns.slices import Slices, in_batches
 from sextant.metrics.promql.values.frames import Bools, Floats, Ints
-from sextant.metrics.promql.values.samples import Block
+from sextant.metrics.promql.values.samples import Block, rows_of
 
 
 def picked(source: NDArray[Any], positions: Ints) -> NDArray[Any]:
@@ -61,29 +62,45 @@ class ColumnWindows:
         return found if len(found) == self.shape[0] else found.repeat(self.shape[0], axis=0)
 
     def at(self, source: NDArray[Any], positions: Ints) -> NDArray[Any]:
-        """Pick from each series of the matrix ``source`` the values at ``positions``, as ``picked`` does."""
-        return picked(source, positions)
+        """Pick from each series of the matrix ``source`` the values at ``positions``. Invalid ones give any value."""
+        if len(positions) == 1:
+            return source.take(positions[0], axis=1, mode="clip")
+        return source.take(positions + _row_starts(source), mode="clip")
 
-    def walk(self) -> Iterator[tuple[Bools, Floats, Floats]]:
-        """Iterate over all windows in lockstep, yielding the n-th sample of each.
+    def of_rows(self, rows: Ints) -> "ColumnWindows":
+        """Return the windows of the series at the ascending indexes ``rows``."""
+        if len(rows) == len(self.block.labels):
+            return self
+        first, counts = (self.first, self.counts) if len(self.first) == 1 else (self.first[rows], self.counts[rows])
+        return ColumnWindows(rows_of(self.block, rows), self.moments, self.length, self.times, first, counts)
 
-        Each item is a presence mask, the seconds since the window's first sample, and the values.
-        """
-        start = self.at(self.block.times, self.first)
-        for place in range(int(self.counts.max(initial=0))):
-            positions = self.first + place
-            seconds = (self.at(self.block.times, positions) - start) / 1000
-            yield place < self.counts, seconds, self.at(self.block.values, positions)
+    def slices(self, wanted: Bools | None = None) -> tuple[Ints, Ints]:
+        """Return where each window starts in the flattened samples, and its length: 0 unless it is ``wanted``."""
+        counts = np.empty(self.shape, np.int64)
+        counts[:] = self.counts if wanted is None else self.counts * wanted
+        return (self.first + _row_starts(self.block.values)).ravel(), counts.ravel()
+
+    def batches(self, wanted: Bools | None = None) -> Iterator[Slices]:
+        """Yield the ``slices`` that have samples."""
+        return in_batches(*self.slices(wanted))
+
+    def growth(self, prefix_sums: NDArray[Any]) -> NDArray[Any]:
+        """Return each window's sum, given the sums of the first 0, 1, 2, ... samples of each series."""
+        sums: NDArray[Any] = self.at(prefix_sums, self.first + self.counts) - self.at(prefix_sums, self.first)
+        return sums
 
     def total(self, source: NDArray[Any]) -> NDArray[Any]:
         """Return the sum over each window of ``source``, a matrix with one number per sample.
 
-        It is exact for integers.
+        It is exact for integers, and counts the samples that a mask marks.
         """
-        sums = np.zeros((source.shape[0], source.shape[1] + 1), dtype=source.dtype)
-        np.cumsum(source, axis=1, out=sums[:, 1:])
-        difference: NDArray[Any] = self.at(sums, self.first + self.counts) - self.at(sums, self.first)
-        return difference
+        sums = np.zeros((len(source), source.shape[1] + 1), np.promote_types(source.dtype, np.int32))
+        source.cumsum(axis=1, dtype=sums.dtype, out=sums[:, 1:])
+        return self.growth(sums)
+
+
+def _row_starts(matrix: NDArray[Any]) -> Ints:
+    return np.arange(0, matrix.size, matrix.shape[1])[:, np.newaxis]
 
 
 ColumnFunction = Callable[[ColumnWindows, tuple[Floats, ...]], tuple[Floats, Bools]]

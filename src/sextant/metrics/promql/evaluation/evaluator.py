@@ -7,11 +7,9 @@ from typing import ClassVar, Final, TypeAlias
 
 import numpy as np
 
-from sextant.metrics.model.samples import SeriesGroup
 from sextant.metrics.promql.evaluation import (
     aggregation,
     custom,
-    gapless,
     instant,
     label_functions,
     ranges,
@@ -67,7 +65,7 @@ from sextant.metrics.promql.values.frames import (
 )
 from sextant.metrics.promql.values.label_cache import reusable
 from sextant.metrics.promql.values.samples import Samples, from_frame
-from sextant.metrics.promql.values.source import Reader, Selected
+from sextant.metrics.promql.values.source import Reader
 from sextant.metrics.promql.values.sparse import SparseFrame, Vector, compact
 from sextant.prometheus.model.labels import Labels, Matcher
 
@@ -210,9 +208,6 @@ class Evaluator:
         """Evaluate an instant selector. ``latest`` is ``last_values`` or a function with the same parameters."""
         moments, lookback = self._shifted_times(shift), self._options.lookback
         selected = self._reader.select(matchers, moments.item(0) - lookback + 1, moments.item(-1))
-        matrix = selected if isinstance(selected, SeriesGroup) and latest is last_values else None
-        if matrix and (frame := gapless.last_values(matrix, moments, lookback)):
-            return frame
         return evaluate_in_tiles(
             self._reader.batches_of(selected, 0, keeps_stale=True, span=span),
             Windows(moments, lookback),
@@ -428,18 +423,10 @@ class Evaluator:
 
     def _range_function(self, expr: Call, position: int) -> Value:
         """Evaluate a function whose argument at ``position`` is a range vector."""
-        name, argument, selected = expr.function.name, expr.arguments[position], None
-        if name in gapless.RATES and isinstance(argument, MatrixSelector) and not argument.selector.extension:
-            assert isinstance(argument.range, int)
-            moments, length = self._shifted_times(argument.selector.shift), argument.range
-            selected = self._reader.select(argument.selector.matchers, moments.item(0) - length + 1, moments.item(-1))
-            if isinstance(selected, SeriesGroup) and (rates := gapless.rates(name, selected, moments, length)):
-                if name != "irate":
-                    self._annotate_non_counters(rates.labels, argument.span)
-                return self._without_name(rates)
+        name, argument = expr.function.name, expr.arguments[position]
         scalar_arguments = expr.arguments[:position] + expr.arguments[position + 1 :]
         parameters = tuple(map(self.scalar, scalar_arguments))
-        batches, windows = self._range(argument, name, selected, is_dense=bool(expr.function.body))
+        batches, windows = self._range(argument, name, is_dense=bool(expr.function.body))
         if scalar_arguments:
             spans = tuple(scalar_argument.span for scalar_argument in scalar_arguments)
             span = spans[0] if position else windows.span
@@ -460,14 +447,11 @@ class Evaluator:
             return self._apply_dense([frame], partial(_absent_over_time, argument))
         return frame if name in KEEPS_NAME else self._vector_without_name(frame)
 
-    def _range(
-        self, expr: Expr, function: str, selected: Selected | None = None, *, is_dense: bool = False
-    ) -> tuple[Iterable[Samples], Range]:
+    def _range(self, expr: Expr, function: str, *, is_dense: bool = False) -> tuple[Iterable[Samples], Range]:
         """Evaluate a range vector argument, and return its samples and the time window of each step.
 
         ``function`` is the name of the function that takes the argument, or empty. It is checked for support of the
         ``anchored`` and ``smoothed`` modifiers. ``is_dense`` tells that it allocates all series at all steps.
-        ``selected`` has the argument's series, if they were selected before.
         """
         lookback, check = self._options.lookback, self._reader.guard.check
         if isinstance(expr, Subquery):
@@ -486,8 +470,7 @@ class Evaluator:
         windows = Range(moments, expr.range, self._grid.times, lookback, extension, expr.span, check)
         before, after = windows.reach
         first, last, steps = int(moments[0]) - before + 1, int(moments[-1]) + after, len(moments) if is_dense else 0
-        if selected is None:
-            selected = self._reader.select(expr.selector.matchers, first, last)
+        selected = self._reader.select(expr.selector.matchers, first, last)
         return self._reader.batches_of(selected, steps, keeps_stale=False, span=expr.selector.span), windows
 
     def subquery(self, expr: Subquery) -> tuple[Vector, Grid]:

@@ -9,6 +9,7 @@ import numpy as np
 
 from sextant.foundation.go.floats import format_general
 from sextant.foundation.go.quoting import quote
+from sextant.metrics.model.histogram_cells import HistogramCells
 from sextant.metrics.model.histogram_table import HistogramTable
 from sextant.metrics.promql.columns.histogram_quantiles import table_fractions, table_quantiles
 from sextant.metrics.promql.evaluation.vector_matching import metric_name
@@ -16,7 +17,7 @@ from sextant.metrics.promql.histograms.quantiles import NanEffect, Quantile, his
 from sextant.metrics.promql.syntax.ast import Span
 from sextant.metrics.promql.values.annotations import Annotations, Monotonicity, invalid_quantile, with_metric
 from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints, drops_of, merged, stacked, without_reserved
-from sextant.metrics.promql.values.histogram_cells import HistogramCells, as_objects
+from sextant.metrics.promql.values.histogram_cells import as_objects
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels, labels_of
 

@@ -7,11 +7,11 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
+from sextant.metrics.model.histogram_cells import HistogramCells
 from sextant.metrics.model.histogram_table import COUNT, SUM
 from sextant.metrics.promql.evaluation.operators import greater, lesser
 from sextant.metrics.promql.histograms.quantiles import variance
 from sextant.metrics.promql.values.frames import Floats, Frame, is_full, map_histograms
-from sextant.metrics.promql.values.histogram_cells import HistogramCells
 from sextant.prometheus.model.histogram import Histogram
 
 _Float1 = Callable[[Floats], Any]

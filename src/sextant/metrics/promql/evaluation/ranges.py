@@ -1,37 +1,35 @@
 """Evaluation of range functions: each window of each series produces one sample."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Final
 
 import numpy as np
 
-from sextant.metrics.promql.columns.histogram_tables import increases
-from sextant.metrics.promql.columns.native_histograms import Table
+from sextant.metrics.promql.columns.extended import extended
+from sextant.metrics.promql.columns.histogram_windows import HISTOGRAM_FUNCTIONS, HistogramWindows
 from sextant.metrics.promql.columns.overtime import COLUMN_FUNCTIONS
 from sextant.metrics.promql.columns.reductions import FEW_SAMPLES
 from sextant.metrics.promql.columns.windows import ColumnWindows
 from sextant.metrics.promql.evaluation.histogram_quantile import check_quantile
 from sextant.metrics.promql.evaluation.selectors import frame_of, window_of
-from sextant.metrics.promql.histograms.tables import irregular_rows
 from sextant.metrics.promql.syntax.ast import Span
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.values.annotations import Annotations
-from sextant.metrics.promql.values.frames import Floats, Frame, Ints, Objects, stacked
-from sextant.metrics.promql.values.histogram_cells import HistogramCells
+from sextant.metrics.promql.values.frames import Floats, Frame, Ints, Objects, empty_frame, stacked
 from sextant.metrics.promql.values.samples import (
     Block,
     MixedSeries,
     Samples,
+    histogram_blocks,
     part_of,
-    rows_of,
     series_of,
     with_own_table,
 )
 from sextant.metrics.promql.windows.extended import EXTENDED
-from sextant.metrics.promql.windows.overtime import FUNCTIONS
+from sextant.metrics.promql.windows.overtime import FUNCTIONS, check_smoothing, invalid_strategy
 from sextant.metrics.promql.windows.rates import delta, idelta, increase, irate, rate
-from sextant.prometheus.model.histogram import CounterResetHint, Histogram
+from sextant.prometheus.model.histogram import Histogram
 
 SAMPLE_FUNCTIONS: Final = {
     **FUNCTIONS,
@@ -50,8 +48,11 @@ _OF_TIMESTAMPS: Final = (
 """The functions that do not look at the sample values."""
 _PICKING: Final = ("first_over_time", "last_over_time")
 
-_FEW_SERIES: Final = 4
-_BATCH_VALUES: Final = 1 << 17
+_SEQUENTIAL: Final = ("double_exponential_smoothing", "integral", "stddev_over_time", "stdvar_over_time")
+"""The functions that are recurrences in Prometheus. Small instant queries follow them, to be equal to the last bit."""
+
+_FEW_SERIES: Final = 16
+_BATCH_VALUES: Final = 1 << 15
 """Number of values processed per batch."""
 
 
@@ -106,99 +107,81 @@ def check_extension(name: str, extension: str) -> None:
 def apply(name: str, samples: Samples, windows: Range, notes: Annotations) -> Frame:
     """Evaluate the range function ``name``, such as ``rate``, on each window that has samples.
 
-    Annotations are added to ``notes``.
+    Only series with start timestamps or with both floats and histograms, and histograms with a range modifier, need
+    the reference implementation, ``apply_per_window``. Annotations are added to ``notes``.
     """
-    per_sample_series = list(samples.mixed)
+    blocks, per_sample_series = histogram_blocks(samples.mixed)
     frames: list[Frame] = []
-    for block in samples.blocks:
-        windows.check()
-        if block.table is not None:
-            frames += _of_histograms(name, block, windows, notes, per_sample_series)
-            continue
-        is_small = len(windows.moments) == 1 and block.values.size <= FEW_SAMPLES and not _is_exact(name, block)
-        if windows.extension or name not in COLUMN_FUNCTIONS or is_small:
+    for block in samples.blocks + blocks:
+        if _is_per_window(name, block, windows):
             per_sample_series += series_of(block)
-            continue
-        is_finite = np.logical_and.reduce(np.isfinite(block.values), axis=1)
-        finite_block = block if is_finite.all() else rows_of(block, np.flatnonzero(is_finite))
-        if finite_block.labels:
-            frames.append(_apply_vectorized(name, finite_block, windows, notes))
-        if finite_block is not block:
-            per_sample_series += series_of(rows_of(block, np.flatnonzero(~is_finite)))
+        elif block.table is None:
+            frames.append(_of_floats(name, block, windows, notes))
+        else:
+            frames.append(_of_histograms(name, block, windows, notes))
     if per_sample_series:
-        frames.append(_apply_per_window(name, per_sample_series, windows, notes))
+        frames.append(apply_per_window(name, per_sample_series, windows, notes))
     return stacked(frames, len(windows.moments)).without_empty_rows()
 
 
-def _is_exact(name: str, block: Block) -> bool:
-    """Whether the vectorized function is worth using on a few samples, and rounds as Prometheus does."""
-    if len(block.labels) < _FEW_SERIES or name not in ("rate", "increase", "irate"):
-        return False
-    return name == "irate" or not ((block.values[:, 1:] < block.values[:, :-1]) & block.is_sample[:, 1:]).any()
+def _is_per_window(name: str, block: Block, windows: Range) -> bool:
+    if block.table is not None:
+        return bool(windows.extension)
+    is_small = len(windows.moments) == 1 and len(block.labels) <= _FEW_SERIES and block.values.size <= FEW_SAMPLES
+    return is_small and name in _SEQUENTIAL
 
 
-def _apply_vectorized(name: str, block: Block, windows: Range, notes: Annotations) -> Frame:
+def _of_floats(name: str, block: Block, windows: Range, notes: Annotations) -> Frame:
     """Apply a vectorized function to a few series at a time, so that intermediate arrays fit the CPU cache."""
     shape = (len(block.labels), len(windows.moments))
     values, present = np.empty(shape), np.empty(shape, dtype=np.bool_)
     batch_size = max(_BATCH_VALUES // max(shape[1], block.values.shape[1]), 1)
     for start in range(0, shape[0], batch_size):
         batch = slice(start, start + batch_size)
-        columns = ColumnWindows.of(
-            block if shape[0] <= batch_size else part_of(block, batch), windows.moments, windows.length, windows.times
-        )
-        values[batch], present[batch] = COLUMN_FUNCTIONS[name](columns, windows.parameters)
-    if name == "quantile_over_time":
-        check_quantile(windows.parameters[0][present.any(axis=0)], windows.parameter_spans[0], notes)
+        columns = _columns(block if shape[0] <= batch_size else part_of(block, batch), windows)
+        _check_parameters(name, columns, windows, notes)
+        if windows.extension:
+            is_smoothed = windows.extension == "smoothed"
+            values[batch], present[batch] = extended(name, columns, windows.lookback, is_smoothed=is_smoothed)
+        else:
+            values[batch], present[batch] = COLUMN_FUNCTIONS[name](columns, windows.parameters)
     return Frame(block.labels, values, present, None, block.drops_name)
 
 
-def _of_histograms(
-    name: str, block: Block, windows: Range, notes: Annotations, per_sample_series: list[MixedSeries]
-) -> list[Frame]:
-    """Evaluate a vectorized function on a block of native histograms, or add its series to ``per_sample_series``."""
-    if windows.extension or name not in ("rate", "increase", *_OF_TIMESTAMPS, *_PICKING):
-        per_sample_series += series_of(block)
-        return []
-    if name not in ("rate", "increase"):
-        frame = _apply_vectorized(name, block, windows, notes)
-        return [frame_of(block, frame.values, frame.present) if name in _PICKING else frame]
-    block = with_own_table(block)
-    assert block.table is not None
-    is_irregular = irregular_rows(block.table) | (block.table.hints == CounterResetHint.GAUGE)
-    if is_irregular.any():
-        has_irregular = np.logical_or.reduceat(is_irregular, block.table_starts)
-        per_sample_series += series_of(rows_of(block, has_irregular.nonzero()[0]))
-        return (
-            []
-            if has_irregular.all()
-            else _of_histograms(name, rows_of(block, (~has_irregular).nonzero()[0]), windows, notes, per_sample_series)
-        )
-    columns = ColumnWindows.of(block, windows.moments, windows.length, windows.times)
-    present, table = increases(columns, block.table, windows.length / 1000 if name == "rate" else 1.0)
-    index = np.full(present.shape, -1)
-    index[present] = np.arange(len(table))
-    return [Frame(block.labels, np.zeros(present.shape), present, HistogramCells(index, (table,)), block.drops_name)]
+def _columns(block: Block, windows: Range) -> ColumnWindows:
+    windows.check()
+    return ColumnWindows.of(block, windows.moments, windows.length, windows.times)
 
 
-def _vectorized_histogram_rates(
-    name: str, series: MixedSeries, windows: Range
-) -> tuple[dict[int, Histogram], Sequence[int]]:
-    """Compute ``rate`` or ``increase`` of a native histogram series in vectorized form where possible.
-
-    Return the results by window index, and the indexes of the windows that must be evaluated one by one.
-    """
-    all_windows = range(len(windows.moments))
-    if name not in ("rate", "increase") or windows.extension:
-        return {}, all_windows
-    table = Table.of(series)
-    if table is None:
-        return {}, all_windows
-    results, has_reset = table.increases(windows.moments, windows.length, is_rate=name == "rate")
-    return results, np.flatnonzero(has_reset).tolist()
+def _check_parameters(name: str, columns: ColumnWindows, windows: Range, notes: Annotations) -> None:
+    """Warn about, or refuse, invalid scalar arguments at the steps that have samples."""
+    if not windows.parameters or name == "predict_linear":
+        return
+    used = [values[columns.counts.any(axis=0)] for values in windows.parameters]
+    if name == "quantile_over_time":
+        check_quantile(used[0], windows.parameter_spans[0], notes)
+    elif name == "integral":
+        for strategy in np.setdiff1d(used[0], (0, 1, 2)).tolist():
+            notes.warn(invalid_strategy(strategy), windows.parameter_spans[0])
+    else:
+        for factors in dict.fromkeys(zip(*(values.tolist() for values in used), strict=True)):
+            check_smoothing(factors)
 
 
-def _apply_per_window(name: str, series: list[MixedSeries], windows: Range, notes: Annotations) -> Frame:
+def _of_histograms(name: str, block: Block, windows: Range, notes: Annotations) -> Frame:
+    if name in _OF_TIMESTAMPS or name in _PICKING:
+        frame = _of_floats(name, block, windows, notes)
+        return frame_of(block, frame.values, frame.present) if name in _PICKING else frame
+    if name in HISTOGRAM_FUNCTIONS:
+        min_count, function = HISTOGRAM_FUNCTIONS[name]
+        return function(HistogramWindows(_columns(with_own_table(block), windows), min_count, notes, windows.span))
+    if name == "double_exponential_smoothing":
+        _check_parameters(name, _columns(block, windows), windows, notes)
+    return empty_frame(len(windows.moments))
+
+
+def apply_per_window(name: str, series: list[MixedSeries], windows: Range, notes: Annotations) -> Frame:
+    """Evaluate a range function window by window and sample by sample, as Prometheus does."""
     shape = (len(series), len(windows.moments))
     values, present = np.zeros(shape), np.zeros(shape, dtype=np.bool_)
     histograms: Objects = np.full(shape, None, dtype=object)
@@ -210,11 +193,7 @@ def _apply_per_window(name: str, series: list[MixedSeries], windows: Range, note
     moments, times = windows.moments.tolist(), windows.times.tolist()
     for row, timeseries in enumerate(series):
         windows.check()
-        vectorized, columns = _vectorized_histogram_rates(name, timeseries, windows)
-        for column, histogram in vectorized.items():
-            present[row, column], histograms[row, column] = True, histogram
-        for column in columns:
-            moment = moments[column]
+        for column, moment in enumerate(moments):
             start = moment - windows.length
             window = window_of(timeseries, start - before, moment + after, windows.span, notes)
             if not window.floats.values and not window.histograms.values:
@@ -238,4 +217,6 @@ def _apply_per_window(name: str, series: list[MixedSeries], windows: Range, note
             else:
                 values[row, column] = result
     drops = np.fromiter((timeseries.drops_name for timeseries in series), np.bool_, len(series))
-    return Frame([timeseries.labels for timeseries in series], values, present, histograms, drops)
+    return Frame(
+        [timeseries.labels for timeseries in series], values, present, histograms if histograms.any() else None, drops
+    )

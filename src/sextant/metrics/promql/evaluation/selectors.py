@@ -5,13 +5,13 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from sextant.metrics.model.histogram_cells import cells_of
 from sextant.metrics.model.samples import STALE, is_stale
 from sextant.metrics.promql.columns.windows import picked
 from sextant.metrics.promql.histograms.buckets import is_custom
 from sextant.metrics.promql.syntax.ast import Span
 from sextant.metrics.promql.values.annotations import Annotations, mixed_samples, mixed_schemas
 from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints, Objects, stacked
-from sextant.metrics.promql.values.histogram_cells import HistogramCells
 from sextant.metrics.promql.values.samples import Block, MixedSeries, Samples, series_of
 from sextant.metrics.promql.windows.extended import float_between, histogram_between
 from sextant.metrics.promql.windows.window import Floats as FloatPoints
@@ -78,12 +78,10 @@ def frame_of(block: Block, values: Floats, present: Bools) -> Frame:
     """Return a frame of samples that were picked from the ``values`` of a block, be they floats or histograms."""
     if block.table is None:
         return Frame(block.labels, values, present, None, block.drops_name)
-    rows = values[present].astype(np.intp)
-    index, table = np.full(values.shape, -1), block.table
-    if 2 * len(rows) < len(table):  # do not keep the other samples in memory
-        table, rows = table.take(rows), np.arange(len(rows))
-    index[present] = rows
-    return Frame(block.labels, np.zeros(values.shape), present, HistogramCells(index, (table,)), block.drops_name)
+    cells = cells_of(block.table)[values[present].astype(np.intp)]
+    if 2 * len(cells) < len(block.table):  # do not keep the other samples in memory
+        cells = cells.compacted()
+    return Frame(block.labels, np.zeros(values.shape), present, cells.spread(present), block.drops_name)
 
 
 def _mixed_lookup(series: list[MixedSeries], moments: Ints, lookback: int) -> Lookup:

@@ -8,10 +8,11 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
+from sextant.metrics.model.histogram_cells import cells_of
 from sextant.metrics.promql.histograms.arithmetic import is_reset
-from sextant.metrics.promql.histograms.tables import irregular_rows, totals_only
+from sextant.metrics.promql.histograms.vectors import only_totals
 from sextant.metrics.promql.syntax.ast import Aggregation, Binary, Call, Expr, Span, Subquery, VectorSelector, children
-from sextant.metrics.promql.values.samples import MixedSeries, Samples, series_of, with_own_table
+from sextant.metrics.promql.values.samples import MixedSeries, Samples, with_own_table
 from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 
 _NEED_TOTALS: Final = ("histogram_count", "histogram_sum", "histogram_avg", "timestamp", "start_timestamp", "absent")
@@ -41,10 +42,8 @@ def without_buckets(samples: Samples) -> Samples:
     for block in map(with_own_table, samples.blocks):
         if block.table is None:
             blocks.append(block)
-        elif irregular_rows(block.table).any():
-            mixed += series_of(block)
         else:
-            blocks.append(replace(block, table=totals_only(block.table, block.table_starts)))
+            blocks.append(replace(block, table=only_totals(cells_of(block.table), block.table_starts)))
     for series in mixed:
         drop_buckets(series)
     return Samples(blocks, mixed, samples.count)

@@ -7,10 +7,10 @@ from typing import Final
 
 import numpy as np
 
-from sextant.metrics.model.histogram_table import HistogramTable
+from sextant.metrics.model.histogram_cells import HistogramCells, HistogramRows, cells_of, rows_of_histograms
 from sextant.metrics.model.samples import RaggedGroup, SeriesGroup, is_absent, is_stale
 from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints, drops_of
-from sextant.metrics.promql.values.histogram_cells import as_objects, has_histogram
+from sextant.metrics.promql.values.histogram_cells import as_columns
 from sextant.metrics.promql.values.sparse import SparseFrame
 from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.model.labels import Labels
@@ -34,7 +34,7 @@ class Block:
     values: Floats
     counts: Ints | None = None
     drops_name: Bools | None = None
-    table: HistogramTable | None = None
+    table: HistogramRows | None = None
     """If given, the series are native histograms, and each value is a row number of this table or a stale marker."""
 
     @property
@@ -105,7 +105,7 @@ def with_own_table(block: Block) -> Block:
         return block
     values = block.values.copy()
     values[is_histogram] = np.arange(len(rows))
-    return replace(block, values=values, table=block.table.take(rows))
+    return replace(block, values=values, table=cells_of(block.table)[rows].compacted())
 
 
 @dataclass(slots=True)
@@ -135,6 +135,27 @@ def series_of(block: Block) -> list[MixedSeries]:
         drops_name = bool(block.drops_name[row]) if block.drops_name is not None else False
         found.append(MixedSeries(labels, times, values, drops_name=drops_name))
     return found
+
+
+def histogram_blocks(all_series: Sequence[MixedSeries]) -> tuple[list[Block], list[MixedSeries]]:
+    """Pack the series that have only histograms, and no start timestamps, into blocks. Also return the others."""
+    packed: list[MixedSeries] = []
+    others: list[MixedSeries] = []
+    histograms: list[Histogram] = []
+    for series in all_series:
+        own = [value for value in series.values if isinstance(value, Histogram)]
+        if len(own) < len(series.values) or any(series.start_times):
+            others.append(series)
+        else:
+            packed.append(series)
+            histograms += own
+    if not packed:
+        return [], others
+    table, counts = rows_of_histograms(histograms), np.array([len(series.times) for series in packed])
+    times, rows = np.concatenate([series.times for series in packed]), np.arange(len(table), dtype=np.float64)
+    drops = np.array([series.drops_name for series in packed])
+    blocks = _by_length([series.labels for series in packed], counts, times, rows, drops)
+    return [replace(block, table=table) for block in blocks], others
 
 
 @dataclass(slots=True)
@@ -283,26 +304,29 @@ def from_frame(frame: Frame | SparseFrame, times: Ints) -> Samples:
     counts, own_times, values = frame.sample_counts, times[frame.columns], frame.values
     mixed: list[MixedSeries] = []
     if frame.histograms is not None and len(counts):
-        starts = counts.cumsum() - counts
-        is_mixed = np.logical_or.reduceat(has_histogram(frame.histograms), starts)
-        mixed = [
-            _mixed_row(frame, row, slice(starts[row], starts[row] + counts[row]), own_times)
-            for row in is_mixed.nonzero()[0].tolist()
-        ]
-        is_float = ~is_mixed.repeat(counts)
-        counts, own_times, values = counts * ~is_mixed, own_times[is_float], values[is_float]
+        starts, histograms = counts.cumsum() - counts, _with_open_hints(as_columns(frame.histograms))
+        histogram_counts = np.add.reduceat(histograms.index >= 0, starts, dtype=np.int64)
+        is_native, is_float = histogram_counts == counts, histogram_counts == 0
+        for row in (~is_native & ~is_float).nonzero()[0].tolist():
+            own = slice(starts[row], starts[row] + counts[row])
+            pairs = zip(histograms[own].objects(), values[own].tolist(), strict=True)
+            samples = [histogram or value for histogram, value in pairs]
+            mixed.append(
+                MixedSeries(frame.labels[row], own_times[own].tolist(), samples, [], bool(frame.drops_name[row]))
+            )
+        native, floats = is_native.repeat(counts), is_float.repeat(counts)
+        table = histograms[native].compacted()
+        rows = np.arange(len(table), dtype=np.float64)
+        packed = _by_length(frame.labels, counts * is_native, own_times[native], rows, frame.drops_name)
+        blocks += [replace(block, table=table) for block in packed]
+        counts, own_times, values = counts * is_float, own_times[floats], values[floats]
     blocks += _by_length(frame.labels, counts, own_times, values, frame.drops_name)
     return Samples(blocks, mixed, count + len(frame.values))
 
 
-def _mixed_row(frame: SparseFrame, row: int, samples: slice, times: Ints) -> MixedSeries:
-    assert frame.histograms is not None
-    pairs = zip(frame.values[samples].tolist(), as_objects(frame.histograms[samples]), strict=True)
-    values = [value if histogram is None else _with_open_hint(histogram) for value, histogram in pairs]
-    return MixedSeries(frame.labels[row], times[samples].tolist(), values, drops_name=bool(frame.drops_name[row]))
-
-
-def _with_open_hint(histogram: Histogram) -> Histogram:
-    if histogram.reset_hint in (CounterResetHint.RESET, CounterResetHint.NO_RESET):
-        return replace(histogram, reset_hint=CounterResetHint.UNKNOWN)
-    return histogram
+def _with_open_hints(cells: HistogramCells) -> HistogramCells:
+    gauge, unknown = CounterResetHint.GAUGE.value, CounterResetHint.UNKNOWN.value
+    tables = (
+        table.holding(table.numbers, np.where(table.hints == gauge, table.hints, unknown)) for table in cells.tables
+    )
+    return HistogramCells(cells.index, tuple(tables))

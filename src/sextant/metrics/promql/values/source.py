@@ -156,7 +156,7 @@ class Reader:
             waiting.append(group)
             size += group.values.size
             if isinstance(group, RaggedGroup) and group.table is not None:
-                size += group.table.numbers.size
+                size += group.table.size
             rows += len(group.labels)
             self.guard.expect(rows * steps)
             if size >= BATCH:

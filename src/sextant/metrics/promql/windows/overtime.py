@@ -178,6 +178,10 @@ def _quantile_over_time(window: Window) -> float:
     return quantile(q, window.floats.values)
 
 
+def invalid_strategy(strategy: float) -> str:
+    return f"strategy should be 0, 1, or 2 (default), using 2, got {format_general(strategy)}"
+
+
 def _integral(window: Window) -> float:
     """Return the integral of a window's float samples, in value times seconds.
 
@@ -188,9 +192,7 @@ def _integral(window: Window) -> float:
         if window.parameters[0] in (0, 1, 2):
             strategy = window.parameters[0]
         else:
-            given = format_general(window.parameters[0])
-            text = f"strategy should be 0, 1, or 2 (default), using 2, got {given}"
-            window.notes.warn(text, window.parameter_spans[0])
+            window.notes.warn(invalid_strategy(window.parameters[0]), window.parameter_spans[0])
     values = [0.0 if math.isnan(value) else value for value in window.floats.values]
     times = window.floats.times
     total = rest = 0.0
@@ -245,11 +247,16 @@ def _predict_linear(window: Window) -> float:
     return slope * window.parameters[0] + value
 
 
-def _double_exponential_smoothing(window: Window) -> Sample | None:
-    for name, short, factor in zip(("smoothing", "trend"), ("sf", "tf"), window.parameters, strict=True):
+def check_smoothing(factors: Sequence[float]) -> None:
+    """Raise ``QueryError`` unless the smoothing and the trend factor are between 0 and 1."""
+    for name, short, factor in zip(("smoothing", "trend"), ("sf", "tf"), factors, strict=True):
         if factor <= 0 or factor >= 1:
             shown = f"{factor:f}" if math.isfinite(factor) else f"{factor:+}".title()
             raise QueryError(f"invalid {name} factor. Expected: 0 < {short} < 1, got: {shown}")
+
+
+def _double_exponential_smoothing(window: Window) -> Sample | None:
+    check_smoothing(window.parameters)
     return _trend(_smoothing)(window)
 
 

@@ -1,24 +1,17 @@
 """Assembles fragments of series, from many column blocks and sample buffers, into ragged arrays."""
 
-from collections.abc import Iterator, Sequence
-from itertools import pairwise
-from typing import Final, NamedTuple, TypeAlias
+from collections.abc import Sequence
+from typing import NamedTuple, TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.model.arrays import ranges, run_lengths, run_starts
-from sextant.metrics.model.histogram_table import SUM, BucketSchema, HistogramTable, concatenated, united_buckets
-from sextant.metrics.model.samples import STALE, is_absent, is_stale
-from sextant.metrics.tsdb.core.series_set import HistogramFragment, Times, Values
-from sextant.prometheus.model.histogram import CounterResetHint
+from sextant.metrics.model.histogram_cells import HistogramRows
+from sextant.metrics.model.samples import is_absent
+from sextant.metrics.tsdb.core.series_set import Times, Values
 
 Numbers: TypeAlias = NDArray[np.intp]
-Fragments: TypeAlias = dict[int, list[HistogramFragment | None]]
-"""The native histograms of series, by series ID. None stands for histograms with different bucket schemas."""
-
-_MAX_WIDENING: Final = 4
-"""Series share a table only while that has at most this many times the numbers of their own tables."""
 
 
 class Ragged(NamedTuple):
@@ -31,7 +24,7 @@ class Ragged(NamedTuple):
     counts: Numbers
     times: Times
     values: Values
-    table: HistogramTable | None = None
+    table: HistogramRows | None = None
 
     def without(self, numbers: Sequence[int]) -> "Ragged":
         is_kept = np.isin(self.numbers, numbers, invert=True)
@@ -103,78 +96,3 @@ class RaggedBuilder:
                 values[sample_indexes],
             )
         return series_ids.repeat(counts), times, values
-
-
-class _HistogramSeries(NamedTuple):
-    number: int
-    fragments: list[HistogramFragment]
-    """In time order."""
-    stale_times: Times
-
-
-def histogram_groups(histograms: Fragments, floats: Ragged, skipped: set[int]) -> tuple[list[Ragged], list[int]]:
-    """Build ragged groups of the series in ``histograms`` but not ``skipped``, with the stale markers in ``floats``.
-
-    Also return the IDs of the series left out for having other floats, several schemas or overlapping fragments.
-    """
-    ends = floats.counts.cumsum()
-    samples_of = dict(zip(floats.numbers.tolist(), map(slice, ends - floats.counts, ends), strict=True))
-    by_schema: dict[BucketSchema, list[_HistogramSeries]] = {}
-    irregular: list[int] = []
-    for series_id in sorted(histograms.keys() - skipped):
-        fragments = sorted(filter(None, histograms[series_id]), key=lambda fragment: int(fragment.times[0]))
-        is_regular = len(fragments) == len(histograms[series_id]) and all(
-            before.times[-1] < after.times[0] and before.table.schema == after.table.schema
-            for before, after in pairwise(fragments)
-        )
-        samples = samples_of.get(series_id, slice(0))
-        stale_times = floats.times[samples]
-        if is_regular and len(stale_times):
-            is_repeated = np.isin(stale_times, np.concatenate([fragment.times for fragment in fragments]))
-            is_regular = bool(is_stale(floats.values[samples]).all() and not is_repeated.any())
-        if is_regular:
-            by_schema.setdefault(fragments[0].table.schema, []).append(
-                _HistogramSeries(series_id, fragments, stale_times)
-            )
-        else:
-            irregular.append(series_id)
-    return [
-        _histogram_group(part) for series in by_schema.values() for part in _with_similar_buckets(series)
-    ], irregular
-
-
-def _with_similar_buckets(series: list[_HistogramSeries]) -> Iterator[list[_HistogramSeries]]:
-    """Divide series into parts whose common table would not consist mostly of empty buckets."""
-    tables = [fragment.table for member in series for fragment in member.fragments]
-    united_size = sum(map(len, tables)) * sum(map(len, united_buckets(tables)))
-    if len(series) == 1 or united_size <= _MAX_WIDENING * sum(table.numbers.size for table in tables):
-        yield series
-    else:
-        yield from _with_similar_buckets(series[: len(series) // 2])
-        yield from _with_similar_buckets(series[len(series) // 2 :])
-
-
-def _histogram_group(series: list[_HistogramSeries]) -> Ragged:
-    fragments = [fragment for member in series for fragment in member.fragments]
-    counts = np.array([sum(len(fragment.times) for fragment in member.fragments) for member in series])
-    table = _rechecked(concatenated([fragment.table for fragment in fragments]), counts.cumsum() - counts)
-    times, values = np.concatenate([fragment.times for fragment in fragments]), np.arange(len(table), dtype=np.float64)
-    stale_counts = np.array([len(member.stale_times) for member in series])
-    if stale_counts.any():
-        rows = np.arange(len(series))
-        times = np.concatenate([times, *(member.stale_times for member in series)])
-        order = np.lexsort((times, np.concatenate((rows.repeat(counts), rows.repeat(stale_counts)))))
-        times, values = times[order], np.concatenate((values, np.full(stale_counts.sum(), STALE)))[order]
-    return Ragged(np.array([member.number for member in series]), counts + stale_counts, times, values, table)
-
-
-def _rechecked(table: HistogramTable, series_starts: Numbers) -> HistogramTable:
-    """Clear the "no reset" hints that do not hold for a histogram's predecessor, as ``rechecked`` does."""
-    is_lower = table.numbers[1:] < table.numbers[:-1]
-    is_lower[:, SUM] = False
-    is_wrong = np.zeros(len(table), np.bool_)
-    is_wrong[1:] = table.hints[:-1] == CounterResetHint.GAUGE
-    is_wrong[np.flatnonzero(is_lower) // is_lower.shape[1] + 1] = True
-    is_wrong[series_starts] = False
-    is_wrong &= table.hints == CounterResetHint.NO_RESET
-    return table.holding(table.numbers, np.where(is_wrong, np.uint8(CounterResetHint.UNKNOWN), table.hints))

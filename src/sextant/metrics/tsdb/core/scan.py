@@ -2,7 +2,7 @@
 
 Large cohorts are read as matrices. Small ones, series with their own timestamps, and native histograms are gathered
 into ragged groups. The rare rest goes through ``MergedSeriesSet.read``: series with tombstones, with two samples for a
-timestamp, with both floats and histograms, or with a changing bucket schema.
+timestamp, or with both floats and histograms.
 """
 
 from collections.abc import Callable, Iterator
@@ -15,8 +15,9 @@ from numpy.typing import NDArray
 from sextant.metrics.model.arrays import run_lengths, run_starts
 from sextant.metrics.model.samples import RaggedGroup, SeriesGroup, is_absent
 from sextant.metrics.model.storage import ColumnarResult
+from sextant.metrics.tsdb.core.histogram_groups import Fragments, histogram_groups
 from sextant.metrics.tsdb.core.merge import MAX_SAMPLES
-from sextant.metrics.tsdb.core.ragged import Fragments, Ragged, RaggedBuilder, histogram_groups
+from sextant.metrics.tsdb.core.ragged import Ragged, RaggedBuilder
 from sextant.metrics.tsdb.core.selection_cache import Cohort, Selection
 from sextant.metrics.tsdb.core.series_set import ColumnReader, Times, Values
 
@@ -191,7 +192,7 @@ class _Scan:
             for reader, times, first in windows:
                 for member, fragment in reader.histograms(members, first, times):
                     self._histograms.setdefault(int(series_ids[member]), []).append(fragment)
-                    self._gathered_size += 0 if fragment is None else fragment.table.numbers.size
+                    self._gathered_size += fragment.table.size
             if self._gathered_size >= MAX_RAGGED:
                 yield from self._ragged_groups()
 

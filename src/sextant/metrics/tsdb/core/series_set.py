@@ -6,7 +6,7 @@ from typing import Any, NamedTuple, Protocol
 import numpy as np
 from numpy.typing import NDArray
 
-from sextant.metrics.model.histogram_table import HistogramTable
+from sextant.metrics.model.histogram_cells import HistogramRows
 from sextant.metrics.tsdb.core.cache import GenerationalCache
 from sextant.metrics.tsdb.core.shapes import Ids, Refs
 from sextant.metrics.tsdb.core.symbols import SymbolTable
@@ -48,10 +48,10 @@ class Locations(NamedTuple):
 
 
 class HistogramFragment(NamedTuple):
-    """Consecutive native histograms of one series, at least one, with their timestamps."""
+    """Native histograms of one series in time order, at least one, with their timestamps."""
 
     times: Times
-    table: HistogramTable
+    table: HistogramRows
 
 
 class BufferedSamples(NamedTuple):
@@ -61,7 +61,7 @@ class BufferedSamples(NamedTuple):
     """For each sample, the index of its series among those requested."""
     times: Times
     values: Values
-    histograms: list[tuple[int, HistogramFragment | None]]
+    histograms: list[tuple[int, HistogramFragment]]
     """As from ``ColumnReader.histograms``."""
 
 
@@ -79,11 +79,8 @@ class ColumnReader(Protocol):
         """Read the samples from timestamp index ``first`` up to ``last``. The result has a row per series."""
         ...
 
-    def histograms(self, members: slice, first: int, times: Times) -> Iterator[tuple[int, HistogramFragment | None]]:
-        """Yield the native histograms of some series in a window, each fragment with the index of its series.
-
-        None stands for histograms that have no table, as their bucket schemas differ.
-        """
+    def histograms(self, members: slice, first: int, times: Times) -> Iterator[tuple[int, HistogramFragment]]:
+        """Yield the native histograms of some series in a window, each fragment with the index of its series."""
         ...
 
 

@@ -92,7 +92,7 @@ class BlockColumnReader:
         values = parts[0] if len(parts) == 1 else np.concatenate(parts)
         return values if self.order is None else values[self.order]
 
-    def histograms(self, members: slice, first: int, times: Times) -> Iterator[tuple[int, HistogramFragment | None]]:
+    def histograms(self, members: slice, first: int, times: Times) -> Iterator[tuple[int, HistogramFragment]]:
         low, high = (bisect_left(self.histogram_pages, (member,)) for member in (members.start, members.stop))
         for member, offset, size in self.histogram_pages[low:high]:
             for time_indexes, table in self.decoded.histograms(offset, size):

@@ -153,7 +153,7 @@ class HeadColumnReader:
     def values(self, first: int, last: int) -> Values:
         return self.column_block.floats(self.columns, first, last)
 
-    def histograms(self, members: slice, first: int, times: Times) -> Iterator[tuple[int, HistogramFragment | None]]:
+    def histograms(self, members: slice, first: int, times: Times) -> Iterator[tuple[int, HistogramFragment]]:
         for member, column in enumerate(self.columns[members].tolist(), members.start):
             if (series_table := self.column_block.histogram_table(column)) is None:
                 continue

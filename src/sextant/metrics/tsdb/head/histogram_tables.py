@@ -6,7 +6,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from sextant.metrics.model.histogram_table import BucketSchema, HistogramTable, concatenated
+from sextant.metrics.model.histogram_cells import HistogramRows, chained, rows_of_histograms
 from sextant.metrics.tsdb.core.series_set import HistogramFragment, Times
 from sextant.prometheus.model.histogram import Histogram
 
@@ -17,11 +17,10 @@ class SeriesTable(NamedTuple):
     positions: NDArray[np.int64]
     """In ascending order."""
     histograms: list[Histogram]
-    table: HistogramTable | None
-    """None if the histograms have different bucket schemas."""
+    table: HistogramRows
 
-    def fragment(self, rows: slice, times: Times) -> HistogramFragment | None:
-        return None if self.table is None else HistogramFragment(times, self.table.take(rows))
+    def fragment(self, rows: slice, times: Times) -> HistogramFragment:
+        return HistogramFragment(times, self.table.take(rows))
 
 
 class HistogramTables:
@@ -36,14 +35,11 @@ class HistogramTables:
         positions = sorted(snapshot)
         histograms = list(map(snapshot.__getitem__, positions))
         cached = self._by_series.get(series)
-        tables, converted = [], 0
-        if cached is not None and cached.histograms == histograms[: len(cached.histograms)]:
-            if len(cached.histograms) == len(histograms):
-                return cached
-            if cached.table is not None:
-                tables, converted = [cached.table], len(cached.table)
-        table = None
-        if len(set(map(BucketSchema.of, histograms[max(converted - 1, 0) :]))) == 1:
-            table = concatenated([*tables, HistogramTable.of(histograms[converted:])])
+        if cached is None or cached.histograms != histograms[: len(cached.histograms)]:
+            table = rows_of_histograms(histograms)
+        elif len(cached.histograms) < len(histograms):
+            table = chained([cached.table, rows_of_histograms(histograms[len(cached.histograms) :])])
+        else:
+            return cached
         series_table = self._by_series[series] = SeriesTable(np.array(positions, np.int64), histograms, table)
         return series_table

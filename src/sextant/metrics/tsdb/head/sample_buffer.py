@@ -141,7 +141,7 @@ class SampleBuffer:
         empty = Run(np.zeros(0, np.int32), np.zeros(0, np.int64), np.zeros(0))
         return merged([empty, *(run.of(wanted, start, end) for run in self._runs)])
 
-    def histograms(self, refs: Refs, start: int, end: int) -> Iterator[tuple[int, HistogramFragment | None]]:
+    def histograms(self, refs: Refs, start: int, end: int) -> Iterator[tuple[int, HistogramFragment]]:
         """Yield the native histograms of the series ``refs`` in the time range, as ``ColumnReader.histograms`` does."""
         for member, ref in enumerate(refs.tolist()) if self._by_series else ():
             if by_time := self._by_series.get(ref):

@@ -1,0 +1,157 @@
+"""Arrays of native histograms of any bucket schemas, which refer to the rows of tables."""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import accumulate
+from typing import Any, TypeAlias
+
+import numpy as np
+from numpy.typing import NDArray
+
+from sextant.metrics.model.histogram_table import BucketSchema, HistogramTable, concatenated
+from sextant.prometheus.model.histogram import Histogram
+
+Part: TypeAlias = tuple[NDArray[np.intp], HistogramTable]
+"""Histograms with the same bucket schema, and their indexes in a flat array."""
+
+
+@dataclass(frozen=True, slots=True)
+class HistogramCells:
+    """An array of histograms that refers to the rows of tables. It is indexed like an array of objects."""
+
+    index: NDArray[np.int64]
+    """The row of each cell's histogram, counted through all ``tables``, or -1 if the cell has none."""
+    tables: tuple[HistogramTable, ...]
+
+    @classmethod
+    def of(cls, histograms: Sequence[Histogram | None]) -> "HistogramCells":
+        by_schema: dict[BucketSchema, dict[int, Histogram]] = {}
+        for cell, histogram in enumerate(histograms):
+            if histogram is not None:
+                by_schema.setdefault(BucketSchema.of(histogram), {})[cell] = histogram
+        parts = ((np.array(list(found)), HistogramTable.of(list(found.values()))) for found in by_schema.values())
+        return cls.of_parts(len(histograms), parts)
+
+    @classmethod
+    def of_parts(cls, count: int, parts: Iterable[Part]) -> "HistogramCells":
+        """Build a vector of ``count`` cells, with one table for each bucket schema."""
+        by_schema: dict[BucketSchema, list[Part]] = {}
+        for part in parts:
+            by_schema.setdefault(part[1].schema, []).append(part)
+        index = np.full(count, -1)
+        if by_schema:
+            cells = np.concatenate([cells for alike in by_schema.values() for cells, _ in alike])
+            index[cells] = np.arange(len(cells))
+        return cls(index, tuple(concatenated([table for _, table in alike]) for alike in by_schema.values()))
+
+    def __getitem__(self, key: Any) -> "HistogramCells":
+        return HistogramCells(self.index[key], self.tables)
+
+    def __len__(self) -> int:
+        return len(self.index)
+
+    def take(self, rows: slice | NDArray[np.intp]) -> "HistogramCells":
+        return self[rows]
+
+    @property
+    def size(self) -> int:
+        """About how many numbers the histograms have."""
+        return self.index.size * max((table.numbers.shape[1] for table in self.tables), default=0)
+
+    @property
+    def hints(self) -> NDArray[np.uint8]:
+        return self.each(lambda table: table.hints)
+
+    def each(self, function: Callable[[HistogramTable], NDArray[Any]]) -> NDArray[Any]:
+        """Return for each cell what ``function`` gives for its row of a table, or 0 if it is empty."""
+        return np.concatenate([*map(function, self.tables), np.zeros(1, np.bool_)]).take(self.index)
+
+    def locations(self) -> tuple[NDArray[np.intp], NDArray[np.intp]]:
+        """Return the index of each cell's table, or -1, and the row in that table."""
+        starts = np.array([0, *accumulate(map(len, self.tables))])
+        tables = starts.searchsorted(self.index, side="right") - 1
+        return tables, self.index - starts[tables]
+
+    def parts(self) -> Iterator[Part]:
+        """Yield all histograms as ``by_table`` does."""
+        return self.by_table(self.index >= 0)
+
+    def by_table(self, wanted: NDArray[np.bool_], batch: int = 0) -> Iterator[Part]:
+        """Yield the histograms of the ``wanted`` cells table by table, each with its cell's index in the flat array.
+
+        ``batch``, if given, is about how many numbers a yielded table has at most. The tables must not be changed.
+        """
+        cells = (wanted & (self.index >= 0)).ravel().nonzero()[0]
+        rows = self.index.take(cells)
+        order = rows.argsort(kind="stable")
+        cells, rows = cells[order], rows[order]
+        first_row = first = 0
+        for table in self.tables:
+            last = int(rows.searchsorted(first_row + len(table)))
+            size = max(batch // table.numbers.shape[1] if batch else last - first, 1)
+            for start in range(first, last, size):
+                part = slice(start, min(start + size, last))
+                own = rows[part] - first_row
+                is_whole = len(own) == len(table) and not np.count_nonzero(own[1:] == own[:-1])
+                yield cells[part], table if is_whole else table.take(own)
+            first_row, first = first_row + len(table), last
+
+    def compacted(self) -> "HistogramCells":
+        """Return the cells as a vector whose tables differ in their schemas, and have no other histograms."""
+        return self.of_parts(self.index.size, self.parts())
+
+    def replaced(self, cells: NDArray[np.intp], others: "HistogramCells") -> "HistogramCells":
+        """Return the vector with ``others`` in the place of some ``cells``."""
+        index = self.index.copy()
+        index[cells] = np.where(others.index < 0, -1, others.index + sum(map(len, self.tables)))
+        return HistogramCells(index, self.tables + others.tables)
+
+    def spread(self, mask: NDArray[np.bool_]) -> "HistogramCells":
+        """Return an array that has this vector's cells where ``mask`` is true, and is empty elsewhere."""
+        index = np.full(mask.shape, -1)
+        index[mask] = self.index
+        return HistogramCells(index, self.tables)
+
+    def objects(self) -> NDArray[Any]:
+        """Return the cells as an array of ``Histogram`` objects and None."""
+        found = np.full(self.index.size, None, dtype=object)
+        for cells, table in self.parts():
+            found[cells] = np.fromiter(table.histograms(), object, len(table))
+        return found.reshape(self.index.shape)
+
+    def histograms(self) -> Iterator[Histogram]:
+        """Yield the histograms of a vector without empty cells."""
+        return iter(self.objects())
+
+
+HistogramRows: TypeAlias = HistogramTable | HistogramCells
+"""A sequence of histograms: one table, or a vector of cells if their bucket schemas may differ."""
+
+
+def cells_of(rows: HistogramRows) -> HistogramCells:
+    return rows if isinstance(rows, HistogramCells) else HistogramCells(np.arange(len(rows)), (rows,))
+
+
+def tables_of(rows: HistogramRows) -> tuple[HistogramTable, ...]:
+    return rows.tables if isinstance(rows, HistogramCells) else (rows,)
+
+
+def rows_of_histograms(histograms: Sequence[Histogram]) -> HistogramRows:
+    is_alike = len(set(map(BucketSchema.of, histograms))) == 1
+    return HistogramTable.of(histograms) if is_alike else HistogramCells.of(histograms)
+
+
+def chained(sequences: Sequence[HistogramRows]) -> HistogramRows:
+    """Concatenate one or more sequences of histograms. The result has one table for each bucket schema."""
+    tables = [rows for rows in sequences if isinstance(rows, HistogramTable)]
+    if len(tables) == len(sequences) and len({table.schema for table in tables}) == 1:
+        return concatenated(tables)
+    parts: list[Part] = []
+    count = 0
+    for rows in sequences:
+        if isinstance(rows, HistogramTable):
+            parts.append((np.arange(count, count + len(rows)), rows))
+        else:
+            parts += [(cells + count, table) for cells, table in rows.parts()]
+        count += len(rows)
+    return HistogramCells.of_parts(count, parts)
