@@ -27,6 +27,7 @@ RENAMED_MEMBERS: dict[str, str] = {
     "sextant.mesh.generate.virtual_service_routes:forwardings(site)": "context",
     "sextant.mesh.generate.virtual_service_routes:http_routes(site)": "context",
     "sextant.mesh.generate.virtual_service_routes:route_action(site)": "context",
+    "sextant.metrics.promql.columns.windows:ColumnWindows.walk": "sextant.compat.promql_windows:walk",
     "sextant.metrics.promql.values.result:Result.notes(most)": "limit",
     "sextant.metrics.remote.backlog:Backlog(most)": "limit",
     "sextant.metrics.remote.read_handler:ReadHandler(most_at_once)": "max_concurrency",

@@ -3,6 +3,7 @@
 import math
 import os
 import random
+from bisect import bisect_left
 
 import numpy as np
 import pytest
@@ -13,6 +14,7 @@ from sextant.metrics.model.samples import STALE
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.promql import EVERYTHING, Engine, Options
 from sextant.metrics.promql.columns import slices
+from sextant.metrics.promql.columns.classic_histograms import bucket_quantiles
 from sextant.metrics.promql.columns.histogram_windows import HISTOGRAM_FUNCTIONS
 from sextant.metrics.promql.evaluation import ranges
 from sextant.metrics.promql.histograms import arithmetic
@@ -161,6 +163,47 @@ def test_aggregations_of_histograms(seed):
             expected |= {(*where, key): value for key, value in numbers_of(arithmetic.mean(members).result()).items()}
     notes, found = evaluate("avg by (kind) (m)", memory, 0, END)
     assert_same((notes, found), (notes, expected), "avg")
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_functions_of_single_histograms(seed):
+    memory = messy(random.Random(seed), histograms)
+    for call in ("quantile(time() % 11 / 10, {})", "fraction(time() % 7 - 3, time() % 11, {})", "stdvar({})"):
+        compare("histogram_" + call.format("last_over_time(m[15s])"), memory)
+
+
+def bucket_quantile(q, bounds, counts):
+    """Prometheus' ``BucketQuantile``. It also returns the bounds of the buckets that decreased."""
+    if len(bounds) < 2 or bounds[-1] != math.inf:
+        return math.nan, []
+    decreased = []
+    for at in range(1, len(counts)):
+        is_close = math.isclose(counts[at], counts[at - 1], rel_tol=2e-12)
+        if is_close or counts[at] < counts[at - 1]:
+            counts[at] = counts[at - 1]
+            decreased += [] if is_close else [bounds[at]]
+    rank = q * counts[-1]
+    at = bisect_left(counts[:-1], 1, key=lambda count: count >= rank)
+    if counts[-1] == 0 or at == len(bounds) - 1:
+        return bounds[-2] if counts[-1] else math.nan, decreased
+    if at == 0 and bounds[0] <= 0:
+        return bounds[0], decreased
+    start, before = (bounds[at - 1], counts[at - 1]) if at else (0, 0)
+    return start + (bounds[at] - start) * ((rank - before) / (counts[at] - before)), decreased
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@np.errstate(all="ignore")
+def test_quantiles_of_classic_histograms(seed):
+    rng, bounds, shape = np.random.default_rng(seed), np.array([-1, 0.5, 1, 2, 4, 8, np.inf]), (20, 7, 11)
+    counts, present = rng.choice([0, 0, 1, 2.5, 7, -1, 1e-14], shape).cumsum(axis=1), rng.random(shape) > 0.15
+    counts[rng.random(shape) < 0.03 * (seed % 2)] = np.nan
+    q = np.arange(11) / 10
+    values, was_raised = bucket_quantiles(q, bounds, counts, present)
+    for row, step in np.ndindex(values.shape):
+        used = present[row, :, step]
+        found = values[row, step], bounds[was_raised[row, :, step]].tolist()
+        np.testing.assert_equal(found, bucket_quantile(q[step], bounds[used], counts[row, used, step]))
 
 
 async def test_late_samples_gaps_and_new_schemas_stay_in_tables(storage, monkeypatch):  # noqa: F811

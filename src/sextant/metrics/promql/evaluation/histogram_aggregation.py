@@ -4,18 +4,12 @@ import numpy as np
 
 from sextant.metrics.model.arrays import run_lengths, run_starts
 from sextant.metrics.promql.columns.histogram_sums import histogram_sums
-from sextant.metrics.promql.values.grouping import Groups
 from sextant.metrics.promql.evaluation.vector_matching import metric_name
 from sextant.metrics.promql.histograms.vectors import schemas_of
 from sextant.metrics.promql.syntax.ast import Aggregation
-from sextant.metrics.promql.values.annotations import (
-    MIXED_KINDS,
-    Annotations,
-    mixed_schemas
-)
-from sextant.metrics.promql.values.frames import (
-    Frame
-)
+from sextant.metrics.promql.values.annotations import MIXED_KINDS, Annotations, mixed_schemas
+from sextant.metrics.promql.values.frames import Frame
+from sextant.metrics.promql.values.grouping import Groups
 from sextant.metrics.promql.values.histogram_cells import as_columns
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS
 

@@ -8,7 +8,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.model.histogram_cells import HistogramCells
-from sextant.metrics.model.histogram_table import COUNT, SUM
+from sextant.metrics.model.histogram_table import COUNT, SUM, HistogramTable
+from sextant.metrics.promql.columns.histogram_quantiles import table_variances
+from sextant.metrics.promql.columns.slices import BATCH_CELLS
 from sextant.metrics.promql.evaluation.operators import greater, lesser
 from sextant.metrics.promql.histograms.quantiles import variance
 from sextant.metrics.promql.values.frames import Floats, Frame, is_full, map_histograms
@@ -49,10 +51,12 @@ OF_HISTOGRAMS: Final[dict[str, Callable[[Histogram], float]]] = {
     "histogram_stdvar": variance,
     "histogram_sum": lambda histogram: histogram.sum,
 }
-_OF_TOTALS: Final[dict[str, _Float1]] = {
-    "histogram_avg": lambda numbers: numbers[:, SUM] / numbers[:, COUNT],
-    "histogram_count": lambda numbers: numbers[:, COUNT],
-    "histogram_sum": lambda numbers: numbers[:, SUM],
+_OF_TABLES: Final[dict[str, Callable[[HistogramTable], Floats]]] = {
+    "histogram_avg": lambda table: table.numbers[:, SUM] / table.numbers[:, COUNT],
+    "histogram_count": lambda table: table.numbers[:, COUNT],
+    "histogram_stddev": lambda table: np.sqrt(table_variances(table)),
+    "histogram_stdvar": table_variances,
+    "histogram_sum": lambda table: table.numbers[:, SUM],
 }
 
 
@@ -70,11 +74,11 @@ def of_each_float(frame: Frame, function: _Float1) -> Frame:
 
 def of_each_histogram(name: str, frame: Frame) -> Frame:
     """Apply a function such as ``histogram_count`` to every native histogram sample. Float samples are dropped."""
-    if not isinstance(frame.histograms, HistogramCells) or name not in _OF_TOTALS:
+    if not isinstance(frame.histograms, HistogramCells):
         return map_histograms(frame, OF_HISTOGRAMS[name])
     values = np.zeros(frame.values.shape)
-    for cells, table in frame.histograms.by_table(frame.present):
-        values.reshape(-1)[cells] = _OF_TOTALS[name](table.numbers)
+    for cells, table in frame.histograms.by_table(frame.present, BATCH_CELLS):
+        values.reshape(-1)[cells] = _OF_TABLES[name](table)
     return Frame(frame.labels, values, frame.is_histogram, None, frame.drops_name)
 
 

@@ -1,4 +1,4 @@
-"""Vectorized ``rate`` and ``increase`` for native histogram series with a constant bucket layout."""
+"""Earlier releases' ``rate`` and ``increase`` for native histogram series with a constant bucket layout."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
