@@ -4,7 +4,6 @@ import asyncio
 import atexit
 import errno
 import gc
-import logging
 import os
 import re
 import signal
@@ -51,9 +50,6 @@ def run(connection: Connection, options: Mapping[str, Any]) -> int:
     gc.set_threshold(2_000_000)  # nearly all objects live to the end, so that collections find little
     atexit.register(gc.freeze)
     redactor = Redactor()
-    logger, handler = logging.getLogger("sextant"), logging.NullHandler()
-    if not wants_traceback(sys.argv):  # the copy's controllers log what they retry, such as watching a deleted CRD
-        logger.addHandler(handler)
     try:
         return run_loop(_plan(connection, options, redactor))
     except asyncio.CancelledError:
@@ -64,8 +60,6 @@ def run(connection: Connection, options: Mapping[str, Any]) -> int:
         text = explain(error) or f"error: unexpected {type(error).__name__}: {error} (-v shows where)"
         show(conceal(text, redactor), err=True)
         return _ERROR
-    finally:
-        logger.removeHandler(handler)
 
 
 async def _plan(connection: Connection, options: Mapping[str, Any], redactor: Redactor) -> int:

@@ -1,6 +1,7 @@
 """A rehearsal: a running copy of a snapshot, in which nothing happens without a change and time passes on request."""
 
 import itertools
+import logging
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 
@@ -61,6 +62,7 @@ class Rehearsal:
     async def _wait_idle(self) -> None:
         await self.cluster.workers.wait_idle()
         self.cluster.mirror.raise_failure()
+        self.cluster.failures.raise_failure()
 
 
 @asynccontextmanager
@@ -80,12 +82,16 @@ async def rehearsal(
 
     async with AsyncExitStack() as stack:
         directory = stack.enter_context(temporary_directory("sextant-cluster-"))
-        cluster = await stack.enter_async_context(CopiedCluster(snapshot, scheduler_config, directory))
+        cluster, logger = CopiedCluster(snapshot, scheduler_config, directory), logging.getLogger("sextant")
+        logger.addHandler(cluster.failures)
+        stack.callback(logger.removeHandler, cluster.failures)
+        await stack.enter_async_context(cluster)
         copy = Rehearsal(snapshot, cluster)
         copy.subscribe(count_write)
         try:
             await copy.settle()
             yield copy
+            cluster.failures.raise_failure()
         except Exception as error:  # noqa: BLE001 - raised below, where no task group wraps it
             failure = error
         else:

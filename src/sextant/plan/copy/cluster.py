@@ -18,6 +18,7 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
 from sextant.plan.copy.assumptions import Assumptions
 from sextant.plan.copy.contents import completed, contents, schemaless_definitions
+from sextant.plan.copy.failures import FailureLog
 from sextant.plan.copy.mirror import Mirror
 from sextant.plan.copy.workers import CopyWorkers
 from sextant.plan.model import Snapshot
@@ -39,6 +40,7 @@ class CopiedCluster(Cluster):
         super().__init__(clock=SimulationClock(_StoppedClock(snapshot.taken_at + 1)), directory=directory)
         self.mirror = Mirror(self.clock)
         self.assumptions = Assumptions(snapshot, self.mirror)
+        self.failures = FailureLog(self.assumptions.note)
         self._snapshot = snapshot
         self._scheduler = scheduler or SchedulerConfig()
 

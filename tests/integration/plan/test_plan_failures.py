@@ -1,0 +1,31 @@
+"""A failure inside the copy never passes for a verdict."""
+
+import pytest
+
+from sextant.client.controller.runner import TerminalError
+from sextant.controllers.replicaset import ReplicaSetController
+from sextant.plan.model import PlanError
+from sextant.plan.rehearsal import rehearsal
+from tests.support.plans import apply, deployment, snapshot_of
+
+
+async def caveats_when_replica_sets_raise(error, monkeypatch):
+    async def sync(_self, _key):
+        raise error
+
+    snapshot = await snapshot_of()
+    monkeypatch.setattr(ReplicaSetController, "sync", sync)
+    async with rehearsal(snapshot) as copy:
+        await apply(copy.cluster.client(), deployment("web", 1))
+        await copy.settle()
+    return copy.caveats
+
+
+async def test_a_controller_that_crashes_ends_the_plan(monkeypatch):
+    with pytest.raises(PlanError, match=r"no verdict.*replicaset failed on default/web-\w+: KeyError: 'spec'"):
+        await caveats_when_replica_sets_raise(KeyError("spec"), monkeypatch)
+
+
+async def test_a_controller_that_gives_up_is_named(monkeypatch):
+    caveats = await caveats_when_replica_sets_raise(TerminalError("no way"), monkeypatch)
+    assert any("may be incomplete" in text and text.endswith("no way") for text in caveats)
