@@ -74,7 +74,10 @@ def owner_references(obj: JSONObject) -> list[JSONObject]:
 
 def controller_of(obj: JSONObject) -> JSONObject | None:
     """Return the owner reference marked as the managing controller, if any."""
-    return next((ref for ref in owner_references(obj) if ref.get("controller")), None)
+    for reference in owner_references(obj):
+        if reference.get("controller"):
+            return reference
+    return None
 
 
 def field_managers(obj: JSONObject, *path: str) -> set[str]:

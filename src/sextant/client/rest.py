@@ -6,6 +6,7 @@ counterpart: client-go ``rest`` and ``dynamic``.
 
 from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 from urllib.parse import quote, urlencode
 
 import orjson
@@ -13,7 +14,7 @@ import orjson
 from sextant.client.instruments import REQUEST_SECONDS, REQUESTS
 from sextant.client.resources import ResourceType
 from sextant.client.response_status import error_from_response
-from sextant.client.watch import Watch
+from sextant.client.watch import Watch, WatchEvent
 from sextant.foundation.clock import Clock, SystemClock, real_time
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import ClientResponse, ClientStream, Transport, WebSocket
@@ -103,11 +104,19 @@ class DeleteOptions:
 
 DEFAULT_DELETE = DeleteOptions()
 
-InitialList = Callable[[ResourceType], tuple[list[JSONObject], str] | None]
-"""Returns all objects of a resource and the resourceVersion to watch from, if the process has them decoded already.
 
-It saves a reflector its first list. Only each object's top level and its metadata may be modified.
-"""
+class LocalList(NamedTuple):
+    """All objects of a resource, which the process has decoded already. It saves a reflector its first list.
+
+    With ``changes``, it saves the watch too. Only each object's top level and its metadata may be modified.
+    """
+
+    objects: list[JSONObject]
+    resource_version: str
+    changes: AsyncIterator[WatchEvent] | None = None
+
+
+InitialList = Callable[[ResourceType], LocalList | None]
 
 
 @dataclass(slots=True)

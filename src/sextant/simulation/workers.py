@@ -11,7 +11,7 @@ from typing import Any
 from sextant.apiserver.factory import CompleteApiServer
 from sextant.client.controller.runner import Result
 from sextant.client.endpoint import client_for
-from sextant.client.rest import InitialList
+from sextant.client.rest import InitialList, RestClient
 from sextant.controllers.builtin import CONTROLLERS
 from sextant.controllers.context import ControllerContext, ControllersConfig
 from sextant.controllers.factory import manager_on
@@ -68,9 +68,7 @@ class Workers:
             self._components["controllers"] = manager_on(endpoint, controllers, built_in=self._constructors())
         self._scheduler: Scheduler | None = None
         if scheduler is not None:
-            self._scheduler = self._components["scheduler"] = Scheduler(
-                client_for(endpoint, "system:kube-scheduler"), scheduler
-            )
+            self._scheduler = self._components["scheduler"] = Scheduler(self._scheduler_client(), scheduler)
         self._stack = AsyncExitStack()
         self._controlling = asyncio.Lock()
 
@@ -145,6 +143,9 @@ class Workers:
         if self._namespaces is not None and self._namespaces.runner.queue.waiting and skipped < LONGEST_WAIT_SECONDS:
             return True
         return self.clock.has_brief_timer or (self._scheduler is not None and self._scheduler.is_backing_off)
+
+    def _scheduler_client(self) -> RestClient:
+        return client_for(self._endpoint, "system:kube-scheduler")
 
     def _constructors(self) -> dict[str, Constructor]:
         return {

@@ -1,5 +1,6 @@
 """The copy's shortcuts leave out only what no report reads, and a long rehearsal shows progress."""
 
+from copy import deepcopy
 from pathlib import Path
 
 import pytest
@@ -8,6 +9,7 @@ from sextant.client.resources import DEPLOYMENTS, PODS
 from sextant.console import diagnosis
 from sextant.plan import consequences
 from sextant.plan.copy import shortcuts
+from sextant.plan.copy.mirror import SHARED_RESOURCES
 from sextant.plan.rehearsal import rehearsal
 from tests.support.plans import apply, deployment, manifest, snapshot_of
 
@@ -25,6 +27,20 @@ async def test_direct_writes_store_what_requests_would():
             managers = [entry for entry in web["metadata"]["managedFields"] if entry["manager"] == "kubectl"]
             outcomes.append((web["status"], web["metadata"]["annotations"], managers, pod["status"]))
     assert outcomes[0] == outcomes[1]
+
+
+async def test_shared_objects_stay_equal_to_the_stored_ones():
+    async with rehearsal(await snapshot_of(deployment("web", 3), nodes=2)) as copy:
+        client, versions = copy.cluster.client(), []
+        copy.subscribe(lambda _old, new: versions.append((new, deepcopy(new))))
+        await apply(client, deployment("web", 3, {"image": "app:2"}))
+        await copy.cluster.lose_node("node-1")
+        await copy.settle()
+        for resource in SHARED_RESOURCES:
+            for obj in copy.objects(resource):
+                assert obj == await client.get(resource, obj["metadata"]["name"], "default")
+    assert versions
+    assert all(shared == as_written for shared, as_written in versions)
 
 
 @pytest.mark.parametrize("is_copied", [True, False])

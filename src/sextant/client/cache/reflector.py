@@ -128,7 +128,10 @@ class Reflector:
         """Do the initial list. Returns the still open watch if a streaming list was used."""
         is_first_and_whole = not (self.resource_version or self._namespace or self._selection.query())
         if is_first_and_whole and self._client.initial_list and (known := self._client.initial_list(self._resource)):
-            self._replace(*known)
+            self._replace(known.objects, known.resource_version)
+            if known.changes is not None:
+                async for event in known.changes:
+                    self._take(event)
             return None
         if self._stream_lists:
             try:

@@ -1,7 +1,9 @@
 """The decoded objects of the copy. They are put straight into its store, and then follow each commit."""
 
+import asyncio
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
+from functools import cache
 
 from sextant.api import conversion
 from sextant.api.kinds import catalog
@@ -9,12 +11,26 @@ from sextant.apimachinery import meta
 from sextant.apiserver.objects.verbs import Commit
 from sextant.apiserver.persistence.encoded import decode, encode
 from sextant.apiserver.persistence.keys import object_key, resource_prefix
+from sextant.client import resources
+from sextant.client.cache.sharing import share_equal_values
 from sextant.client.resources import ResourceType
+from sextant.client.rest import LocalList
+from sextant.client.watch import WatchEvent
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
 from sextant.store.engine import Engine, PutRequest, TxnRequest
 
 Subscriber = Callable[[JSONObject | None, JSONObject | None], None]
+
+SHARED_RESOURCES = (
+    resources.PODS,
+    resources.REPLICASETS,
+    resources.DEPLOYMENTS,
+    resources.DAEMONSETS,
+    resources.STATEFULSETS,
+    resources.PODDISRUPTIONBUDGETS,
+)
+"""These change with every pod. Informers get the mirror's own objects, instead of decoding a watch each."""
 
 _BATCH_OBJECTS = 100
 
@@ -32,7 +48,9 @@ class Mirror:
         self._objects: defaultdict[bytes, dict[bytes, JSONObject]] = defaultdict(dict)
         self._loaded: dict[ResourceType, list[JSONObject]] = {}
         self._loaded_version = ""
-        self._hidden: set[bytes] = set()
+        self._hidden: defaultdict[bytes, dict[bytes, JSONObject]] = defaultdict(dict)
+        self._watchers: defaultdict[bytes, list[asyncio.Queue[WatchEvent]]] = defaultdict(list)
+        self._revision = 0
         self._failure: Exception | None = None
 
     async def load(
@@ -49,42 +67,61 @@ class Mirror:
                 for obj in objects[start : start + _BATCH_OBJECTS]
             }
             puts = tuple(PutRequest(key, encode(obj)) for key, obj in batch.items())
-            self._loaded_version = str((await engine.txn(TxnRequest(success=puts))).revision)
+            self._revision = (await engine.txn(TxnRequest(success=puts))).revision
+            self._loaded_version = str(self._revision)
             batch = {key: _with_metadata(obj, resourceVersion=self._loaded_version) for key, obj in batch.items()}
             if built_in:
                 self._loaded.setdefault(resource, []).extend(batch.values())
-            if hidden:
-                self._hidden.update(batch)
-            else:
-                self._objects[prefix] |= batch
+            (self._hidden if hidden else self._objects)[prefix] |= batch
 
-    def initial_list(self, resource: ResourceType) -> tuple[list[JSONObject], str] | None:
-        """Return the loaded objects of a built-in resource for an informer, which then need not decode its own."""
-        loaded = _converted(self._loaded.get(resource, ()), resource.api_version)
-        return (list(map(_with_metadata, loaded)), self._loaded_version) if loaded else None
+    def initial_list(self, resource: ResourceType) -> LocalList | None:
+        """Return the objects of a built-in resource for an informer, which then need not decode its own."""
+        if resource not in SHARED_RESOURCES:
+            loaded = _converted(self._loaded.get(resource, ()), resource.api_version)
+            return LocalList(list(map(_with_metadata, loaded)), self._loaded_version) if loaded else None
+        prefix = _prefix(resource.group, resource.version, resource.plural)
+        self._watchers[prefix].append(queue := asyncio.Queue[WatchEvent]())
+        current = (self._objects[prefix] | self._hidden[prefix]).values()
+        return LocalList(list(map(_with_metadata, current)), str(self._revision), _changes(queue))
 
     def objects(self, resource: ResourceType) -> list[JSONObject]:
         names = resource.group, resource.version, resource.plural
         found = list(self._objects[_prefix(*names)].values())
         return _converted(found, resource.api_version) if catalog().by_gvr(*names) else found
 
-    def has(self, resource: ResourceType, namespace: str, name: str) -> bool:
+    def get(self, resource: ResourceType, namespace: str, name: str) -> JSONObject | None:
+        """Return an object in its storage version. It is shared, and must not be modified."""
         prefix = _prefix(resource.group, resource.version, resource.plural)
-        return object_key(prefix, namespace, name) in self._objects[prefix]
+        return self._objects[prefix].get(object_key(prefix, namespace, name))
 
-    def observe(self, commit: Commit) -> None:
-        resource = commit.resource
+    def has(self, resource: ResourceType, namespace: str, name: str) -> bool:
+        return self.get(resource, namespace, name) is not None
+
+    def observe(self, commit: Commit, new: JSONObject | None = None) -> None:
+        """Follow a commit. ``new`` is the object that it has stored, if the caller has that decoded."""
+        resource, key, self._revision = commit.resource, commit.key, commit.revision
         if resource.plural != "events":
-            self.written_at, self.last_written = self._clock.monotonic(), commit.key.decode().removeprefix("/registry/")
-        if commit.key in self._hidden:
-            return
-        objects = self._objects[_prefix(resource.group, resource.version, resource.plural)]
-        old, new = objects.get(commit.key), None
+            self.written_at, self.last_written = self._clock.monotonic(), key.decode().removeprefix("/registry/")
+        prefix = _prefix(resource.group, resource.version, resource.plural)
+        is_hidden, watchers = key in self._hidden[prefix], self._watchers[prefix]
+        objects = (self._hidden if is_hidden else self._objects)[prefix]
+        old = objects.get(key)
         if commit.new is None:
-            objects.pop(commit.key, None)
+            objects.pop(key, None)
+            assert commit.old is not None, "a removal has an old value"
+            event = WatchEvent("DELETED", decode(commit.old, commit.revision))
         else:
-            new = objects[commit.key] = decode(commit.new, commit.revision)
+            if new is None:
+                new = share_equal_values(decode(commit.new, commit.revision), old if watchers else None)
+            objects[key] = new
             self.has_status_policy |= _is_status_policy(new)
+            event = WatchEvent("MODIFIED" if old else "ADDED", new)
+        for queue in watchers:
+            queue.put_nowait(event)
+        if not is_hidden:
+            self._notify(old, new)
+
+    def _notify(self, old: JSONObject | None, new: JSONObject | None) -> None:
         try:
             for subscriber in self.subscribers:
                 subscriber(old, new)
@@ -95,6 +132,12 @@ class Mirror:
         """Raise the first exception of a subscriber, if there was one."""
         if self._failure is not None:
             raise self._failure
+
+
+async def _changes(queue: asyncio.Queue[WatchEvent]) -> AsyncIterator[WatchEvent]:
+    while True:
+        event = await queue.get()
+        yield WatchEvent(event.type, _with_metadata(event.object))
 
 
 def _is_status_policy(obj: JSONObject) -> bool:
@@ -108,6 +151,7 @@ def _with_metadata(obj: JSONObject, **fields: str) -> JSONObject:
     return obj | {"metadata": obj["metadata"] | fields}
 
 
+@cache
 def _prefix(group: str, version: str, plural: str) -> bytes:
     return resource_prefix(group, plural, built_in=catalog().by_gvr(group, version, plural) is not None)
 

@@ -1,13 +1,14 @@
 """Shortcuts for the work that the copy repeats for every pod. None of them changes a report."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import Any
 
 from sextant.api import zerovalues
 from sextant.apimachinery import meta
 from sextant.apimachinery.patch import strategic_merge
 from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
-from sextant.apiserver.persistence.encoded import copy
+from sextant.apiserver.objects.verbs import Commit
+from sextant.apiserver.persistence.encoded import copy, encode
 from sextant.apiserver.request.body import clean
 from sextant.client import resources
 from sextant.client.events import EventRecorder, EventType
@@ -15,19 +16,13 @@ from sextant.client.resources import PODS, ResourceType
 from sextant.client.rest import STRATEGIC_PATCH, RestClient
 from sextant.controllers.endpoints.slices import EndpointSliceController
 from sextant.foundation.jsonio import JSONObject
-from sextant.plan.copy.mirror import Mirror
+from sextant.plan.copy.mirror import SHARED_RESOURCES, Mirror
 
 _ROUTINE_REASONS = frozenset(
-    {"Created", "NodeNotReady", "Pulled", "Started", "SuccessfulCreate", "SuccessfulDelete", "TaintManagerEviction"}
+    {"Created", "Pulled", "Scheduled", "Started", "SuccessfulCreate", "SuccessfulDelete"}
+    | {"NodeNotReady", "TaintManagerEviction"}
 )
 _OFTEN_READ = (resources.CONFIGMAPS, resources.SECRETS)
-_OFTEN_WRITTEN = (
-    resources.REPLICASETS,
-    resources.DEPLOYMENTS,
-    resources.DAEMONSETS,
-    resources.STATEFULSETS,
-    resources.PODDISRUPTIONBUDGETS,
-)
 
 
 class QuietRecorder(EventRecorder):
@@ -53,9 +48,10 @@ class SlicesOfServices(EndpointSliceController):
 
 
 class DirectClient(RestClient):
-    """A controller's client that takes its most frequent requests straight to the registry.
+    """A controller's client that takes its most frequent requests straight to the store.
 
-    A status is still validated, but gets no field manager. If a policy may judge it, it takes the usual way.
+    A status is not validated and gets no field manager. One that a policy may judge, that conflicts or that comes with
+    changed metadata takes the usual way.
     """
 
     def __init__(self, client: RestClient, registry: ResourceRegistry, mirror: Mirror) -> None:
@@ -68,42 +64,50 @@ class DirectClient(RestClient):
         await self.clock.sleep(0)
         return await self._registered(resource).store.get(namespace, name)
 
+    async def create(self, resource: ResourceType, obj: JSONObject, *arguments: Any, **options: Any) -> JSONObject:
+        if resource == resources.CORE_EVENTS and obj["reason"] in _ROUTINE_REASONS:
+            return obj  # the scheduler makes its own recorders
+        return await super().create(resource, obj, *arguments, **options)
+
     async def update_status(self, resource: ResourceType, obj: JSONObject) -> JSONObject:
-        if resource not in _OFTEN_WRITTEN or self._mirror.has_status_policy:
-            return await super().update_status(resource, obj)
-
-        def change(old: JSONObject) -> JSONObject:  # a cached object lacks its field managers, which must stay
-            return copy({"metadata": old["metadata"] | obj["metadata"], "status": obj["status"]})
-
-        return await self._write_status(resource, meta.namespace(obj), meta.name(obj), change)
+        old = self._current(resource, meta.namespace(obj), meta.name(obj), obj["metadata"])
+        written = old and await self._write_status(resource, old, copy(obj["status"]))
+        return written or await super().update_status(resource, obj)
 
     async def patch(
         self, resource: ResourceType, name: str, patch: Any, namespace: str = "", **options: Any
     ) -> JSONObject:
-        is_status = options == {"subresource": "status", "content_type": STRATEGIC_PATCH}
-        if resource != PODS or not is_status or self._mirror.has_status_policy:
-            return await super().patch(resource, name, patch, namespace, **options)
-        schema = self._registered(PODS).schema()
-        assert schema is not None, "built-in kinds have schemas"
-        return await self._write_status(PODS, namespace, name, lambda old: strategic_merge.apply(old, patch, schema))
+        is_status = resource == PODS and options == {"subresource": "status", "content_type": STRATEGIC_PATCH}
+        if is_status and (old := self._current(PODS, namespace, name, patch.get("metadata", {}))):
+            merged = strategic_merge.apply({"status": old.get("status", {})}, patch, self._registered(PODS).schema())
+            if written := await self._write_status(PODS, old, merged["status"]):
+                return written
+        return await super().patch(resource, name, patch, namespace, **options)
 
-    async def _write_status(
-        self, resource: ResourceType, namespace: str, name: str, change: Callable[[JSONObject], JSONObject]
-    ) -> JSONObject:
-        """Store what ``change`` makes of an object's metadata and status."""
-        registered = self._registered(resource)
+    def _current(self, resource: ResourceType, namespace: str, name: str, metadata: JSONObject) -> JSONObject | None:
+        """Return the stored object, if its status may be written directly by a request with this ``metadata``."""
+        if resource not in SHARED_RESOURCES or self._mirror.has_status_policy:
+            return None
+        old = self._mirror.get(resource, namespace, name)
+        return old if old and metadata.items() <= old["metadata"].items() else None
 
-        async def transform(old: JSONObject | None) -> JSONObject:
-            assert old is not None, "a status creates nothing"
-            new = change({"metadata": old["metadata"], "status": old.get("status", {})})
-            part = {"status": new["status"]}
-            _, errors = clean(part, registered)
-            assert not errors, errors
-            zerovalues.normalize(resource.api_version, resource.kind, part)
-            return old | {"metadata": new["metadata"], "status": part["status"]}
-
-        await self.clock.sleep(0)
-        return (await registered.store.update(namespace, name, transform, subresource="status")).object
+    async def _write_status(self, resource: ResourceType, old: JSONObject, status: JSONObject) -> JSONObject | None:
+        """Store and return an object that shares all but its status with ``old``. None if another write came first."""
+        registered, part = self._registered(resource), {"status": status}
+        _, errors = clean(part, registered)
+        assert not errors, errors
+        zerovalues.normalize(resource.api_version, resource.kind, part)
+        new, store = old | {"metadata": dict(old["metadata"]), "status": part["status"]}, registered.store
+        store.rules.strategy.prepare_status_update(new, old)
+        if new == old:
+            return old
+        key, value = store.kind.objects.key(meta.namespace(old), meta.name(old)), encode(new)
+        revision = await store.kind.objects.replace(key, value, int(meta.resource_version(old)))
+        if revision is None:
+            return None
+        new["metadata"]["resourceVersion"] = str(revision)
+        self._mirror.observe(Commit(store.rules.resource, key, revision, None, value), new)
+        return new
 
     def _registered(self, resource: ResourceType) -> RegisteredResource:
         registered = self._registry.lookup(resource.group, resource.version, resource.plural)

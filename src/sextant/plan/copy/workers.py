@@ -104,6 +104,9 @@ class CopyWorkers(Workers):
         """Return the monotonic time of the next retry, deadline or end of a grace period; infinity if there is none."""
         return min((due for runner in self._awaited if (due := runner.queue.next_due) is not None), default=math.inf)
 
+    def _scheduler_client(self) -> DirectClient:
+        return DirectClient(super()._scheduler_client(), self._registry, self._mirror)
+
     def _constructors(self) -> dict[str, Constructor]:
         built_in = super()._constructors()
         chosen = {name: built_in[f"{name}-controller"] for name in (*_AWAITED, *_OTHERS)}
