@@ -146,6 +146,6 @@ def _described(kind: Any) -> tuple[Any, str]:
 
 
 def _api_server(kubeconfig: Path | None) -> dict[str, Any]:
-    from sextant.cluster.wiring.controlplane import remote_endpoint
+    from sextant.cluster.wiring.remote import remote_endpoint
 
     return {"apiserver": remote_endpoint(kubeconfig or Layout(default_data_dir()).kubeconfig)}

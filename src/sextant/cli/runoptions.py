@@ -47,11 +47,12 @@ address_option = click.option(
 
 def checked_store(context: click.Context, option: click.Parameter, url: str | None) -> str | None:
     del context
+    if not url:
+        return url
     from sextant.store.factory import cluster_at
 
     try:
-        if url:
-            cluster_at(url)
+        cluster_at(url)
     except ValueError as error:
         raise click.BadParameter(str(error), param=option) from None
     return url

@@ -6,8 +6,10 @@ portability. These functions work on every build. Ruff bans the standard library
 
 import ctypes
 import os
+import struct
 from collections.abc import Sequence
 from functools import cache
+from pathlib import Path
 from typing import Final
 
 CLONE_NEWNET: Final = 0x40000000
@@ -16,6 +18,7 @@ RWF_DSYNC: Final = 0x2
 _PIDFD_SEND_SIGNAL: Final = 424
 _PIDFD_OPEN: Final = 434
 """Calls that were added since Linux 5.1 have the same number on all common architectures."""
+_PR_SET_MM, _PR_SET_MM_MAP, _PR_SET_CHILD_SUBREAPER = 35, 14, 36
 _HAS_PWRITEV2: Final = hasattr(os, "RWF_DSYNC")
 
 
@@ -72,6 +75,38 @@ def syncfs(descriptor: int) -> None:
     if _libc().syncfs(descriptor):
         code = ctypes.get_errno()
         raise OSError(code, f"syncfs: {os.strerror(code)}")
+
+
+def set_child_subreaper(is_on: bool) -> None:
+    """Choose whether orphaned descendants become children of this process, rather than of init."""
+    _prctl(_PR_SET_CHILD_SUBREAPER, is_on, 0, 0, 0)
+
+
+def set_command_line(cmdline: bytes, environ: bytes) -> None:
+    """Replace what /proc shows in these two files of a single-threaded process. It needs no privilege.
+
+    Raises:
+        OSError: the kernel lacks ``CONFIG_CHECKPOINT_RESTORE``.
+
+    """
+    libc, text = _libc(), cmdline + environ
+    libc.malloc.restype = libc.sbrk.restype = ctypes.c_void_p
+    start = libc.malloc(ctypes.c_size_t(len(text)))  # never freed: the kernel reads it until the process ends
+    ctypes.memmove(start, text, len(text))
+    stat = dict(enumerate(Path("/proc/self/stat").read_bytes().rpartition(b") ")[2].split(), 3))  # as in proc(5)
+    segments, stack = [int(stat[field]) for field in (26, 27, 45, 46, 47)], int(stat[28])
+    texts = (start, start + len(cmdline), start + len(cmdline), start + len(text))
+    layout = struct.Struct("11QPIi")  # struct prctl_mm_map, whose other addresses stay as they are
+    mm_map = ctypes.create_string_buffer(layout.size)
+    # The heap's end is read last: from here on only small objects are made, which do not move it.
+    layout.pack_into(mm_map, 0, *segments, libc.sbrk(ctypes.c_long(0)), stack, *texts, 0, 0, -1)
+    _prctl(_PR_SET_MM, _PR_SET_MM_MAP, ctypes.addressof(mm_map), layout.size, 0)
+
+
+def _prctl(*words: int) -> None:
+    if _libc().prctl(*map(ctypes.c_ulong, words)):
+        code = ctypes.get_errno()
+        raise OSError(code, f"prctl: {os.strerror(code)}")
 
 
 @cache

@@ -239,7 +239,7 @@ def apiserver(
 def scheduler(data_dir: Path, kubeconfig: Path | None, log_format: str, log_level: str) -> int:
     """Run the scheduler against any API server."""
     from sextant.cluster.serve import serve
-    from sextant.cluster.wiring.controlplane import remote_endpoint
+    from sextant.cluster.wiring.remote import remote_endpoint
     from sextant.scheduler.config.settings import SchedulerConfig
 
     endpoint = remote_endpoint(kubeconfig or Layout(data_dir.absolute()).kubeconfig)
@@ -255,7 +255,8 @@ def scheduler(data_dir: Path, kubeconfig: Path | None, log_format: str, log_leve
 def controllers(data_dir: Path, kubeconfig: Path | None, log_format: str, log_level: str) -> int:
     """Run the controllers against any API server."""
     from sextant.cluster.serve import serve
-    from sextant.cluster.wiring.controlplane import remote_controllers, remote_endpoint
+    from sextant.cluster.wiring.controlplane import remote_controllers
+    from sextant.cluster.wiring.remote import remote_endpoint
 
     path = kubeconfig or Layout(data_dir.absolute()).kubeconfig
     return serve(
@@ -309,9 +310,9 @@ def node(
     """Run the node agent and its container runtime; rootless for users other than root."""
     from sextant.cluster.serve import serve
     from sextant.cluster.site_folder.chores import load_images
-    from sextant.cluster.wiring.controlplane import remote_endpoint
     from sextant.cluster.wiring.identity import node_kubeconfig
     from sextant.cluster.wiring.nodeconfig import node_config, policy_mirror_config, runtime_config
+    from sextant.cluster.wiring.remote import remote_endpoint
 
     layout, settings = _cluster(data_dir)
     if os.geteuid() != 0:

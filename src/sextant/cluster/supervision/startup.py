@@ -27,10 +27,12 @@ from sextant.cluster.serve import run_loop
 from sextant.cluster.settings import ClusterSettings, SupervisorLock, load_settings
 from sextant.cluster.supervision import maintenance
 from sextant.cluster.supervision.backup_schedule import back_up_on_schedule
+from sextant.cluster.supervision.forking import SEXTANT, ForkedProcess, become, can_fork, fork
 from sextant.cluster.supervision.further_nodes import further_parts, look_after_nodes
 from sextant.cluster.supervision.health import report_to_service_manager
 from sextant.cluster.supervision.orphans import STOP_SECONDS, stop_process
 from sextant.cluster.supervision.pausing import PauseRequests
+from sextant.cluster.supervision.prefork import ONE_BLAS_THREAD, OWN_MODULES, Spare, prefork
 from sextant.cluster.supervision.process_status import load_states, missing_systems
 from sextant.cluster.supervision.readiness import check_api, check_node_started, check_service_network, wait_until
 from sextant.cluster.supervision.running_code import declare_code
@@ -76,13 +78,9 @@ The supervisor, control plane and node are killed last of all; other systems are
 def start_detached(layout: Layout, settings: ClusterSettings) -> int:
     """Start the supervisor in a session of its own, wait until the cluster is ready, and return the exit code."""
     outbound.save(layout)
-    arguments = [sys.executable, "-P", "-m", "sextant", "up", "--supervise", "--data-dir", str(layout.root)]
     since = SystemClock().now()
     layout.parts_file.unlink(missing_ok=True)
-    with layout.supervisor_log.open("ab") as log:
-        process = subprocess.Popen(  # noqa: S603 - our own command
-            arguments, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
-        )
+    process = _spawn_supervisor(layout, settings)
     try:
         code = wait_for_cluster(layout, settings, since, process.poll)
     except QuorumPendingError as pending:
@@ -95,6 +93,19 @@ def start_detached(layout: Layout, settings: ClusterSettings) -> int:
     if code == exit_codes.OK:
         say_ready(layout, settings)
     return code
+
+
+def _spawn_supervisor(layout: Layout, settings: ClusterSettings) -> subprocess.Popen[bytes] | ForkedProcess:
+    arguments = ["up", "--supervise", "--data-dir", str(layout.root)]
+    if not settings.ha and can_fork():  # after a conversion to etcd, this process has held the whole store
+        if pid := fork(layout.supervisor_log):
+            return ForkedProcess(pid)
+        os.setsid()
+        become(arguments, dict(os.environ))
+    with layout.supervisor_log.open("ab") as log:
+        return subprocess.Popen(  # noqa: S603 - our own command
+            [*SEXTANT, *arguments], stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
+        )
 
 
 def _leave_waiting(pending: QuorumPendingError) -> int:
@@ -137,22 +148,37 @@ def supervise(layout: Layout, settings: ClusterSettings) -> int:
     set_oom_score_adj(os.getpid(), CORE_OOM_SCORE_ADJ)
     faulthandler.enable()  # the log gets the stacks after a crash, or after SIGABRT from systemd's watchdog
 
+    spares = _prefork(layout, settings) if can_fork() else {}
     pauses = PauseRequests(layout, notifier)
     while True:
         with pauses.running():
             settings = load_settings(layout) or settings  # a restore may have changed them
             outbound.export(layout, settings)
-            if not run_loop(_run_parts(layout, settings, notifier, pauses)):
+            if not run_loop(_run_parts(layout, settings, notifier, pauses, spares)):
                 return exit_codes.OK
 
 
-async def _run_parts(layout: Layout, settings: ClusterSettings, notifier: Notifier, pauses: PauseRequests) -> bool:
+def _prefork(layout: Layout, settings: ClusterSettings) -> dict[str, Spare]:
+    systems = [system for system in chosen(settings) if system.name in OWN_MODULES]
+    return prefork(
+        privileged={system.name: system.log_file(layout) for system in systems if not _is_to_be_confined(system)},
+        sandboxed={system.name: system.log_file(layout) for system in systems if _is_to_be_confined(system)},
+    )
+
+
+async def _run_parts(
+    layout: Layout, settings: ClusterSettings, notifier: Notifier, pauses: PauseRequests, spares: dict[str, Spare]
+) -> bool:
     """Run the cluster's processes and the supervisor's chores. Return whether a pause ended that, and not a stop."""
     has_started, clock = asyncio.Event(), SystemClock()
     parts = parts_of(layout, settings)
     for part in parts:  # under systemd, its WatchdogSec holds for the systems too
         part.watchdog_seconds = notifier.watchdog_seconds or part.watchdog_seconds
     all_parts = [*parts, *further_parts(layout, settings, parts)]
+    for part in parts:
+        part.spare = spares.pop(part.name, None)
+    while spares:  # a restore has changed the systems
+        await spares.popitem()[1].discard()
     log_files = [layout.supervisor_log, *(part.log_file for part in all_parts)]
     async with asyncio.TaskGroup() as group:
         chores = [
@@ -204,6 +230,7 @@ def parts_of(layout: Layout, settings: ClusterSettings) -> list[ProcessSpec]:
     }
     traced = {ENDPOINT_VARIABLE: "http://127.0.0.1:4318"} if _has_telemetry(settings) else {}
     shared = traced | {PAGES_VARIABLE: ",".join(f"{name}={url}" for name, url in web_pages(settings).items())}
+    shared |= ONE_BLAS_THREAD
     allowed = os.environ.get(ALLOWED_HOSTS_VARIABLE, "")
     hosts = {system: {ALLOWED_HOSTS_VARIABLE: f"{names},{allowed}"} for system, names in _SERVICE_NAMES.items()}
     own_environment = (hosts if os.geteuid() else {}) | {NODE: {SEPARATE_LISTENERS_VARIABLE: "1"}}

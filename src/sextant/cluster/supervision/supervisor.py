@@ -9,7 +9,6 @@ import contextlib
 import logging
 import os
 import signal
-import sys
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
@@ -18,7 +17,9 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from sextant.cluster.sdnotify import DUMP_SIGNAL
+from sextant.cluster.supervision.forking import SEXTANT, ForkedProcess
 from sextant.cluster.supervision.notification import ReadySocket
+from sextant.cluster.supervision.prefork import Spare
 from sextant.cluster.supervision.process_status import HOPELESS_FAILURES, Phase, ProcessState, last_lines, save_states
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import Clock, timeout
@@ -50,7 +51,7 @@ class ProcessSpec:
     arguments: Sequence[str]
     log_file: Path
     ready: Callable[[float], Awaitable[None]] | None = None
-    process: asyncio.subprocess.Process | None = field(default=None)
+    process: asyncio.subprocess.Process | ForkedProcess | None = field(default=None)
     log_offset: int = 0
     default_environment: dict[str, str] = field(default_factory=dict)
     _channel: ReadySocket | None = field(default=None)
@@ -75,11 +76,13 @@ class ProcessSpec:
     in_network: Callable[[], contextlib.AbstractContextManager[None]] = contextlib.nullcontext
     hold_file: Path | None = None
     """While this file exists, the process is kept stopped and the cluster does without it."""
+    spare: Spare | None = None
+    """A pre-forked process for the first start."""
 
     def is_held(self) -> bool:
         return self.hold_file is not None and self.hold_file.exists()
 
-    async def spawn(self) -> asyncio.subprocess.Process:
+    async def spawn(self) -> asyncio.subprocess.Process | ForkedProcess:
         environment = self.default_environment | dict(os.environ) | self.environment
         self._close_channel()
         with self.in_network():  # an abstract socket belongs to one network namespace
@@ -87,12 +90,11 @@ class ProcessSpec:
         environment |= {"NOTIFY_SOCKET": self._channel.address, "WATCHDOG_USEC": str(int(self.watchdog_seconds * 1e6))}
         with self.log_file.open("ab") as log:
             self.log_offset = log.tell()
-            self.process = await asyncio.create_subprocess_exec(
+            spare, self.spare = self.spare, None
+            forked = await spare.start(self.arguments, environment) if spare else None
+            self.process = forked or await asyncio.create_subprocess_exec(
                 *self.launcher,
-                sys.executable,
-                "-P",  # a file such as operator.py in the working directory must not replace a module
-                "-m",
-                "sextant",
+                *SEXTANT,
                 *self.arguments,
                 stdin=asyncio.subprocess.DEVNULL,
                 stdout=log,
@@ -173,6 +175,9 @@ class ProcessSpec:
         """Stop the process with SIGTERM, followed by SIGKILL after the deadline."""
         await self._end()
         self._close_channel()
+        spare, self.spare = self.spare, None
+        if spare:
+            await spare.discard()
 
     async def _end(self) -> None:
         if self.process is None or self.process.returncode is not None:

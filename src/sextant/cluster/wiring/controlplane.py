@@ -9,8 +9,6 @@ from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Any
 
-import click
-
 from sextant.apiserver.admission.config import AdmissionConfig, installed_rules, read_admission_settings
 from sextant.apiserver.assembly import FeaturesConfig
 from sextant.apiserver.audit.log import AuditConfig
@@ -23,8 +21,6 @@ from sextant.apiserver.objects.allocators import ServiceRanges
 from sextant.apiserver.persistence.ciphers import read_encryption_config
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.server import ApiServer, ApiServerConfig
-from sextant.client.endpoint import RemoteEndpoint
-from sextant.client.kubeconfig import KubeconfigError, load_file
 from sextant.cluster.bundled.parts import CLUSTER_DNS, INGRESS, LOCAL_STORAGE, METRICS_SERVER, SERVICE_LB
 from sextant.cluster.bundled.registry_route import RegistryRoute
 from sextant.cluster.bundled.switches import switch_parts
@@ -41,6 +37,7 @@ from sextant.cluster.store_choice import require_current_store
 from sextant.cluster.systems import SYSTEMS, chosen
 from sextant.cluster.wiring.identity import ensure_identity, keep_identity
 from sextant.cluster.wiring.registries import offered_registries
+from sextant.cluster.wiring.remote import remote_endpoint
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.config import read_mapping
 from sextant.store.factory import StoreConfig, cluster_at
@@ -231,11 +228,3 @@ def remote_controllers(path: Path) -> Stage:
     """
     config = remote_endpoint(path).config
     return lambda: {"controllers": worker_configs((config.ca_data or b"").decode(), leader_elect=True)["controllers"]}
-
-
-def remote_endpoint(path: Path) -> RemoteEndpoint:
-    """Return the connection settings for the API server in a kubeconfig file."""
-    try:
-        return RemoteEndpoint(load_file(path).client_config())
-    except (KubeconfigError, OSError) as error:
-        raise click.ClickException(f"kubeconfig {path}: {error}") from error
