@@ -1,6 +1,5 @@
 """Groups of commands that load a command's module only when the command is used."""
 
-import difflib
 import importlib
 from collections.abc import Mapping
 from typing import ClassVar
@@ -43,6 +42,8 @@ class LazyGroup(click.Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         """Resolve a subcommand as click does, but suggest similar names for an unknown one."""
         if args and args[0] not in self._entries and not args[0].startswith("-"):
+            import difflib
+
             near = difflib.get_close_matches(args[0], self._entries, n=3, cutoff=0.5)
             hint = "\n\nDid you mean this?\n" + "\n".join(f"\t{name}" for name in near) if near else ""
             ctx.fail(f'unknown command "{args[0]}" for "{ctx.command_path}"{hint}')

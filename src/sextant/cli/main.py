@@ -1,5 +1,6 @@
 """The ``sextant`` command: a group that loads a verb's module only when the verb is used."""
 
+import atexit
 import gc
 import os
 import select
@@ -141,6 +142,7 @@ def main(arguments: list[str] | None = None) -> None:
     """
     if arguments is None:
         arguments = [*_program(Path(sys.argv[0]).name), *sys.argv[1:]]
+        atexit.register(gc.freeze)  # collecting the modules' objects would only delay the exit
     # starting makes many objects that stay: at Python's own pace the collector would look at them again and again
     gc.set_threshold(50_000, 20, 20)
     try:

@@ -5,20 +5,26 @@ Controllers, the scheduler and the node work the same with either.
 
 import os
 from dataclasses import dataclass, field, replace
-from typing import Protocol, runtime_checkable
+from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
-from cryptography import x509
-
-from sextant.client.exec_transport import ExecTransport
 from sextant.client.kubeconfig import ClientConfig, load_file
 from sextant.client.rest import InitialList, RestClient
 from sextant.foundation.clock import Clock, SystemClock
+from sextant.foundation.deferred import DeferredModule
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import Transport
 from sextant.wire.http.pool import Origin
 from sextant.wire.http.proxies import proxy_for
 from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS, TLSSource
+
+if TYPE_CHECKING:
+    from cryptography import x509
+
+    from sextant.client import exec_transport
+else:
+    x509 = DeferredModule("cryptography.x509")
+    exec_transport = DeferredModule("sextant.client.exec_transport")
 
 _LIMITS = ClientLimits(idle_connections=128)
 """Client limits with a large idle connection pool.
@@ -73,8 +79,13 @@ def client_for(endpoint: ApiEndpoint, user: str, groups: tuple[str, ...] = (), *
     return RestClient(endpoint.transport(user, groups), user_agent=agent, clock=clock, initial_list=initial_list)
 
 
-def connect(config: ClientConfig, *, user_agent: str = "sextant", clock: Clock | None = None) -> RestClient:
-    """Return a client for a kubeconfig context. Without ``proxy-url``, the environment's proxy settings apply."""
+def connect(
+    config: ClientConfig, *, user_agent: str = "sextant", clock: Clock | None = None, multiplexes: bool = False
+) -> RestClient:
+    """Return a client for a kubeconfig context. Without ``proxy-url``, the environment's proxy settings apply.
+
+    A client that ``multiplexes`` uses HTTP/2 where the server offers it, so that its watches share one TLS handshake.
+    """
     is_tls = config.server.startswith("https://")
     has_token = bool(config.token or config.token_file)
     used_clock = clock or SystemClock()
@@ -82,12 +93,19 @@ def connect(config: ClientConfig, *, user_agent: str = "sextant", clock: Clock |
 
     def open_transport(identity: ClientConfig) -> Transport:
         tls = _following(identity) if is_tls else None
-        return HttpClient(config.server.rstrip("/"), tls, limits=_LIMITS, clock=used_clock, proxy=proxy)
+        return HttpClient(
+            config.server.rstrip("/"),
+            tls,
+            limits=_LIMITS,
+            clock=used_clock,
+            proxy=proxy,
+            http2="auto" if multiplexes else False,
+        )
 
     # As in client-go, any other credential takes precedence, and a plug-in's is never sent in the clear.
     plugin = config.exec_plugin if is_tls and not (has_token or config.username or config.cert_data) else None
     return RestClient(
-        ExecTransport(plugin, config, open_transport, used_clock) if plugin else open_transport(config),
+        exec_transport.ExecTransport(plugin, config, open_transport, used_clock) if plugin else open_transport(config),
         user_agent=user_agent,
         token_source=config.current_token if has_token else None,
         clock=used_clock,
@@ -114,7 +132,7 @@ def _following(config: ClientConfig) -> ClientTLS:
 
     def read() -> ClientTLS:
         fresh = load_file(file).client_config(cluster=cluster, user=user, allow_exec=bool(config.exec_plugin))
-        if fresh.server != config.server or fresh.cert_data is None or _subject(fresh) != _subject(config):
+        if fresh.server != config.server or not _is_same_user(fresh, config):
             return tls  # the file is about another cluster or user now, or the caller has chosen its own
         authority = fresh.ca_data if config.ca_data else None
         return replace(tls, ca_data=authority, cert_data=fresh.cert_data, key_data=fresh.key_data)
@@ -122,5 +140,9 @@ def _following(config: ClientConfig) -> ClientTLS:
     return replace(tls, source=TLSSource(file, read))
 
 
-def _subject(config: ClientConfig) -> x509.Name:
+def _is_same_user(fresh: ClientConfig, config: ClientConfig) -> bool:
+    return fresh.cert_data == config.cert_data or (fresh.cert_data is not None and _subject(fresh) == _subject(config))
+
+
+def _subject(config: ClientConfig) -> "x509.Name":
     return x509.load_pem_x509_certificate(config.cert_data or b"").subject

@@ -12,17 +12,23 @@ import os
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
-import msgspec
-
-from sextant.client.exec_plugin import ExecConfig
 from sextant.foundation import yamlio
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import write_atomic
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.basic_auth import basic_header
+
+if TYPE_CHECKING:
+    import msgspec
+
+    from sextant.client import exec_plugin as plugins
+else:
+    msgspec = DeferredModule("msgspec")
+    plugins = DeferredModule("sextant.client.exec_plugin")
 
 SERVICE_ACCOUNT_DIR = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _SECTIONS = {"clusters": "cluster", "users": "user", "contexts": "context"}
@@ -55,7 +61,7 @@ class ClientConfig:
     proxy_url: str = ""
     source: tuple[Path, str, str] | None = field(default=None, compare=False, repr=False, kw_only=True)
     """The kubeconfig file, cluster name and user name this came from, for reloading renewed certificates."""
-    exec_plugin: ExecConfig | None = field(default=None, hash=False, repr=False, kw_only=True)
+    exec_plugin: "plugins.ExecConfig | None" = field(default=None, hash=False, repr=False, kw_only=True)
     """The program that gives the credential if no other is set. It must not come from an untrusted place."""
 
     def current_token(self) -> str:
@@ -291,14 +297,14 @@ def _with_absolute_paths(entry: JSONObject, base: Path | None) -> JSONObject:
     return {key: str(base / value) if key in FILE_KEYS and value else value for key, value in entry.items()}
 
 
-def _exec_plugin(cluster: JSONObject, user: JSONObject, *, is_allowed: bool) -> ExecConfig:
+def _exec_plugin(cluster: JSONObject, user: JSONObject, *, is_allowed: bool) -> "plugins.ExecConfig":
     if not is_allowed:
         raise KubeconfigError(
             "the user's 'exec' plug-in is not allowed here: this part of Sextant runs no program for a kubeconfig; "
             "use a token or a client certificate"
         )
     try:
-        plugin = msgspec.convert(user["exec"], ExecConfig)
+        plugin = msgspec.convert(user["exec"], plugins.ExecConfig)
         extensions = msgspec.convert(cluster.get("extensions") or [], list[JSONObject])
     except msgspec.ValidationError as exc:
         raise KubeconfigError(f"the user's 'exec' plug-in is invalid: {exc}") from exc

@@ -35,7 +35,7 @@ def create(config: MeshConfig, _deps: Deps) -> Pilot:
     if config.config_dir and not config.kubeconfig:
         return Pilot(config, None, patches)
     access = load_file(config.kubeconfig).client_config() if config.kubeconfig else load_client_config()
-    return Pilot(config, connect(access, user_agent="sextant-mesh"), patches)
+    return Pilot(config, connect(access, user_agent="sextant-mesh", multiplexes=True), patches)
 
 
 FACTORY: Final[Factory[MeshConfig, Pilot]] = Factory("system", "mesh", MeshConfig, create)

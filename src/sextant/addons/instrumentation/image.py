@@ -13,11 +13,12 @@ import zipfile
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import orjson
 
-from sextant.addons.instrumentation import downloads
 from sextant.addons.instrumentation.distributions import DISTRIBUTIONS, Distribution, package_file
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.registry import Factory
 from sextant.images.building.layers import Entry, store_layer, with_parents
 from sextant.images.content import ContentStore
@@ -26,6 +27,11 @@ from sextant.images.local import LocalImage, store_file
 from sextant.images.oci.manifest import OCI_CONFIG, OCI_MANIFEST, write_manifest
 from sextant.images.oci.platform import host_platform
 from sextant.images.oci.reference import Reference
+
+if TYPE_CHECKING:
+    from sextant.addons.instrumentation import downloads
+else:
+    downloads = DeferredModule("sextant.addons.instrumentation.downloads")
 
 _UNUSED_BY_NODE = re.compile(r".*\.(map|[cm]?ts|md)|build/(esm|esnext)/.*")
 _SDK_METADATA = re.compile(r"opentelemetry_(api|sdk|exporter|propagator)[^/]*\.dist-info/.*")

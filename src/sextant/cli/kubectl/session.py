@@ -17,7 +17,6 @@ from sextant.client.discovery import Discovery
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import ClientConfig, Kubeconfig, KubeconfigError, default_paths, in_cluster, load
 from sextant.client.rest import RestClient
-from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout, default_data_dir
 from sextant.foundation.clock import Clock, SystemClock
 
@@ -76,6 +75,8 @@ def _base_config(merged: Kubeconfig, connection: Connection, *, allow_exec: bool
         return ClientConfig(connection.server)
     if os.environ.get("KUBERNETES_SERVICE_HOST"):
         return in_cluster()
+    from sextant.cluster.invocation import to_type
+
     raise KubeconfigError(
         f"no kubeconfig: {', '.join(map(str, kubeconfig_paths(connection)))} is not there; "
         f"start a cluster with '{to_type('up')}' or name one with --kubeconfig"

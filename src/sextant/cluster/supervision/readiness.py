@@ -2,6 +2,7 @@
 
 import contextlib
 import math
+import socket
 import ssl
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
@@ -16,7 +17,7 @@ from sextant.cluster.bundled.parts import POD_NETWORK
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.nodes.members import FurtherNode, running_nodes, surplus_nodes
-from sextant.cluster.settings import ClusterSettings, load_settings
+from sextant.cluster.settings import LOOPBACK, ClusterSettings, load_settings
 from sextant.cluster.systems import CONTROL_PLANE, NODE, chosen
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
@@ -24,6 +25,7 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError
 
 POLL_SECONDS, LONGEST_POLL_SECONDS = 0.05, 3.0
+HINT_POLL_SECONDS, HINTS_PER_CHECK = 0.02, 75
 RENEWAL_SECONDS = 10.0
 UNWELL = ("MemoryPressure", "DiskPressure", "PIDPressure", "PodsStuck")
 """The node conditions under which pods cannot start."""
@@ -170,8 +172,12 @@ async def wait_until(
     check: Callable[[], Awaitable[None]],
     seconds: float = math.inf,
     on_wait: Callable[[str], None] | None = None,
+    *,
+    may_pass: Callable[[], bool] = lambda: True,
 ) -> None:
     """Retry ``check`` until it passes, calling ``on_wait`` with each failure's reason.
+
+    ``may_pass`` is a cheap hint. While it is false, checks are rare; when it turns true, one follows at once.
 
     Raises:
         NotReadyError: it still fails after ``seconds``.
@@ -190,10 +196,31 @@ async def wait_until(
                 raise NotReadyError(f"after {seconds:.0f} s: {error}") from error
             if on_wait is not None:
                 on_wait(str(error))
+            if not may_pass():
+                if await _turns_true(may_pass, clock):
+                    began = clock.monotonic()
+                continue
             # Each look costs TLS handshakes: on a slow machine they would take the processor from what is starting.
             await clock.sleep(min(max(POLL_SECONDS, (clock.monotonic() - began) / 8), LONGEST_POLL_SECONDS))
         else:
             return
+
+
+async def _turns_true(hint: Callable[[], bool], clock: SystemClock) -> bool:
+    for _ in range(HINTS_PER_CHECK):
+        await clock.sleep(HINT_POLL_SECONDS)
+        if hint():
+            return True
+    return False
+
+
+def is_listening(port: int) -> bool:
+    """Whether a loopback port takes connections."""
+    try:
+        socket.create_connection((LOOPBACK, port), HINT_POLL_SECONDS).close()
+    except OSError:
+        return False
+    return True
 
 
 def _client(layout: Layout, server: str = "") -> RestClient:

@@ -34,7 +34,13 @@ from sextant.cluster.supervision.orphans import STOP_SECONDS, stop_process
 from sextant.cluster.supervision.pausing import PauseRequests
 from sextant.cluster.supervision.prefork import ONE_BLAS_THREAD, OWN_MODULES, Spare, prefork
 from sextant.cluster.supervision.process_status import load_states, missing_systems
-from sextant.cluster.supervision.readiness import check_api, check_node_started, check_service_network, wait_until
+from sextant.cluster.supervision.readiness import (
+    check_api,
+    check_node_started,
+    check_service_network,
+    is_listening,
+    wait_until,
+)
 from sextant.cluster.supervision.running_code import declare_code
 from sextant.cluster.supervision.supervisor import START_SECONDS, ProcessSpec, Supervisor
 from sextant.cluster.supervision.waiting import QuorumPendingError, wait_for_cluster
@@ -225,7 +231,9 @@ def parts_of(layout: Layout, settings: ClusterSettings) -> list[ProcessSpec]:
     name = settings.effective_node_name
     asked = {
         ETCD: lambda _since: _wait_for_etcd(layout),
-        CONTROL_PLANE: lambda _since: wait_until(lambda: check_api(layout)),
+        CONTROL_PLANE: lambda _since: wait_until(
+            lambda: check_api(layout), may_pass=partial(is_listening, settings.port)
+        ),
         NODE: lambda since: wait_until(lambda: check_node_started(layout, name, since)),
     }
     traced = {ENDPOINT_VARIABLE: "http://127.0.0.1:4318"} if _has_telemetry(settings) else {}

@@ -151,10 +151,10 @@ class ProcessSpec:
 
     async def wait_ready(self, since: float) -> None:
         """Wait until the supervised process, last started at the Unix time ``since``, is ready."""
-        if self.ready is not None:
-            await self.ready(since)
         if self._channel is not None and (self.ready is None or self.also_notifies):
             await self._channel.ready()
+        if self.ready is not None:
+            await self.ready(since)
         self._has_served = True
 
     def _close_channel(self) -> None:

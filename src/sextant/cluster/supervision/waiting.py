@@ -108,6 +108,11 @@ class _Watch:
             self._advanced_at = self._clock.monotonic()
         self._progress.show(f"starting: {reason}")
 
+    def has_news(self) -> bool:
+        """Whether the supervisor has more to report than that processes are starting."""
+        phases = {state.phase for state in load_states(self._layout.parts_file) if not state.is_missing}
+        return phases == {Phase.READY} or Phase.BACK_OFF in phases or self._supervisor_code() is not None
+
     def _is_busy(self) -> bool:
         """Whether a starting process has worked since the last call. The supervisor ends one that never finishes."""
         states = load_states(self._layout.parts_file)
@@ -218,7 +223,7 @@ def wait_for_cluster(
     watch = _Watch(layout, settings, supervisor_code, progress)
 
     async def wait() -> int:
-        await wait_until(lambda: watch.check(since), on_wait=watch.note_wait)
+        await wait_until(lambda: watch.check(since), on_wait=watch.note_wait, may_pass=watch.has_news)
         return exit_codes.OK
 
     try:

@@ -45,4 +45,4 @@ def node_listeners(
         (network_config(node.settings), partial(open_socket, node.network_namespace, socket.AF_INET))
         for node in further_nodes(layout, settings)
     ]
-    return NodeListeners(connect(api, user_agent="sextant-node-listeners"), config, sockets, further)
+    return NodeListeners(connect(api, user_agent="sextant-node-listeners", multiplexes=True), config, sockets, further)

@@ -52,7 +52,9 @@ class StateExporter:
         self._informers: dict[ResourceType, SharedInformer] = {}
 
     async def start(self, host: Host) -> None:
-        client = connect(load_client_config([self._kubeconfig]), user_agent="kube-state-metrics", clock=host.clock)
+        client = connect(
+            load_client_config([self._kubeconfig]), user_agent="kube-state-metrics", clock=host.clock, multiplexes=True
+        )
         host.spawn(self._watch(client), name="cluster state")
 
     async def stop(self) -> None:

@@ -104,7 +104,9 @@ class MonitorController:
                 self._events.normal(obj, "BundledPartReplaced", message)
 
     async def start(self, host: Host) -> None:
-        self._client = connect(load_client_config([self._kubeconfig]), user_agent="metrics", clock=host.clock)
+        self._client = connect(
+            load_client_config([self._kubeconfig]), user_agent="metrics", clock=host.clock, multiplexes=True
+        )
         self._events = EventRecorder(self._client, "metrics")
         loops = [self._events.run, self._apply_changes]
         for resource in (SERVICE_MONITORS, POD_MONITORS, PROMETHEUS_RULES):

@@ -2,16 +2,14 @@
 
 from collections.abc import Awaitable, Iterable
 from dataclasses import replace
-from typing import Literal
+from typing import TYPE_CHECKING, Literal
 
 from sextant.foundation.clock import Clock, SystemClock, timeout
+from sextant.foundation.deferred import DeferredModule
 from sextant.wire.egress import EgressPolicy
 from sextant.wire.http import heads
 from sextant.wire.http.client_connection import BrokenConnectionError, ClientConnection
-from sextant.wire.http.dispatch import open_websocket
 from sextant.wire.http.h1 import ResponseHead
-from sextant.wire.http.h2_pool import H2Pool, Http1NegotiatedError
-from sextant.wire.http.h2_requests import H2ClientReply, H2Requests
 from sextant.wire.http.messages import (
     ClientResponse,
     ClientStream,
@@ -25,6 +23,13 @@ from sextant.wire.http.pool import Origin, Pool
 from sextant.wire.http.proxies import Route
 from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS
+
+if TYPE_CHECKING:
+    from sextant.wire.http import dispatch, h2_pool, h2_requests
+else:
+    dispatch = DeferredModule("sextant.wire.http.dispatch")
+    h2_pool = DeferredModule("sextant.wire.http.h2_pool")
+    h2_requests = DeferredModule("sextant.wire.http.h2_requests")
 
 _IDEMPOTENT = frozenset({"GET", "HEAD", "PUT", "DELETE", "OPTIONS", "TRACE"})
 _OWN_FIELDS = frozenset({"host", "content-length", "transfer-encoding"})
@@ -74,10 +79,10 @@ class HttpClient:
         route = Route.through(proxy, self._origin) if proxy and not self._origin.path else Route(self._origin)
         self._route = replace(route, egress=egress)
         self._pool = Pool(self._origin, tls, self._limits, self._clock, self._route.dial)
-        self._h2: H2Requests | None = None
+        self._h2: h2_requests.H2Requests | None = None
         if http2 is True or (http2 == "auto" and self._origin.is_tls and not proxy):
-            pool = H2Pool(self._origin, tls, self._limits, self._clock, may_be_http1=http2 == "auto")
-            self._h2 = H2Requests(pool, self._limits)
+            pool = h2_pool.H2Pool(self._origin, tls, self._limits, self._clock, may_be_http1=http2 == "auto")
+            self._h2 = h2_requests.H2Requests(pool, self._limits)
 
     async def request(
         self,
@@ -114,7 +119,7 @@ class HttpClient:
         def upgrade(method: str, fields: Pairs) -> Awaitable[tuple[Headers, RawStream]]:
             return self.upgrade(method, target, headers=fields)
 
-        return await open_websocket(upgrade, subprotocols, headers, self._limits.websocket_message_bytes)
+        return await dispatch.open_websocket(upgrade, subprotocols, headers, self._limits.websocket_message_bytes)
 
     async def upgrade(self, method: str, target: str, *, headers: Pairs = ()) -> tuple[Headers, RawStream]:
         fields = list(headers)
@@ -146,11 +151,13 @@ class HttpClient:
         if self._h2 is not None:
             await self._h2.close()
 
-    async def _exchange(self, method: str, target: str, headers: Pairs, body: bytes) -> "_H1Reply | H2ClientReply":
+    async def _exchange(
+        self, method: str, target: str, headers: Pairs, body: bytes
+    ) -> "_H1Reply | h2_requests.H2ClientReply":
         if self._h2 is not None:
             try:
                 return await self._h2.exchange(method, self._origin, target, [*self._headers, *headers], body)
-            except Http1NegotiatedError:
+            except h2_pool.Http1NegotiatedError:
                 h2, self._h2 = self._h2, None
                 if h2 is not None:
                     await h2.close()
@@ -181,7 +188,7 @@ class HttpClient:
             self._pool.give_back(connection)
             raise
 
-    async def _collect(self, connection: "ClientConnection | _H1Reply | H2ClientReply") -> bytes:
+    async def _collect(self, connection: "ClientConnection | _H1Reply | h2_requests.H2ClientReply") -> bytes:
         pieces: list[bytes] = []
         size = 0
         try:
@@ -231,9 +238,11 @@ class _H1Reply:
 class _Stream:
     """A streamed response body (``messages.ClientStream``). It holds its response until fully read or closed."""
 
-    def __init__(self, reply: "_H1Reply | H2ClientReply", read_idle_seconds: float | None, clock: Clock) -> None:
+    def __init__(
+        self, reply: "_H1Reply | h2_requests.H2ClientReply", read_idle_seconds: float | None, clock: Clock
+    ) -> None:
         self._clock = clock
-        self._reply: _H1Reply | H2ClientReply | None = reply
+        self._reply: _H1Reply | h2_requests.H2ClientReply | None = reply
         self.status = reply.status
         self.headers = reply.headers
         self._read_idle = read_idle_seconds
