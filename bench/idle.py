@@ -16,6 +16,7 @@ from pathlib import Path
 from bench import Result, Scenario
 from bench._machine import CLOCK, cpu_of, scratch
 from bench.scale import SCALE, SETTLING_SECONDS, sextant
+from bench.startup import originals
 from sextant.client import resources as r
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
@@ -23,6 +24,7 @@ from sextant.client.rest import RestClient
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import supervisor_pid
 from sextant.node.cleanup.localstorage import disk_usage
+from sextant.testing.kube_apiserver import started
 
 PODS, AT_ONCE = max(10, int(2_000 * SCALE)), 10
 ROUNDS = 4
@@ -68,8 +70,8 @@ class Processes:
                 lines = Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines()
                 yield {words[0]: words[1] for words in map(str.split, lines)}
 
-    def mebibytes(self) -> float:
-        return sum(int(rollup.get("Pss:", 0)) for rollup in self._rollups()) / 1024
+    def mebibytes(self, kind: str = "Pss") -> float:
+        return sum(int(rollup.get(f"{kind}:", 0)) for rollup in self._rollups()) / 1024
 
     def descriptors(self) -> int:
         return sum(len(list(Path(f"/proc/{pid}/fd").glob("*"))) for pid in self.pids)
@@ -78,13 +80,31 @@ class Processes:
         return sum(cpu_of(pid) for pid in self.pids if Path(f"/proc/{pid}").exists())
 
 
+@contextlib.contextmanager
+def original_servers() -> Iterator[Processes | None]:
+    """Run etcd and kube-apiserver alone, if they are installed."""
+    if (commands := originals()) is None:
+        yield None
+        return
+    with scratch() as directory, asyncio.Runner() as runner:
+        stack = contextlib.AsyncExitStack()
+        try:
+            yield Processes(list(runner.run(stack.enter_async_context(started(commands, directory))).pids))
+        finally:
+            runner.run(stack.aclose())
+
+
 def rest() -> Iterator[Result]:
-    with default_cluster() as layout:
+    with original_servers() as peer, default_cluster() as layout:
         processes = Processes.of(layout)
         before = processes.cpu_seconds()
         asyncio.run(CLOCK.sleep(IDLE_SECONDS))
         share = 100 * (processes.cpu_seconds() - before) / IDLE_SECONDS
-        yield Result("idle.memory", processes.mebibytes(), "MiB", f"PSS of {len(processes.pids)} processes")
+        how = f"PSS of {len(processes.pids)} processes; the peer is etcd and kube-apiserver alone"
+        yield Result("idle.memory", processes.mebibytes(), "MiB", how, peer.mebibytes() if peer else None)
+        how = "the part of it that no other program can share"
+        yield Result("idle.memory.anonymous", processes.mebibytes("Pss_Anon"), "MiB", how)
+        yield memory_by_system(layout, "systems")
         yield Result("idle.cpu", share, "% of a core", f"over {IDLE_SECONDS:g} s")
 
 

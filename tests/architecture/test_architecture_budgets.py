@@ -77,7 +77,7 @@ def test_no_module_has_an_empty_name() -> None:
 def modules_loaded_by(statement: str) -> set[str]:
     code = f"import sys; {statement}; print('\\n'.join(sys.modules))"
     result = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60)
-    return {name.partition(".")[0] for name in result.stdout.split()}
+    return set(result.stdout.split())
 
 
 def test_importing_the_package_loads_nothing_else() -> None:
@@ -90,3 +90,20 @@ def test_the_command_starts_without_the_servers() -> None:
     assert modules_loaded_by("import sextant.cli.main") & heavy == set()
     # its commands are completed and explained without a client
     assert modules_loaded_by("import sextant.cli.commands.store") & heavy == set()
+
+
+def test_a_resource_command_loads_only_the_plain_client() -> None:
+    unused = {"cryptography", "msgspec", "wsproto", "importlib.metadata", "sextant.wire.http.h2", "sextant.api"}
+    assert (
+        modules_loaded_by("import sextant.cli.main, sextant.cli.commands.get, sextant.cli.kubectl.get") & unused
+        == set()
+    )
+
+
+def test_the_supervisor_and_the_node_load_no_control_plane() -> None:
+    statement = (
+        "from sextant.cluster.supervision import prefork as p, startup; import sextant.cluster.wiring.remote; "
+        "p.preload([*p.COMMON_MODULES, *p.PRIVILEGED_MODULES, *p.OWN_MODULES['node']])"
+    )
+    # with uvloop loaded, nothing would be forked
+    assert modules_loaded_by(statement) & {"sextant.apiserver.server", "sextant.store.mvcc", "numpy", "uvloop"} == set()

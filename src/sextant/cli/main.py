@@ -16,6 +16,7 @@ from sextant.cli.lazy import LazyGroup
 from sextant.cli.options import global_options
 from sextant.cli.output import show
 from sextant.foundation import exit_codes
+from sextant.foundation.deferred_methods import defer_dataclass_methods
 
 GROUPS: dict[str, dict[str, tuple[str, str]]] = {
     "Develop": {
@@ -141,6 +142,7 @@ def main(arguments: list[str] | None = None) -> None:
     ``sextant run etcd``.
     """
     if arguments is None:
+        defer_dataclass_methods()
         arguments = [*_program(Path(sys.argv[0]).name), *sys.argv[1:]]
         atexit.register(gc.freeze)  # collecting the modules' objects would only delay the exit
     # starting makes many objects that stay: at Python's own pace the collector would look at them again and again

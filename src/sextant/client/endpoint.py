@@ -57,13 +57,14 @@ class RemoteEndpoint:
 
     config: ClientConfig
     clock: Clock = field(default_factory=SystemClock)
+    multiplexes: bool = False
 
     def transport(self, user: str, groups: tuple[str, ...] = ()) -> Transport:
         del user, groups
-        return connect(self.config, clock=self.clock).transport
+        return connect(self.config, clock=self.clock, multiplexes=self.multiplexes).transport
 
     def client(self, user_agent: str) -> RestClient:
-        return connect(self.config, user_agent=user_agent, clock=self.clock)
+        return connect(self.config, user_agent=user_agent, clock=self.clock, multiplexes=self.multiplexes)
 
 
 def client_for(endpoint: ApiEndpoint, user: str, groups: tuple[str, ...] = (), *, user_agent: str = "") -> RestClient:

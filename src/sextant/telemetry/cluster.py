@@ -91,7 +91,7 @@ class ClusterAccess(Config, frozen=True):
             KubeconfigError: the process is not in a pod, or the context does not exist.
 
         """
-        return connect(self.access(environ), user_agent=_AGENT, clock=clock)
+        return connect(self.access(environ), user_agent=_AGENT, clock=clock, multiplexes=True)
 
     def access(self, environ: Mapping[str, str] | None = None) -> ClientConfig:
         """Return the API server's address and the credentials, according to ``auth_type``.

@@ -326,6 +326,8 @@ def node(
         redirect_worker(layout, settings)
         keep_certificates(layout, settings)
     endpoint = remote_endpoint(kubeconfig or node_kubeconfig(layout))
+    # Between machines, a Lease's renewal must not wait for a silently broken connection that all requests share.
+    endpoint = replace(endpoint, multiplexes=not (kubeconfig or settings.joined or settings.has_balancer))
     settings = _with_clusters_parts(layout, settings, endpoint.config)
     agent = replace(
         node_config(layout, settings, has_listeners=not separate_listeners), cri_socket=socket or layout.cri_socket

@@ -20,6 +20,7 @@ from typing import NoReturn
 
 from sextant.cluster.sdnotify import DUMP_SIGNAL
 from sextant.cluster.supervision.forking import ForkedProcess, become, fork, show_as
+from sextant.foundation.deferred_methods import defer_dataclass_methods
 from sextant.foundation.syscalls import set_child_subreaper
 
 ZYGOTE_SECONDS = 60.0
@@ -35,6 +36,7 @@ SANDBOXED_MODULES = ("cluster.confinement.process", "wire.grpc", "wire.proto.sch
 OWN_MODULES = {
     "control-plane": (
         *("cluster.wiring.controlplane", "cluster.bundled.component", "controllers.factory", "scheduler.factory"),
+        *("apiserver.history.extension", "addons.pipelines.admission"),
     ),
     "node": ("cluster.wiring.nodeconfig", "runtime.factory", "node.factory"),
     "node-listeners": ("cluster.wiring.listeners",),
@@ -140,6 +142,7 @@ def _adopt(zygote: subprocess.Popen[bytes]) -> dict[str, int]:
 
 
 def _run_zygote(orders: Mapping[str, tuple[str, int]]) -> NoReturn:
+    defer_dataclass_methods()
     preload((*COMMON_MODULES, *SANDBOXED_MODULES))
     pids = {name: _fork_spare(name, Path(log_file), channel) for name, (log_file, channel) in orders.items()}
     print(f"\n{json.dumps(pids)}", flush=True)

@@ -25,7 +25,7 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError
 
 POLL_SECONDS, LONGEST_POLL_SECONDS = 0.05, 3.0
-HINT_POLL_SECONDS, HINTS_PER_CHECK = 0.02, 75
+HINT_POLL_SECONDS, HINTS_PER_CHECK = 0.025, 100
 RENEWAL_SECONDS = 10.0
 UNWELL = ("MemoryPressure", "DiskPressure", "PIDPressure", "PodsStuck")
 """The node conditions under which pods cannot start."""
