@@ -17,8 +17,10 @@ from typing import NoReturn
 
 from sextant.foundation.syscalls import pidfd_open, set_command_line
 
-# -P: a file such as operator.py in the working directory must not replace a module
-SEXTANT = (sys.executable, "-P", "-m", "sextant")
+
+def own_command() -> list[str]:
+    """Return the command that runs Sextant. With -P, no file of the working directory replaces a module."""
+    return [sys.executable, "-P", "-m", "sextant"]
 
 
 class ForkedProcess:
@@ -98,7 +100,7 @@ def fork(log_file: Path, *, keep: int | None = None) -> int:
 
 def show_as(arguments: Sequence[str]) -> None:
     """Make this process appear as ``sextant ARGUMENTS`` with its current environment, to itself and in /proc."""
-    sys.orig_argv, sys.argv = [*SEXTANT, *arguments], ["sextant", *arguments]
+    sys.orig_argv, sys.argv = [*own_command(), *arguments], ["sextant", *arguments]
     variables = [f"{name}={value}" for name, value in os.environ.items()]
     set_command_line(*(b"".join(os.fsencode(word) + b"\0" for word in words) for words in (sys.orig_argv, variables)))
 
@@ -106,7 +108,7 @@ def show_as(arguments: Sequence[str]) -> None:
 def become(arguments: Sequence[str], environment: Mapping[str, str]) -> NoReturn:
     """Run ``sextant ARGUMENTS`` in this process, and exit."""
     if _has_threads():  # a library has started them at its import, and they would stay outside a sandbox
-        os.execve(sys.executable, [*SEXTANT, *arguments], environment)  # noqa: S606 - our own command
+        os.execve(sys.executable, [*own_command(), *arguments], environment)  # noqa: S606 - our own command
     for name in os.environ.keys() - environment.keys():
         del os.environ[name]
     os.environ.update(environment)

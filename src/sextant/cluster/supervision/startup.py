@@ -27,7 +27,7 @@ from sextant.cluster.serve import run_loop
 from sextant.cluster.settings import ClusterSettings, SupervisorLock, load_settings
 from sextant.cluster.supervision import maintenance
 from sextant.cluster.supervision.backup_schedule import back_up_on_schedule
-from sextant.cluster.supervision.forking import SEXTANT, ForkedProcess, become, can_fork, fork
+from sextant.cluster.supervision.forking import ForkedProcess, become, can_fork, fork, own_command
 from sextant.cluster.supervision.further_nodes import further_parts, look_after_nodes
 from sextant.cluster.supervision.health import report_to_service_manager
 from sextant.cluster.supervision.orphans import STOP_SECONDS, stop_process
@@ -110,7 +110,7 @@ def _spawn_supervisor(layout: Layout, settings: ClusterSettings) -> subprocess.P
         become(arguments, dict(os.environ))
     with layout.supervisor_log.open("ab") as log:
         return subprocess.Popen(  # noqa: S603 - our own command
-            [*SEXTANT, *arguments], stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
+            [*own_command(), *arguments], stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
         )
 
 

@@ -17,7 +17,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from sextant.cluster.sdnotify import DUMP_SIGNAL
-from sextant.cluster.supervision.forking import SEXTANT, ForkedProcess
+from sextant.cluster.supervision.forking import ForkedProcess, own_command
 from sextant.cluster.supervision.notification import ReadySocket
 from sextant.cluster.supervision.prefork import Spare
 from sextant.cluster.supervision.process_status import HOPELESS_FAILURES, Phase, ProcessState, last_lines, save_states
@@ -94,7 +94,7 @@ class ProcessSpec:
             forked = await spare.start(self.arguments, environment) if spare else None
             self.process = forked or await asyncio.create_subprocess_exec(
                 *self.launcher,
-                *SEXTANT,
+                *own_command(),
                 *self.arguments,
                 stdin=asyncio.subprocess.DEVNULL,
                 stdout=log,
