@@ -71,11 +71,15 @@ async def _store(data: Path, workload: Workload) -> None:
         await storage.stop()
 
 
-async def _ask(server: Server, queries: Sequence[Query]) -> list[bytes]:
-    return [await server.get("/api/v1/query_range" if "step" in one else "/api/v1/query", **one) for one in queries]
+async def ask(server: Server, query: Query) -> bytes:
+    return await server.get("/api/v1/query_range" if "step" in query else "/api/v1/query", **query)
 
 
-def _later(query: Query, seconds: int) -> Query:
+async def _ask_all(server: Server, queries: Sequence[Query]) -> list[bytes]:
+    return [await ask(server, query) for query in queries]
+
+
+def later(query: Query, seconds: int) -> Query:
     return {
         name: value + seconds if name in {"start", "end", "time"} and isinstance(value, int) else value
         for name, value in query.items()
@@ -87,7 +91,7 @@ async def _milliseconds(server: Server, queries: Sequence[Query]) -> float:
     before, refreshes = server.cpu, 0
     while refreshes < 40 and server.cpu - before < 1:
         refreshes += 1
-        await _ask(server, [_later(query, refreshes * 15) for query in queries])
+        await _ask_all(server, [later(query, refreshes * 15) for query in queries])
     return (server.cpu - before) / refreshes * 1000
 
 
@@ -105,7 +109,7 @@ async def _measure(workload: Workload, commands: Sequence[Sequence[str]]) -> dic
                         await server.write(body)
                 await server.settle()
                 for name, queries in workload.queries.items():
-                    answers = await _ask(server, queries)
+                    answers = await _ask_all(server, queries)
                     assert any(b'"value' in answer for answer in answers), f"{name}: no result from {command}"
                     ours.setdefault(name, answers)
                     if command == PROMETHEUS:

@@ -54,6 +54,11 @@ def result(name: str, figures: Sequence[float], unit: str, how: str) -> Result:
     return Result(name, ours or 0.0, unit, how, peer, second_peer=second_peer)
 
 
+def _cpu_clock(pid: int) -> float:
+    """Read the clock that clock_getcpuclockid(3) names, which is finer than the ticks in /proc."""
+    return time.clock_gettime(~pid << 3 | 2)
+
+
 def _descendants(pid: int) -> list[int]:
     """Return a process and all processes below it."""
     children: dict[int, list[int]] = {}
@@ -77,10 +82,13 @@ class Server:
 
     @property
     def cpu(self) -> float:
-        # the clock that clock_getcpuclockid(3) names, which is finer than the ticks in /proc
-        living = sum(time.clock_gettime(~pid << 3 | 2) for pid in _descendants(self.pid))
+        return self.own_cpu + sum(map(_cpu_clock, _descendants(self.pid)[1:]))
+
+    @property
+    def own_cpu(self) -> float:
+        """The CPU seconds of the main process and of the workers that have ended, which are quick to read."""
         ended = Path(f"/proc/{self.pid}/stat").read_text().rpartition(")")[2].split()[13:15]
-        return living + sum(map(int, ended)) / os.sysconf("SC_CLK_TCK")
+        return _cpu_clock(self.pid) + sum(map(int, ended)) / os.sysconf("SC_CLK_TCK")
 
     @property
     def resident_mib(self) -> float:

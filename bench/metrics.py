@@ -12,6 +12,7 @@ import numpy as np
 
 from bench import Result, Scenario
 from bench._machine import CLOCK, scratch
+from bench._metrics_fleet import fleet_queries, fleet_rules
 from bench._metrics_ingestion import adoption, remote_write, timestamps
 from bench._metrics_queries import churn, dashboard, native_histograms
 from bench._metrics_servers import COMMANDS, OURS, PEER, Server, Targets, result, scaled, serving
@@ -139,6 +140,8 @@ def queries() -> Iterable[Result]:
 
 def scenarios() -> Iterable[Scenario]:
     yield Scenario("dashboard", "the first 30 queries of Grafana dashboards for node_exporter", dashboard)
+    yield Scenario("fleet-rules", "the mixins' rules on 100 hosts and 1,000 pods, with appending", fleet_rules)
+    yield Scenario("fleet-queries", "their expressions and dashboards, small queries, and the worst", fleet_queries)
     yield Scenario("churn", "a 7-day query over 6,000 short-lived series", churn)
     yield Scenario("histograms", "quantiles of native histograms", native_histograms)
     yield Scenario("timestamps", "scrapes of samples with their own timestamps", timestamps)

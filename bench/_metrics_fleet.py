@@ -1,0 +1,205 @@
+"""The CPU time of the mixins' rules and dashboards on 100 hosts and 1,000 pods. Results must equal Prometheus'."""
+
+import asyncio
+import contextlib
+import hashlib
+import os
+import pickle
+import shutil
+import signal
+import sys
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from statistics import mean, median
+from typing import Any
+
+import numpy as np
+import orjson
+
+from bench import Result
+from bench._machine import CLOCK, scratch
+from bench._metrics_fleet_samples import END, INTERVAL, START, History, histories
+from bench._metrics_fleet_server import write_blocks
+from bench._metrics_mixins import dashboard_queries, manifests, recording_rules, rule_groups
+from bench._metrics_queries import Query, ask, later
+from bench._metrics_servers import OURS, PEER, PEERS, PROMETHEUS, Server, difference, result, scaled, serving
+from sextant.metrics.model.samples import ABSENT
+from sextant.prometheus.model.labels import NAME, labels_of
+
+NOW = END // 1000 - 240
+"""The time of the first queries, in seconds. Recorded series end here, and scraped ones go on."""
+REFRESHES = 3
+RULE_SECONDS = 8
+"""The evaluation interval of all rule groups."""
+_SEED_VERSION = b"1"
+"""Part of the name of the cached data. Change it along with the samples or with how they are stored."""
+_ONE_HEAD = "--storage.tsdb.min-block-duration=4h"
+"""Lets Prometheus accept one whole series after another. It keeps 80 minutes in its head with or without this."""
+_IRREGULAR = {
+    "late histograms": 'histogram_quantile(0.9, sum(rate(app_latency_seconds{job="late"}[5m])))',
+    "schema change": 'histogram_quantile(0.9, sum(rate(app_latency_seconds{job="rescaled"}[5m])))',
+    "maximum with NaN": 'max_over_time(app_error_ratio{job="late"}[1h])',
+    "average with NaN": 'avg_over_time(app_error_ratio{job="late"}[1h])',
+}
+_SMALL = (
+    'up{job="apiserver"}',
+    "node_load1{HOSTS}",
+    "1 - node_memory_MemAvailable_bytes{HOSTS} / node_memory_MemTotal_bytes{HOSTS}",
+    'rate(node_network_receive_bytes_total{HOSTS,device="eth0"}[5m])',
+    'avg by (instance) (rate(node_cpu_seconds_total{HOSTS,mode="idle"}[5m]))',
+    "max_over_time(node_load5{HOSTS}[10m])",
+    "topk(3, node_filesystem_avail_bytes{HOSTS})",
+    'sum(rate(app_requests_total{job="late"}[5m]))',
+    'sum by (pod) (container_memory_working_set_bytes{pod=~"app-0-.*",container!=""})',
+    'histogram_quantile(0.9, sum by (le) (rate(rest_client_request_duration_seconds_bucket{job="apiserver"}[5m])))',
+)
+
+
+async def _recorded(server: Server, rule: Any, offset: int) -> History:
+    """Return what a recording rule would have written until ``NOW``."""
+    times = np.arange(START + offset, NOW * 1000, INTERVAL)
+    query = {"query": rule["expr"], "start": times[0] / 1000, "end": times[-1] / 1000, "step": INTERVAL // 1000}
+    found = orjson.loads(await ask(server, query))["data"]["result"]
+    values = np.full((len(times), len(found)), ABSENT)
+    for column, one in enumerate(found):
+        points = np.array(one["values"], np.float64)
+        values[times.searchsorted(points[:, 0] * 1000 - 1), column] = points[:, 1]
+    series = [labels_of(one["metric"] | {NAME: rule["record"]} | rule.get("labels", {})) for one in found]
+    return History(series, times, values, appended=range(len(times)))
+
+
+async def _queries(server: Server) -> dict[str, Query]:
+    """Return all queries, by names that start with their kind and a slash."""
+    last_hour = {"start": NOW - 3600, "end": NOW, "step": 15}
+    queries = {f"dashboards/{name}": query for name, query in (await dashboard_queries(server, NOW)).items()}
+    for number, rule in enumerate(rule for group in rule_groups() for rule in group["rules"]):
+        queries[f"rules/{rule.get('record') or rule['alert']}#{number}"] = {"query": rule["expr"], "time": NOW}
+    for number, template in enumerate(_SMALL):
+        text = template.replace("HOSTS", 'instance=~"node-[0-3]"')
+        queries[f"small/instant#{number}"] = {"query": text, "time": NOW}
+        queries[f"small/range#{number}"] = {"query": text, **last_hour}
+    return queries | {f"irregular/{name}": {"query": text, **last_hour} for name, text in _IRREGULAR.items()}
+
+
+async def prepared() -> Path:
+    """Return a directory with both servers' data and the queries. It is generated once, in the peers' folder."""
+    if not PEER:
+        sys.exit("error: this scenario needs prometheus; run `make peers`")
+    digest = hashlib.sha256(_SEED_VERSION + b"".join(manifests().values())).hexdigest()
+    root = PEERS / "fleet" / f"{scaled(100)}-{digest[:8]}"
+    if (root / "queries.json").exists():
+        return root
+    shutil.rmtree(root, ignore_errors=True)
+    root.mkdir(parents=True)
+    stored = histories(scaled(100))
+    async with serving(PROMETHEUS, root / "peer", {}, _ONE_HEAD) as server:
+        for body in (body for history in stored for body in history.write_requests()):
+            await server.write(body)
+        for number, rule in enumerate(recording_rules()):
+            stored.append(await _recorded(server, rule, 250 * number % INTERVAL))
+            for body in stored[-1].write_requests():
+                await server.write(body)
+        queries = await _queries(server)
+    (root / "histories").write_bytes(pickle.dumps(stored))
+    await write_blocks(root / "ours", stored)
+    (root / "queries.json").write_bytes(orjson.dumps(queries))
+    return root
+
+
+@contextlib.asynccontextmanager
+async def serving_fleet(command: Sequence[str]) -> AsyncIterator[tuple[Server, Path]]:
+    """Run a server on a copy of the fleet's data, and give it with its configuration file."""
+    source, flags = await prepared(), [] if command == OURS else [_ONE_HEAD]
+    with scratch() as root:
+        shutil.copytree(source / ("ours" if command == OURS else "peer"), root / "data")
+        if command == OURS:
+            command = (sys.executable, "-m", "bench._metrics_fleet_server", str(source / "histories"), *OURS[3:])
+        async with serving(command, root / "data", {}, *flags) as server:
+            await server.settle()
+            yield server, root / "data.yml"
+
+
+@dataclass(frozen=True, slots=True)
+class Measured:
+    """A query's first response, and the CPU milliseconds of its first run and of each refresh."""
+
+    response: bytes
+    first: float
+    refreshes: list[float]
+
+
+async def measure(server: Server, queries: Mapping[str, Query]) -> dict[str, Measured]:
+    """Send all queries in turn, then again for later times. Small ones are refreshed more often."""
+    measured: dict[str, Measured] = {}
+    for refresh in range(10 * REFRESHES):
+        for name, query in queries.items():
+            if refresh <= REFRESHES or name.startswith("small/"):
+                before = server.own_cpu
+                response = await ask(server, later(query, refresh * 7))
+                used = (server.own_cpu - before) * 1000
+                assert response, f"{name}: refused by {server.command}"
+                if refresh:
+                    measured[name].refreshes.append(used)
+                else:
+                    measured[name] = Measured(response, used, [])
+    return measured
+
+
+async def _measure_queries(command: Sequence[str]) -> dict[str, Measured]:
+    async with serving_fleet(command) as (server, _):
+        return await measure(server, orjson.loads((await prepared() / "queries.json").read_bytes()))
+
+
+def fleet_queries() -> Iterable[Result]:
+    both = ours, peer = [asyncio.run(_measure_queries(command)) for command in (OURS, PROMETHEUS)]
+    differences = {name: found for name in ours if (found := difference(ours[name].response, peer[name].response))}
+    assert not differences, differences
+    for kind in ("rules", "dashboards", "small", "irregular"):
+        names = [name for name in ours if name.startswith(f"{kind}/")]
+        empty = sum(b'"result":[]' in peer[name].response for name in names)
+        used = [sum(mean(one[name].refreshes) for name in names) for one in both]
+        yield result(f"queries, {kind}", used, "CPU ms", f"a refresh of {len(names)} queries; {empty} have no result")
+    used = [sum(query.first for query in one.values()) for one in both]
+    yield result("queries, first run", used, "CPU ms", "all of them after a start, with empty caches")
+    medians = {name: [median(one[name].refreshes) for one in both] for name in ours if not name.startswith("small/")}
+    for rank, name in enumerate(sorted(medians, key=lambda name: medians[name][1] / medians[name][0])[:10], 1):
+        yield result(f"worst query {rank}", medians[name], "CPU ms", f"{name}; the median of {REFRESHES} refreshes")
+
+
+async def _evaluations(server: Server) -> float:
+    lines = (await server.get("/metrics")).decode().splitlines()
+    assert not any(float(line.split()[-1]) for line in lines if line.startswith("prometheus_rule_evaluation_failures"))
+    return sum(float(line.split()[-1]) for line in lines if line.startswith("prometheus_rule_evaluations_total"))
+
+
+async def evaluate_rules(command: Sequence[str], file: Path, count: int) -> tuple[float, bytes]:
+    """Return a server's CPU milliseconds for one evaluation of all ``count`` rules, and how many series each wrote.
+
+    A query offset moves the rules to ``NOW``. It is a multiple of the interval, so all servers use the same times.
+    """
+    async with serving_fleet(command) as (server, config):
+        await CLOCK.sleep((NOW - CLOCK.now()) % RULE_SECONDS)
+        offset = round((CLOCK.now() - NOW) / RULE_SECONDS) * RULE_SECONDS
+        settings = {"evaluation_interval": f"{RULE_SECONDS}s", "rule_query_offset": f"{offset}s"}
+        config.write_bytes(orjson.dumps({"global": settings, "rule_files": [str(file)]}))
+        os.kill(server.pid, signal.SIGHUP)
+        await CLOCK.sleep(2 * RULE_SECONDS)
+        evaluations, before = await _evaluations(server), server.cpu
+        await CLOCK.sleep(4 * RULE_SECONDS)
+        used = (server.cpu - before) * 1000 * count / (await _evaluations(server) - evaluations)
+        written = f'count by (__name__) (last_over_time({{__name__=~".*:.*|ALERTS"}}[{RULE_SECONDS}s]))'
+        return used, await ask(server, {"query": written, "time": NOW + 5 * RULE_SECONDS})
+
+
+def fleet_rules() -> Iterable[Result]:
+    groups = [{"name": group["name"], "rules": group["rules"]} for group in rule_groups()]
+    count = sum(len(group["rules"]) for group in groups)
+    with scratch() as root:
+        (root / "rules.yml").write_bytes(orjson.dumps({"groups": groups}))
+        ours, peer = (asyncio.run(evaluate_rules(command, root / "rules.yml", count)) for command in (OURS, PROMETHEUS))
+    assert not (found := difference(ours[1], peer[1])), found
+    series = sum(int(one["value"][1]) for one in orjson.loads(peer[1])["data"]["result"])
+    yield result(
+        "rules", [ours[0], peer[0]], "CPU ms", f"the server evaluates {count} rules; {series:,} series written"
+    )
