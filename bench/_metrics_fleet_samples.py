@@ -102,7 +102,7 @@ def _columns(
 
 
 def _scraped(number: int, target: Mapping[str, str], metrics: Sequence[Metric]) -> History:
-    """Return a target's samples. One target in 13 restarts, one in 11 fails for a while, and one in 7 skips a scrape."""
+    """Return a target's samples. One in 13 restarts, one in 11 fails for a while, and one in 7 skips a scrape."""
     random = np.random.default_rng(number)
     times = _scrape_times(random, INTERVAL // 2 if target["job"] == "node-exporter" else INTERVAL)
     if number % 7 == 2:

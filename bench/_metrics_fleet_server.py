@@ -41,7 +41,7 @@ async def write_blocks(data: Path, histories: Sequence[History]) -> None:
 
 
 def load(file: Path) -> list[History]:
-    histories: list[History] = pickle.loads(file.read_bytes())  # noqa: S301 - written by the benchmark
+    histories: list[History] = pickle.loads(file.read_bytes())
     return histories
 
 

@@ -30,3 +30,11 @@ def run_lengths(starts: NDArray[np.intp], total: int) -> NDArray[np.intp]:
     lengths[-1:] = total
     lengths -= starts
     return lengths
+
+
+def counts_without(counts: NDArray[np.intp], is_dropped: NDArray[np.bool_]) -> NDArray[np.intp]:
+    """Return the lengths of rows with ``counts`` items, once the items in the mask ``is_dropped`` are removed."""
+    dropped_so_far = is_dropped.nonzero()[0].searchsorted(counts.cumsum())
+    remaining: NDArray[np.intp] = counts - dropped_so_far
+    remaining[1:] += dropped_so_far[:-1]
+    return remaining

@@ -48,6 +48,11 @@ class MergedSeriesSet:
         """The ID of each series of ``refs``."""
         if not self.sources:
             return
+        if len(self.sources) == 1:
+            self.count = len(self.refs[0])
+            self._source_of, self._index_in_source = np.zeros(self.count, np.intp), np.arange(self.count)
+            self.numbers = [self._index_in_source]
+            return
         all_fingerprints = np.concatenate(
             [fingerprints_of(source, refs) for source, refs in zip(self.sources, self.refs, strict=True)]
         )

@@ -93,6 +93,11 @@ def _equals_any(column: Ids, texts: Iterable[str], symbols: SymbolTable, *, is_w
     return mask
 
 
+def metric_name(matchers: Sequence[Matcher]) -> str:
+    """Return the only metric name that the matchers allow, or "" if they do not state one."""
+    return next((matcher.value for matcher in matchers if matcher.name == NAME and matcher.op is MatchOp.EQUAL), "")
+
+
 def select(shapes: Iterable[ShapeView], verdicts: MatcherCache, matchers: Sequence[Matcher]) -> Refs:
     """Return the sorted references of the series that satisfy all label matchers.
 
@@ -132,7 +137,8 @@ def label_values(
 
 
 def _matching_refs(shape: ShapeView, verdicts: MatcherCache, matchers: Sequence[Matcher]) -> Refs:
-    return shape.view()[1][_matching_rows(shape, verdicts, matchers)]
+    rows = _matching_rows(shape, verdicts, matchers)  # first, as the shape may grow meanwhile
+    return shape.view()[1][rows]
 
 
 def _matching_rows(shape: ShapeView, verdicts: MatcherCache, matchers: Sequence[Matcher]) -> NDArray[np.intp]:

@@ -6,10 +6,10 @@ from typing import NamedTuple, TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
-from sextant.metrics.model.arrays import ranges, run_lengths, run_starts
+from sextant.metrics.model.arrays import counts_without, ranges, run_starts
 from sextant.metrics.model.histogram_cells import HistogramRows
 from sextant.metrics.model.samples import is_absent
-from sextant.metrics.tsdb.core.series_set import Times, Values
+from sextant.metrics.tsdb.core.series_set import Segments, Times, Values
 
 Numbers: TypeAlias = NDArray[np.intp]
 
@@ -39,7 +39,7 @@ class RaggedBuilder:
         self._series_ids: list[Numbers] = []
         self._times: list[Times] = []
         self._values: list[Values] = []
-        self._rows: list[tuple[Numbers, Numbers, Numbers, Times, Values]] = []
+        self._rows: list[Segments] = []
 
     def add_matrix(self, numbers: Numbers, times: Times, values: Values) -> None:
         """Add a matrix with a row for each of the series ``numbers``."""
@@ -49,50 +49,59 @@ class RaggedBuilder:
 
     def add_rows(self, numbers: Numbers, firsts: Numbers, counts: Numbers, times: Times, values: Values) -> None:
         """Add ``counts`` samples for each series, which begin at ``firsts`` in ``times`` and ``values``."""
-        self._rows.append((numbers, firsts, counts, times, values))
+        self._rows.append(Segments(numbers, counts, firsts, firsts, times, values))
 
     def build(self) -> tuple[Ragged, list[int]]:
         """Return the series that have samples, and the IDs of those left out for having two for a timestamp."""
-        series_ids, times, values = self._by_series()
-        is_missing = is_absent(values)
-        if is_missing.any():
-            is_present = ~is_missing
-            series_ids, times, values = series_ids[is_present], times[is_present], values[is_present]
-        starts = run_starts(series_ids)
-        ragged = Ragged(series_ids[starts], run_lengths(starts, len(series_ids)), times, values)
-        is_same_series = series_ids[1:] == series_ids[:-1]
-        if not (is_same_series & (times[1:] <= times[:-1])).any():
-            return ragged, []
-        order = np.lexsort((times, series_ids))
-        ragged = ragged._replace(times=times[order], values=values[order])
-        repeated = np.unique(series_ids[1:][is_same_series & (ragged.times[1:] == ragged.times[:-1])]).tolist()
-        return ragged.without(repeated), repeated
+        if not self._series_ids:
+            return assemble(self._rows)
+        matrices = Segments.of_matrices(np.concatenate(self._series_ids), self._times, self._values)
+        return assemble([matrices, *self._rows])
 
-    def _by_series(self) -> tuple[Numbers, Times, Values]:
-        """Return the series ID, timestamp and value of every sample, sorted by series."""
-        parts = []
-        if self._series_ids:
-            series_counts, time_counts = np.array([list(map(len, self._series_ids)), list(map(len, self._times))])
-            counts = time_counts.repeat(series_counts)
-            times = np.concatenate(self._times)[
-                ranges((time_counts.cumsum() - time_counts).repeat(series_counts), counts)
-            ]
-            parts.append((np.concatenate(self._series_ids), counts, times, np.concatenate(self._values, axis=None)))
-        for series_ids, firsts, counts, times, values in self._rows:
-            sample_indexes = ranges(firsts, counts)
-            parts.append((series_ids, counts, times[sample_indexes], values[sample_indexes]))
-        if not parts:
-            return np.zeros(0, np.intp), np.zeros(0, np.int64), np.zeros(0)
-        series_ids, counts, times, values = (
-            parts[0] if len(parts) == 1 else map(np.concatenate, zip(*parts, strict=True))
-        )
-        if (series_ids[1:] < series_ids[:-1]).any():
-            order = series_ids.argsort(kind="stable")
-            sample_indexes = ranges((counts.cumsum() - counts)[order], counts[order])
-            series_ids, counts, times, values = (
-                series_ids[order],
-                counts[order],
-                times[sample_indexes],
-                values[sample_indexes],
-            )
-        return series_ids.repeat(counts), times, values
+
+def assemble(parts: Sequence[Segments]) -> tuple[Ragged, list[int]]:
+    """Sort samples by series and time, and return the same as ``RaggedBuilder.build``. ``parts`` are oldest first."""
+    if not parts:
+        return Ragged(np.zeros(0, np.intp), np.zeros(0, np.intp), np.zeros(0, np.int64), np.zeros(0)), []
+    series_ids, counts, time_firsts, value_firsts, times, values = parts[0] if len(parts) == 1 else _joined(parts)
+    order = series_ids.argsort(kind="stable")
+    series_ids, counts = series_ids[order], counts[order]
+    indexes = ranges(value_firsts[order], counts)
+    values = values.take(indexes)
+    indexes += (time_firsts - value_firsts)[order].repeat(counts)
+    times = times.take(indexes)
+    starts = run_starts(series_ids)
+    if len(starts) < len(series_ids):
+        series_ids, counts = series_ids[starts], np.add.reduceat(counts, starts)
+    is_missing = is_absent(values)
+    if np.count_nonzero(is_missing):
+        counts, is_present = counts_without(counts, is_missing), ~is_missing
+        times, values = times[is_present], values[is_present]
+    if np.count_nonzero(counts) < len(counts):
+        series_ids, counts = series_ids[counts > 0], counts[counts > 0]
+    return _in_time_order(Ragged(series_ids, counts, times, values))
+
+
+def _joined(parts: Sequence[Segments]) -> Segments:
+    joined = Segments(*map(np.concatenate, zip(*parts, strict=True)))
+    first = 0
+    for part in parts[:-1]:
+        first += len(part.counts)
+        joined.time_firsts[first:] += len(part.times)
+        joined.value_firsts[first:] += len(part.values)
+    return joined
+
+
+def _in_time_order(ragged: Ragged) -> tuple[Ragged, list[int]]:
+    """Sort, in place, only the series with late samples, and leave out those with two samples for a timestamp."""
+    series_ids, counts, times, values, _ = ragged
+    ends, is_late = counts.cumsum(), times[1:] <= times[:-1]
+    is_late[ends[:-1] - 1] = False
+    if not np.count_nonzero(is_late):
+        return ragged, []
+    rows = np.unique(ends.searchsorted(is_late.nonzero()[0], side="right"))
+    indexes, owners = ranges((ends - counts)[rows], counts[rows]), series_ids[rows].repeat(counts[rows])
+    order = indexes[np.lexsort((times[indexes], owners))]
+    times[indexes], values[indexes] = times[order], values[order]
+    repeated = np.unique(owners[1:][(np.diff(owners) == 0) & (np.diff(times[indexes]) == 0)]).tolist()
+    return ragged.without(repeated) if repeated else ragged, repeated

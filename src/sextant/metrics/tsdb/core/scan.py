@@ -1,5 +1,6 @@
 """Reads the samples of a selection for a query, with little work for each series and each column block.
 
+A few float series from each of many targets are read all at once, as segments. Other selections go cohort by cohort.
 Large cohorts are read as matrices. Small ones, series with their own timestamps, and native histograms are gathered
 into ragged groups. The rare rest goes through ``MergedSeriesSet.read``: series with tombstones, with two samples for a
 timestamp, or with both floats and histograms.
@@ -17,9 +18,9 @@ from sextant.metrics.model.samples import RaggedGroup, SeriesGroup, is_absent
 from sextant.metrics.model.storage import ColumnarResult
 from sextant.metrics.tsdb.core.histogram_groups import Fragments, histogram_groups
 from sextant.metrics.tsdb.core.merge import MAX_SAMPLES
-from sextant.metrics.tsdb.core.ragged import Ragged, RaggedBuilder
+from sextant.metrics.tsdb.core.ragged import Ragged, RaggedBuilder, assemble
 from sextant.metrics.tsdb.core.selection_cache import Cohort, Selection
-from sextant.metrics.tsdb.core.series_set import ColumnReader, Times, Values
+from sextant.metrics.tsdb.core.series_set import ColumnReader, Segments, Times, Values
 
 MIN_MATRIX: Final = 2048
 """The number of samples from which a cohort is worth a group of its own."""
@@ -49,16 +50,47 @@ class SelectedSeries(ColumnarResult, Iterator[SeriesGroup]):
 
     def columns(self) -> Iterator[SeriesGroup | RaggedGroup]:
         selection = self._selection or self._select()
-        return _Scan(selection, self._start, self._end).groups() if selection.cohorts else iter(())
+        segments = _segments(selection, self._start, self._end)
+        if segments is None:
+            yield from _Scan(selection, self._start, self._end).groups()
+        elif segments:
+            (series_ids, counts, times, values, _), irregular = assemble(segments)
+            if len(series_ids):
+                yield RaggedGroup(selection.labels(series_ids), counts, times, values)
+            if irregular:
+                yield from _merged_groups(selection, self._start, self._end, np.array(irregular, np.intp))
 
     def matrix(self) -> SeriesGroup | None:
         selection = self._selection = self._select()
-        if len(selection.cohorts) != 1 or not selection.is_intact:
-            return None if selection.cohorts else _NO_SERIES
+        if not selection.merged.count:
+            return _NO_SERIES
+        if not selection.is_of_one_target or len(selection.cohorts) != 1 or not selection.is_intact:
+            return None
         for source, refs in zip(selection.merged.sources, selection.merged.refs, strict=True):
             if source.has_buffered(refs, self._start):
                 return None
         return _small_matrix(selection, self._start, self._end)
+
+
+def _segments(selection: Selection, start: int, end: int) -> list[Segments] | None:
+    """Return all samples of a selection, oldest first, or None if it must be read by cohorts."""
+    if selection.segment_readers is None:
+        return None
+    parts: list[Segments] = []
+    for reader in selection.segment_readers:
+        if (segments := reader.read(start, end)) is None:
+            return None
+        parts[:0] = segments
+    merged = selection.merged
+    for index in reversed(range(len(merged.sources))):
+        if (buffered := merged.sources[index].buffered(merged.refs[index], start, end)) is not None:
+            members, times, values, histograms = buffered
+            if histograms:
+                return None
+            firsts = run_starts(members)
+            series_ids, counts = merged.numbers[index][members[firsts]], run_lengths(firsts, len(times))
+            parts.append(Segments(series_ids, counts, firsts, firsts, times, values))
+    return parts
 
 
 def _small_matrix(selection: Selection, start: int, end: int) -> SeriesGroup | None:

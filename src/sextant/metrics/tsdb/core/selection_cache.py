@@ -12,19 +12,26 @@ from sextant.metrics.tsdb.core.cache import GenerationalCache
 from sextant.metrics.tsdb.core.errors import NotCachedError
 from sextant.metrics.tsdb.core.merge import MAX_LABELS, MergedSeriesSet
 from sextant.metrics.tsdb.core.options import DAY
-from sextant.metrics.tsdb.core.series_set import ColumnReader, Locations, PageCache, Source
+from sextant.metrics.tsdb.core.postings import metric_name
+from sextant.metrics.tsdb.core.series_set import ColumnReader, Locations, PageCache, SegmentReader, Source
 from sextant.metrics.tsdb.core.shapes import mix
 from sextant.prometheus.model.labels import Labels, Matcher
 
-MAX_CACHED_SERIES: Final = 1 << 17
+MAX_CACHED_SERIES: Final = 1 << 20
 """The size of one generation of cached selections, in series. A series counts once for each head or block."""
 MAX_CACHED_BYTES: Final = 32 << 20
 """The size of one generation of decoded pages."""
+MAX_CACHED_COLUMN_BYTES: Final = 64 << 20
+"""The size of one generation of the decoded columns that selectors have picked from pages."""
+MAX_SEGMENT_SAMPLES: Final = 1 << 22
+SEGMENT_SAMPLES_PER_COLUMN_BLOCK: Final = 1 << 13
+"""A selection with more samples than either of these is read cohort by cohort, in batches."""
 CACHE_SECONDS: Final = 120.0
 """An entry that is not used stays in the caches for between once and twice this time."""
 
-_SELECTION_WEIGHT: Final = 32
-"""The memory of an empty selection, in series."""
+_SELECTION_WEIGHT: Final = 128
+_COLUMN_BLOCK_WEIGHT: Final = 2
+"""The memory of an empty selection, and of reading from a column block, in series."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,44 +50,79 @@ class Selection:
     """
 
     def __init__(
-        self, sources: Sequence[Source], matchers: Sequence[Matcher], start: int, end: int, pages: PageCache
+        self,
+        sources: Sequence[Source],
+        matchers: Sequence[Matcher],
+        start: int,
+        end: int,
+        pages: PageCache,
+        columns: PageCache | None = None,
     ) -> None:
         self.sources = sources
         self._matchers, self._start, self._end = matchers, start, end
-        self._versions = [source.version for source in sources]
+        self._metric, self._pages = metric_name(matchers), pages
+        self._versions = self._current_versions()
         self.merged = merged = MergedSeriesSet(sources, [matchers])
         self._extents: dict[int, tuple[int, int, int]] = {}
         self.has_tombstone = np.zeros(merged.count, np.bool_)
         """A mask of the series that have deleted samples."""
-        locations = []
+        self._locations: list[Locations] = []
+        """For each source, sorted by column block and column, and with series IDs as ``members``."""
         for source, refs, series_ids in zip(merged.sources, merged.refs, merged.numbers, strict=True):
             deletions = source.deletions
-            locations.append(source.locate(refs, start, end))
-            self._extents[id(source)] = len(refs), len(locations[-1].members), len(deletions)
+            members, column_blocks, positions = source.locate(refs, start, end)
+            order = ((column_blocks << 32) + positions).argsort(kind="stable")
+            self._locations.append(Locations(series_ids[members[order]], column_blocks[order], positions[order]))
+            self._extents[id(source)] = len(refs), len(members), len(deletions)
             for deletion in deletions:
                 self.has_tombstone[series_ids[np.isin(refs, deletion.refs)]] = True
         self.is_intact = not self.has_tombstone.any()
-        self.cohorts = _cohorts(merged, locations, pages) if merged.count else []
-        self.weight = (
-            _SELECTION_WEIGHT + sum(map(len, merged.refs)) + sum(len(cohort.readers) for cohort in self.cohorts)
-        )
+        spreads = [len(run_starts(located.panels)) for located in self._locations]
+        self.is_of_one_target = all(spread == 1 for spread in spreads)
+        self.weight = _SELECTION_WEIGHT + sum(map(len, merged.refs)) + _COLUMN_BLOCK_WEIGHT * sum(spreads)
+        self.segment_readers = self._segment_readers(spreads, pages if columns is None else columns)
+        """The readers of all column blocks, newest first, or None if the selection must be read by cohorts."""
+        self._cohorts: list[Cohort] | None = None
         self._labels = merged.labels(np.arange(merged.count)) if 0 < merged.count <= MAX_LABELS else None
+        self._last_subset: tuple[bytes, list[Labels]] = b"", []
+
+    def _segment_readers(self, spreads: Sequence[int], cache: PageCache) -> list[SegmentReader] | None:
+        """``spreads`` tells in how many column blocks of each source the series are."""
+        readers = []
+        for source, located, spread in zip(self.merged.sources, self._locations, spreads, strict=True):
+            if spread:
+                limit = min(spread * SEGMENT_SAMPLES_PER_COLUMN_BLOCK, MAX_SEGMENT_SAMPLES // len(spreads))
+                if (reader := source.segment_reader(located, limit, self._pages, cache)) is None:
+                    return None
+                readers.append(reader)
+        return readers if self.is_intact else None
+
+    @property
+    def cohorts(self) -> list[Cohort]:
+        if self._cohorts is None:
+            self._cohorts = _cohorts(self.merged, self._locations, self._pages) if self.merged.count else []
+        return self._cohorts
 
     def labels(self, numbers: NDArray[np.intp]) -> list[Labels]:
-        all_labels = self._labels
-        return (
-            self.merged.labels(numbers)
-            if all_labels is None
-            else [all_labels[series_id] for series_id in numbers.tolist()]
-        )
+        """Return the labels of some series. The list may be shared between queries, and must not be changed."""
+        if self._labels is None:
+            return self.merged.labels(numbers)
+        subset, key = self._last_subset, numbers.tobytes()
+        if subset[0] != key:
+            subset = self._last_subset = key, list(map(self._labels.__getitem__, numbers.tolist()))
+        return subset[1]
+
+    def _current_versions(self) -> list[int]:
+        metric = self._metric
+        return [source.version_of(metric) if metric else source.version for source in self.sources]
 
     def is_unchanged(self) -> bool:
-        """Whether no series, column or tombstone at all was added since ``is_current`` last looked."""
-        return [source.version for source in self.sources] == self._versions
+        """Whether no tombstone, and no series or column of the metric, was added since ``is_current`` last looked."""
+        return self._current_versions() == self._versions
 
     def is_current(self) -> bool:
         """Whether no matching series, column or tombstone was added since the selection was made."""
-        versions = [source.version for source in self.sources]
+        versions = self._current_versions()
         if versions == self._versions:
             return True
         for source, old_version, new_version in zip(self.sources, self._versions, versions, strict=True):
@@ -97,10 +139,10 @@ def _cohorts(merged: MergedSeriesSet, locations: Sequence[Locations], pages: Pag
     """Group the merged series by the column blocks that they are in, which ``locations`` gives for each source."""
     # The sum of the hashes of a series' (source, column block) pairs identifies its cohort.
     cohort_hashes = np.zeros(merged.count, np.uint64)
-    for source_index, (series_ids, location) in enumerate(zip(merged.numbers, locations, strict=True)):
+    for source_index, location in enumerate(locations):
         np.add.at(
             cohort_hashes,
-            series_ids[location.members],
+            location.members,
             mix(location.panels.astype(np.uint64) + np.uint64((source_index << 32) + 1)),
         )
     _, firsts, cohort_of = np.unique(cohort_hashes, return_index=True, return_inverse=True)
@@ -113,8 +155,8 @@ def _cohorts(merged: MergedSeriesSet, locations: Sequence[Locations], pages: Pag
             cohort_of[order[starts]].tolist(), starts, [*starts[1:], len(order)], strict=True
         )
     }
-    for source, series_ids, location in reversed(list(zip(merged.sources, merged.numbers, locations, strict=True))):
-        located_ids = series_ids[location.members]
+    for source, location in reversed(list(zip(merged.sources, locations, strict=True))):
+        located_ids = location.members
         order = np.lexsort((located_ids, location.panels, cohort_of[located_ids]))
         located_cohorts, column_blocks = cohort_of[located_ids[order]], location.panels[order]
         edges = run_starts((located_cohorts << 32) + column_blocks)
@@ -135,6 +177,7 @@ class SelectionCache:
     def __init__(self) -> None:
         self._selections = GenerationalCache[Selection](MAX_CACHED_SERIES)
         self._pages: PageCache = GenerationalCache(MAX_CACHED_BYTES)
+        self._columns: PageCache = GenerationalCache(MAX_CACHED_COLUMN_BYTES)
         self._aged_at = 0.0
 
     def __len__(self) -> int:
@@ -145,7 +188,8 @@ class SelectionCache:
         key = _key(sources, matchers, start, end)
         selection = self._selections.get(key)
         if selection is None or not selection.is_current():
-            selection = Selection(sources, matchers, start // DAY * DAY, (end // DAY + 1) * DAY - 1, self._pages)
+            whole_days = start // DAY * DAY, (end // DAY + 1) * DAY - 1
+            selection = Selection(sources, matchers, *whole_days, self._pages, self._columns)
             self._selections.put(key, selection, selection.weight)
         return selection
 
@@ -169,3 +213,4 @@ class SelectionCache:
             self._aged_at = now
             self._selections.age()
             self._pages.age()
+            self._columns.age()

@@ -84,6 +84,34 @@ class ColumnReader(Protocol):
         ...
 
 
+class Segments(NamedTuple):
+    """Runs of consecutive float samples, each of one series. The first four arrays have an item for each run."""
+
+    series_ids: NDArray[np.intp]
+    counts: NDArray[np.intp]
+    time_firsts: NDArray[np.intp]
+    value_firsts: NDArray[np.intp]
+    """Where the run begins in ``times`` and in ``values``. Runs may share their timestamps."""
+    times: Times
+    values: Values
+
+    @classmethod
+    def of_matrices(cls, series_ids: NDArray[np.intp], times: list[Times], values: list[Values]) -> "Segments":
+        """Join matrices with their own timestamps. Together they have a row for each of ``series_ids``."""
+        heights, widths = np.array(list(map(len, values))), np.array(list(map(len, times)))
+        counts, time_firsts = widths.repeat(heights), (widths.cumsum() - widths).repeat(heights)
+        all_values = np.concatenate(values, axis=None)
+        return cls(series_ids, counts, time_firsts, counts.cumsum() - counts, np.concatenate(times), all_values)
+
+
+class SegmentReader(Protocol):
+    """A reader of some series in all column blocks of a head or block. It does not apply tombstones."""
+
+    def read(self, start: int, end: int) -> list[Segments] | None:
+        """Return the samples from ``start`` to ``end`` inclusive, or None if there are too many, or histograms."""
+        ...
+
+
 class Deletion(Protocol):
     """The part of a tombstone that tells which series it affects."""
 
@@ -109,6 +137,10 @@ class Source(Protocol):
     @property
     def version(self) -> int:
         """A number that grows after a series, a column or a tombstone has been added."""
+        ...
+
+    def version_of(self, metric: str) -> int:
+        """Return a number that grows like ``version``, but need not for the series of other metrics."""
         ...
 
     def select(self, matchers: Sequence[Matcher]) -> Refs:
@@ -146,6 +178,16 @@ class Source(Protocol):
         """Return a reader for each of ``column_blocks``. Its series begin at ``starts`` in ``columns``.
 
         Readers do not apply tombstones.
+        """
+        ...
+
+    def segment_reader(
+        self, located: Locations, limit: int, pages: PageCache, cache: PageCache
+    ) -> SegmentReader | None:
+        """Return a reader of up to ``limit`` samples, or None if it would always refuse.
+
+        ``located`` is sorted by column block and column, and its ``members`` become the series IDs. ``cache`` keeps
+        the decoded columns.
         """
         ...
 

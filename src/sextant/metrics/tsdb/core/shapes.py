@@ -3,17 +3,20 @@
 There is no object per series: each takes 4 bytes per label plus about 20, and a matcher is a comparison on a column.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
+
+from sextant.prometheus.model.labels import Labels
 
 Ids = NDArray[np.uint32]
 Refs = NDArray[np.int32]
 T = TypeVar("T", bound=np.generic)
 
 _EMPTY: Final = -1
+_ROWS_AT_ONCE: Final = 1024
 
 
 def mix(numbers: NDArray[np.uint64]) -> NDArray[np.uint64]:
@@ -30,10 +33,27 @@ def fingerprints(names: Sequence[int], rows: Ids, hashes: NDArray[np.uint64]) ->
     ``names`` are the symbol IDs of the label names, and ``rows`` those of each series' values. ``hashes`` has the hash
     of each symbol, by ID.
     """
-    total = np.zeros(len(rows), np.uint64)
-    for column, name in enumerate(names):
-        total += mix(hashes[rows[:, column]] ^ mix(hashes[name : name + 1] + np.uint64(column)))
+    salts = mix(hashes[list(names)] + np.arange(len(names), dtype=np.uint64))
+    total = np.empty(len(rows), np.uint64)
+    for first in range(0, len(rows), _ROWS_AT_ONCE):
+        part = slice(first, first + _ROWS_AT_ONCE)
+        total[part] = mix(hashes[rows[part]] ^ salts).sum(axis=1)
     return total
+
+
+def label_sets(
+    tables: Iterable[tuple[tuple[int, ...], NDArray[np.intp], Ids]], count: int, text: Callable[[int], str]
+) -> list[Labels]:
+    """Build the labels of ``count`` series from the symbols that ``Source.rows`` gives. They share equal pairs."""
+    labels: list[Labels] = [()] * count
+    for names, indexes, rows in tables:
+        columns = []
+        for name, values in zip(map(text, names), rows.T.tolist(), strict=True):
+            pairs = {value: (name, text(value)) for value in set(values)}
+            columns.append(map(pairs.__getitem__, values))
+        for index, label_set in zip(indexes.tolist(), zip(*columns, strict=True), strict=bool(names)):
+            labels[index] = label_set
+    return labels
 
 
 class Shape:

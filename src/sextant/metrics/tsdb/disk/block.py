@@ -3,7 +3,7 @@
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import pairwise
 from pathlib import Path
 from typing import Final
@@ -17,9 +17,9 @@ from sextant.foundation.files import write_atomic
 from sextant.metrics.model.arrays import ranges
 from sextant.metrics.model.samples import ABSENT
 from sextant.metrics.tsdb.core.errors import Corruption, CorruptionError
-from sextant.metrics.tsdb.core.postings import MatcherCache, ShapeView, label_names, label_values, select
+from sextant.metrics.tsdb.core.postings import MatcherCache, ShapeView, label_names, label_values, metric_name, select
 from sextant.metrics.tsdb.core.series_set import ColumnReader, Histograms, Locations, PageCache, Piece, Times, Values
-from sextant.metrics.tsdb.core.shapes import Ids, Refs
+from sextant.metrics.tsdb.core.shapes import Ids, Refs, label_sets
 from sextant.metrics.tsdb.core.symbols import hash_text
 from sextant.metrics.tsdb.core.tombstones import Tombstone, masked
 from sextant.metrics.tsdb.disk import pages
@@ -27,9 +27,10 @@ from sextant.metrics.tsdb.disk.blockwriter import HISTOGRAMS, PAGE, PANEL, SAMPL
 from sextant.metrics.tsdb.disk.column_reader import BlockColumnReader, DecodedPages, value_pages
 from sextant.metrics.tsdb.disk.meta import read_meta
 from sextant.metrics.tsdb.disk.sections import Sections, check_head, map_file
+from sextant.metrics.tsdb.disk.segment_reader import BlockSegmentReader, DecodedColumns
 from sextant.metrics.tsdb.wal.records import pack_numbers, unpack_numbers
 from sextant.prometheus.model.histogram import Histogram
-from sextant.prometheus.model.labels import Labels, Matcher
+from sextant.prometheus.model.labels import NAME, Labels, Matcher
 
 TOMBSTONES: Final = "tombstones"
 MAX_TIMES: Final = 4096
@@ -52,12 +53,12 @@ class BlockSymbols:
         return len(self._hashes)
 
     def find(self, text: str) -> int | None:
-        symbol_id = int(np.searchsorted(self._hashes, np.uint64(hash_text(text))))
+        symbol_id = int(self._hashes.searchsorted(np.uint64(hash_text(text))))
         return symbol_id if symbol_id < len(self) and self.text(symbol_id) == text else None
 
     def text(self, number: int) -> str:
-        start = int(self._ends[number - 1]) if number else 0
-        return str(self._texts[start : int(self._ends[number])], "utf-8", "surrogatepass")
+        start = self._ends.item(number - 1) if number else 0
+        return str(self._texts[start : self._ends.item(number)], "utf-8", "surrogatepass")
 
     def hashes(self) -> NDArray[np.uint64]:
         return self._hashes
@@ -147,19 +148,32 @@ class Block:
             row_of[shape.members] = np.arange(len(shape.members))
         return shape_of, row_of
 
+    @cached_property
+    def _by_metric(self) -> dict[int | None, list[BlockShape]]:
+        """The index tables that have series of a metric, by the symbol of its name."""
+        by_metric: dict[int | None, list[BlockShape]] = {}
+        for shape in self._shapes:
+            for metric in np.unique(shape.values[:, shape.names.index(NAME)]).tolist() if NAME in shape.names else ():
+                by_metric.setdefault(metric, []).append(shape)
+        return by_metric
+
+    def _candidates(self, matchers: Sequence[Matcher]) -> list[BlockShape]:
+        metric = metric_name(matchers)
+        return self._by_metric.get(self.symbols.find(metric), []) if metric else self._shapes
+
     # series: see ``series_set.Source``
 
     def shapes(self) -> Sequence[ShapeView]:
         return self._shapes
 
     def select(self, matchers: Sequence[Matcher]) -> Refs:
-        return select(self._shapes, self._verdicts, matchers)
+        return select(self._candidates(matchers), self._verdicts, matchers)
 
     def label_names(self, matchers: Sequence[Matcher]) -> set[str]:
-        return label_names(self._shapes, self._verdicts, matchers)
+        return label_names(self._candidates(matchers), self._verdicts, matchers)
 
     def label_values(self, name: str, matchers: Sequence[Matcher]) -> set[str]:
-        symbol_ids = label_values(self._shapes, self._verdicts, name, matchers)
+        symbol_ids = label_values(self._candidates(matchers), self._verdicts, name, matchers)
         return set(map(self.symbols.text, symbol_ids.tolist()))
 
     def rows(self, refs: Refs) -> Iterator[tuple[tuple[int, ...], NDArray[np.intp], Ids]]:
@@ -171,18 +185,15 @@ class Block:
             yield shape.name_ids, indexes, shape.values[row_of[refs[indexes]]]
 
     def labels(self, refs: Refs) -> list[Labels]:
-        labels: list[Labels] = [()] * len(refs)
-        for names, indexes, rows in self.rows(refs):
-            label_names_of_shape = list(map(self.symbols.text, names))
-            values = {symbol_id: self.symbols.text(symbol_id) for symbol_id in np.unique(rows).tolist()}
-            for index, row in zip(indexes.tolist(), rows.tolist(), strict=True):
-                labels[index] = tuple(zip(label_names_of_shape, [values[symbol_id] for symbol_id in row], strict=True))
-        return labels
+        return label_sets(self.rows(refs), len(refs), self.symbols.text)
 
     # samples
 
     @property
     def version(self) -> int:
+        return len(self.deletions)
+
+    def version_of(self, metric: str) -> int:  # noqa: ARG002 - the interface of a head
         return len(self.deletions)
 
     def _locations(self, refs: Refs) -> Locations:
@@ -194,7 +205,9 @@ class Block:
 
     def locate(self, refs: Refs, start: int, end: int) -> Locations:
         locations = self._locations(refs)
-        entries = self._column_blocks[locations.panels]
+        if start <= self.first_time and self.last_time <= end:
+            return locations
+        entries = self._column_blocks.take(locations.panels)
         is_needed = (entries["first_time"] <= end) & (entries["last_time"] >= start)
         return Locations(*(part[is_needed] for part in locations))
 
@@ -222,6 +235,21 @@ class Block:
                     BlockColumnReader(decoded, entries[reader_index], reader_pages, order, reader_histograms)
                 )
         return readers
+
+    def segment_reader(
+        self, located: Locations, limit: int, pages: PageCache, cache: PageCache
+    ) -> BlockSegmentReader | None:
+        entries = self._column_blocks.take(located.panels)
+        if entries["rows"].sum() > limit or self._histogram_pages(located.columns):
+            return None
+        first_time, last_time = int(entries["first_time"].min()), int(entries["last_time"].max())
+        decode, key = partial(self._decode_columns, located, pages), (self._cache_key, located.columns.tobytes())
+        return BlockSegmentReader(located.members, first_time, last_time, decode, cache, key)
+
+    def _decode_columns(self, located: Locations, cache: PageCache) -> DecodedColumns:
+        page_indexes = self._page_firsts.searchsorted(located.columns.astype(np.uint32), side="right") - 1
+        entries = self._column_blocks.take(located.panels), self.pages.take(page_indexes)
+        return DecodedColumns.of(DecodedPages(self._cache_key, self._page, cache), *entries, located.columns)
 
     def _histogram_pages(self, columns: NDArray[np.intp]) -> dict[int, tuple[int, int]]:
         """Return the offset and size of the page of native histograms for the columns that have one, by their index."""

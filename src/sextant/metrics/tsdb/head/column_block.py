@@ -1,14 +1,17 @@
 """Column blocks: head samples with shared timestamps, one row per scrape."""
 
-from collections.abc import Iterator, Mapping
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
+from sextant.metrics.model.arrays import run_starts
 from sextant.metrics.model.samples import ABSENT, is_absent
-from sextant.metrics.tsdb.core.series_set import HistogramFragment, Histograms, Times, Values
+from sextant.metrics.tsdb.core.series_set import HistogramFragment, Histograms, Locations, Segments, Times, Values
 from sextant.metrics.tsdb.core.shapes import Refs, grown
 from sextant.metrics.tsdb.head.histogram_tables import HistogramTables, SeriesTable
 from sextant.prometheus.model.histogram import Histogram
@@ -28,7 +31,7 @@ class ColumnBlock:
     One thread writes and others may read: rows never change once ``count`` includes them.
     """
 
-    __slots__ = ("_histograms", "_tables", "_times", "_values", "count", "number", "refs")
+    __slots__ = ("_histograms", "_tables", "_time_view", "_times", "_values", "count", "number", "refs")
 
     def __init__(self, number: int, refs: Refs) -> None:
         self.number = number
@@ -36,6 +39,7 @@ class ColumnBlock:
         """The series reference of each column."""
         self.count = 0
         self._times: Times = np.zeros(_FIRST_ROWS, np.int64)
+        self._time_view = self._times.data  # bisecting it is much faster than a call of numpy
         # Shape (scrapes, series), with spare capacity in both. Histograms are keyed by column, then by row.
         self._values: Values = np.empty((_FIRST_ROWS, len(refs)))
         self._histograms: dict[int, dict[int, Histogram]] = {}
@@ -69,6 +73,7 @@ class ColumnBlock:
         row = self.count
         if row == len(self._times):
             self._times = grown(self._times, 2 * row)
+            self._time_view = self._times.data
             grown_values = np.empty((2 * row, self._values.shape[1]))
             grown_values[:row] = self._values
             self._values = grown_values
@@ -103,8 +108,14 @@ class ColumnBlock:
 
     def between(self, start: int, end: int) -> tuple[int, int]:
         """Return the half-open range of row indexes whose timestamps are from ``start`` to ``end`` inclusive."""
-        times = self.times
-        return int(times.searchsorted(start)), int(times.searchsorted(end, side="right"))
+        count, times = self.count, self._time_view
+        first = bisect_left(times, start, 0, count)
+        return first, bisect_right(times, end, first, count)
+
+    def window(self, columns: slice | NDArray[np.intp], first: int, last: int) -> tuple[Times, Values]:
+        """Return the timestamps and the floats of some rows, with a row per series. They may be views."""
+        rows = self._values[first:last]
+        return self._times[first:last], (rows[:, columns] if isinstance(columns, slice) else rows.take(columns, 1)).T
 
     def floats(self, columns: NDArray[np.intp], first: int, last: int) -> Values:
         """Read like ``read``, but without the native histograms."""
@@ -133,6 +144,32 @@ class ColumnBlock:
                 in_window = {row - first: value for row, value in list(by_row.items()) if first <= row < last}
                 histograms.update({index: in_window} if in_window else {})
         return values, histograms
+
+
+class HeadSegmentReader:
+    """A ``SegmentReader`` of the head."""
+
+    def __init__(self, column_blocks: Sequence[ColumnBlock], located: Locations, limit: int) -> None:
+        self._series_ids, self._limit = located.members, limit
+        self._parts: list[tuple[ColumnBlock, NDArray[np.intp], slice | NDArray[np.intp]]] = []
+        """Each column block with its selected columns, and the same as a slice if they are adjacent."""
+        for start, end in pairwise([*run_starts(located.panels).tolist(), len(located.panels)]):
+            columns = located.columns[start:end]
+            low, high = columns.item(0), columns.item(-1) + 1
+            index = slice(low, high) if high - low == end - start else columns
+            self._parts.append((column_blocks[located.panels.item(start)], columns, index))
+
+    def read(self, start: int, end: int) -> list[Segments] | None:
+        all_times, all_values, samples_left = [], [], self._limit
+        for column_block, columns, index in self._parts:
+            first, last = column_block.between(start, end)
+            samples_left -= (last - first) * len(columns)
+            if samples_left < 0 or column_block.has_histograms(columns):
+                return None
+            times, values = column_block.window(index, first, last)
+            all_times.append(times)
+            all_values.append(values)
+        return [Segments.of_matrices(self._series_ids, all_times, all_values)]
 
 
 @dataclass(frozen=True, slots=True)

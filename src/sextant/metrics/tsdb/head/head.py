@@ -13,7 +13,7 @@ from sextant.metrics.tsdb.core.series_set import BufferedSamples, Histograms, Lo
 from sextant.metrics.tsdb.core.shapes import Ids, Refs
 from sextant.metrics.tsdb.core.symbols import Symbols
 from sextant.metrics.tsdb.core.tombstones import Tombstone, masked
-from sextant.metrics.tsdb.head.column_block import ColumnBlock, HeadColumnReader
+from sextant.metrics.tsdb.head.column_block import ColumnBlock, HeadColumnReader, HeadSegmentReader
 from sextant.metrics.tsdb.head.index import HeadIndex
 from sextant.metrics.tsdb.head.sample_buffer import SampleBuffer
 from sextant.prometheus.model.histogram import Histogram
@@ -85,6 +85,7 @@ class Head:
         for ref, column in zip(refs[~is_new].tolist(), columns[~is_new].tolist(), strict=True):
             self._extra_columns.setdefault(ref, []).append((column_block.number, column))
         self._column_count += len(refs)
+        self.index.touch(refs)
 
     def add_row(
         self, column_block: ColumnBlock, time: int, values: Values, histograms: Mapping[int, Histogram]
@@ -183,6 +184,9 @@ class Head:
     def version(self) -> int:
         return self.index.count + self._column_count + len(self.deletions)
 
+    def version_of(self, metric: str) -> int:
+        return self.index.version_of(metric) + len(self.deletions)
+
     def locate(self, refs: Refs, start: int, end: int) -> Locations:  # noqa: ARG002 - any column block may yet get samples
         column_block_of = self._column_block_of
         column_blocks = column_block_of[refs[: refs.searchsorted(len(column_block_of))]]
@@ -211,6 +215,9 @@ class Head:
             HeadColumnReader(self.column_blocks[number], columns[start:end])
             for number, (start, end) in zip(column_blocks.tolist(), edges, strict=True)
         ]
+
+    def segment_reader(self, located: Locations, limit: int, pages: PageCache, cache: PageCache) -> HeadSegmentReader:  # noqa: ARG002 - the interface of a block
+        return HeadSegmentReader(self.column_blocks, located, limit)
 
     def has_buffered(self, refs: Refs, start: int) -> bool:
         return bool(self.loose.count and np.count_nonzero(self._last_buffered_times.take(refs, mode="clip") >= start))

@@ -1,5 +1,6 @@
 """The head's series index, which maps labels to references assigned in order of arrival."""
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -7,10 +8,10 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from sextant.metrics.tsdb.core.postings import MatcherCache, ShapeView, label_names, label_values, select
-from sextant.metrics.tsdb.core.shapes import Ids, Refs, Shape, grown
+from sextant.metrics.tsdb.core.postings import MatcherCache, ShapeView, label_names, label_values, metric_name, select
+from sextant.metrics.tsdb.core.shapes import Ids, Refs, Shape, grown, label_sets
 from sextant.metrics.tsdb.core.symbols import Symbols
-from sextant.prometheus.model.labels import NAME, Labels, Matcher, MatchOp
+from sextant.prometheus.model.labels import NAME, Labels, Matcher
 
 UNKNOWN: Final = -1
 
@@ -40,6 +41,9 @@ class HeadIndex:
         self._by_metric: dict[str, list[Shape]] = {}
         self._shape_of: Refs = np.zeros(64, np.int32)
         self._row_of: Refs = np.zeros(64, np.int32)
+        self._metric_of: Ids = np.zeros(64, np.uint32)
+        self._versions: Counter[int | None] = Counter()
+        """How often the series of a metric have changed, by the symbol of its name."""
         self._labels: list[Labels | None] = []
         self._verdicts = MatcherCache(self.symbols)
 
@@ -160,6 +164,7 @@ class HeadIndex:
         if size > len(self._shape_of):
             self._shape_of = grown(self._shape_of, max(size, 2 * len(self._shape_of)))
             self._row_of = grown(self._row_of, max(size, 2 * len(self._row_of)))
+            self._metric_of = grown(self._metric_of, len(self._row_of))
 
     def _add_rows(self, names: tuple[str, ...], rows: Ids, refs: Refs) -> None:
         shape_index = self._by_names.get(names)
@@ -173,10 +178,20 @@ class HeadIndex:
         self._row_of[refs] = np.arange(shape.count, shape.count + len(rows), dtype=np.int32)
         shape.add(rows, refs)
         if NAME in names:
-            for metric in np.unique(rows[:, names.index(NAME)]).tolist():
+            self._metric_of[refs] = metrics = rows[:, names.index(NAME)]
+            for metric in set(metrics.tolist()):
                 shapes = self._by_metric.setdefault(self.symbols.text(metric), [])
                 if shape not in shapes:
                     shapes.append(shape)
+                self._versions[metric] += 1
+
+    def touch(self, refs: Refs) -> None:
+        """Raise the version of the metrics of some series."""
+        self._versions.update(set(self._metric_of[refs].tolist()))
+
+    def version_of(self, metric: str) -> int:
+        """Return a number that grows after a series of the metric has been added or touched."""
+        return self._versions.get(self.symbols.find(metric), 0)
 
     def select(self, matchers: Sequence[Matcher]) -> Refs:
         """Return the sorted references of the series that satisfy all label matchers."""
@@ -193,20 +208,14 @@ class HeadIndex:
         return set(map(self.symbols.text, symbol_ids.tolist()))
 
     def _candidates(self, matchers: Sequence[Matcher]) -> Iterable[ShapeView]:
-        for matcher in matchers:
-            if matcher.name == NAME and matcher.op is MatchOp.EQUAL and matcher.value:
-                return list(self._by_metric.get(matcher.value, ()))
-        return list(self._shapes)
+        metric = metric_name(matchers)
+        return list(self._by_metric.get(metric, ()) if metric else self._shapes)
 
     def labels(self, refs: Refs) -> list[Labels]:
-        label_objects = self._labels
-        return [label_objects[ref] or self._build_labels(ref) for ref in refs.tolist()]
-
-    def _build_labels(self, ref: int) -> Labels:
-        shape = self._shapes[self._shape_of[ref]]
-        text = self.symbols.text
-        values = shape.row(int(self._row_of[ref])).tolist()
-        return tuple(zip(shape.names, map(text, values), strict=True))
+        kept = [self._labels[ref] for ref in refs.tolist()]
+        missing = refs[[index for index, labels in enumerate(kept) if labels is None]]
+        built = iter(label_sets(self.rows(missing), len(missing), self.symbols.text) if len(missing) else ())
+        return [next(built) if labels is None else labels for labels in kept]
 
     def rows(self, refs: Refs) -> Iterator[tuple[tuple[int, ...], NDArray[np.intp], Ids]]:
         """Yield the labels of the series ``refs`` as symbol IDs, grouped by label names.

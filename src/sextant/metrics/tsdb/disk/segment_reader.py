@@ -1,0 +1,75 @@
+"""Reads some series of many column blocks on disk at once, with no work for each column block once they are decoded."""
+
+from collections.abc import Callable, Hashable
+from dataclasses import dataclass
+from itertools import pairwise
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from sextant.metrics.model.arrays import run_starts
+from sextant.metrics.tsdb.core.series_set import PageCache, Segments, Times, Values
+from sextant.metrics.tsdb.disk.column_reader import DecodedPages
+
+
+class DecodedColumns(NamedTuple):
+    """The samples of some columns of a block, without the other series of their pages."""
+
+    times: Times
+    """The timestamps of each column block, one after another."""
+    values: Values
+    """The values of each column, one after another."""
+    shifted_times: Times
+    """``times`` plus the shift of their column block, which makes them ascending, so that one search serves all."""
+    shifts: Times
+    column_block_of: NDArray[np.intp]
+    value_offsets: NDArray[np.intp]
+    """For each column, the index of a sample in ``values`` minus its index in ``times``."""
+
+    @classmethod
+    def of(
+        cls, decoded: DecodedPages, column_blocks: NDArray[np.void], pages: NDArray[np.void], columns: NDArray[np.intp]
+    ) -> "DecodedColumns":
+        """Decode ascending ``columns``. ``column_blocks`` and ``pages`` have the directory entries for each."""
+        _, firsts, column_block_of = np.unique(column_blocks["offset"], return_index=True, return_inverse=True)
+        times = [decoded.times(*entry) for entry in column_blocks[firsts][["offset", "size", "rows"]].tolist()]
+        lengths, counts = np.array(list(map(len, times))), column_blocks["rows"].astype(np.intp)
+        starts, rows = run_starts(pages["offset"]), columns - pages["first_column"]
+        entries = zip(pages[starts][["offset", "size", "columns"]].tolist(), counts[starts].tolist(), strict=True)
+        values = [
+            decoded.values(offset, size, series, count).take(rows[start:end], axis=0)
+            for ((offset, size, series), count), (start, end) in zip(
+                entries, pairwise([*starts.tolist(), len(columns)]), strict=True
+            )
+        ]
+        span = column_blocks["last_time"].max() - column_blocks["first_time"].min() + 1
+        all_times, shifts = np.concatenate(times), np.arange(len(times)) * span
+        value_offsets = counts.cumsum() - counts - (lengths.cumsum() - lengths)[column_block_of]
+        shifted_times = all_times + shifts.repeat(lengths)
+        return cls(all_times, np.concatenate(values, axis=None), shifted_times, shifts, column_block_of, value_offsets)
+
+
+@dataclass(frozen=True, slots=True)
+class BlockSegmentReader:
+    """A ``SegmentReader`` of a block. Selectors that match the same series share their entry in the cache."""
+
+    series_ids: NDArray[np.intp]
+    first_time: int
+    last_time: int
+    """The time range of the series' column blocks."""
+    decode: Callable[[], DecodedColumns]
+    cache: PageCache
+    key: Hashable
+
+    def read(self, start: int, end: int) -> list[Segments]:
+        if start > self.last_time or end < self.first_time:
+            return []
+        columns: DecodedColumns | None = self.cache.get(self.key)
+        if columns is None:
+            columns = self.decode()
+            self.cache.put(self.key, columns, sum(array.nbytes + 256 for array in columns))
+        times, values, shifted_times, shifts, column_block_of, value_offsets = columns
+        firsts = shifted_times.searchsorted(shifts + max(start, self.first_time))[column_block_of]
+        ends = shifted_times.searchsorted(shifts + (min(end, self.last_time) + 1))[column_block_of]
+        return [Segments(self.series_ids, ends - firsts, firsts, firsts + value_offsets, times, values)]
