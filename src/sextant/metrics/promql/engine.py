@@ -15,7 +15,7 @@ from sextant.metrics.promql.values.annotations import Annotations
 from sextant.metrics.promql.values.frames import Frame, Grid, Ints, merged, stacked, without_reserved
 from sextant.metrics.promql.values.histogram_cells import as_objects
 from sextant.metrics.promql.values.histogram_stats import selectors_of_totals
-from sextant.metrics.promql.values.label_cache import LabelCache, reusable
+from sextant.metrics.promql.values.label_cache import RANGE_SHARE, LabelCache, reusable
 from sextant.metrics.promql.values.result import Result, SparseResult
 from sextant.metrics.promql.values.source import Guard, Limits, Options, Reader
 from sextant.metrics.promql.values.sparse import SparseFrame, Vector
@@ -69,7 +69,7 @@ class Engine:
         if step <= 0:
             raise QueryError("zero or negative query resolution step widths are not accepted. Try a positive integer")
         run = _Run(expr, Times(start, end, step), Reader(source, self.options, Guard(limits)), query)
-        return self.label_cache.run((id(expr), step), lambda: run.vector(ValueType.MATRIX))
+        return self.label_cache.run((id(expr), step), lambda: run.vector(ValueType.MATRIX), RANGE_SHARE)
 
 
 class _Plan(NamedTuple):

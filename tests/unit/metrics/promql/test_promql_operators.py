@@ -122,6 +122,6 @@ def test_the_label_cache_is_bounded_and_expires(monkeypatch):
     for number in range(30):
         assert engine.instant(f"sum by (pod) (a) * {number}", storage, 0).values.tolist() == [[number]] * 10
     engine.label_cache.expire()
-    assert 30_000 <= engine.label_cache.size <= 40_000
+    assert 20_000 <= engine.label_cache.size <= 40_000
     engine.label_cache.expire()
     assert engine.label_cache.size == 0

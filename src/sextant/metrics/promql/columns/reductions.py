@@ -37,7 +37,7 @@ def sums(groups: Groups, values: Floats, present: Bools) -> Floats:
     return totals if rests is None else _recomputed(totals + rests, groups, values, present, float_sum)
 
 
-def means(groups: Groups, values: Floats, present: Bools) -> Floats:
+def group_means(groups: Groups, values: Floats, present: Bools) -> Floats:
     """Return the mean of each aggregation group at each step, also where the sum overflows."""
     totals, rests = _compensated_sums(groups, values, present)
     counts = np.maximum(groups.counts(present), 1)
@@ -106,7 +106,7 @@ def extremes(groups: Groups, values: Floats, present: Bools, *, is_max: bool) ->
     return groups.reduce(np.fmax if is_max else np.fmin, values)
 
 
-def variances(groups: Groups, values: Floats, present: Bools) -> Floats:
+def group_variances(groups: Groups, values: Floats, present: Bools) -> Floats:
     """Return the variance of each aggregation group at each step. Equal values give exactly zero."""
     if values.shape[1] == 1 and values.size <= FEW_SAMPLES:
         members: list[list[float]] = [[] for _ in range(groups.count)]

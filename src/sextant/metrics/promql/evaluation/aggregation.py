@@ -8,7 +8,7 @@ from typing import Final
 import numpy as np
 
 from sextant.foundation.go.floats import format_float, format_general
-from sextant.metrics.promql.columns.reductions import extremes, means, quantiles, smallest, sums, variances
+from sextant.metrics.promql.columns.reductions import extremes, group_means, group_variances, quantiles, smallest, sums
 from sextant.metrics.promql.evaluation.histogram_aggregation import aggregate_histograms
 from sextant.metrics.promql.histograms.buckets import describe
 from sextant.metrics.promql.syntax.ast import Aggregation, StringLiteral
@@ -26,25 +26,25 @@ from sextant.metrics.promql.values.frames import (
     Ints,
     empty_frame,
 )
-from sextant.metrics.promql.values.grouping import RESERVED, Groups, grouped, grouping_keys, numbered
+from sextant.metrics.promql.values.grouping import RESERVED, Groups, group_by, grouping_keys, numbered
 from sextant.metrics.promql.values.histogram_cells import as_objects
 from sextant.prometheus.model.labels import Labels, labels_of
 
 _REDUCTIONS: Final[dict[str, Callable[[Groups, Floats, Bools], Floats]]] = {
     "sum": sums,
-    "avg": means,
+    "avg": group_means,
     "count": lambda groups, _values, present: groups.counts(present).astype(np.float64),
     "group": lambda groups, values, _present: np.ones((groups.count, values.shape[1])),
     "min": partial(extremes, is_max=False),
     "max": partial(extremes, is_max=True),
-    "stdvar": variances,
-    "stddev": lambda groups, values, present: np.sqrt(variances(groups, values, present)),
+    "stdvar": group_variances,
+    "stddev": lambda groups, values, present: np.sqrt(group_variances(groups, values, present)),
 }
 _TAKES_HISTOGRAMS: Final = ("sum", "avg", "count", "group")
 
 
 def _groups(node: Aggregation, frame: Frame) -> tuple[Groups, list[Labels]]:
-    return grouped(grouping_keys(frame.labels, node.grouping, is_without=node.is_without))
+    return group_by(grouping_keys(frame.labels, node.grouping, is_without=node.is_without))
 
 
 def aggregate(node: Aggregation, frame: Frame, parameter: Floats | None, notes: Annotations) -> Frame:

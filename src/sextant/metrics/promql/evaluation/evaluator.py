@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import ClassVar, Final, TypeAlias
+from typing import ClassVar, Final, TypeAlias, cast
 
 import numpy as np
 
@@ -142,7 +142,7 @@ class Evaluator:
             case Paren():
                 return self._evaluate(expr.expr)
             case NumberLiteral():
-                return np.full(self._grid.count, expr.value)
+                return np.array(expr.value, np.float64).repeat(self._grid.count)
             case Unary(expr=inner):
                 return self._evaluate_operator([inner], partial(Evaluator._unary, expr=expr))
             case Aggregation(expr=inner, parameter=parameter):
@@ -168,9 +168,8 @@ class Evaluator:
     ) -> Value:
         """Apply an operator that needs dense operands: at once if they are, else in intervals of steps."""
         grid = self._grid
-        dense = [value for value in values if not isinstance(value, SparseFrame)]
-        if len(dense) == len(values) and not 0 < max_steps < grid.count:
-            return apply(dense, grid)
+        if SparseFrame not in map(type, values) and not 0 < max_steps < grid.count:
+            return apply(cast("list[DenseValue]", values), grid)
 
         def in_interval(operands: list[DenseValue], steps: slice) -> DenseValue:
             part = Grid(grid.start + steps.start * grid.step, grid.step, steps.stop - steps.start)

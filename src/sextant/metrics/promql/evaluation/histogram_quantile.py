@@ -28,7 +28,7 @@ from sextant.metrics.promql.values.frames import (
     stacked,
     without_names,
 )
-from sextant.metrics.promql.values.grouping import dropping
+from sextant.metrics.promql.values.grouping import drop_labels
 from sextant.metrics.promql.values.histogram_cells import as_objects
 from sextant.metrics.promql.values.label_cache import reusable
 from sextant.prometheus.model.histogram import Histogram
@@ -81,7 +81,7 @@ class HistogramFunctions:
         If a classic and a native histogram have the same labels, both are ignored.
         """
         floats = frame.floats_only().without_empty_rows()
-        layouts, malformed = _layouts(floats.labels, dropping(floats.labels, frozenset((BUCKET,))))
+        layouts, malformed = _layouts(floats.labels, drop_labels(floats.labels, frozenset((BUCKET,))))
         for text, name in malformed:
             message = f"bucket label {quote(BUCKET)} is missing or has a malformed value of {quote(text)}"
             self._notes.warn(with_metric(message, name if self._removes_names_late else ""), self._span)

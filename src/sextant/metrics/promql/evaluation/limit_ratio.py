@@ -10,6 +10,7 @@ from sextant.metrics.promql.syntax.ast import Aggregation
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.values.annotations import Annotations
 from sextant.metrics.promql.values.frames import Floats, Frame, empty_frame
+from sextant.metrics.promql.values.label_cache import reusable
 from sextant.prometheus.model.labels import Labels
 
 _MASK: Final = (1 << 64) - 1
@@ -35,10 +36,15 @@ def limit_ratio(node: Aggregation, frame: Frame, ratio: Floats, notes: Annotatio
             got = f"got {format_general(extreme)}, capping to {format_general(limit)}"
             notes.warn(f"ratio value should be between -1 and 1, {got}", node.parameter.span)
     ratio = np.clip(ratio, -1.0, 1.0)
-    offsets = np.array([[hash_labels(labels) / float(_MASK)] for labels in frame.labels]).reshape(-1, 1)
+    offsets = _offsets(frame.labels)
     is_chosen = np.where(ratio >= 0, offsets < ratio, offsets >= 1.0 + ratio)
     present = frame.present & is_chosen
     return Frame(frame.labels, frame.values, present, frame.histograms, frame.drops_name).without_empty_rows()
+
+
+@reusable
+def _offsets(series: list[Labels]) -> Floats:
+    return np.array([hash_labels(labels) / float(_MASK) for labels in series]).reshape(-1, 1)
 
 
 def hash_labels(labels: Labels) -> int:

@@ -101,11 +101,12 @@ def _of_floats(op: str, left: Floats, right: Floats, present: Bools) -> Outcome:
     return Outcome(ARITHMETIC[op](left, right), present, None)
 
 
-def of_operands(op: str, left: "Operand", right: "Operand", present: Bools) -> Outcome:
-    """Apply a binary operator to float or histogram samples, wherever both are ``present``.
+def of_operands(op: str, left: "Operand", right: "Operand") -> Outcome:
+    """Apply a binary operator to float or histogram samples, wherever both have a sample.
 
     Only the last annotation of each step is kept.
     """
+    present = left.present if left.present is right.present else left.present & right.present
     outcome = _of_floats(op, left.values, right.values, present)
     if left.histograms is None and right.histograms is None:
         return outcome
@@ -134,11 +135,12 @@ class Operand:
     """One operand of a binary operation: a matrix of series by steps, or a scalar's value at each step."""
 
     values: Floats
+    present: Bools
     histograms: Cells | None = None
 
     @property
     def is_histogram(self) -> Bools:
-        return np.zeros(1, np.bool_) if self.histograms is None else has_histogram(self.histograms)
+        return np.zeros_like(self.present) if self.histograms is None else has_histogram(self.histograms)
 
     def samples(self, cells: Bools) -> list[float | Histogram]:
         floats: list[float | Histogram] = np.broadcast_to(self.values, cells.shape)[cells].tolist()

@@ -25,7 +25,7 @@ from sextant.metrics.promql.values.frames import (
     stacked,
     without_names,
 )
-from sextant.metrics.promql.values.grouping import RESERVED, Groups, dropping, grouping_keys, keeping, numbered
+from sextant.metrics.promql.values.grouping import RESERVED, Groups, drop_labels, grouping_keys, keep_labels, numbered
 from sextant.metrics.promql.values.label_cache import per_series, reusable
 from sextant.prometheus.model.labels import NAME, Labels
 
@@ -159,7 +159,6 @@ class VectorOperation:
             partners = coalesced(one, join.partners)
         result, is_defined = self._apply_operator(
             (_operand(many, join.many_rows), _operand(partners, join.partner_ids)),
-            many.present.take(join.many_rows, axis=0) & partners.present.take(join.partner_ids, axis=0),
             self._result_labels(join.many_labels, join.included),
             join.by_match_group,
         )
@@ -190,11 +189,11 @@ class VectorOperation:
         )
 
     def _apply_operator(
-        self, operands: tuple[Operand, Operand], present: Bools, labels: list[Labels], match_groups: Groups
+        self, operands: tuple[Operand, Operand], labels: list[Labels], match_groups: Groups
     ) -> tuple[Frame, Bools]:
         """Return the results for pairs of a "many" and a "one" series, and a mask of where the operator is defined."""
         left, right = operands[::-1] if self._is_swapped else operands
-        outcome = of_operands(self._node.op, left, right, present)
+        outcome, present = of_operands(self._node.op, left, right), left.present & right.present
         if outcome.failed is not None:
             self._last_notes.update(outcome.notes)
             present = present & ~outcome.failed
@@ -217,12 +216,12 @@ class VectorOperation:
 
     def _filled(self, frame: Frame, signatures: list[Labels], has_match: Bools, *, is_one_missing: bool) -> Frame:
         """Return the results for the unmatched samples of one operand, using the fill value for the missing operand."""
-        side = Operand(frame.values, frame.histograms)
-        fill = Operand(np.full(frame.values.shape, self._fill_one if is_one_missing else self._fill_many))
+        side = Operand(frame.values, frame.present & ~has_match, frame.histograms)
+        fill = Operand(np.full(frame.values.shape, self._fill_one if is_one_missing else self._fill_many), side.present)
         many, one = (frame.labels, signatures) if is_one_missing else (signatures, frame.labels)
         operands = (side, fill) if is_one_missing else (fill, side)
         labels = self._result_labels(many, self._included(one))
-        return self._apply_operator(operands, frame.present & ~has_match, labels, Groups.of(signatures))[0]
+        return self._apply_operator(operands, labels, Groups.of(signatures))[0]
 
     def _included(self, one: list[Labels]) -> list[Labels]:
         return grouping_keys(one, self._matching.include, is_without=False)
@@ -232,9 +231,9 @@ class VectorOperation:
         if matching.include:
             return _with_included(many, included, reserved.union(matching.include))
         if self._is_one_to_one and matching.is_on:
-            return keeping(many, frozenset(matching.labels) - reserved)
+            return keep_labels(many, frozenset(matching.labels) - reserved)
         if self._is_one_to_one and matching.labels:
-            return dropping(many, reserved.union(matching.labels))
+            return drop_labels(many, reserved.union(matching.labels))
         return without_names(many) if self._drops_name else many
 
 
@@ -247,7 +246,8 @@ def _with_included(series: list[Labels], included: list[Labels], dropped: frozen
 
 
 def _operand(frame: Frame, rows: Ints) -> Operand:
-    return Operand(frame.values.take(rows, axis=0), None if frame.histograms is None else frame.histograms[rows])
+    histograms = None if frame.histograms is None else frame.histograms[rows]
+    return Operand(frame.values.take(rows, axis=0), frame.present.take(rows, axis=0), histograms)
 
 
 def labels_text(labels: Labels) -> str:
@@ -269,9 +269,9 @@ def operate_with_scalar(
     """
     if not frame.labels:
         return frame
-    side, number = Operand(frame.values, frame.histograms), Operand(scalar)
+    side, number = Operand(frame.values, frame.present, frame.histograms), Operand(scalar, frame.present)
     left, right = (number, side) if is_left else (side, number)
-    outcome = of_operands(node.op, left, right, frame.present)
+    outcome = of_operands(node.op, left, right)
     _add_annotations(outcome.notes, notes, node)
     drops_name = node.op in CHANGES_MEANING or node.is_bool
     values, present, histograms = outcome.values, outcome.kept, outcome.histograms

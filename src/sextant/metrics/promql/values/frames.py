@@ -9,7 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.promql.syntax.errors import QueryError
-from sextant.metrics.promql.values.grouping import RESERVED, Groups, grouped
+from sextant.metrics.promql.values.grouping import RESERVED, Groups, group_by
 from sextant.metrics.promql.values.histogram_cells import (
     Cells,
     as_objects,
@@ -61,10 +61,11 @@ class Grid:
     @cached_property
     def times(self) -> Ints:
         """The timestamps. The array is shared, and must not be changed."""
-        times = np.arange(self.count, dtype=np.int64)
-        times *= self.step
-        times += self.start
-        return times
+        return (
+            np.arange(self.count, dtype=np.int64) * self.step + self.start
+            if self.count != 1
+            else np.array([self.start], np.int64)
+        )
 
     @property
     def is_instant(self) -> bool:
@@ -96,11 +97,15 @@ class Frame:
     @property
     def is_used(self) -> Bools:
         """A mask of the series that have a sample at any step."""
+        if self.present.shape[1] == 1:
+            return self.present[:, 0]
         used: Bools = np.logical_or.reduce(self.present, axis=1)
         return used
 
     def rows(self, chosen: Ints | Bools) -> "Frame":
         indexes = chosen.nonzero()[0] if chosen.dtype.kind == "b" else chosen
+        if not len(indexes) and self.histograms is None:
+            return empty_frame(self.values.shape[1])
         labels = self.labels
         return Frame(
             [labels[index] for index in indexes.tolist()],
@@ -173,8 +178,7 @@ def without_names(all_labels: list[Labels]) -> list[Labels]:
 
 def nameless(frame: Frame) -> Frame:
     """Drop the reserved labels of distinct series, and merge those that become equal, as ``merged`` does."""
-    labels = without_names(frame.labels)
-    if labels == frame.labels:
+    if not frame.labels or (labels := without_names(frame.labels)) == frame.labels:
         return frame
     return merged(Frame(labels, frame.values, frame.present, frame.histograms))
 
@@ -188,7 +192,7 @@ def merged(frame: Frame) -> Frame:
     """
     if len(frame.labels) < 2 or is_distinct(frame.labels):
         return frame
-    groups, _ = grouped(frame.labels)
+    groups, _ = group_by(frame.labels)
     if groups.overlap(frame.present):
         raise QueryError(SAME_LABELS)
     return coalesced(frame, groups)

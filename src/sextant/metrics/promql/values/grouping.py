@@ -57,13 +57,15 @@ class Groups:
             batches.append((groups, np.where(positions < sizes, rows, -1)))
         return batches
 
+    def sorted(self, values: NDArray[Any]) -> NDArray[Any]:
+        return values if self._is_sorted else values.take(self.order, axis=0)
+
     def reduce(self, function: np.ufunc, values: NDArray[Any]) -> NDArray[Any]:
         """Reduce the rows of each group to one. The result may be ``values`` itself."""
-        if not self._is_sorted:
-            values = values.take(self.order, axis=0)
+        values = self.sorted(values)
         if self.is_distinct:
             return values
-        if self.count * self.sizes.max() == len(self.ids) and values.size > len(values):  # faster on wide rows
+        if values.size > len(values) and not np.count_nonzero(self.sizes - self.sizes[0]):  # faster on wide rows
             return np.asarray(function.reduce(values.reshape(self.count, -1, values.shape[1]), axis=1))
         return function.reduceat(values, self.starts, axis=0)
 
@@ -90,7 +92,7 @@ def numbered(keys: Iterable[Hashable], numbers: dict[Any, int]) -> _Ints:
 
 
 @reusable
-def grouped(keys: list[Labels]) -> tuple[Groups, list[Labels]]:
+def group_by(keys: list[Labels]) -> tuple[Groups, list[Labels]]:
     """Group series with equal keys. Return the groups and their keys, in the order of their first series."""
     numbers: dict[Labels, int] = {}
     return Groups(numbered(keys, numbers), len(numbers)), list(numbers)
@@ -99,18 +101,18 @@ def grouped(keys: list[Labels]) -> tuple[Groups, list[Labels]]:
 def grouping_keys(series: list[Labels], names: Sequence[str], *, is_without: bool) -> list[Labels]:
     """Return each series' labels ``names``, as for ``by`` and ``on``, or else all but those and the reserved ones."""
     if is_without:
-        return dropping(series, RESERVED.union(names))
-    return keeping(series, frozenset(names)) if names else [()] * len(series)
+        return drop_labels(series, RESERVED.union(names))
+    return keep_labels(series, frozenset(names)) if names else [()] * len(series)
 
 
 @per_series
-def keeping(series: list[Labels], names: frozenset[str]) -> list[Labels]:
+def keep_labels(series: list[Labels], names: frozenset[str]) -> list[Labels]:
     return _shared([tuple([pair for pair in labels if pair[0] in names]) for labels in series])
 
 
 @per_series
-def dropping(series: list[Labels], names: frozenset[str]) -> list[Labels]:
-    return [tuple([pair for pair in labels if pair[0] not in names]) for labels in series]
+def drop_labels(series: list[Labels], names: frozenset[str]) -> list[Labels]:
+    return _shared([tuple([pair for pair in labels if pair[0] not in names]) for labels in series])
 
 
 def _shared(keys: list[Labels]) -> list[Labels]:

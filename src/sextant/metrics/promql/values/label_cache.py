@@ -13,7 +13,10 @@ from functools import wraps
 from typing import Any, Final, NamedTuple, TypeVar, cast
 
 MAX_BYTES: Final = 64 << 20
-"""The estimated size of a full cache. One query may take a quarter of it."""
+"""The estimated size of a full cache."""
+INSTANT_SHARE: Final = 1 / 8
+RANGE_SHARE: Final = 1 / 256
+"""The share of the free space that a query may take. A large range query spends little of its time on labels."""
 EXPIRY_QUERIES: Final = 8192
 """The number of queries after which the cache calls ``expire`` by itself."""
 
@@ -33,9 +36,10 @@ class _Call(NamedTuple):
 class _Memo:
     """The memoized calls of one evaluation, in their order for each function."""
 
-    __slots__ = ("calls", "is_recent", "previous", "size")
+    __slots__ = ("calls", "is_recent", "max_size", "previous", "size")
 
-    def __init__(self, previous: dict[Hashable, list[_Call]]) -> None:
+    def __init__(self, previous: dict[Hashable, list[_Call]], max_size: float) -> None:
+        self.max_size = max_size
         self.previous = previous
         self.calls: dict[Hashable, list[_Call]] = {}
         self.size = 0
@@ -46,7 +50,7 @@ _current: Final = ContextVar[_Memo | None]("label_memo", default=None)
 
 
 class LabelCache:
-    """The label work of recent queries. When it is full, new queries do without it until others expire.
+    """The label work of recent queries. As it fills up, the largest queries do without it, and none evicts another.
 
     It is safe for threads without a lock: a race can only lose an entry, or miscount the size until ``expire``.
     """
@@ -57,10 +61,11 @@ class LabelCache:
         self.size = 0
         """The estimated memory in bytes, without the label sets that came from the storage."""
 
-    def run(self, query: Hashable, evaluate: Callable[[], _T]) -> _T:
+    def run(self, query: Hashable, evaluate: Callable[[], _T], share: float = INSTANT_SHARE) -> _T:
         """Call ``evaluate`` with the label work of the last successful run for ``query`` at its disposal."""
         previous = self._memos.get(query)
-        memo = _Memo(previous.calls if previous else {})
+        calls, held = (previous.calls, previous.size) if previous else ({}, 0)
+        memo = _Memo(calls, (MAX_BYTES - self.size + held) * share)
         token = _current.set(memo)
         try:
             result = evaluate()
@@ -141,7 +146,7 @@ def _memoized(function: _Function, compute: Callable[[tuple[Any, ...], _Call | N
             call = compute(arguments, call)
         elif call.arguments[0] is not arguments[0]:  # the newer objects will compare faster next time
             call = _Call(arguments, call.result, call.size)
-        if memo.size + call.size > MAX_BYTES // 4:
+        if memo.size + call.size > memo.max_size:
             stop_caching()
         elif _current.get() is memo:
             memo.size += call.size
