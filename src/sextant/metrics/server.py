@@ -45,6 +45,7 @@ from sextant.wire.http.server import HttpServer
 from sextant.wire.limits import Limits
 from sextant.wire.tls import ServerTLS
 
+_LABEL_CACHE_SECONDS: Final = 300
 _EVERYWHERE: Final = ("", "0.0.0.0", "::")  # noqa: S104 - it is warned of
 
 
@@ -91,8 +92,10 @@ class MetricsServer:
         self.writers = WriteStorage(
             self._heard, self.storage, flush_seconds=flags.number("storage.remote.flush-deadline") / 1000
         )
+        # Each has its own label cache, so that dashboards cannot displace rules from it.
+        self._rule_engine, self._api_engine = self.engine(), self.engine()
         self.rules = RuleManager(
-            self.engine(),
+            self._rule_engine,
             self._joint,
             self._heard,
             self.notifier,
@@ -166,6 +169,7 @@ class MetricsServer:
         if self.flags.texts("scrape.fallback-job"):
             host.spawn(self._follow_fallbacks(host), name="fallback jobs")
         host.spawn(self._report_problems(host), name="notifications")
+        host.spawn(self._expire_label_caches(host), name="label caches")
         self._listen_for_hangups()
         host.report(Status.READY)
 
@@ -199,6 +203,12 @@ class MetricsServer:
             self._notifications.update(set(filter(None, texts)), host.clock.now())
             alert.update(self.storage.problem, host.clock.now())
             await host.clock.sleep(1)
+
+    async def _expire_label_caches(self, host: Host) -> None:
+        while True:
+            await host.clock.sleep(_LABEL_CACHE_SECONDS)
+            self._rule_engine.label_cache.expire()
+            self._api_engine.label_cache.expire()
 
     async def _begin(self, part: Component, host: Host) -> None:
         self._parts.append(part)
@@ -317,7 +327,7 @@ class MetricsServer:
             storage=self.storage,
             heard=self._heard,
             source=self._joint,
-            engine=self.engine,
+            engine=lambda: self._api_engine,
             scrapes=self.scrapes,
             rules=self.rules,
             notifier=self.notifier,

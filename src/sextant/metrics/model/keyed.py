@@ -22,6 +22,8 @@ class KeyedSamples:
     times: NDArray[np.int64]
     values: NDArray[np.float64]
     labels_of: Callable[[bytes], Labels]
+    holds_labels: bool = False
+    """Whether the caller keeps the label objects, so that a storage can share them at no cost."""
 
     def sample(self, place: int) -> Sample:
         return Sample(self.labels_of(self.keys[place]), int(self.times[place]), float(self.values[place]))

@@ -86,6 +86,8 @@ class Refusal(StrEnum):
     TOO_OLD = "too old sample"
     OUT_OF_BOUNDS = "out of bounds"
     HISTOGRAM = "invalid native histogram"
+    SUPERSEDED = "sample is not newer than another one of the same append"
+    """Prometheus drops such a sample only when it commits, so its sender gets no error."""
 
 
 class Appendable(Protocol):

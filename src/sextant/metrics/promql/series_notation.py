@@ -138,16 +138,48 @@ def parse_values(text: str, start: int = 0, needed: int | None = None) -> list[V
 
     """
     values: list[Value] = []
+    for item in _items(text, start):
+        values += _expanded(item, len(values), None if needed is None else needed - len(values))
+    return values
+
+
+def parse_samples(line: str, needed: int | None = None) -> tuple[Labels, dict[int, float | Histogram]]:
+    """Parse a line like ``parse_series``, and return its samples by position. Gaps take no memory and have no limit.
+
+    Raises:
+        NotationError: the line is invalid.
+
+    """
+    labels, end = parse_metric(line)
+    samples: dict[int, float | Histogram] = {}
+    position = 0
+    for item in _items(line, end):
+        if item["gap"]:
+            position += int(item["times"] or 1)
+            continue
+        values = _expanded(item, len(samples), None if needed is None else needed - position)
+        samples.update((at, value.sample) for at, value in enumerate(values, position) if value.sample is not None)
+        position += len(values)
+    return labels, samples
+
+
+def _items(text: str, start: int) -> Iterator[re.Match[str]]:
     at = _skip(text, start)
     while at < len(text):
         item = _ITEM.match(text, at)
         if item is None:
             raise NotationError(f"unexpected {quote(text[at : at + 10].split(maxsplit=1)[0])}", at)
-        if (needed is None or needed > MAX_VALUES) and len(values) + int(item["times"] or 0) > MAX_VALUES:
-            raise NotationError(f"too many series values: limit {MAX_VALUES}", at)
-        values += islice(_repeated(item), None if needed is None else max(needed - len(values), 2))
+        yield item
         at = _skip(text, item.end())
-    return values[:needed]
+
+
+def _expanded(item: re.Match[str], held: int, needed: int | None) -> list[Value]:
+    """Expand an item into at most ``needed`` values, which join ``held`` others. It is checked in any case."""
+    times = int(item["times"] or 0)
+    count = times + 1 if needed is None else max(0, min(needed, times + 1))
+    if held + min(count, times) > MAX_VALUES:
+        raise NotationError(f"too many series values: limit {MAX_VALUES}", item.start())
+    return list(islice(_repeated(item), max(count, 2)))[:count]
 
 
 def _repeated(item: re.Match[str]) -> Iterator[Value]:

@@ -250,8 +250,12 @@ class WriteReceiver:
             return _refusal(500, str(error), _counts((), 0) if tells_counts else [])
         for family, metadata in received.metadata.items():
             self._storage.set_metadata(family, metadata)
-        problems += [f"{reason} for series {_shown(sample.labels)}" for sample, reason in refused]
-        gone = {id(sample) for sample, _ in refused}
+        problems += [
+            f"{reason} for series {_shown(sample.labels)}"
+            for sample, reason in refused
+            if reason is not Refusal.SUPERSEDED
+        ]
+        gone = {id(sample) for sample, reason in refused if reason is not Refusal.SUPERSEDED}
         taken = (sample for sample in samples if id(sample) not in gone)
         headers = _counts(taken, sum(map(len, received.exemplars.values()))) if tells_counts else []
         if not problems:

@@ -2,12 +2,13 @@
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Final, TypeAlias
+from typing import Final, TypeAlias, TypeVar
 
 from sextant.foundation.errors import SextantError
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.promql import Expr
 from sextant.metrics.rules.alerts import Alert, AlertState, Notify
+from sextant.metrics.rules.recorded import RecordedSamples, RecordedSeries
 from sextant.metrics.templates import AlertData, TemplateContext, expand_alert
 from sextant.metrics.templates import Sample as TemplateSample
 from sextant.prometheus.model.histogram import Histogram
@@ -23,6 +24,7 @@ RESOLVED_RETENTION: Final = 15 * 60.0
 """Seconds for which a resolved alert is kept and resent to Alertmanager."""
 _DUPLICATE_ALERT: Final = "vector contains metrics with the same labelset after applying alert labels"
 _DUPLICATE_RECORD: Final = "vector contains metrics with the same labelset after applying rule labels"
+_Samples = TypeVar("_Samples", list[Sample], RecordedSamples)
 
 
 class RuleError(SextantError):
@@ -49,27 +51,28 @@ class RecordingRule:
     status: RuleStatus = field(default_factory=RuleStatus)
     reported: set[Labels] = field(default_factory=set)
     """The series written by the last evaluation. Those missing from the next one get a stale marker."""
+    _series: RecordedSeries = field(default_factory=RecordedSeries, init=False, repr=False, compare=False)
 
     def ask(self, query: Query, time: float, offset: float) -> list[Sample]:
+        """Return the same as ``evaluate``, with an object for each sample."""
+        return self.evaluate(query, time, offset).decoded()
+
+    def evaluate(self, query: Query, time: float, offset: float) -> RecordedSamples:
         """Run the rule's query at ``time`` minus the query offset ``offset``, and return the samples to record.
 
-        This changes no state and may run in another thread.
+        This changes nothing but a cache, and may run in another thread.
 
         Raises:
             RuleError: the result has duplicate label sets.
 
         """
-        samples: dict[Labels, Sample] = {}
-        moment = round((time - offset) * 1000)
         vector = query(self.expr, time - offset)
-        for labels, value in vector:
-            target = labels_of({**dict(labels), NAME: self.name, **self.labels})
-            samples[target] = Sample(target, moment, value)
-        if len(samples) < len(vector):
+        series = self._series = self._series.updated([labels for labels, _ in vector], {NAME: self.name, **self.labels})
+        if len(series.written) < len(vector):
             raise RuleError(_DUPLICATE_RECORD)
-        return list(samples.values())
+        return RecordedSamples(series, round((time - offset) * 1000), [value for _, value in vector])
 
-    def settle(self, found: list[Sample], _time: float, _offset: float, limit: int) -> list[Sample]:
+    def settle(self, found: _Samples, _time: float, _offset: float, limit: int) -> _Samples:
         """Return the rule's query result ``found`` as the samples to write, after checking the group's series limit.
 
         Raises:

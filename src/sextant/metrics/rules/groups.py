@@ -11,6 +11,7 @@ from sextant.metrics.promql import ParseError, QueryCanceledError, QueryError
 from sextant.metrics.promql.evaluation.limit_ratio import hash_labels
 from sextant.metrics.rules.alerts import Notify
 from sextant.metrics.rules.evaluation import AlertingRule, Query, Rule, RuleError
+from sextant.metrics.rules.recorded import RecordedSamples
 from sextant.prometheus.model.labels import Labels
 
 EXPECTED: Final = (Refusal.OUT_OF_ORDER, Refusal.TOO_OLD, Refusal.DUPLICATE)
@@ -63,7 +64,8 @@ class Group:
     def ask(self, rule: Rule, query: Query, time: float) -> "Any | RuleError | QueryError | ParseError | OSError":
         """Run a rule's query and return the result or the error. This changes no state and is thread-safe."""
         try:
-            return rule.ask(query, time, self.query_offset)
+            evaluate = rule.ask if isinstance(rule, AlertingRule) else rule.evaluate
+            return evaluate(query, time, self.query_offset)
         except (RuleError, QueryError, ParseError, OSError) as error:
             return error
         except Exception as error:
@@ -92,18 +94,21 @@ class Group:
         rule.status.health, rule.status.last_error = "err", str(error)
         return "" if isinstance(error, QueryCanceledError) else str(error)
 
-    def _write(self, rule: Rule, samples: Sequence[Sample], time: float, storage: Appendable) -> str:
+    def _write(self, rule: Rule, samples: Sequence[Sample] | RecordedSamples, time: float, storage: Appendable) -> str:
         """Append a rule's samples, and stale markers for the series that have disappeared from its result.
 
         Return an error message to log, or an empty string.
         """
-        written = {sample.labels for sample in samples}
         try:
-            refused = storage.append(samples)
-            storage.append(self._markers(rule.reported - written, time))
+            if isinstance(samples, RecordedSamples):
+                written, refused = samples.series.written, samples.append_to(storage)
+            else:
+                written, refused = {sample.labels for sample in samples}, storage.append(samples)
+            if written is not rule.reported:
+                storage.append(self._markers(rule.reported - written, time))
         except OSError as error:
             return self._failed(rule, error)
-        rule.reported = written - {sample.labels for sample, _ in refused}
+        rule.reported = written - {sample.labels for sample, _ in refused} if refused else written
         if refused:
             rule.status.health, rule.status.last_error = "err", str(refused[0][1])
             return f"{len(refused)} results of the rule were not taken: {refused[0][1]}"

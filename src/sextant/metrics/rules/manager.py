@@ -236,9 +236,9 @@ def querying(engine: Engine, source: Queryable, limits: Limits) -> Query:
         result = engine.instant(expr, source, round(time * 1000), limits)
         if result.type not in (ValueType.VECTOR, ValueType.SCALAR):
             raise QueryError("rule result is not a vector or scalar")
-        return [
-            (labels, result.histograms.get(row, {}).get(0, float(result.values[row, 0])))
-            for row, labels in enumerate(result.labels)
-        ]
+        values = result.values[:, 0].tolist()
+        for row, histograms in result.histograms.items():
+            values[row] = histograms[0]
+        return list(zip(result.labels, values, strict=True))
 
     return query

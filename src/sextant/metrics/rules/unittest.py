@@ -18,7 +18,7 @@ from sextant.metrics.promql.series_notation import (
     NotationError,
     describe_values,
     parse_metric,
-    parse_series,
+    parse_samples,
     parse_values,
 )
 from sextant.metrics.rules.alerts import Alert, AlertState
@@ -31,7 +31,7 @@ from sextant.prometheus.model.durations import format_duration
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels, labels_of
 
-MAX_STEPS: Final = 1_000_000
+MAX_STEPS: Final = 10_000_000
 """Maximum number of evaluation steps in one test."""
 _INDENT: Final = " " * 12
 
@@ -138,13 +138,12 @@ class UnitTestRunner:
             self._group.input_series, 2
         ):  # promtool writes a script, whose first line is another
             try:
-                labels, values = parse_series(f"{series.series} {series.values}", needed)
+                labels, values = parse_samples(f"{series.series} {series.values}", needed)
             except NotationError as error:
                 raise RulesError((error.placed(line),)) from error
             samples[labels] = [
-                Sample(labels, round((self._start + place * float(self._group.interval)) * 1000), value.sample)
-                for place, value in enumerate(values)
-                if value.sample is not None
+                Sample(labels, round((self._start + place * float(self._group.interval)) * 1000), value)
+                for place, value in values.items()
             ]
         return sorted(
             (sample for timeseries in samples.values() for sample in timeseries), key=lambda sample: sample.time

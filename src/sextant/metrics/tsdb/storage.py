@@ -224,7 +224,7 @@ class Storage(Querier):
         return append(self._writer, samples)
 
     def append_keyed(self, samples: KeyedSamples) -> list[tuple[Sample, Refusal]]:
-        refs = self._writer.register_keys(samples.keys, samples.labels_of)
+        refs = self._writer.register_keys(samples.keys, samples.labels_of, keeps_objects=samples.holds_labels)
         refusals = self._writer.add_samples(refs, samples.times, samples.values, {})
         return [(samples.sample(index), reason) for index, reason in refusals.items()]
 

@@ -103,7 +103,9 @@ class Writer:
                 raise LimitError(f"{new_count} new series exceed the limit of {self.options.max_series} series")
         return self._log_new_series(*index.resolve(series, keeps_objects=keeps_objects))
 
-    def register_keys(self, keys: Sequence[bytes], labels_of: Callable[[bytes], Labels]) -> Refs:
+    def register_keys(
+        self, keys: Sequence[bytes], labels_of: Callable[[bytes], Labels], *, keeps_objects: bool = False
+    ) -> Refs:
         """Return the head references of series given by keys, which may repeat. Equal series must have equal keys.
 
         ``labels_of`` decodes a key, once for each head. If it raises an exception, no series is created.
@@ -117,7 +119,8 @@ class Writer:
         missing = np.flatnonzero(refs == UNKNOWN).tolist()
         if missing:
             new_keys = dict.fromkeys(keys[index] for index in missing)
-            refs_by_key.update(zip(new_keys, self.register([labels_of(key) for key in new_keys]).tolist(), strict=True))
+            new_refs = self.register([labels_of(key) for key in new_keys], keeps_objects=keeps_objects)
+            refs_by_key.update(zip(new_keys, new_refs.tolist(), strict=True))
             refs[missing] = [refs_by_key[keys[index]] for index in missing]
         return refs
 
@@ -197,8 +200,6 @@ class Writer:
                 is_accepted[indexes] = False
                 in_order, late, refusals = self._check_each(samples, histograms, indexes, last_times, last_values)
                 is_accepted[in_order + late] = True
-        for reason in refusals.values():
-            self.refused[reason] += 1
         if is_accepted.any():
             self._append_accepted(samples, histograms, np.flatnonzero(is_accepted), late)
         return refusals
@@ -230,6 +231,7 @@ class Writer:
         """
         min_valid_time = self._min_valid_time()
         newest: dict[int, tuple[int, float]] = {}
+        newest_stored: dict[int, int] = {}
         in_order: list[int] = []
         late: list[int] = []
         refusals: dict[int, Refusal] = {}
@@ -237,6 +239,7 @@ class Writer:
         rows = zip(indexes.tolist(), *(column[indexes].tolist() for column in columns), strict=True)
         for index, ref, time, value, stored_time, stored_value in rows:
             last_time, last_value = newest.setdefault(ref, (stored_time, stored_value))
+            is_valid_alone = time > newest_stored.setdefault(ref, stored_time) and time >= min_valid_time
             if time > last_time and time >= min_valid_time:
                 newest[ref] = time, value
                 in_order.append(index)
@@ -247,6 +250,10 @@ class Writer:
                 refusals[index] = reason
             else:
                 late.append(index)
+            if index in refusals:
+                self.refused[refusals[index]] += 1
+                if is_valid_alone:
+                    refusals[index] = Refusal.SUPERSEDED
         return in_order, late, refusals
 
     def _newest(self, refs: Refs, since: int) -> tuple[Times, Values]:

@@ -184,7 +184,7 @@ def _pair(field: str) -> tuple[str, str]:
     return unquote_plus(name), unquote_plus(value)
 
 
-_known_pair: Final = lru_cache(maxsize=256)(_pair)
+_known_pair: Final = lru_cache(maxsize=1024)(_pair)
 """Percent-decoding is slow, and dashboards repeat their queries."""
 
 

@@ -9,7 +9,7 @@ import orjson
 
 from sextant.foundation.go.floats import format_float, format_sample
 from sextant.metrics.promql import Result, ValueType
-from sextant.metrics.promql.histograms.buckets import Bucket, is_custom, negative_buckets, positive_buckets
+from sextant.metrics.promql.histograms.buckets import Bucket, all_buckets, is_custom
 from sextant.metrics.promql.values.frames import Floats
 from sextant.metrics.web.responses import valid_utf8
 from sextant.prometheus.model.histogram import Histogram
@@ -37,20 +37,21 @@ def value_text(value: float) -> str:
 
 def histogram_document(histogram: Histogram) -> dict[str, Any]:
     """Return a native histogram's JSON form: its non-empty buckets, each with its boundary rule."""
-    buckets: list[list[Any]] = []
-    for bucket in negative_buckets(histogram):
-        _add(buckets, bucket, _OPEN_RIGHT)
-    width = histogram.zero_threshold
-    _add(buckets, Bucket(-width, width, max(0.0, histogram.zero_count)), _CLOSED)
-    for place, bucket in zip(sorted(histogram.positive), positive_buckets(histogram), strict=True):
-        _add(buckets, bucket, _CLOSED if is_custom(histogram) and place == 0 else _OPEN_LEFT)
+    buckets = [
+        [_boundary_rule(histogram, bucket), *map(value_text, (bucket.lower, bucket.upper, bucket.count))]
+        for bucket in all_buckets(histogram)
+        if bucket.count
+    ]
     found = {"count": value_text(histogram.count), "sum": value_text(histogram.sum)}
     return found | ({"buckets": buckets} if buckets else {})
 
 
-def _add(buckets: list[list[Any]], bucket: Bucket, rule: int) -> None:
-    if bucket.count:
-        buckets.append([rule, value_text(bucket.lower), value_text(bucket.upper), value_text(bucket.count)])
+def _boundary_rule(histogram: Histogram, bucket: Bucket) -> int:
+    if is_custom(histogram):
+        return _CLOSED if bucket.lower == -np.inf else _OPEN_LEFT
+    if bucket.lower == -histogram.zero_threshold and bucket.upper == histogram.zero_threshold:
+        return _CLOSED
+    return _OPEN_RIGHT if bucket.lower < 0 else _OPEN_LEFT
 
 
 def render(result: Result, limit: int = 0, check: Callable[[], None] = lambda: None) -> tuple[bytes, bool]:

@@ -75,15 +75,15 @@ class WebRouter:
     async def _answer(self, request: Request, path: str) -> Reply:
         if path.startswith(API) and request.method == "OPTIONS":
             return Response(204)
-        if path not in self.always and not self.is_ready() and (path in self.endpoints or path in self.handlers):
-            return plain(503, "Service Unavailable")
-        methods, handler = self.handlers.get(path, ((), None))
-        if handler is not None:
-            return await handler(request) if request.method in methods else _not_allowed(methods)
         methods, endpoint = self.endpoints.get(path, ((), None))
         if endpoint is None and path.startswith(f"{API}/label/") and path.endswith(_VALUES):
             name = unquote(path.removeprefix(f"{API}/label/").removesuffix(_VALUES))
             methods, endpoint = READ, lambda form: self.values_of_label(form, name)
+        if path not in self.always and not self.is_ready() and (endpoint is not None or path in self.handlers):
+            return plain(503, "Service Unavailable")
+        if path in self.handlers:
+            methods, handler = self.handlers[path]
+            return await handler(request) if request.method in methods else _not_allowed(methods)
         if endpoint is None:
             if self.fallback is not None and not path.startswith("/api/"):
                 return await self.fallback(request)

@@ -15,14 +15,14 @@ import pytest
 
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.metrics.memory import MemoryStorage
-from sextant.metrics.model.samples import STALE
+from sextant.metrics.model.samples import ABSENT_BITS, STALE
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.promql import EVERYTHING, Engine, Limits, QueryError, TooManySamplesError, parse_selector
 from sextant.metrics.promql import Options as QueryOptions
 from sextant.metrics.promql.evaluation import evaluator, tiles
 from sextant.metrics.promql.values import sparse
 from sextant.metrics.tsdb import Options, Storage
-from sextant.metrics.tsdb.core import scan
+from sextant.metrics.tsdb.core import scan, selection_cache
 from sextant.metrics.tsdb.core.merge import answer
 from sextant.metrics.tsdb.core.options import DAY, HOUR, MINUTE
 from sextant.metrics.web.result_json import render
@@ -214,6 +214,7 @@ async def test_fast_paths_equal_the_plain_ones(seed, storage, monkeypatch):
     rng = random.Random(seed)
     monkeypatch.setattr(sparse, "SMALL_FRAME", rng.choice([16, 128]))
     monkeypatch.setattr(sparse, "MAX_CELLS_PER_SAMPLE", 1 + seed % 2)
+    monkeypatch.setattr(selection_cache, "SEGMENT_SAMPLES_PER_COLUMN_BLOCK", 8 if seed % 3 == 1 else 8192)
     monkeypatch.setattr(tiles, "_SHORT_SERIES", 4)
     monkeypatch.setattr(scan, "MIN_MATRIX", rng.choice([8, 2048]))
     monkeypatch.setattr(scan, "MAX_RAGGED", rng.choice([500, 1 << 20]))
@@ -259,6 +260,34 @@ async def test_the_series_of_one_target_have_exactly_the_results_of_the_general_
             found, expected = (engine.range(query, source, start, end, 20_000) for source in (storage, Plain(storage)))
             assert render(found) == render(expected), query
             assert (found.infos, found.samples) == (expected.infos, expected.samples), query
+
+
+async def test_many_targets_with_failed_scrapes_and_late_samples_are_read_as_one_group(storage):
+    rng, selector = random.Random(1), parse_selector('m{n!="1"}')
+    targets = [[labels_of({"__name__": "m", "n": str(n), "of": str(of)}) for n in range(4)] for of in range(6)]
+    sinks = [storage.target(()) for _ in targets]
+    for scrape in range(80):
+        now = START + scrape * INTERVAL
+        for number, series in enumerate(targets):
+            if rng.random() < 0.05:  # a reload moves the series to a new column block
+                sinks[number] = storage.target(())
+            kept = rng.choice([1, 3, 4, 4, 4])
+            sinks[number].write(Batch(now + number, series[:kept], np.arange(kept) + rng.random(), series[kept:3]))
+        storage.append([Sample(rng.choice(targets)[0], now - 20_000, rng.random())])
+        if scrape in (25, 65):
+            await storage.write_blocks()
+        start = START + rng.randrange(-2, scrape + 1) * INTERVAL + rng.randrange(6)
+        end = rng.choice([now + 5, start + 2 * INTERVAL])
+        (group,) = storage.select(selector, start, end).columns()
+        owners = [labels for labels, count in zip(group.labels, group.counts, strict=True) for _ in range(count)]
+        found = sorted(zip(owners, group.times, group.values.view(np.uint64), strict=True), key=lambda row: row[0])
+        assert found == sorted(
+            (labels, time, bits)
+            for plain in Plain(storage).select(selector, start, end)
+            for labels, row in zip(plain.labels, plain.values.view(np.uint64), strict=True)
+            for time, bits in zip(plain.times, row, strict=True)
+            if bits != ABSENT_BITS
+        )
 
 
 async def test_selections_are_reused_and_release_what_is_gone(storage):

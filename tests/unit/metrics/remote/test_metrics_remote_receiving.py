@@ -47,7 +47,6 @@ GOOD = {"labels": [label("__name__", "x")], "samples": [{"value": 1.0, "timestam
             {"labels": [label("__name__", "y")], "histograms": [{"positive_spans": [{"length": 2}]}]},
             "spans need 2 buckets",
         ),
-        ({**GOOD, "samples": [{"value": 2.0, "timestamp": NOW}]}, "duplicate sample for timestamp"),
     ],
 )
 async def test_what_is_not_valid_is_told_and_the_rest_is_stored(series: dict, words: str) -> None:

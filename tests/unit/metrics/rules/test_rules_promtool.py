@@ -168,3 +168,15 @@ def test_differences_and_samples_are_shown_when_asked_for(tmp_path):
 def test_rule_files_may_end_in_a_separator_and_merge_groups(text):
     found = parse_rules(text)
     assert (found.problems, len(found.file.groups[-1].rules)) == ((), 2)
+
+
+def test_a_gap_in_an_input_series_may_have_any_length(tmp_path):
+    (tmp_path / "test.yml").write_text("""evaluation_interval: 1000000s
+tests:
+  - interval: 1s
+    input_series: [{series: m, values: "7 _x1999999 1+1x9999999 _x99999999999 5"}]
+    promql_expr_test:
+      - {expr: "sum_over_time(m[1y])", eval_time: 2000000s, exp_samples: [{labels: "{}", value: 8}]}
+""")
+    output = io.StringIO()
+    assert unittest_command.run_tests([str(tmp_path / "test.yml")], unittest_command.RunOptions(), output, output) == 0

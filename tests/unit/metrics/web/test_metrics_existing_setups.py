@@ -180,7 +180,8 @@ async def test_no_query_and_no_rule_runs_until_prometheus_data_is_imported(tmp_p
         await until(lambda: server.addresses and server.storage.stats().failed_compactions > 5)
         client = Client(server)
         try:
-            assert [(await client.get(path))[0] for path in ("/-/ready", "/api/v1/query?query=up")] == [503, 503]
+            for path in ("/-/ready", "/api/v1/query?query=up", "/api/v1/labels", "/api/v1/label/job/values"):
+                assert (await client.get(path))[0] == 503, path
             assert (await client.get("/-/healthy"))[0] == 200
             assert server.storage.stats().samples == 0  # no ALERTS
             obstacle.unlink()

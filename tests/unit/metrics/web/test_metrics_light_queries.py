@@ -27,6 +27,14 @@ async def test_a_repeated_query_runs_on_the_loop_until_there_are_new_series(clie
     assert [*answers, *later] == ["2", "2", "3", "3"]
 
 
+async def test_new_series_of_other_metrics_leave_a_query_on_the_loop(client, on_loop):
+    await client.found("count(up)")
+    client.add("other", [1])
+    await client.found("count(up)")
+
+    assert on_loop == [False, True]
+
+
 async def test_a_query_that_has_become_heavy_goes_back_to_a_thread(client, on_loop, monkeypatch):
     expected = await client.data("query", query="up", time=client.now / 1000)
     monkeypatch.setattr(light_queries, "LIGHT_SECONDS", -1.0)

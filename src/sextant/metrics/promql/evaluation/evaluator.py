@@ -29,6 +29,7 @@ from sextant.metrics.promql.evaluation.selectors import (
     joined_lookups,
     last_samples,
     last_values,
+    last_values_at,
     smoothed_samples,
 )
 from sextant.metrics.promql.evaluation.tiles import Windows, evaluate_in_tiles
@@ -207,6 +208,8 @@ class Evaluator:
         """Evaluate an instant selector. ``latest`` is ``last_values`` or a function with the same parameters."""
         moments, lookback = self._shifted_times(shift), self._options.lookback
         selected = self._reader.select(matchers, moments.item(0) - lookback + 1, moments.item(-1))
+        if len(moments) == 1 and latest is last_values:
+            return last_values_at(self._reader, selected, moments, span)
         return evaluate_in_tiles(
             self._reader.batches_of(selected, 0, keeps_stale=True, span=span),
             Windows(moments, lookback),

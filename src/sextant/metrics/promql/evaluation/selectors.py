@@ -2,17 +2,20 @@
 
 from bisect import bisect_left, bisect_right
 from dataclasses import dataclass
+from itertools import chain
 
 import numpy as np
 
 from sextant.metrics.model.histogram_cells import cells_of
-from sextant.metrics.model.samples import STALE, is_stale
+from sextant.metrics.model.samples import STALE, RaggedGroup, SeriesGroup, is_stale
+from sextant.metrics.model.storage import ColumnarResult
 from sextant.metrics.promql.columns.windows import picked
 from sextant.metrics.promql.histograms.buckets import is_custom
 from sextant.metrics.promql.syntax.ast import Span
 from sextant.metrics.promql.values.annotations import Annotations, mixed_samples, mixed_schemas
 from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints, Objects, stacked
 from sextant.metrics.promql.values.samples import Block, MixedSeries, Samples, series_of
+from sextant.metrics.promql.values.source import Reader, Selected
 from sextant.metrics.promql.windows.extended import float_between, histogram_between
 from sextant.metrics.promql.windows.window import Floats as FloatPoints
 from sextant.metrics.promql.windows.window import Histograms as HistogramPoints
@@ -47,6 +50,28 @@ def last_values(samples: Samples, moments: Ints, lookback: int) -> Frame:
     if samples.mixed:
         frames.append(_mixed_lookup(samples.mixed, moments, lookback).frame)
     return stacked(frames, len(moments)).without_empty_rows()
+
+
+def last_values_at(reader: Reader, selected: Selected, moment: Ints, span: Span | None) -> Frame:
+    """Evaluate an instant selector at a single step. ``selected`` has only the samples within the lookback delta.
+
+    The last floats of the series are picked as the storage gives them, without arranging the others in blocks.
+    """
+    if isinstance(selected, SeriesGroup):
+        count = len(selected.labels)
+        return Frame(list(selected.labels), selected.values[:, -1:].copy().reshape(count, 1), np.ones((count, 1), bool))
+    frames: list[Frame] = []
+    groups = selected.columns() if isinstance(selected, ColumnarResult) else iter(selected)
+    for group in groups:
+        if not isinstance(group, RaggedGroup) or group.table is not None:
+            batches = reader.batches_of(chain([group], groups), 0, keeps_stale=True, span=span)
+            frames += [last_values(samples, moment, reader.options.lookback) for samples in batches]
+            break
+        reader.guard.check()
+        reader.guard.charge(len(group.labels), len(group.values))
+        values = group.values[group.counts.cumsum() - 1][:, np.newaxis]
+        frames.append(Frame(list(group.labels), values, ~is_stale(values)).without_empty_rows())
+    return stacked(frames, 1)
 
 
 def joined_lookups(lookups: list[Lookup]) -> Lookup:

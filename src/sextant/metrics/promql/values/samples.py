@@ -7,6 +7,7 @@ from typing import Final
 
 import numpy as np
 
+from sextant.metrics.model.arrays import counts_without
 from sextant.metrics.model.histogram_cells import HistogramCells, HistogramRows, cells_of, rows_of_histograms
 from sextant.metrics.model.samples import RaggedGroup, SeriesGroup, is_absent, is_stale
 from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints, drops_of
@@ -242,14 +243,14 @@ def _blocks_of(groups: Sequence[RaggedGroup], *, keeps_stale: bool) -> list[Bloc
     """Pack series with individual timestamps into blocks. A group of histograms is given alone."""
     if not groups:
         return []
-    labels = [labels for group in groups for labels in group.labels]
+    labels = list(groups[0].labels) if len(groups) == 1 else [labels for group in groups for labels in group.labels]
     counts, times, values = groups[0].counts, groups[0].times, groups[0].values
     if len(groups) > 1:
         counts = np.concatenate([group.counts for group in groups])
         times = np.concatenate([group.times for group in groups])
         values = np.concatenate([group.values for group in groups])
-    if not keeps_stale and (is_marker := is_stale(values)).any():
-        counts = counts - np.add.reduceat(is_marker, counts.cumsum() - counts, dtype=np.int64)
+    if not keeps_stale and np.count_nonzero(is_marker := is_stale(values)):
+        counts = counts_without(counts, is_marker)
         times, values = times[~is_marker], values[~is_marker]
     blocks = _by_length(labels, counts, times, values, None)
     return blocks if groups[0].table is None else [replace(block, table=groups[0].table) for block in blocks]

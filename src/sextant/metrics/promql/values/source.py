@@ -25,7 +25,7 @@ BATCH: Final = 1 << 22
 """Approximate number of samples processed per batch."""
 _DURING: Final = "expression evaluation"
 
-Selected: TypeAlias = SeriesGroup | Iterable[SeriesGroup]
+Selected: TypeAlias = SeriesGroup | Iterable[SeriesGroup | RaggedGroup]
 """A selector's series: one small matrix of finite floats, as ``ColumnarResult.matrix`` gives, or groups to be read."""
 
 

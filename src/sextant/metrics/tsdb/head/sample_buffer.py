@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Final
 
 import numpy as np
@@ -16,6 +17,8 @@ from sextant.prometheus.model.histogram import Histogram
 
 FULL_RUN: Final = 1 << 19
 """A run of this many samples is not merged again, which bounds the time and the memory of an append."""
+_FEW_SERIES: Final = 1 << 14
+"""Up to this many series are looked up in all runs at once."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,14 +40,39 @@ class Run:
         return Run(self.refs[indexes], self.times[indexes], self.values[indexes])
 
 
+_EMPTY: Final = Run(np.zeros(0, np.int32), np.zeros(0, np.int64), np.zeros(0))
+
+
+def _looked_up(runs: Sequence[Run], wanted: Refs, start: int, end: int) -> Run:
+    """Return the merged ``Run.of`` of all runs, with few array operations for each."""
+    bounds = np.array([wanted, wanted + 1])
+    # Shape (runs, 2, series): where the samples of each series begin and end.
+    edges = np.array([run.refs.searchsorted(bounds) for run in runs])
+    counts = edges[:, 1] - edges[:, 0]
+    indexes = ranges(edges[:, 0].ravel(), counts.ravel())
+    limits = pairwise([0, *counts.cumsum()[len(wanted) - 1 :: len(wanted)].tolist()])
+    parts = [(run, indexes[first:last]) for run, (first, last) in zip(runs, limits, strict=True) if first < last]
+    if not parts:
+        return _EMPTY
+    times = np.concatenate([run.times[own] for run, own in parts])
+    refs = np.concatenate([run.refs[own] for run, own in parts])
+    values = np.concatenate([run.values[own] for run, own in parts])
+    in_range = ((times >= start) & (times <= end)).nonzero()[0]
+    return _sorted(refs[in_range], times[in_range], values[in_range])
+
+
 def merged(runs: Sequence[Run]) -> Run:
     """Merge runs, given oldest first. For the same series and timestamp, the later run wins."""
     refs = np.concatenate([run.refs for run in runs])
     times = np.concatenate([run.times for run in runs])
     values = np.concatenate([run.values for run in runs])
-    order = np.argsort(refs, kind="stable")  # takes linear time for sorted runs
+    return _sorted(refs, times, values)
+
+
+def _sorted(refs: Refs, times: Times, values: Values) -> Run:
+    order = refs.argsort(kind="stable")  # takes linear time for sorted runs
     refs, times, values = refs[order], times[order], values[order]
-    if ((times[1:] > times[:-1]) | (refs[1:] != refs[:-1])).all():
+    if not np.count_nonzero((times[1:] <= times[:-1]) & (refs[1:] == refs[:-1])):
         return Run(refs, times, values)
     order = np.lexsort((times, refs))
     refs, times = refs[order], times[order]
@@ -113,6 +141,8 @@ class SampleBuffer:
 
         Each is full or at least twice as long as the next, so a sample is re-sorted only a few times.
         """
+        self._spans: tuple[tuple[int, int, Run], ...] = ()
+        """The same runs, each after its first and last timestamp."""
         self._histograms: dict[tuple[int, int], Histogram] = {}
         self._by_series: dict[int, dict[int, Histogram]] = {}
         """The same histograms, by series reference and then by timestamp."""
@@ -131,15 +161,19 @@ class SampleBuffer:
         runs = [*self._runs, new_run if (refs[1:] > refs[:-1]).all() else merged([new_run])]
         while len(runs) > 1 and len(runs[-2].refs) < min(2 * len(runs[-1].refs), FULL_RUN):
             runs[-2:] = [merged(runs[-2:])]
+        newest = runs[-1]
         self._runs = tuple(runs)
+        self._spans = (*self._spans[: len(runs) - 1], (int(newest.times.min()), int(newest.times.max()), newest))
 
     def times(self) -> list[Times]:
         return [run.times for run in self._runs]
 
     def of(self, wanted: Refs, start: int, end: int) -> Run:
         """Return the samples of the sorted series ``wanted`` within the time range."""
-        empty = Run(np.zeros(0, np.int32), np.zeros(0, np.int64), np.zeros(0))
-        return merged([empty, *(run.of(wanted, start, end) for run in self._runs)])
+        runs = [run for first, last, run in self._spans if first <= end and last >= start]
+        if runs and 0 < len(wanted) <= _FEW_SERIES:
+            return _looked_up(runs, wanted, start, end)
+        return merged([_EMPTY, *(run.of(wanted, start, end) for run in runs)])
 
     def histograms(self, refs: Refs, start: int, end: int) -> Iterator[tuple[int, HistogramFragment]]:
         """Yield the native histograms of the series ``refs`` in the time range, as ``ColumnReader.histograms`` does."""
