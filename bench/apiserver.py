@@ -44,7 +44,7 @@ Measure = Callable[[RunningApiServer], AsyncIterator[Result]]
 def scenarios() -> list[Scenario]:
     return [
         Scenario("start", "process start to /readyz with an empty store", partial(compared, start)),
-        Scenario("create", "pods, and custom resources with ten rules", partial(compared, create)),
+        Scenario("create", "pods, and custom resources with ten rules", compared_creates),
         Scenario("list", f"lists of {OBJECTS:,} pods: whole objects, pages, tables", partial(compared, lists)),
         Scenario("watch", f"changes told to {WATCHERS} watchers", partial(compared, watch)),
     ]
@@ -103,6 +103,37 @@ def pod(name: str) -> dict[str, object]:
     }
 
 
+def replica(name: str) -> JSONObject:
+    """Return a pod as the ReplicaSet of a usual chart creates it: with an owner, probes, settings and a volume."""
+    secret = {"secretKeyRef": {"name": "web", "key": "password"}}
+    container = {
+        "name": "web",
+        "image": "registry.example/web:1",
+        "args": ["--config=/etc/web/config.yaml"],
+        "ports": [{"name": "http", "containerPort": 8080}],
+        "env": [
+            {"name": "LOG_LEVEL", "value": "info"},
+            {"name": "POD_NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
+            {"name": "PASSWORD", "valueFrom": secret},
+        ],
+        "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}, "limits": {"memory": "128Mi"}},
+        "livenessProbe": {"httpGet": {"path": "/livez", "port": "http"}},
+        "readinessProbe": {"httpGet": {"path": "/readyz", "port": "http"}},
+        "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
+        "volumeMounts": [{"name": "config", "mountPath": "/etc/web", "readOnly": True}],
+    }
+    owner = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-5d8f7c9b6", "uid": "1", "controller": True}
+    labels = {"app.kubernetes.io/name": "web", "app.kubernetes.io/instance": "shop", "pod-template-hash": "5d8f7c9b6"}
+    annotations = {"prometheus.io/scrape": "true"}
+    volume = {"name": "config", "configMap": {"name": "web"}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": f"web-{name}", "labels": labels, "annotations": annotations, "ownerReferences": [owner]},
+        "spec": {"containers": [container], "securityContext": {"runAsNonRoot": True}, "volumes": [volume]},
+    }
+
+
 def widget(name: str) -> JSONObject:
     spec = {"min": 1, "max": 5, "host": "web.example", "ports": [80, 443, 8080]}
     return {"apiVersion": "bench.example/v1", "kind": "Widget", "metadata": {"name": name}, "spec": spec}
@@ -137,14 +168,45 @@ def resident_bytes(pid: int) -> int:
     return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGESIZE")
 
 
-async def create(server: RunningApiServer) -> AsyncIterator[Result]:
+def compared_creates() -> Iterator[Result]:
+    return compared(partial(create, {}))
+
+
+async def listed(server: RunningApiServer, path: str) -> AsyncIterator[JSONObject]:
+    token: str | None = ""
+    while token is not None:
+        page = orjson.loads((await server.client.request("GET", path, [("limit", "500"), ("continue", token)])).body)
+        token = page["metadata"].get("continue") or None
+        for obj in page["items"]:
+            yield obj
+
+
+def comparable(obj: JSONObject) -> str:
+    """Encode a list's item without what differs in every run, and without its type, which the original leaves out."""
+    entries = [entry | {"time": None} for entry in obj["metadata"]["managedFields"]]
+    assigned = dict.fromkeys(("uid", "resourceVersion", "creationTimestamp"))
+    metadata = obj["metadata"] | assigned | {"managedFields": entries}
+    return orjson.dumps(obj | {"apiVersion": None, "kind": None, "metadata": metadata}, option=orjson.OPT_SORT_KEYS).decode()
+
+
+async def create(stored: dict[str, list[str]], server: RunningApiServer) -> AsyncIterator[Result]:
+    """Time the creates. The first server's objects are left in ``stored``, and the second one's must equal them."""
     await server.client.create(CUSTOMRESOURCEDEFINITIONS, widget_definition())
     await CLOCK.sleep(6)  # kube-apiserver delays creates in the first five seconds of a definition
-    for name, path, make, unit in (("create", PODS, pod, "pods/s"), ("create-ten-rules", WIDGETS, widget, "objects/s")):
+    for name, path, make, unit in (
+        ("create", PODS, replica, "pods/s"),
+        ("create-minimal", PODS, pod, "pods/s"),
+        ("create-ten-rules", WIDGETS, widget, "objects/s"),
+    ):
         await server.client.call("POST", path, body=make("warm-up"))
         seconds, used = await timed(server, fill(server, path, make, OBJECTS))
         how = f"{OBJECTS:,} by {CLIENTS} clients; admission, validation, managedFields, fsync"
         yield Result(f"apiserver.{name}", OBJECTS / seconds, unit, how, cpu_seconds_ours=used)
+    for path in (PODS, WIDGETS):
+        found = [comparable(obj) async for obj in listed(server, path)]
+        for first, second in zip(stored.setdefault(path, found), found, strict=True):
+            if first != second:
+                raise AssertionError(f"the servers stored different objects:\n{first}\n{second}")
 
 
 async def lists(server: RunningApiServer) -> AsyncIterator[Result]:
