@@ -6,13 +6,12 @@ The rules come from the struct tags recorded in the protobuf field table.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
 from functools import cache
 from typing import Any
 
 from sextant.api.featuregates import DISABLED_FIELDS
 from sextant.apimachinery import meta
-from sextant.apimachinery.protobuf.fields import META, Field, fields_of, is_plain_list, message_of, resolve
+from sextant.apimachinery.protobuf.fields import META, fields_of, is_plain_list, message_of, resolve
 from sextant.apimachinery.quantity import Quantity
 from sextant.foundation.jsonio import JSONObject
 
@@ -33,14 +32,52 @@ _OPAQUE = "k8s.io.apiextensions_apiserver.pkg.apis.apiextensions.v1.JSON"
 _CANONICAL_TIME_LENGTH = len("2006-01-02T15:04:05Z")
 
 
-@dataclass(slots=True)
 class _Struct:
-    """What to do with the fields of one Go struct, by JSON name."""
+    """What to do with the fields of one Go struct, by JSON name. The rules are read on first use."""
 
-    omitted: set[str] = field(default_factory=set)  # dropped when zero or empty
-    disabled: set[str] = field(default_factory=set)  # always dropped
-    written: dict[str, Any] = field(default_factory=dict)  # set to this zero when absent
-    nested: dict[str, Callable[[Any], Any]] = field(default_factory=dict)  # replaced by the function's result
+    def __init__(self, message: str) -> None:
+        self._message = message
+        self._has_rules = False
+        self.omitted: set[str] = set()  # dropped when zero or empty
+        self.disabled: list[str] = []  # always dropped
+        self.written: dict[str, Any] = {}  # set to this zero when absent
+        self.nested: dict[str, _Struct] = {}  # a struct, or a list of them
+        self.rewritten: dict[str, Callable[[Any], Any]] = {}  # replaced by the function's result
+
+    def normalize(self, value: JSONObject) -> None:
+        if not self._has_rules:
+            _add_fields(self, self._message)
+            self._has_rules = True
+        for name in self.disabled:
+            if name in value:
+                del value[name]
+        for name, zero in self.written.items():
+            if value.get(name) is None:
+                value[name] = {} if isinstance(zero, dict) else zero
+        zeros: list[str] = []
+        for name, item in value.items():
+            if not item and name in self.omitted:
+                zeros.append(name)
+            elif item is None:
+                continue
+            elif name in self.nested:
+                self.nested[name].normalize_each(item)
+            elif name in self.rewritten:
+                value[name] = self.rewritten[name](item)
+        for name in zeros:
+            del value[name]
+
+    def normalize_each(self, value: Any) -> None:
+        if isinstance(value, list):
+            for item in value:
+                self.normalize(item)
+        else:
+            self.normalize(value)
+
+    def normalize_map(self, entries: JSONObject) -> JSONObject:
+        for entry in entries.values():
+            self.normalize(entry)
+        return entries
 
 
 def normalize(api_version: str, kind: str, obj: JSONObject) -> None:
@@ -48,36 +85,16 @@ def normalize(api_version: str, kind: str, obj: JSONObject) -> None:
 
     ``obj`` must have passed `Schema.decode`.
     """
-    _normalizer(message_of(api_version, kind))(obj)
+    _struct_of(message_of(api_version, kind)).normalize(obj)
 
 
 @cache
-def _normalizer(message: str) -> Callable[[JSONObject], JSONObject]:
-    struct = _Struct()
-    _add_fields(struct, message)
-    omitted, disabled, nested, written = struct.omitted, struct.disabled, struct.nested, tuple(struct.written.items())
-
-    def normalize_struct(value: JSONObject) -> JSONObject:
-        if not all(value.values()):
-            for name in [name for name, item in value.items() if not item and name in omitted]:
-                del value[name]
-        if disabled and not disabled.isdisjoint(value):
-            for name in disabled:
-                value.pop(name, None)
-        for name, zero in written:
-            if value.get(name) is None:
-                value[name] = {} if type(zero) is dict else zero
-        if nested:
-            for name, item in value.items():
-                if name in nested and item is not None:
-                    value[name] = nested[name](item)
-        return value
-
-    return normalize_struct
+def _struct_of(message: str) -> _Struct:
+    return _Struct(message)
 
 
 def _add_fields(struct: _Struct, message: str) -> None:
-    struct.disabled.update(DISABLED_FIELDS.get(message.removeprefix("k8s.io.api."), ()))
+    struct.disabled.extend(DISABLED_FIELDS.get(message.removeprefix("k8s.io.api."), ()))
     for member in fields_of(message):
         type_ = member.value_type if member.value_type in _SCALAR_ZEROS else resolve(message, member.value_type)
         name, is_collection = member.json_name, member.is_repeated or member.is_map
@@ -86,13 +103,16 @@ def _add_fields(struct: _Struct, message: str) -> None:
             continue
         is_struct = not (type_ in _SCALAR_ZEROS or type_ in _CUSTOM_ZEROS or type_.startswith(_OPAQUE))
         if is_struct and not is_plain_list(type_):
-            struct.nested[name] = _nested(member, type_)
+            if member.is_map:
+                struct.rewritten[name] = _struct_of(type_).normalize_map
+            else:
+                struct.nested[name] = _struct_of(type_)
         elif type_ == f"{META}Time" and not is_collection:
-            struct.nested[name] = _in_utc
+            struct.rewritten[name] = _in_utc
         elif type_ == f"{META}Time" and member.is_map:
-            struct.nested[name] = lambda times: {key: text and _in_utc(text) for key, text in times.items()}
+            struct.rewritten[name] = lambda times: {key: text and _in_utc(text) for key, text in times.items()}
         elif type_ == _QUANTITY and member.is_map and ".core." in message:
-            struct.nested[name] = _rounded_to_milli
+            struct.rewritten[name] = _rounded_to_milli
         zero = {} if is_struct else _SCALAR_ZEROS.get(type_, _CUSTOM_ZEROS.get(type_))
         if "p" in member.marks:
             continue
@@ -108,14 +128,6 @@ def _rounded_to_milli(amounts: JSONObject) -> JSONObject:
             amount = Quantity.parse(text)
             amounts[name] = str(Quantity.of_milli(amount.milli_value(), amount.format))
     return amounts
-
-
-def _nested(member: Field, message: str) -> Callable[[Any], Any]:
-    if member.is_repeated:
-        return lambda items: list(map(_normalizer(message), items))
-    if member.is_map:
-        return lambda entries: {key: _normalizer(message)(entry) for key, entry in entries.items()}
-    return lambda value: _normalizer(message)(value)  # noqa: PLW0108 - compiled on first use
 
 
 def _in_utc(text: str) -> str:

@@ -10,7 +10,7 @@ Upstream counterpart: structured-merge-diff's fieldpath.
 
 from collections.abc import Iterator
 from functools import lru_cache
-from typing import Any
+from typing import Any, Final
 
 import orjson
 
@@ -18,7 +18,7 @@ from sextant.apimachinery.meta import DEEPEST
 from sextant.foundation.go.quoting import quote
 
 FieldSet = dict[str, Any]
-SELF = "."
+SELF: Final = "."
 
 
 class FieldSetError(ValueError):
@@ -164,7 +164,15 @@ def _without(node: FieldSet, path: tuple[str, ...]) -> FieldSet | None:
 
 def ordered(root: FieldSet) -> FieldSet:
     """Return a field set in canonical order: ``.``, then fields, keys and values, each sorted as text."""
-    return {element: ordered(root[element]) if root[element] else {} for element in sorted(root)}
+    out, previous, is_sorted = root, "", True
+    for element, node in root.items():
+        is_sorted = is_sorted and previous <= element
+        previous = element
+        if node and (found := ordered(node)) is not node:
+            if out is root:
+                out = dict(root)
+            out[element] = found
+    return out if is_sorted else {element: out[element] for element in sorted(out)}
 
 
 def encode(root: FieldSet) -> bytes:
@@ -187,6 +195,8 @@ def check(fields: Any, depth: int = 0) -> FieldSet:
     """
     if not isinstance(fields, dict) or depth > DEEPEST:
         raise FieldSetError("error decoding set: expected an object" if depth <= DEEPEST else "exceeded max depth")
+    if not depth and _is_canonical(fields, depth):
+        return fields
     out: FieldSet = {}
     for element, node in fields.items():
         plain = element[:2] == "f:" or element == SELF
@@ -194,6 +204,21 @@ def check(fields: Any, depth: int = 0) -> FieldSet:
         if canonical is not None:
             out[canonical] = {} if node == {} or canonical == SELF else check(node, depth + 1)
     return out
+
+
+def _is_canonical(fields: FieldSet, depth: int) -> bool:
+    """Whether ``check`` has nothing to change or refuse, as in every set that the server has stored."""
+    for element, node in fields.items():
+        if not isinstance(node, dict) or depth > DEEPEST:
+            return False
+        if element == SELF:
+            if node:
+                return False
+        elif not (element.startswith("f:") or _canonical(element) == element):
+            return False
+        if node and not _is_canonical(node, depth + 1):
+            return False
+    return True
 
 
 @lru_cache(maxsize=8192)

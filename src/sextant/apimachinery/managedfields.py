@@ -1,8 +1,8 @@
 """Server-side apply and field ownership tracking (``metadata.managedFields``).
 
 Inputs are not modified, except that ``track_update`` sets ``managedFields`` on the new object, and results share
-nothing with them. Entries are keyed by (manager, operation, version, subresource). Field sets are not converted between
-API versions; their paths are assumed to be the same. Upstream counterpart: apimachinery's managedfields and
+only field sets with them. Entries are keyed by (manager, operation, version, subresource). Field sets are not converted
+between API versions; their paths are assumed to be the same. Upstream counterpart: apimachinery's managedfields and
 structured-merge-diff's updater.
 """
 
@@ -213,12 +213,14 @@ def _taken_from(managers: Managers, taken: FieldSet, removed: FieldSet) -> Manag
     for writer, owned in managers.items():
         fields = fieldset.difference(fieldset.difference(owned.fields, taken), removed)
         if fields:
-            out[writer] = owned._replace(fields=fields)
+            out[writer] = VersionedSet(fields, owned.api_version, owned.time)
     return out
 
 
 def _capped(managers: Managers) -> Managers:
     """Limit the number of Update entries in managedFields by merging the oldest ones of each API version."""
+    if len(managers) <= MAXIMUM_UPDATE_MANAGERS:
+        return managers
     updaters = sorted(
         (writer for writer in managers if writer.operation == UPDATE), key=lambda w: (managers[w].time or "", w)
     )

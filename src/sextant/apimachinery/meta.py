@@ -1,6 +1,5 @@
 """Reading object metadata from plain JSON documents, and the timestamps that Kubernetes writes."""
 
-import calendar
 import datetime as dt
 import re
 from functools import lru_cache
@@ -122,16 +121,13 @@ def parse_rfc3339(text: str) -> float:
     match = _RFC3339.fullmatch(text)
     if match is None:
         raise ValueError(f"parsing time {text!r}: not of the form 2006-01-02T15:04:05Z07:00")
-    year, month, day, hour, minute, second = (int(part) for part in match.groups()[:6])
-    if not _in_calendar(year, month, day) or hour > 23 or minute > 59 or second > 59:
-        raise ValueError(f"parsing time {text!r}: a part is out of range")
-    seconds = calendar.timegm((year, month, day, hour, minute, second))
+    year, month, day, hour, minute, second = map(int, match.groups()[:6])
+    try:
+        seconds = dt.datetime(year, month, day, hour, minute, second, 0, dt.UTC).timestamp()
+    except ValueError:
+        raise ValueError(f"parsing time {text!r}: a part is out of range") from None
     fraction = float(f"0.{match[7]}") if match[7] else 0.0
     return seconds + fraction - _offset_seconds(match)
-
-
-def _in_calendar(year: int, month: int, day: int) -> bool:
-    return year > 0 and 1 <= month <= 12 and 1 <= day <= calendar.monthrange(year, month)[1]
 
 
 def _offset_seconds(match: re.Match[str]) -> int:

@@ -4,7 +4,7 @@ Upstream counterpart: structured-merge-diff's typed values. For values without a
 are atomic.
 """
 
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import orjson
 
@@ -18,8 +18,8 @@ from sextant.foundation.jsonio import JSONObject
 _KEY_DEFAULTS = {"protocol": "TCP"}
 # Struct fields that upstream's types always hold, even when nothing is set in them: nobody can add or remove them.
 _ALWAYS_THERE = frozenset({"metadata", "spec", "status", "template", "jobTemplate", "strategy", "updateStrategy"})
-_MISSING: Any = object()
-_SCALARS = frozenset({str, int, float, bool})
+_MISSING: Final[Any] = object()
+_SCALARS: Final = frozenset({str, int, float, bool})
 
 
 class TypedError(ValueError):
@@ -38,7 +38,7 @@ def is_atomic_map(schema: Schema | None) -> bool:
 
 
 def child_of(schema: Schema | None, key: str) -> Schema | None:
-    return schema.child(key) if schema is not None else None
+    return schema.properties.get(key, schema.additional) if schema is not None else None
 
 
 def items_of(schema: Schema | None) -> Schema | None:
@@ -210,7 +210,7 @@ def _compare_maps(old: JSONObject, new: JSONObject, schema: Schema | None, depth
     parts = []
     for key, before in old.items():
         after = new.get(key, _MISSING)
-        if before is after or (before == after and type(before) is type(after) and type(before) in {str, int}):
+        if before is after or (before == after and type(before) is type(after)):
             continue
         child = child_of(schema, key)
         parts.append((f"f:{key}", _compare(before, _there(after, key, child), child, depth + 1)))
@@ -222,17 +222,24 @@ def _compare_maps(old: JSONObject, new: JSONObject, schema: Schema | None, depth
 
 
 def _there(value: Any, key: str, schema: Schema | None) -> Any:
-    always = value is _MISSING and key in _ALWAYS_THERE and schema is not None and schema.type_name
-    return {} if always else value
+    if value is not _MISSING or schema is None:
+        return value
+    if key == "containers" and schema.items is not None and schema.items.type_name:
+        return []  # Go writes it even in an empty PodSpec
+    return {} if key in _ALWAYS_THERE and schema.type_name else value
 
 
 def _gather(parts: list[tuple[str, _Nodes]]) -> _Nodes:
-    sides: tuple[FieldSet, FieldSet, FieldSet] = ({}, {}, {})
-    for element, nodes in parts:
-        for side, node in zip(sides, nodes, strict=True):
-            if node is not None:
-                side[element] = node
-    removed, modified, added = sides
+    removed: FieldSet = {}
+    modified: FieldSet = {}
+    added: FieldSet = {}
+    for element, (lost, changed, gained) in parts:
+        if lost is not None:
+            removed[element] = lost
+        if changed is not None:
+            modified[element] = changed
+        if gained is not None:
+            added[element] = gained
     return removed or None, modified or None, added or None
 
 
@@ -270,13 +277,19 @@ def _compare_items(old: list[Any], new: list[Any], schema: Schema | None, depth:
 def _whole(value: Any, schema: Schema | None, depth: int) -> FieldSet:
     """Return the field set of a value that was added or removed entirely: the value itself and all its descendants."""
     _check(depth)
-    out: FieldSet = {}
-    if isinstance(value, dict) and not is_atomic_map(schema):
-        out = {f"f:{key}": _whole(item, child_of(schema, key), depth + 1) for key, item in value.items()}
-    elif isinstance(value, list) and schema is not None and not is_atomic_list(schema):
+    if isinstance(value, dict) and value and not is_atomic_map(schema):
+        _check(depth + 1)
+        out: FieldSet = {SELF: {}}
+        for key in sorted(value):  # which saves `fieldset.ordered` a copy
+            item = value[key]
+            out[f"f:{key}"] = _whole(item, child_of(schema, key), depth + 1) if isinstance(item, (dict, list)) else {}
+        return out
+    if isinstance(value, list) and value and schema is not None and not is_atomic_list(schema):
+        out = {SELF: {}}
         for element, found in _by_element(value, schema).items():
             out[element] = _whole(found[0], schema.items, depth + 1) if len(found) == 1 else {}
-    return {SELF: {}, **out} if out else {}
+        return out
+    return {}
 
 
 def merge(live: Any, applied: Any, schema: Schema | None, depth: int = 0) -> Any:

@@ -22,11 +22,13 @@ _KEY = "([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
 _VALUE = f"({_KEY})?"
 _ENV_NAME = "[-._a-zA-Z][-._a-zA-Z0-9]*"
 _CONFIG_KEY = "[-._a-zA-Z0-9]+"
-_LABEL_RE = re.compile(_LABEL)
-_SUBDOMAIN_RE = re.compile(_SUBDOMAIN)
+# Messages quote upstream's patterns. These match the same texts without backtracking.
+_POSSESSIVE_LABEL = "[a-z0-9][-a-z0-9]*+(?<!-)"
+_POSSESSIVE_KEY = "[A-Za-z0-9][-A-Za-z0-9_.]*+(?<![-_.])"
+_LABEL_RE = re.compile(_POSSESSIVE_LABEL)
+_SUBDOMAIN_RE = re.compile(rf"{_POSSESSIVE_LABEL}(?:\.{_POSSESSIVE_LABEL})*")
 _LABEL_1035_RE = re.compile(_LABEL_1035)
-_KEY_RE = re.compile(_KEY)
-_VALUE_RE = re.compile(_VALUE)
+_KEY_RE = re.compile(_POSSESSIVE_KEY)
 _CONFIG_KEY_RE = re.compile(_CONFIG_KEY)
 _PORT_NAME_RE = re.compile("[-a-z0-9]+")
 _LABEL_TEXT = (
@@ -116,7 +118,7 @@ def qualified_name(key: str) -> list[str]:
 
 def label_value(value: str) -> list[str]:
     problems = _too_long(value, 63, "bytes")
-    if not _VALUE_RE.fullmatch(value):
+    if value and not _KEY_RE.fullmatch(value):
         problems.append(regex_message(_VALUE_TEXT, _VALUE, "MyValue", "my_value", "12345"))
     return problems
 
@@ -134,7 +136,7 @@ def config_map_key(key: str) -> list[str]:
 
 def env_var_name(name: str) -> list[str]:
     problems = [] if name else ["environment variable name must be non-empty"]
-    if any(not " " <= char <= "~" or char == "=" for char in name):
+    if not (name.isascii() and name.isprintable()) or "=" in name:
         problems.append(_ENV_NAME_TEXT)
     return problems
 
@@ -210,7 +212,7 @@ def validate_field_manager(manager: str, path: Path) -> list[FieldError]:
     errors = []
     if len(manager.encode()) > FIELD_MANAGER_LENGTH:
         errors.append(field.too_long(path, "", FIELD_MANAGER_LENGTH))
-    for position, char in enumerate(manager):
+    for position, char in enumerate("" if manager.isprintable() else manager):
         if not char.isprintable():
             text = f"invalid character U+{ord(char):04X} (at position {position})"
             errors.append(field.invalid(path, manager, text))
@@ -252,11 +254,14 @@ def _validate_common(meta: JSONObject, path: Path, *, finalizers: bool = True) -
     if (meta.get("generation") or 0) < 0:
         text = "must be greater than or equal to 0"
         errors.append(field.invalid(path.child("generation"), meta["generation"], text))
-    errors += validate_labels(meta.get("labels") or {}, path.child("labels"))
-    errors += validate_annotations(meta.get("annotations") or {}, path.child("annotations"))
-    errors += validate_owner_references(meta.get("ownerReferences") or [], path.child("ownerReferences"))
-    if finalizers:
-        errors += validate_finalizers(meta.get("finalizers") or [], path.child("finalizers"))
+    if labels := meta.get("labels"):
+        errors += validate_labels(labels, path.child("labels"))
+    if annotations := meta.get("annotations"):
+        errors += validate_annotations(annotations, path.child("annotations"))
+    if owners := meta.get("ownerReferences"):
+        errors += validate_owner_references(owners, path.child("ownerReferences"))
+    if finalizers and meta.get("finalizers"):
+        errors += validate_finalizers(meta["finalizers"], path.child("finalizers"))
     return errors + _validate_managed_fields(meta.get("managedFields") or [], path.child("managedFields"))
 
 

@@ -231,11 +231,11 @@ class ControlPlaneFeatures:
             (GROUP, CLUSTER_ROLE_BINDINGS, self.roles.observe_binding),
             (GROUP, ROLES, self.roles.observe_role),
             (GROUP, ROLE_BINDINGS, self.roles.observe_binding),
-            ("", "pods", self.nodes.observe_pod),
             ("", "persistentvolumes", self.nodes.observe_volume),
         ]
         for group, plural, observer in followed:
             await registry.store_of(group, plural).observe(observer)
+        await registry.store_of("", "pods").observe_specs(self.nodes.observe_pod)
         server.spawn(aggregation.run(), "cluster role aggregation")
 
     def _add_authentication(self, server: ApiServer) -> None:

@@ -64,7 +64,7 @@ def struct(*whole: Rule, **fields: Rule | Required) -> Callable[[JSONObject, Pat
             if required is not None and not item and item in (None, "", []):
                 errors.append(field.required(path.child(name), required.detail))
             elif rule is not None and item is not None:
-                errors += rule(item, path.child(name))
+                errors += rule(item, path if path is _UNTRACKED else path.child(name))
         for rule in whole:
             errors += rule(value, path)
         return errors
@@ -148,7 +148,7 @@ def forbidden(detail: str) -> Rule:
 
 def present(obj: JSONObject, names: Iterable[str]) -> list[str]:
     """Return those of the members of a union that are set."""
-    return [name for name in names if obj.get(name) is not None]
+    return [name for name in names if name in obj and obj[name] is not None]
 
 
 LABEL = text(validation.dns1123_label)

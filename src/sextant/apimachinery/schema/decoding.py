@@ -9,7 +9,9 @@ import base64
 import binascii
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
+
+from mypy_extensions import mypyc_attr
 
 from sextant.apimachinery import meta
 from sextant.apimachinery.field import format_float
@@ -19,7 +21,8 @@ from sextant.foundation.go.quoting import quote
 from sextant.foundation.jsonio import JSONObject
 
 
-@dataclass(frozen=True, slots=True)
+@mypyc_attr(native_class=False)
+@dataclass(frozen=True)
 class DecodeError:
     """A type error as Go's JSON decoder reports it: ``expected`` is a Go type, ``got`` the JSON value's kind.
 
@@ -62,6 +65,7 @@ Problems = list[tuple[str, "DecodeError | None"]]
 Decoder = Callable[[Any], "Problems | None"]
 Leaf = Callable[[Any, str], "DecodeError | Rewrite | None"]
 
+_DEEPEST: Final = 400  # compiled code has no recursion limit; only the schema of a CRD is recursive
 _LIMITS = {"int32": 1 << 31, "int64": 1 << 63}
 _DATE_LAYOUTS = frozenset({"date-time", "datetime", "micro-time"})
 
@@ -74,13 +78,9 @@ def build_decoder(schema: SchemaNode, *, in_place: bool) -> Decoder:
     """
     if schema.preserves_unknown:
         return _opaque
-    if schema.kind_of == "object":
-        walk = _object_decoder(schema, in_place=in_place)
-    elif schema.kind_of == "array":
-        walk = _list_decoder(schema, in_place=in_place)
-    else:
-        return _leaf_decoder(schema)
-    return walk
+    if schema.kind_of in {"object", "array"}:
+        return _Walker(schema, in_place=in_place)
+    return _leaf_decoder(schema)
 
 
 def _opaque(_value: Any) -> None:
@@ -118,76 +118,117 @@ def go_type(schema: SchemaNode | None) -> str:
     return f"v1.{schema.type_name}" if schema.type_name else "struct"
 
 
-class _Step(NamedTuple):
+class _Step:
     """The precomputed plan for decoding one object field or list item.
 
-    Values of the Python type ``plain`` need no check. Otherwise ``leaf`` checks a scalar, or ``child`` is the schema to
-    recurse into.
+    Values of the Python type ``plain`` need no check, and an empty one of the type ``omitted`` is dropped. Otherwise
+    ``child`` walks an object or list, or ``leaf`` checks a scalar.
     """
 
-    plain: type | None
-    leaf: Leaf | None
-    child: SchemaNode | None
+    def __init__(self, schema: SchemaNode | None, *, in_place: bool, is_optional: bool = False) -> None:
+        self.plain: object = None
+        self.omitted: object = None
+        self.leaf: Leaf = _accept
+        self.child: _Walker | None = None
+        if schema is None or schema.preserves_unknown:
+            return
+        if schema.kind_of in {"object", "array"}:
+            child = schema.decoder if in_place else schema.type_finder
+            assert isinstance(child, _Walker)
+            self.child = child
+            self.omitted = _omitted_type(schema) if is_optional else None
+        else:
+            self.leaf = _leaf(schema)
+            self.plain = None if schema.format else {"string": str, "boolean": bool}.get(schema.kind_of)
 
 
-def _step(schema: SchemaNode) -> _Step:
-    if schema.preserves_unknown:
-        return _Step(None, _accept, None)
-    if schema.kind_of in {"object", "array"}:
-        return _Step(None, None, schema)
-    leaf = _leaf(schema)
-    plain = {"string": str, "boolean": bool}.get(schema.kind_of) if not schema.format else None
-    return _Step(plain, leaf, None)
+class _Walker:
+    """The decoder of an object or list. It plans the step for each field when it first meets it."""
 
+    def __init__(self, schema: SchemaNode, *, in_place: bool) -> None:
+        self._schema = schema
+        self._in_place = in_place
+        self._is_list = schema.kind_of == "array"
+        self._struct = "" if self._is_list else schema.type_name
+        self._steps: dict[object, _Step] = {}
+        self._element: _Step | None = None
 
-def _object_decoder(schema: SchemaNode, *, in_place: bool) -> Decoder:
-    struct, expected = schema.type_name, go_type(schema)
-    steps: dict[str, _Step] = {}
-    plain: dict[str, type | None] = {}
-    other = _step(schema.additional) if schema.additional is not None else None
-    properties = schema.properties
-    required = frozenset(schema.node.get("required") or ())
+    def __call__(self, value: Any) -> Problems | None:
+        return self.decode(value, 0)
 
-    def step_of(key: str) -> _Step | None:
-        child = properties.get(key)
-        if child is None:
-            return other
-        found = steps[key] = _step(child)
-        plain[key] = found.plain
-        return found
+    def decode(self, value: Any, depth: int) -> Problems | None:
+        if depth > _DEEPEST:
+            raise RecursionError
+        if self._is_list:
+            if isinstance(value, list):
+                return self._decode_items(value, depth)
+        elif isinstance(value, dict):
+            return self._decode_fields(value, depth)
+        return None if value is None else [("", DecodeError("", go_type(self._schema), go_kind(value), self._struct))]
 
-    def decode(value: Any) -> Problems | None:
-        if type(value) is not dict:
-            return None if value is None else [("", DecodeError("", expected, go_kind(value), struct))]
+    def _decode_fields(self, value: dict[Any, Any], depth: int) -> Problems:
         problems: Problems = []
-        dropped: list[str] = []
+        dropped: list[object] = []
         for key, item in value.items():
-            if plain.get(key) is type(item):
-                continue
-            step = steps.get(key) or step_of(key)
-            if step is not None and step.plain is type(item):
-                continue
+            step = self._steps.get(key) or self._field_step(key)
             if step is None:
                 problems.append((f".{key}", None))
                 dropped.append(key)
+            elif step.plain is type(item):
+                continue
             elif item is None:
-                if key in properties:
+                if step is not self._element:
                     dropped.append(key)
-                elif in_place:
-                    value[key] = _zero_value(schema.additional)
+                elif self._in_place:
+                    value[key] = _zero_value(self._schema.additional)
+            elif step.omitted is type(item) and not item:
+                dropped.append(key)
             elif step.child is not None:
-                if not item and key in properties and key not in required and _is_empty(item, step.child):
-                    dropped.append(key)
-                else:
-                    _descend(problems, f".{key}", step.child, item, struct, in_place=in_place)
-            elif step.leaf is not None and (problem := step.leaf(item, struct)) is not None:
-                _settle(problems, value, key, problem, in_place=in_place)
-        if in_place:
+                if found := step.child.decode(item, depth + 1):
+                    problems += _below(f".{key}", found, self._struct)
+            elif (problem := step.leaf(item, self._struct)) is not None:
+                if isinstance(problem, DecodeError):
+                    problems.append((f".{key}", problem))
+                elif self._in_place:
+                    value[key] = problem.text
+        if self._in_place:
             for key in dropped:
                 del value[key]
         return problems
 
-    return decode
+    def _decode_items(self, value: list[Any], depth: int) -> Problems:
+        problems: Problems = []
+        step = self._element_step()
+        for position, item in enumerate(value):
+            if step.plain is type(item):
+                continue
+            if item is None:
+                if self._in_place:
+                    value[position] = _zero_value(self._schema.items)
+            elif step.child is not None:
+                if found := step.child.decode(item, depth + 1):
+                    problems += _below(f"[{position}]", found, "")
+            elif (problem := step.leaf(item, "")) is not None:
+                if isinstance(problem, DecodeError):
+                    problems.append((f"[{position}]", problem))
+                elif self._in_place:
+                    value[position] = problem.text
+        return problems
+
+    def _field_step(self, key: Any) -> _Step | None:
+        child = self._schema.properties.get(key)
+        if child is None:
+            return None if self._schema.additional is None else self._element_step()
+        is_optional = key not in (self._schema.node.get("required") or ())
+        step = self._steps[key] = _Step(child, in_place=self._in_place, is_optional=is_optional)
+        return step
+
+    def _element_step(self) -> _Step:
+        """Return the step for a list's items or a map's values."""
+        if self._element is None:
+            schema = self._schema.items if self._is_list else self._schema.additional
+            self._element = _Step(schema, in_place=self._in_place)
+        return self._element
 
 
 def _zero_value(schema: SchemaNode | None) -> Any:
@@ -200,32 +241,19 @@ def _zero_value(schema: SchemaNode | None) -> Any:
     return 0 if schema.is_int_or_string else zeros.get(schema.kind_of)
 
 
-def _is_empty(item: Any, child: SchemaNode) -> bool:
-    """Whether an empty value is a list or map, which Go's ``omitempty`` drops.
+def _omitted_type(schema: SchemaNode) -> object:
+    """Return the Python type of a list or map, whose empty value Go's ``omitempty`` drops.
 
     An empty struct is kept, because its presence is meaningful.
     """
-    if child.kind_of == "array":
-        return type(item) is list
-    return type(item) is dict and child.additional is not None
+    if schema.kind_of == "array":
+        return list
+    return None if schema.additional is None else dict
 
 
-def _settle(problems: Problems, value: JSONObject, key: str, problem: DecodeError | Rewrite, *, in_place: bool) -> None:
-    """Handle the result ``problem`` of checking the scalar ``value[key]``.
-
-    An error is appended to ``problems``. A Rewrite replaces the scalar with its canonical text, if ``in_place`` is set.
-    """
-    if not isinstance(problem, Rewrite):
-        problems.append((f".{key}", problem))
-    elif in_place:
-        value[key] = problem.text
-
-
-def _descend(problems: Problems, part: str, child: SchemaNode, item: Any, struct: str, *, in_place: bool) -> None:
-    found = (child.decoder if in_place else child.type_finder)(item)
-    if found:
-        for path, problem in found:
-            problems.append((part + path, _owned(problem, path, struct)))
+def _below(part: str, problems: Problems, struct: str) -> Problems:
+    """Return the problems of a field or item as those of its parent."""
+    return [(part + path, _owned(problem, path, struct)) for path, problem in problems]
 
 
 def _owned(problem: DecodeError | None, path: str, struct: str) -> DecodeError | None:
@@ -240,40 +268,12 @@ def _owned(problem: DecodeError | None, path: str, struct: str) -> DecodeError |
     return problem if problem.struct else replace(problem, struct=struct, below_field=len(path))
 
 
-def _list_decoder(schema: SchemaNode, *, in_place: bool) -> Decoder:
-    items = schema.items
-    expected = go_type(schema)
-    step = _step(items) if items is not None else _Step(None, _accept, None)
-    plain = step.plain
-
-    def decode(value: Any) -> Problems | None:
-        if type(value) is not list:
-            return None if value is None else [("", DecodeError("", expected, go_kind(value), ""))]
-        problems: Problems = []
-        for position, item in enumerate(value):
-            if type(item) is plain:
-                continue
-            if item is None:
-                if in_place:
-                    value[position] = _zero_value(items)
-            elif step.child is not None:
-                _descend(problems, f"[{position}]", step.child, item, "", in_place=in_place)
-            elif step.leaf is not None and (problem := step.leaf(item, "")) is not None:
-                if not isinstance(problem, Rewrite):
-                    problems.append((f"[{position}]", problem))
-                elif in_place:
-                    value[position] = problem.text
-        return problems
-
-    return decode
-
-
 def _leaf_decoder(schema: SchemaNode) -> Decoder:
     leaf = _leaf(schema)
 
     def decode(value: Any) -> Problems | None:
         problem = leaf(value, "")
-        return None if problem is None or isinstance(problem, Rewrite) else [("", problem)]
+        return [("", problem)] if isinstance(problem, DecodeError) else None
 
     return decode
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.gvk import GroupResource
@@ -116,12 +116,26 @@ class BasePlugin:
     """Base class of admission plug-ins; both phases do nothing by default."""
 
     name = "Passive"
+    only_for: tuple[str, ...] = ()
+    """The resources, such as ``pods`` or ``pods/resize``, in any group, that the plug-in looks at. Empty means all."""
+
+    def handles(self, request: AdmissionRequest) -> bool:
+        """Whether to run for requests with this resource, subresource and operation. The chain keeps the answer."""
+        target = f"{request.registered.resource.plural}/{request.subresource}".rstrip("/")
+        return not self.only_for or target in self.only_for
 
     async def mutate(self, request: AdmissionRequest) -> None:
         pass
 
     async def validate(self, request: AdmissionRequest) -> None:
         pass
+
+
+class _Phases(NamedTuple):
+    """The plug-ins that have something to do for one kind of request."""
+
+    mutating: list[AdmissionPlugin]
+    validating: list[AdmissionPlugin]
 
 
 class AdmissionChain:
@@ -129,6 +143,8 @@ class AdmissionChain:
 
     def __init__(self, plugins: Sequence[AdmissionPlugin]) -> None:
         self.plugins: list[AdmissionPlugin] = list(plugins)
+        self._selected_from: list[AdmissionPlugin] = []
+        self._selected: dict[tuple[str, ...], _Phases] = {}
 
     def add(self, plugin: AdmissionPlugin) -> None:
         """Append a plug-in, before ResourceQuota."""
@@ -136,16 +152,31 @@ class AdmissionChain:
         self.plugins.sort(key=lambda one: one.name == "ResourceQuota")
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        for plugin in self.plugins:
+        plugins = self._phases(request).mutating
+        for plugin in plugins:
             await plugin.mutate(request)
         if request.wants_repetition:
             request.is_repeated = True
-            for plugin in self.plugins:
+            for plugin in plugins:
                 await plugin.mutate(request)
 
     async def validate(self, request: AdmissionRequest) -> None:
-        for plugin in self.plugins:
+        for plugin in self._phases(request).validating:
             await plugin.validate(request)
+
+    def _phases(self, request: AdmissionRequest) -> _Phases:
+        if self._selected_from != self.plugins:
+            self._selected_from, self._selected = list(self.plugins), {}
+        resource = request.registered.resource
+        key = (resource.group, resource.plural, request.subresource, request.operation)
+        phases = self._selected.get(key)
+        if phases is None:
+            plugins = [one for one in self.plugins if not isinstance(one, BasePlugin) or one.handles(request)]
+            phases = self._selected[key] = _Phases(
+                [one for one in plugins if getattr(one.mutate, "__func__", None) is not BasePlugin.mutate],
+                [one for one in plugins if getattr(one.validate, "__func__", None) is not BasePlugin.validate],
+            )
+        return phases
 
     def hooks(
         self,

@@ -39,5 +39,7 @@ class ObjectLister:
             return []
         store = registered.store
         await (store.kind.cache.fresh() if fresh else store.kind.cache.ready())
+        if not store.kind.cache.count:
+            return []
         objects = [await store.view.load(item) for item in store.kind.cache.snapshot(namespace)]
         return sorted(objects, key=meta.name)

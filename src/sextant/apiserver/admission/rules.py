@@ -9,7 +9,7 @@ import msgspec
 from sextant.apimachinery import status
 from sextant.apimachinery.admission import AdmissionRule, DeniedError, Review
 from sextant.apimachinery.status import StatusError
-from sextant.apiserver.admission.chain import AdmissionRequest
+from sextant.apiserver.admission.chain import AdmissionRequest, BasePlugin
 from sextant.apiserver.admission.listers import ObjectLister
 from sextant.apiserver.admission.normalization import prune_and_default
 from sextant.apiserver.configfiles import read_section
@@ -22,7 +22,7 @@ from sextant.foundation.registry import Factory
 _log = logging.getLogger("sextant.apiserver.admission")
 
 
-class RulePlugin:
+class RulePlugin(BasePlugin):
     """Runs one admission rule on a copy of the object, so that a validating rule cannot mutate it."""
 
     def __init__(
@@ -39,7 +39,7 @@ class RulePlugin:
         self._state: dict[str, Any] = {}
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        if not self._rule.mutating or not self._matches(request) or not await self._is_needed(request):
+        if not self._rule.mutating or not self.handles(request) or not await self._is_needed(request):
             return
         changed = await self._ask(request)
         if request.new is not None and changed != request.new:
@@ -47,10 +47,10 @@ class RulePlugin:
             request.wants_repetition = True
 
     async def validate(self, request: AdmissionRequest) -> None:
-        if not self._rule.mutating and self._matches(request) and await self._is_needed(request):
+        if not self._rule.mutating and self.handles(request) and await self._is_needed(request):
             await self._ask(request)
 
-    def _matches(self, request: AdmissionRequest) -> bool:
+    def handles(self, request: AdmissionRequest) -> bool:
         parts = self._parts.get(request.registered.group_resource) or self._parts["*"]
         return request.operation in self._rule.operations and ("*" in parts or request.subresource in parts)
 

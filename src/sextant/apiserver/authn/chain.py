@@ -3,11 +3,13 @@
 import hashlib
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import lru_cache
 
 from sextant.apiserver.authn.serviceaccount import CREDENTIAL_ID
 from sextant.apiserver.authn.tokens import TokenAuthenticator, TokenResult, refused
 from sextant.apiserver.request.user import ANONYMOUS, UserInfo
 from sextant.wire.http.messages import Request
+from sextant.wire.identity import TLSIdentity
 from sextant.wire.jws import TokenError, decode_segment
 
 AUTHENTICATED = "system:authenticated"
@@ -81,6 +83,11 @@ def certificate_user(request: Request) -> UserInfo | None:
     identity = request.peer.identity
     if identity is None or not identity.common_name:
         return None
+    return _user_of(identity)
+
+
+@lru_cache(maxsize=256)
+def _user_of(identity: TLSIdentity) -> UserInfo:
     extra = {CREDENTIAL_ID: (f"X509SHA256={hashlib.sha256(identity.der).hexdigest()}",)} if identity.der else {}
     return with_authenticated_group(UserInfo(identity.common_name, groups=identity.organizations, extra=extra))
 

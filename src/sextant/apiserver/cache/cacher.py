@@ -133,6 +133,10 @@ class WatchCache:
     def get(self, key: bytes) -> StoredObject | None:
         return self._objects.get(key)
 
+    @property
+    def count(self) -> int:
+        return len(self._keys)
+
     def snapshot(self, namespace: str = "") -> list[StoredObject]:
         """Return the cached objects in ``namespace`` ("" for all namespaces), in key order."""
         return self.snapshot_below(namespace_prefix(self._prefix, namespace))

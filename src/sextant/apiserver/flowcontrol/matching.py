@@ -8,25 +8,24 @@ from sextant.foundation.jsonio import JSONObject
 
 def matches(schema: JSONObject, user: UserInfo, info: RequestInfo) -> bool:
     key, covers = ("resourceRules", _covers_resource) if info.is_resource else ("nonResourceRules", _covers_path)
-    return any(
-        any(_is_subject(subject, user) for subject in rule.get("subjects") or ())
-        and any(
-            _lists(resource_rule, "verbs", info.verb) and covers(resource_rule, info)
-            for resource_rule in rule.get(key) or ()
-        )
-        for rule in schema["spec"].get("rules") or ()
-    )
+    for rule in schema["spec"].get("rules") or ():
+        for subject in rule.get("subjects") or ():
+            if _is_subject(subject, user):
+                for policy_rule in rule.get(key) or ():
+                    if _lists(policy_rule, "verbs", info.verb) and covers(policy_rule, info):
+                        return True
+                break
+    return False
 
 
 def _is_subject(subject: JSONObject, user: UserInfo) -> bool:
-    match subject:
-        case {"kind": "User", "user": {"name": name}}:
-            return name in {"*", user.name}
-        case {"kind": "Group", "group": {"name": name}}:
-            return name == "*" or name in user.groups
-        case {"kind": "ServiceAccount", "serviceAccount": {"namespace": namespace, "name": name}}:
-            account = split_user_name(user.name)
-            return account is not None and account[0] == namespace and name in {"*", account[1]}
+    kind = subject.get("kind")
+    if kind == "Group" and (group := subject.get("group")):
+        return group.get("name") == "*" or group.get("name") in user.groups
+    if kind == "User" and (named := subject.get("user")):
+        return named.get("name") in ("*", user.name)
+    if kind == "ServiceAccount" and (named := subject.get("serviceAccount")) and (own := split_user_name(user.name)):
+        return named.get("namespace") == own[0] and named.get("name") in ("*", own[1])
     return False
 
 

@@ -66,7 +66,8 @@ def check_preconditions(obj: JSONObject, options: DeleteOptions, resource: Group
 def decide(obj: JSONObject, options: DeleteOptions, group_kind: GroupKind, now: float) -> DeletionDecision:
     """Decide whether a delete request removes ``obj`` now or only marks it as terminating.
 
-    Finalizers or a grace period cause marking, which modifies ``obj`` in place. ``now`` is the Unix time.
+    Finalizers or a grace period cause marking, which sets fields of the metadata and status of ``obj`` in place, and
+    modifies nothing deeper. ``now`` is the Unix time.
     """
     finalizers_changed = _set_propagation_finalizers(obj, options)
     grace = _grace_period(obj, options, group_kind)

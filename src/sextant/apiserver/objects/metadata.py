@@ -3,13 +3,13 @@
 Upstream counterpart: apiserver/pkg/registry/rest (BeforeCreate, BeforeUpdate).
 """
 
-import uuid
 from collections.abc import Callable
 
 import orjson
 
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.gvk import GroupResource
+from sextant.apimachinery.names import new_uid
 from sextant.foundation.jsonio import JSONObject
 
 NAMESPACE_MISMATCH = "the namespace of the provided object does not match the namespace sent on the request"
@@ -40,7 +40,7 @@ def begin_create(obj: JSONObject, *, namespaced: bool, namespace: str, now: floa
         raise status.bad_request("resourceVersion should not be set on objects to be created")
     for name in ("resourceVersion", "selfLink", "deletionTimestamp", "deletionGracePeriodSeconds"):
         metadata.pop(name, None)
-    metadata["uid"] = str(uuid.uuid4())
+    metadata["uid"] = new_uid()
     metadata["creationTimestamp"] = meta.rfc3339(now)
 
 

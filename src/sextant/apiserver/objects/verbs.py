@@ -34,7 +34,7 @@ from sextant.apiserver.objects.contract import (
     WriteOptions,
     WriteResult,
 )
-from sextant.apiserver.persistence.encoded import StoredObject, copy
+from sextant.apiserver.persistence.encoded import StoredObject, copy, named_spec
 from sextant.apiserver.persistence.fencing import Reservation, write_fenced
 from sextant.apiserver.persistence.versionview import VersionView
 from sextant.foundation import tracing
@@ -180,6 +180,11 @@ class GenericStore:
         await self.kind.follow(self.view)
         return _Observation(self, callback, with_old=with_old)
 
+    async def observe_specs(self, callback: Observer) -> Subscription:
+        """Like ``observe``, but objects have only their name, namespace and stored spec, and only those are changes."""
+        await self.kind.cache.fresh()
+        return _SpecObservation(self, callback, with_old=False)
+
     # -------------------------------------------------------------------------------------------------------- creating
     async def create(
         self, obj: JSONObject, *, namespace: str = "", options: WriteOptions = _DEFAULT_WRITE
@@ -262,7 +267,10 @@ class GenericStore:
             old = await self.view.load(found)
             if self.rules.canonicalize is not None and subresource not in {"status", "binding"}:
                 self.rules.canonicalize(old)
-            new = await transform(copy(old))
+                draft = copy(old)
+            else:
+                draft = await self.view.load(found)  # parsing alone is cheaper than copying
+            new = await transform(draft)
             written = await self._replace(found, old, new, subresource, options)
             if written is not None:
                 return written
@@ -412,7 +420,8 @@ class GenericStore:
         old = await self.view.load(found)
         deletion.check_preconditions(old, options, self.rules.group_resource)
         await options.admission.validate(None, old)
-        verdict = deletion.decide(copy(old), options, self.rules.group_kind, self._clock.now())
+        draft = old | {key: dict(old[key]) for key in ("metadata", "status") if isinstance(old.get(key), dict)}
+        verdict = deletion.decide(draft, options, self.rules.group_kind, self._clock.now())
         if verdict.outcome is deletion.DeletionAction.NOTHING:
             return WriteResult(old)
         if verdict.outcome is deletion.DeletionAction.MARK:
@@ -473,6 +482,16 @@ class _Observation:
     def _document(self, stored: StoredObject) -> JSONObject:
         document: JSONObject = orjson.loads(stored.json(self._api_version))
         return document
+
+
+class _SpecObservation(_Observation):
+    def on_change(self, change: WatchCacheEvent) -> None:
+        new = named_spec(change.new.value)
+        if change.type != "MODIFIED" or change.old is None or new != named_spec(change.old.value):
+            self._callback(WatchEvent(change.type, new.document()))
+
+    def _document(self, stored: StoredObject) -> JSONObject:
+        return named_spec(stored.value).document()
 
 
 def _reservations(allocated: Reservation | None, charged: Sequence[Reservation] | None) -> Sequence[Reservation]:

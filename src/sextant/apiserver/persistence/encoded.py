@@ -30,6 +30,22 @@ class _MetadataOnly(msgspec.Struct):
     metadata: msgspec.Raw
 
 
+class _Identity(msgspec.Struct):
+    name: str = ""
+    namespace: str = ""
+
+
+class NamedSpec(msgspec.Struct):
+    """An object's name and namespace, and its spec, which is not parsed."""
+
+    metadata: _Identity
+    spec: msgspec.Raw = msgspec.Raw(b"{}")
+
+    def document(self) -> JSONObject:
+        return {"metadata": msgspec.structs.asdict(self.metadata), "spec": orjson.loads(memoryview(self.spec))}
+
+
+named_spec = msgspec.json.Decoder(NamedSpec).decode
 _METADATA_ONLY = msgspec.json.Decoder(_MetadataOnly)
 _ENVELOPE = msgspec.json.Decoder(_Envelope)
 _NO_LABELS: Mapping[str, str] = {}
@@ -37,9 +53,11 @@ _NO_LABELS: Mapping[str, str] = {}
 
 def encode(obj: JSONObject) -> bytes:
     """Encode an object for storage, without its resourceVersion. Its metadata must have at least one other field."""
-    metadata = {key: value for key, value in obj["metadata"].items() if key not in {"resourceVersion", "selfLink"}}
-    document = {"apiVersion": obj["apiVersion"], "kind": obj["kind"], "metadata": metadata}
-    document.update((key, value) for key, value in obj.items() if key not in document)
+    metadata = dict(obj["metadata"])
+    metadata.pop("resourceVersion", None)
+    metadata.pop("selfLink", None)
+    document = {"apiVersion": obj["apiVersion"], "kind": obj["kind"], "metadata": None, **obj}
+    document["metadata"] = metadata
     # Copied, because orjson's result keeps a buffer of up to 15 times its length, and the store keeps the result.
     return bytes(memoryview(orjson.dumps(document)))
 

@@ -3,7 +3,7 @@
 import re
 import sys
 from collections.abc import Mapping
-from typing import Literal, NamedTuple
+from typing import Literal, NamedTuple, get_args
 
 import msgspec
 
@@ -27,6 +27,7 @@ _TEMPLATES = {
     **dict.fromkeys(("deployments.apps", "statefulsets.apps", "daemonsets.apps"), "spec.template"),
 }
 _Label = Literal["enforce", "enforce-version", "audit", "audit-version", "warn", "warn-version"]
+_LABELS = frozenset(PREFIX + label for label in get_args(_Label))
 
 
 class _Exemptions(Section):
@@ -89,6 +90,10 @@ class PodSecurity(BasePlugin):
             notes[f"{PREFIX}exempt"] = exemption
             return
         labels = meta.labels(await self._live.find("", "namespaces", "", request.namespace) or {})
+        if not self._defaults and _LABELS.isdisjoint(labels):
+            if is_enforced:
+                notes[f"{PREFIX}enforce-policy"] = "privileged:latest"
+            return
         enforce, audit, warn = (self._standard(mode, labels) for mode in ("enforce", "audit", "warn"))
         if f"{PREFIX}enforce" in labels and f"{PREFIX}warn" not in labels and _is_stricter(enforce, warn):
             warn = Standard(enforce.level, warn.version if f"{PREFIX}warn-version" in labels else enforce.version)

@@ -39,6 +39,9 @@ class PolicyDispatcher:
     parameters: ParamResolver
     authorizer: Authorizer
 
+    def has_bindings(self, kind: str) -> bool:
+        return bool(self.configured[f"{kind}admissionpolicybindings"].all())
+
     async def about(
         self, request: AdmissionRequest, kind: str, policies: PolicyCache
     ) -> AsyncIterator[PolicyInvocation]:

@@ -32,7 +32,7 @@ class MutatingPolicies(BasePlugin):
         self._policies = PolicyCache(MUTATION)
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        if is_exempt_from_policies(request) or request.new is None:
+        if not self._dispatcher.has_bindings("mutating") or is_exempt_from_policies(request) or request.new is None:
             return
         reinvocation = ReinvocationContext.of(self.name, request)
         async for invocation in self._dispatcher.about(request, "mutating", self._policies):

@@ -37,7 +37,7 @@ class ValidatingPolicies(BasePlugin):
         self._policies = PolicyCache()
 
     async def validate(self, request: AdmissionRequest) -> None:
-        if is_exempt_from_policies(request):
+        if not self._dispatcher.has_bindings("validating") or is_exempt_from_policies(request):
             return
         refusal: StatusError | None = None
         audited: list[dict[str, Any]] = []

@@ -6,10 +6,10 @@ Every failure becomes a Status; no exception reaches the transport.
 import asyncio
 import contextlib
 import logging
-import uuid
 from collections.abc import Callable
 
 from sextant.apimachinery import status
+from sextant.apimachinery.names import new_uid
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.request.authorization import Authorizer, attributes_of, refusal
 from sextant.apiserver.request.context import ApiHandler, RequestContext
@@ -89,7 +89,7 @@ class HandlerChain:
 
     def _context(self, request: Request) -> RequestContext:
         query = request.query() if request.raw_query else {}
-        audit_id = request.headers.get("audit-id") or str(uuid.uuid4())
+        audit_id = request.headers.get("audit-id") or new_uid()
         info = resolve(request.method, request.path, query)
         return RequestContext(request, info, query, ANONYMOUS, audit_id, self._clock)
 

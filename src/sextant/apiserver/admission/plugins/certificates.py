@@ -21,6 +21,7 @@ class CertificateRequester(BasePlugin):
     """Records the requesting user in a certificate request. Upstream does this in the kind's strategy."""
 
     name = "CertificateRequester"
+    only_for = (PLURAL,)
 
     async def mutate(self, request: AdmissionRequest) -> None:
         if request.operation != CREATE or not request.concerns(GROUP, PLURAL):

@@ -11,6 +11,7 @@ _INGRESS_ANNOTATION = "kubernetes.io/ingress.class"
 
 class DefaultStorageClass(BasePlugin):
     name = "DefaultStorageClass"
+    only_for = ("persistentvolumeclaims",)
 
     def __init__(self, live: ObjectLister) -> None:
         self._live = live
@@ -27,6 +28,7 @@ class DefaultStorageClass(BasePlugin):
 
 class DefaultIngressClass(BasePlugin):
     name = "DefaultIngressClass"
+    only_for = ("ingresses",)
 
     def __init__(self, live: ObjectLister) -> None:
         self._live = live

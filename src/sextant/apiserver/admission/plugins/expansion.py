@@ -12,6 +12,7 @@ _CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 
 class PersistentVolumeClaimResize(BasePlugin):
     name = "PersistentVolumeClaimResize"
+    only_for = ("persistentvolumeclaims",)
 
     def __init__(self, live: ObjectLister) -> None:
         self._live = live

@@ -13,6 +13,7 @@ class TaintNodesByCondition(BasePlugin):
     """Taints a new node as not ready until the node lifecycle controller sees it ready."""
 
     name = "TaintNodesByCondition"
+    only_for = ("nodes",)
 
     async def mutate(self, request: AdmissionRequest) -> None:
         if request.operation != CREATE or not request.concerns("", "nodes"):
@@ -26,6 +27,7 @@ class DefaultTolerationSeconds(BasePlugin):
     """Adds five-minute tolerations of the not-ready and unreachable taints to pods that have none."""
 
     name = "DefaultTolerationSeconds"
+    only_for = ("pods",)
 
     async def mutate(self, request: AdmissionRequest) -> None:
         if request.operation not in {CREATE, UPDATE} or not request.concerns("", "pods"):

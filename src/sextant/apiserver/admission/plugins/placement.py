@@ -18,6 +18,7 @@ class PodTopologyLabels(BasePlugin):
     """Copies the node's zone and region labels to a pod when it is bound."""
 
     name = "PodTopologyLabels"
+    only_for = ("pods", "pods/binding")
 
     def __init__(self, live: ObjectLister) -> None:
         self._live = live
@@ -38,6 +39,7 @@ class PodResizeValidator(BasePlugin):
     """Rejects an in-place pod resize whose requests would not fit on the pod's node even if it ran no other pods."""
 
     name = "PodResizeValidator"
+    only_for = ("pods/resize",)
 
     def __init__(self, live: ObjectLister) -> None:
         self._live = live
@@ -65,6 +67,7 @@ class NodeDeclaredFeatureValidator(BasePlugin):
     """Rejects a resize that needs a feature which the pod's node does not declare."""
 
     name = "NodeDeclaredFeatureValidator"
+    only_for = ("pods/resize",)
 
     def __init__(self, live: ObjectLister) -> None:
         self._live = live

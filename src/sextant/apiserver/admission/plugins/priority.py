@@ -15,6 +15,7 @@ _PODS = GroupResource("", "pods")
 
 class Priority(BasePlugin):
     name = "Priority"
+    only_for = ("pods", _PLURAL)
 
     def __init__(self, live: ObjectLister) -> None:
         self._live = live

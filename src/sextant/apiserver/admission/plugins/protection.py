@@ -13,6 +13,7 @@ _STORAGE_FINALIZERS = {
 
 class StorageObjectInUseProtection(BasePlugin):
     name = "StorageObjectInUseProtection"
+    only_for = tuple(plural for _, plural in _STORAGE_FINALIZERS)
 
     async def mutate(self, request: AdmissionRequest) -> None:
         for (group, resource), finalizer in _STORAGE_FINALIZERS.items():
@@ -21,6 +22,7 @@ class StorageObjectInUseProtection(BasePlugin):
 
 class PodGroupProtection(BasePlugin):
     name = "PodGroupProtection"
+    only_for = ("podgroups",)
 
     async def mutate(self, request: AdmissionRequest) -> None:
         _protect(request, "scheduling.k8s.io", "podgroups", "scheduling.k8s.io/podgroup-protection")

@@ -14,6 +14,7 @@ _UNFOUNDED = "pod rejected: Pod Overhead set without corresponding RuntimeClass 
 
 class RuntimeClass(BasePlugin):
     name = "RuntimeClass"
+    only_for = ("pods",)
 
     def __init__(self, live: ObjectLister) -> None:
         self._live = live
