@@ -186,7 +186,9 @@ def comparable(obj: JSONObject) -> str:
     entries = [entry | {"time": None} for entry in obj["metadata"]["managedFields"]]
     assigned = dict.fromkeys(("uid", "resourceVersion", "creationTimestamp"))
     metadata = obj["metadata"] | assigned | {"managedFields": entries}
-    return orjson.dumps(obj | {"apiVersion": None, "kind": None, "metadata": metadata}, option=orjson.OPT_SORT_KEYS).decode()
+    return orjson.dumps(
+        obj | {"apiVersion": None, "kind": None, "metadata": metadata}, option=orjson.OPT_SORT_KEYS
+    ).decode()
 
 
 async def create(stored: dict[str, list[str]], server: RunningApiServer) -> AsyncIterator[Result]:

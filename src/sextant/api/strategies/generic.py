@@ -73,7 +73,7 @@ class Strategy:
         if self.generation_fields:
             obj.setdefault("metadata", {})["generation"] = 1
         if self.has_status:
-            obj["status"] = copy.deepcopy(self.new_status)
+            obj["status"] = copy.deepcopy(self.new_status) if self.new_status else {}
 
     def migrate_deprecated_fields(self, obj: JSONObject) -> list[str]:  # noqa: ARG002 - kinds that have some override
         """Copy a new object's deprecated fields to their successors, and return the warnings about them."""

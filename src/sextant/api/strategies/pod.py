@@ -79,7 +79,7 @@ class PodStrategy(Strategy):
     def migrate_deprecated_fields(self, obj: JSONObject) -> list[str]:
         """Copy AppArmor annotations to the containers that have no profile."""
         annotations, spec, warnings = meta.annotations(obj), obj.get("spec") or {}, []
-        if not annotations or (spec.get("os") or {}).get("name") == "windows":
+        if not security.has_profile_annotations(annotations) or (spec.get("os") or {}).get("name") == "windows":
             return []
         for container, where in security.every_container(spec, SPEC):
             key = f"{security.APPARMOR_PREFIX}{container.get('name')}"

@@ -85,6 +85,8 @@ def _annotation_warnings(
     annotations: dict[str, str], spec: JSONObject, *, is_template: bool
 ) -> Iterator[tuple[str, str]]:
     yield from _DEPRECATED_ANNOTATIONS.items()
+    if not security.has_profile_annotations(annotations):
+        return
     if security.own_profile(spec, "seccompProfile") is None:
         yield security.SECCOMP_POD, _SECCOMP_TEXT
     default = security.own_profile(spec, "appArmorProfile")

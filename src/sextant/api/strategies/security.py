@@ -222,8 +222,14 @@ def check_profile_annotations(annotations: dict[str, str], spec: JSONObject, pat
                 yield field.invalid(path.key(key), value, f"invalid AppArmor profile name: {quote(value)}")
 
 
+def has_profile_annotations(annotations: dict[str, str]) -> bool:
+    return any(key.startswith((SECCOMP_POD, SECCOMP_PREFIX, APPARMOR_PREFIX)) for key in annotations)
+
+
 def check_profiles_agree(annotations: dict[str, str], spec: JSONObject, path: Path) -> Iterator[FieldError]:
     """Check that the deprecated annotations say the same as the profile fields of the pod spec at ``path``."""
+    if not has_profile_annotations(annotations):
+        return
     pairs = [(SECCOMP_POD, "seccompProfile", own_profile(spec, "seccompProfile"), path)]
     for container, where in every_container(spec, path):
         name = container.get("name")

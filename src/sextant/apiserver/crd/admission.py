@@ -22,7 +22,7 @@ class CustomResourceAdmission(BasePlugin):
         elif (
             request.operation == CREATE
             and not request.subresource
-            and self._custom.is_terminating(request.group_resource.group, request.group_resource.resource)
+            and self._custom.is_terminating(request.registered.resource.group, request.registered.resource.plural)
         ):
             raise _terminating(request)
 

@@ -1,5 +1,6 @@
 """Parsing of query parameters and request bodies into list, write and delete options."""
 
+import dataclasses
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
@@ -8,6 +9,7 @@ from sextant.apimachinery import field, status
 from sextant.apimachinery.gvk import GroupKind
 from sextant.apiserver.admission.chain import AdmissionChain
 from sextant.apiserver.cache.listing import ListOptions
+from sextant.apiserver.handlers.cohorts import Cohort
 from sextant.apiserver.objects.contract import DeleteOptions, WriteOptions
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.request.authorization import Attributes, Decision, attributes_of, refusal
@@ -30,6 +32,7 @@ class HandlerDependencies:
     admission: AdmissionChain
     authorize: Callable[[Attributes], Awaitable[Decision]]
     strict_apply: bool = True
+    creates: Cohort = dataclasses.field(default_factory=Cohort)
 
     async def require_create(self, ctx: RequestContext) -> None:
         """Authorize the ``create`` verb for an update or apply that would create the object.

@@ -1,6 +1,9 @@
 """POST and PUT of whole objects."""
 
+import dataclasses
+
 from sextant.apimachinery import meta, status
+from sextant.apiserver.handlers.cohorts import Cohort, StagedAdmission
 from sextant.apiserver.handlers.options import HandlerDependencies, write_options
 from sextant.apiserver.handlers.read import transformed
 from sextant.apiserver.objects.metadata import check_namespace
@@ -9,16 +12,23 @@ from sextant.apiserver.persistence.encoded import copy
 from sextant.apiserver.request.body import fill_defaults, read_resource
 from sextant.apiserver.request.context import RequestContext
 from sextant.apiserver.request.negotiation import form_of
+from sextant.apiserver.request.user import IN_PROCESS
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Response
 
 
 async def create(ctx: RequestContext, registered: RegisteredResource, environment: HandlerDependencies) -> Response:
-    accepted = form_of(ctx, registered)
-    options = write_options(ctx, registered, environment, "CreateOptions")
-    obj = await read_resource(ctx, registered)
-    fill_defaults(obj, registered)
-    stored = await registered.store.create(obj, namespace=ctx.info.namespace, options=options)
+    # A caller in this process goes alone, so that the order of a simulation's steps does not depend on its load.
+    cohort = Cohort() if ctx.request.peer.address == IN_PROCESS else environment.creates
+    with cohort:
+        await cohort.end_stage()
+        accepted = form_of(ctx, registered)
+        options = write_options(ctx, registered, environment, "CreateOptions")
+        obj = await read_resource(ctx, registered)
+        fill_defaults(obj, registered)
+        await cohort.end_stage()
+        options = dataclasses.replace(options, admission=StagedAdmission(options.admission, cohort))
+        stored = await registered.store.create(obj, namespace=ctx.info.namespace, options=options)
     return transformed(ctx, registered, stored, accepted, 201)
 
 
