@@ -48,6 +48,8 @@ _TYPES: Final = {
 def _int(value: Any) -> int:
     if not isinstance(value, str):
         return value.nanoseconds if isinstance(value, Duration) else to_int(value)
+    if len(value) < 19 and value.isascii() and value.isdigit():
+        return int(value)
     if not _INTEGER.fullmatch(value) or not -(1 << 63) <= (parsed := int(value)) < 1 << 63:
         raise ExprError(f"invalid operation: int({value})")
     return parsed

@@ -219,6 +219,13 @@ class _Parser:
         links: list[Evaluate] = []
         while sign := self._take(".", "?.", "["):
             self._chain()
+            if (
+                sign == "?."
+                and self._next.kind == "name"
+                and self._tokens[self._position + 1].text not in {".", "[", "("}
+            ):
+                value = _optional_field(value, self._name())  # nil has nothing to skip
+                continue
             if sign == "?.":
                 links.append(value)
                 value = _variable(_CHAINED)
@@ -383,6 +390,10 @@ def _negated(value: Evaluate) -> Evaluate:
 
 def _field(value: Evaluate, name: str) -> Evaluate:
     return lambda env: _member(value(env), name)
+
+
+def _optional_field(value: Evaluate, name: str) -> Evaluate:
+    return lambda env: None if (whole := value(env)) is None else _member(whole, name)
 
 
 def _optional(links: list[Evaluate]) -> Evaluate:

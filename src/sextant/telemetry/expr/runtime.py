@@ -49,9 +49,9 @@ def to_int(value: Any) -> int:
 
 def to_string(value: Any) -> str:
     """Format a value like Go's ``%v``."""
+    if type(value) is str or type(value) is int:
+        return str(value)
     match value:
-        case str():
-            return value
         case None:
             return "<nil>"
         case bool():
