@@ -95,8 +95,8 @@ class Container(ParserOperator):
             attributes["log.iostream"] = attributes.pop("stream")
         except ValueError as error:
             raise OperatorError(f"failed to parse time: {error}") from error
-        except KeyError as error:
-            raise OperatorError(f"move: field {error.args[0]} does not exist") from error
+        except KeyError as missing:
+            raise OperatorError(f"move: field {missing.args[0]} does not exist") from missing
         if self._reads_path:
             self._read_path(entry)
         super().finish(entry, now)
