@@ -101,9 +101,9 @@ class HistogramCells:
         return self.of_parts(self.index.size, self.parts())
 
     def replaced(self, cells: NDArray[np.intp], others: "HistogramCells") -> "HistogramCells":
-        """Return the vector with ``others`` in the place of some ``cells``."""
+        """Return the array with ``others`` at the flat indexes ``cells``."""
         index = self.index.copy()
-        index[cells] = np.where(others.index < 0, -1, others.index + sum(map(len, self.tables)))
+        index.flat[cells] = np.where(others.index < 0, -1, others.index + sum(map(len, self.tables)))
         return HistogramCells(index, self.tables + others.tables)
 
     def spread(self, mask: NDArray[np.bool_]) -> "HistogramCells":

@@ -172,6 +172,13 @@ def test_functions_of_single_histograms(seed):
         compare("histogram_" + call.format("last_over_time(m[15s])"), memory)
 
 
+@pytest.mark.parametrize("seed", SEEDS)
+def test_arithmetic_on_histograms(seed):
+    memory = messy(random.Random(seed), histograms)
+    for form in ("{} + {}", "{} - {}", "{} / (time() % 4 - 1)", "1 / (time() % 4 - 1) * {}"):
+        compare(form.format("last_over_time(m[15s])", "first_over_time(m[1m])"), memory)
+
+
 def bucket_quantile(q, bounds, counts):
     """Prometheus' ``BucketQuantile``. It also returns the bounds of the buckets that decreased."""
     if len(bounds) < 2 or bounds[-1] != math.inf:

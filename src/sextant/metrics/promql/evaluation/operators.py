@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 
 from sextant.foundation.go.quoting import quote
+from sextant.metrics.model.histogram_cells import HistogramCells
 from sextant.metrics.promql.histograms.arithmetic import (
     IncompatibleHistogramsError,
     added,
@@ -17,11 +18,12 @@ from sextant.metrics.promql.histograms.arithmetic import (
     subtracted,
 )
 from sextant.metrics.promql.histograms.buckets import without_empty
+from sextant.metrics.promql.histograms.operators import of_tables
 from sextant.metrics.promql.histograms.trimming import trimmed
 from sextant.metrics.promql.syntax.ast import COMPARISONS
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.values.annotations import reconciled_bounds, reset_conflict
-from sextant.metrics.promql.values.frames import Bools, Floats, Objects
+from sextant.metrics.promql.values.frames import Bools, Floats
 from sextant.metrics.promql.values.histogram_cells import Cells, as_objects, has_histogram
 from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 
@@ -66,7 +68,7 @@ class Outcome(NamedTuple):
 
     values: Floats
     kept: Bools
-    histograms: Objects | None
+    histograms: Cells | None
     notes: Mapping[int, Note] = MappingProxyType({})
     """The last annotation of each step."""
     failed: Bools | None = None
@@ -111,10 +113,11 @@ def of_operands(op: str, left: "Operand", right: "Operand") -> Outcome:
     if left.histograms is None and right.histograms is None:
         return outcome
     values, is_kept = np.broadcast_to(outcome.values, present.shape).copy(), outcome.kept.copy()
-    histograms: Objects = np.full(values.shape, None, dtype=object)
+    histograms = of_tables(op, (left.values, left.histograms), (right.values, right.histograms), present)
+    others: dict[int, Histogram] = {}
     last_notes: dict[int, Note] = {}
     failed = np.zeros(is_kept.shape, dtype=np.bool_)
-    cells = present if op in TRIMS else present & (left.is_histogram | right.is_histogram)
+    cells = present if op in TRIMS else present & (left.is_histogram | right.is_histogram) & (histograms.index < 0)
     for (row, column), *samples in zip(
         np.argwhere(cells).tolist(), left.samples(cells), right.samples(cells), strict=True
     ):
@@ -124,9 +127,11 @@ def of_operands(op: str, left: "Operand", right: "Operand") -> Outcome:
             failed[row, column] = result is None
         is_kept[row, column] = result is not None
         if isinstance(result, Histogram):
-            histograms[row, column] = result
+            others[row * values.shape[1] + column] = result
         elif result is not None:
             values[row, column] = result
+    if others:
+        histograms = histograms.replaced(np.array(list(others)), HistogramCells.of(list(others.values())))
     return Outcome(values, is_kept, histograms, last_notes, failed)
 
 
