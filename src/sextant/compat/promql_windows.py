@@ -1,7 +1,7 @@
 """Earlier releases' special cases of PromQL's range functions, in terms of the general ones."""
 
-from collections.abc import Iterator
-from typing import Final, NamedTuple
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final, NamedTuple, cast
 
 import numpy as np
 
@@ -18,7 +18,9 @@ from sextant.metrics.promql.values.annotations import Annotations
 from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints
 from sextant.metrics.promql.values.grouping import Groups
 from sextant.metrics.promql.values.samples import read
-from sextant.prometheus.model.histogram import CounterResetHint
+from sextant.metrics.tsdb.head.column_block import ColumnBlock
+from sextant.metrics.tsdb.head.histogram_tables import HistogramTables, SeriesTable
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 
 RATES: Final = frozenset(("rate", "increase", "irate"))
 MAX_STEPS: Final = 2500
@@ -74,3 +76,20 @@ def irregular_rows(table: HistogramTable) -> Bools:
 
 def totals_only(table: HistogramTable, series_starts: Ints) -> HistogramTable:
     return only_totals(cells_of(table), series_starts).tables[0]
+
+
+def series_table(self: HistogramTables, series: int, by_position: Mapping[int, Histogram]) -> SeriesTable:
+    return _united(self.by_schema(series, by_position))
+
+
+def histogram_table(self: ColumnBlock, column: int) -> SeriesTable | None:
+    return _united(tables) if (tables := self.histogram_tables(column)) else None
+
+
+def _united(tables: Sequence[SeriesTable]) -> SeriesTable:
+    """Return all histograms of a series. They have no table if their bucket schemas differ."""
+    if len(tables) == 1:
+        return tables[0]
+    pairs = sorted(pair for table in tables for pair in zip(table.positions.tolist(), table.histograms, strict=True))
+    positions, histograms = zip(*pairs, strict=True)
+    return SeriesTable(np.array(positions), list(histograms), cast("HistogramTable", None))

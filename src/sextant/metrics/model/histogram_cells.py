@@ -38,20 +38,19 @@ class HistogramCells:
         by_schema: dict[BucketSchema, list[Part]] = {}
         for part in parts:
             by_schema.setdefault(part[1].schema, []).append(part)
-        index = np.full(count, -1)
-        if by_schema:
-            cells = np.concatenate([cells for alike in by_schema.values() for cells, _ in alike])
-            index[cells] = np.arange(len(cells))
-        return cls(index, tuple(concatenated([table for _, table in alike]) for alike in by_schema.values()))
+        index, first_row, tables = np.full(count, -1), 0, []
+        for alike in by_schema.values():
+            for cells, _ in alike:
+                index[cells] = np.arange(first_row, first_row + len(cells))
+                first_row += len(cells)
+            tables.append(concatenated([table for _, table in alike]))
+        return cls(index, tuple(tables))
 
     def __getitem__(self, key: Any) -> "HistogramCells":
         return HistogramCells(self.index[key], self.tables)
 
     def __len__(self) -> int:
         return len(self.index)
-
-    def take(self, rows: slice | NDArray[np.intp]) -> "HistogramCells":
-        return self[rows]
 
     @property
     def size(self) -> int:
@@ -68,6 +67,8 @@ class HistogramCells:
 
     def locations(self) -> tuple[NDArray[np.intp], NDArray[np.intp]]:
         """Return the index of each cell's table, or -1, and the row in that table."""
+        if len(self.tables) == 1:
+            return np.minimum(self.index, 0), self.index
         starts = np.array([0, *accumulate(map(len, self.tables))])
         tables = starts.searchsorted(self.index, side="right") - 1
         return tables, self.index - starts[tables]
@@ -130,28 +131,3 @@ HistogramRows: TypeAlias = HistogramTable | HistogramCells
 
 def cells_of(rows: HistogramRows) -> HistogramCells:
     return rows if isinstance(rows, HistogramCells) else HistogramCells(np.arange(len(rows)), (rows,))
-
-
-def tables_of(rows: HistogramRows) -> tuple[HistogramTable, ...]:
-    return rows.tables if isinstance(rows, HistogramCells) else (rows,)
-
-
-def rows_of_histograms(histograms: Sequence[Histogram]) -> HistogramRows:
-    is_alike = len(set(map(BucketSchema.of, histograms))) == 1
-    return HistogramTable.of(histograms) if is_alike else HistogramCells.of(histograms)
-
-
-def chained(sequences: Sequence[HistogramRows]) -> HistogramRows:
-    """Concatenate one or more sequences of histograms. The result has one table for each bucket schema."""
-    tables = [rows for rows in sequences if isinstance(rows, HistogramTable)]
-    if len(tables) == len(sequences) and len({table.schema for table in tables}) == 1:
-        return concatenated(tables)
-    parts: list[Part] = []
-    count = 0
-    for rows in sequences:
-        if isinstance(rows, HistogramTable):
-            parts.append((np.arange(count, count + len(rows)), rows))
-        else:
-            parts += [(cells + count, table) for cells, table in rows.parts()]
-        count += len(rows)
-    return HistogramCells.of_parts(count, parts)

@@ -1,5 +1,6 @@
 """Native histograms in columnar form: a matrix with a row per histogram and a column per bucket."""
 
+from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import repeat
@@ -48,6 +49,13 @@ class HistogramTable:
         """Convert one or more histograms that have the same bucket schema."""
         positive = tuple(sorted(set().union(*(histogram.positive for histogram in histograms))))
         negative = tuple(sorted(set().union(*(histogram.negative for histogram in histograms))))
+        return cls.with_buckets(histograms, positive, negative)
+
+    @classmethod
+    def with_buckets(
+        cls, histograms: Sequence[Histogram], positive: tuple[int, ...], negative: tuple[int, ...]
+    ) -> "HistogramTable":
+        """Convert as ``of`` does, to columns for the given bucket indexes, which include those of the histograms."""
         zeros = repeat(0.0)
         numbers: list[float] = []
         for histogram in histograms:
@@ -70,7 +78,8 @@ class HistogramTable:
         return self.schema.schema == CUSTOM_BUCKETS
 
     def take(self, rows: slice | NDArray[np.intp]) -> "HistogramTable":
-        return self.holding(self.numbers[rows], self.hints[rows])
+        numbers = self.numbers[rows] if isinstance(rows, slice) else self.numbers.take(rows, axis=0)
+        return HistogramTable(self.schema, self.positive, self.negative, numbers, self.hints[rows])
 
     def holding(self, numbers: NDArray[np.float64], hints: NDArray[np.uint8]) -> "HistogramTable":
         """Return a table of other histograms that have the same columns."""
@@ -118,15 +127,25 @@ def widened(tables: Sequence[HistogramTable], positive: tuple[int, ...], negativ
     if all(table.numbers.shape[1] == width for table in tables):
         numbers = np.concatenate([table.numbers for table in tables])
         return HistogramTable(tables[0].schema, positive, negative, numbers, hints)
-    above = {index: column for column, index in enumerate(positive, FIRST_BUCKET)}
-    below = {index: column for column, index in enumerate(negative, FIRST_BUCKET + len(positive))}
     numbers, first = np.zeros((len(hints), width)), 0
-    columns_of: dict[tuple[tuple[int, ...], ...], slice | NDArray[np.intp]] = {(positive, negative): slice(None)}
     for table in tables:
-        if (columns := columns_of.get((table.positive, table.negative))) is None:
-            columns = columns_of[table.positive, table.negative] = np.array(
-                [*range(FIRST_BUCKET), *map(above.__getitem__, table.positive), *map(below.__getitem__, table.negative)]
-            )
-        numbers[first : first + len(table), columns] = table.numbers
-        first += len(table)
+        source, middle = table.numbers, FIRST_BUCKET + len(table.positive)
+        rows = numbers[first : first + len(source)]
+        first += len(source)
+        if source.shape[1] == width:
+            rows[:] = source
+            continue
+        rows[:, :FIRST_BUCKET] = source[:, :FIRST_BUCKET]
+        if table.positive:
+            rows[:, _columns(table.positive, positive, FIRST_BUCKET)] = source[:, FIRST_BUCKET:middle]
+        if table.negative:
+            rows[:, _columns(table.negative, negative, FIRST_BUCKET + len(positive))] = source[:, middle:]
     return HistogramTable(tables[0].schema, positive, negative, numbers, hints)
+
+
+def _columns(some: tuple[int, ...], buckets: tuple[int, ...], first_column: int) -> slice | NDArray[np.intp]:
+    """Return the columns of ``some`` of the ``buckets``, which begin at ``first_column``."""
+    start = bisect_left(buckets, some[0])
+    if buckets[start + len(some) - 1] == some[-1]:
+        return slice(first_column + start, first_column + start + len(some))
+    return np.fromiter(buckets, np.int64).searchsorted(np.fromiter(some, np.int64)) + first_column

@@ -7,7 +7,7 @@ from typing import Final
 import numpy as np
 
 from sextant.metrics.model.arrays import ranges
-from sextant.metrics.model.histogram_cells import HistogramCells, Part, cells_of, chained
+from sextant.metrics.model.histogram_cells import HistogramCells, Part, cells_of
 from sextant.metrics.model.histogram_table import FIRST_BUCKET, HistogramTable
 from sextant.metrics.promql.columns.histogram_sums import histogram_sums
 from sextant.metrics.promql.columns.rates import extrapolation_factors
@@ -84,12 +84,13 @@ class HistogramWindows:
     def total(self, *, is_mean: bool) -> Frame:
         counts = self._last + 1 - self._first
         size = max(_TERMS_AT_ONCE // int(counts.max(initial=1)), 1)
-        sums = []
+        parts: list[Part] = []
         for start in range(0, len(counts), size):
             firsts, sizes = self._first[start : start + size], counts[start : start + size]
             terms = self._samples[ranges(firsts, sizes)]
-            sums.append(histogram_sums(terms, sizes, self._notes, self._span, is_mean=is_mean))
-        return self._frame(cells_of(chained(sums)))
+            sums = histogram_sums(terms, sizes, self._notes, self._span, is_mean=is_mean)
+            parts += [(cells + start, table) for cells, table in sums.parts()]
+        return self._frame(HistogramCells.of_parts(len(counts), parts))
 
     def resets(self) -> Frame:
         return self._counted(vectors.resets(self._samples, self._series_starts))
@@ -123,6 +124,8 @@ class HistogramWindows:
             np.minimum(lowest, schema, out=lowest, where=is_used)
             np.maximum(highest, schema, out=highest, where=is_used)
         is_changed = (lowest != own) | ((own == CUSTOM_BUCKETS) & (highest != own))
+        if not np.count_nonzero(is_changed):
+            return lasts
         parts: list[Part] = [
             (cells, with_schema(table, schema))
             for schema in set(lowest[is_changed].tolist()) - {CUSTOM_BUCKETS}
@@ -145,8 +148,14 @@ class HistogramWindows:
                 self._notes.warn(text(metric), self._span)
 
     def _gauges(self, operation: np.ufunc, change: HistogramCells, factors: Floats) -> Frame:
-        factors = np.broadcast_to(factors, self._present.shape)[self._present]
-        return self._frame(vectors.scaled(operation, change, factors, is_gauge=True))
+        """Scale ``change``, whose tables nothing else uses, in place."""
+        by_row = np.ones(sum(map(len, change.tables)) + 1)  # the last is for the empty cells
+        by_row[change.index] = (factors * self._present)[self._present]
+        for table in change.tables:
+            operation(table.numbers, by_row[: len(table), np.newaxis], out=table.numbers)
+            table.hints.fill(CounterResetHint.GAUGE)
+            by_row = by_row[len(table) :]
+        return self._frame(change)
 
     def _frame(self, results: HistogramCells) -> Frame:
         self._warn(mixed_schemas, results.index < 0)

@@ -33,7 +33,7 @@ from sextant.metrics.promql.evaluation.selectors import (
     smoothed_samples,
 )
 from sextant.metrics.promql.evaluation.tiles import Windows, evaluate_in_tiles
-from sextant.metrics.promql.histograms.arithmetic import scaled
+from sextant.metrics.promql.histograms.vectors import scaled
 from sextant.metrics.promql.syntax.ast import (
     Aggregation,
     Binary,
@@ -58,12 +58,12 @@ from sextant.metrics.promql.values.frames import (
     Grid,
     Ints,
     empty_frame,
-    histograms_of,
     merged,
     nameless,
     stacked,
     without_names,
 )
+from sextant.metrics.promql.values.histogram_cells import as_columns
 from sextant.metrics.promql.values.label_cache import reusable
 from sextant.metrics.promql.values.samples import Samples, from_frame
 from sextant.metrics.promql.values.source import Reader
@@ -231,9 +231,8 @@ class Evaluator:
             return -value
         histograms = None
         if value.histograms is not None:
-            histograms = histograms_of(value).copy()
-            for row, column in np.argwhere(value.is_histogram).tolist():
-                histograms[row, column] = scaled(histograms[row, column], -1.0)
+            cells = as_columns(value.histograms[value.present])
+            histograms = scaled(np.multiply, cells, np.full(len(cells), -1.0)).spread(value.present)
         return self._without_name(Frame(value.labels, -value.values, value.present, histograms, value.drops_name))
 
     def _without_name(self, frame: Frame) -> Frame:

@@ -135,7 +135,8 @@ def _of_floats(name: str, block: Block, windows: Range, notes: Annotations) -> F
     """Apply a vectorized function to a few series at a time, so that intermediate arrays fit the CPU cache."""
     shape = (len(block.labels), len(windows.moments))
     values, present = np.empty(shape), np.empty(shape, dtype=np.bool_)
-    batch_size = max(_BATCH_VALUES // max(shape[1], block.values.shape[1]), 1)
+    samples_at_once = 1 if name == "double_exponential_smoothing" else block.values.shape[1]
+    batch_size = max(_BATCH_VALUES // max(shape[1], samples_at_once), 1)
     for start in range(0, shape[0], batch_size):
         batch = slice(start, start + batch_size)
         columns = _columns(block if shape[0] <= batch_size else part_of(block, batch), windows)

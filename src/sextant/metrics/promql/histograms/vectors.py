@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 from sextant.metrics.model.histogram_cells import HistogramCells, Part
 from sextant.metrics.model.histogram_table import COUNT, FIRST_BUCKET, SUM, ZERO_COUNT, HistogramTable
-from sextant.metrics.promql.histograms.layouts import aligned, same_columns, with_wider_zero
+from sextant.metrics.promql.histograms.layouts import aligned, outside_zero, same_columns, with_wider_zero
 from sextant.prometheus.model.histogram import CounterResetHint
 
 
@@ -64,14 +64,14 @@ def accumulated(start: HistogramCells, terms: HistogramCells, firsts: NDArray[np
         totals, was_reconciled = combined(np.add, totals, terms[positions])
         is_reconciled[pending] |= was_reconciled
         goes_on = positions + 1 < ends[pending]
+        if not np.count_nonzero(goes_on) and len(pending) == len(affected):
+            return Sums(start.replaced(affected, totals), is_reconciled)
         finished += [(pending[cells], table) for cells, table in totals.by_table(~goes_on)]
         pending, totals, positions = pending[goes_on], totals[goes_on], positions[goes_on] + 1
     return Sums(start.replaced(affected, HistogramCells.of_parts(len(start), finished)[affected]), is_reconciled)
 
 
-def scaled(
-    operation: np.ufunc, histograms: HistogramCells, factors: NDArray[np.float64], *, is_gauge: bool = False
-) -> HistogramCells:
+def scaled(operation: np.ufunc, histograms: HistogramCells, factors: NDArray[np.float64]) -> HistogramCells:
     """Apply ``np.multiply`` or ``np.divide`` to a vector and numbers. Division by zero removes all buckets."""
     parts: list[Part] = []
     for cells, table in histograms.parts():
@@ -80,7 +80,7 @@ def scaled(
         if np.count_nonzero(operation(0.0, own)):  # NaN, but absent buckets stay absent
             is_removed = (table.numbers[:, FIRST_BUCKET:] == 0) | (own == 0)[:, np.newaxis]
             numbers[:, FIRST_BUCKET:][is_removed] = 0.0
-        hints = np.where((own < 0) | is_gauge, CounterResetHint.GAUGE.value, table.hints)
+        hints = np.where(own < 0, CounterResetHint.GAUGE.value, table.hints)
         parts.append((cells, table.holding(numbers, hints)))
     return HistogramCells.of_parts(len(histograms), parts)
 
@@ -97,6 +97,8 @@ def resets(histograms: HistogramCells, series_starts: NDArray[np.intp]) -> NDArr
 
 
 def _is_reset(current: HistogramTable, previous: HistogramTable) -> NDArray[np.bool_]:
+    if current.schema == previous.schema:
+        return _is_lower(*same_columns(current, outside_zero(previous)))
     is_reset = np.ones(len(current), np.bool_)
     schema, threshold, _ = current.schema
     if schema > previous.schema.schema or threshold < previous.schema.zero_threshold:
@@ -104,10 +106,14 @@ def _is_reset(current: HistogramTable, previous: HistogramTable) -> NDArray[np.b
     for rows, wider in with_wider_zero(previous, threshold):
         if wider.schema.zero_threshold == threshold:
             for cells, after, before in aligned(rows, current.take(rows), wider):
-                is_lower = after.numbers < before.numbers
-                is_lower[:, SUM] = False
-                is_reset[cells] = is_lower.any(axis=1)
+                is_reset[cells] = _is_lower(after, before)
     return is_reset
+
+
+def _is_lower(current: HistogramTable, previous: HistogramTable) -> NDArray[np.bool_]:
+    is_lower = current.numbers < previous.numbers
+    is_lower[:, SUM] = False
+    return np.asarray(is_lower.any(axis=1))
 
 
 def are_same(left: HistogramCells, right: HistogramCells) -> NDArray[np.bool_]:

@@ -8,7 +8,7 @@ from typing import Final
 import numpy as np
 
 from sextant.metrics.model.arrays import counts_without
-from sextant.metrics.model.histogram_cells import HistogramCells, HistogramRows, cells_of, rows_of_histograms
+from sextant.metrics.model.histogram_cells import HistogramCells, HistogramRows, cells_of
 from sextant.metrics.model.samples import RaggedGroup, SeriesGroup, is_absent, is_stale
 from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints, drops_of
 from sextant.metrics.promql.values.histogram_cells import as_columns
@@ -18,6 +18,8 @@ from sextant.prometheus.model.labels import Labels
 
 _FREE_PADDING: Final = 4096
 """The number of padding cells that cost less than evaluating one more block."""
+_HISTOGRAMS_AT_ONCE: Final = 512
+"""About how many histogram objects share a table, which has a column for each bucket of any of them."""
 NEVER: Final = np.iinfo(np.int64).max
 """The padding timestamp after the last sample of a row."""
 
@@ -140,23 +142,25 @@ def series_of(block: Block) -> list[MixedSeries]:
 
 def histogram_blocks(all_series: Sequence[MixedSeries]) -> tuple[list[Block], list[MixedSeries]]:
     """Pack the series that have only histograms, and no start timestamps, into blocks. Also return the others."""
-    packed: list[MixedSeries] = []
+    batches: dict[int, list[MixedSeries]] = {}
     others: list[MixedSeries] = []
-    histograms: list[Histogram] = []
+    count = 0
     for series in all_series:
-        own = [value for value in series.values if isinstance(value, Histogram)]
-        if len(own) < len(series.values) or any(series.start_times):
+        if any(series.start_times) or not all(isinstance(value, Histogram) for value in series.values):
             others.append(series)
         else:
-            packed.append(series)
-            histograms += own
-    if not packed:
-        return [], others
-    table, counts = rows_of_histograms(histograms), np.array([len(series.times) for series in packed])
+            batches.setdefault(count // _HISTOGRAMS_AT_ONCE, []).append(series)
+            count += len(series.times)
+    return [block for batch in batches.values() for block in _histogram_batch(batch)], others
+
+
+def _histogram_batch(packed: list[MixedSeries]) -> list[Block]:
+    histograms = [value for series in packed for value in series.values if isinstance(value, Histogram)]
+    table, counts = HistogramCells.of(histograms), np.array([len(series.times) for series in packed])
     times, rows = np.concatenate([series.times for series in packed]), np.arange(len(table), dtype=np.float64)
     drops = np.array([series.drops_name for series in packed])
     blocks = _by_length([series.labels for series in packed], counts, times, rows, drops)
-    return [replace(block, table=table) for block in blocks], others
+    return [replace(block, table=table) for block in blocks]
 
 
 @dataclass(slots=True)

@@ -6,11 +6,17 @@ from typing import Final, TypeAlias
 import numpy as np
 
 from sextant.metrics.model.arrays import run_lengths, run_starts
-from sextant.metrics.model.histogram_cells import HistogramCells, HistogramRows, cells_of, chained, tables_of
-from sextant.metrics.model.histogram_table import FIRST_BUCKET, SUM, BucketSchema, united_buckets
-from sextant.metrics.model.samples import is_stale
+from sextant.metrics.model.histogram_cells import HistogramCells, HistogramRows, Part
+from sextant.metrics.model.histogram_table import (
+    FIRST_BUCKET,
+    SUM,
+    BucketSchema,
+    concatenated,
+    united_buckets,
+)
+from sextant.metrics.model.samples import STALE, is_stale
 from sextant.metrics.tsdb.core.ragged import Numbers, Ragged
-from sextant.metrics.tsdb.core.series_set import HistogramFragment
+from sextant.metrics.tsdb.core.series_set import HistogramFragment, Times
 from sextant.prometheus.model.histogram import CounterResetHint
 
 Fragments: TypeAlias = dict[int, list[HistogramFragment]]
@@ -26,21 +32,16 @@ def histogram_groups(histograms: Fragments, floats: Ragged, skipped: set[int]) -
     Also return the IDs of the series left out for having other floats, or two samples for a timestamp.
     """
     wanted = histograms.keys() - skipped
-    irregular = wanted.intersection(np.unique(floats.numbers.repeat(floats.counts)[~is_stale(floats.values)]).tolist())
-    by_schema: dict[BucketSchema, list[int]] = {}
-    for series_id in sorted(wanted - irregular):
-        by_schema.setdefault(tables_of(histograms[series_id][0].table)[0].schema, []).append(series_id)
-    parts = (part for series_ids in by_schema.values() for part in _with_similar_buckets(series_ids, histograms))
-    groups = [_group(part, histograms, floats) for part in parts]
+    series_ids = sorted(wanted.difference(floats.numbers.repeat(floats.counts)[~is_stale(floats.values)].tolist()))
+    groups = [_group(part, histograms, floats) for part in _with_similar_buckets(series_ids, histograms) if part]
     return groups, sorted(wanted.difference(*(group.numbers.tolist() for group in groups)))
 
 
 def _with_similar_buckets(series_ids: list[int], histograms: Fragments) -> Iterator[list[int]]:
     """Divide series into parts whose common table would not consist mostly of empty buckets."""
-    fragments = [fragment for series_id in series_ids for fragment in histograms[series_id]]
-    buckets = united_buckets([table for fragment in fragments for table in tables_of(fragment.table)])
-    united_size = sum(len(fragment.times) for fragment in fragments) * (FIRST_BUCKET + sum(map(len, buckets)))
-    if len(series_ids) == 1 or united_size <= _MAX_WIDENING * sum(fragment.table.size for fragment in fragments):
+    tables = [fragment.table for series_id in series_ids for fragment in histograms[series_id]]
+    united_size = sum(map(len, tables)) * (FIRST_BUCKET + sum(map(len, united_buckets(tables))))
+    if len(series_ids) == 1 or united_size <= _MAX_WIDENING * sum(table.size for table in tables):
         yield series_ids
     else:
         yield from _with_similar_buckets(series_ids[: len(series_ids) // 2], histograms)
@@ -49,43 +50,55 @@ def _with_similar_buckets(series_ids: list[int], histograms: Fragments) -> Itera
 
 def _group(series_ids: list[int], histograms: Fragments, floats: Ragged) -> Ragged:
     """Merge the fragments and stale markers of each series, leaving out the series that repeat a timestamp."""
-    fragments = [fragment for series_id in series_ids for fragment in histograms[series_id]]
-    owners = np.array([series_id for series_id in series_ids for _ in histograms[series_id]])
-    owners = owners.repeat([len(fragment.times) for fragment in fragments])
-    table = chained([fragment.table for fragment in fragments])
-    times, values = np.concatenate([fragment.times for fragment in fragments]), np.arange(len(table), dtype=np.float64)
+    by_schema: dict[BucketSchema, list[tuple[int, HistogramFragment]]] = {}
+    for series_id in series_ids:
+        for fragment in histograms[series_id]:
+            by_schema.setdefault(fragment.table.schema, []).append((series_id, fragment))
+    tables = [concatenated([fragment.table for _, fragment in alike]) for alike in by_schema.values()]
+    all_times = [fragment.times for alike in by_schema.values() for _, fragment in alike]
+    owners = np.array([series_id for alike in by_schema.values() for series_id, _ in alike])
+    owners, times = owners.repeat(list(map(len, all_times))), np.concatenate(all_times)
+    count = len(times)
     if len(floats.numbers):
         is_marker = np.isin(floats.numbers, series_ids).repeat(floats.counts)
         owners = np.concatenate((owners, floats.numbers.repeat(floats.counts)[is_marker]))
         times = np.concatenate((times, floats.times[is_marker]))
-        values = np.concatenate((values, floats.values[is_marker]))
-    if len(times) > len(table) or np.count_nonzero((times[1:] <= times[:-1]) & (owners[1:] == owners[:-1])):
+    order = _in_order(owners, times)
+    owners, is_histogram = owners[order], order < count
+    rows, starts = order[is_histogram], run_starts(owners)
+    values = np.where(is_histogram, is_histogram.cumsum() - 1.0, STALE)
+    table = _rechecked(HistogramCells(rows, tuple(tables)), run_starts(owners[is_histogram]))
+    return Ragged(owners[starts], run_lengths(starts, len(owners)), times[order], values, table)
+
+
+def _in_order(owners: Numbers, times: Times) -> Numbers:
+    """Return the indexes of samples by series and time, without the series that repeat a timestamp."""
+    order = owners.argsort(kind="stable")
+    sorted_owners, own_times = owners[order], times[order]
+    is_same_series = sorted_owners[1:] == sorted_owners[:-1]
+    if np.count_nonzero(is_same_series & (own_times[1:] <= own_times[:-1])):
         order = np.lexsort((times, owners))
-        is_repeated = (np.diff(times[order]) == 0) & (np.diff(owners[order]) == 0)
-        if np.count_nonzero(is_repeated):
-            order = order[np.isin(owners[order], owners[order[1:][is_repeated]], invert=True)]
-        owners, times, values, is_histogram = owners[order], times[order], values[order], order < len(table)
-        table = table.take(order[is_histogram])
-        values[is_histogram] = np.arange(len(table))
-    starts = run_starts(owners)
-    table = _rechecked(table, run_starts(owners[~np.isnan(values)]))
-    return Ragged(owners[starts], run_lengths(starts, len(owners)), times, values, table)
+        if len(repeated := sorted_owners[1:][is_same_series & (np.diff(times[order]) == 0)]):
+            return order[np.isin(sorted_owners, repeated, invert=True)]
+    return order
 
 
-def _rechecked(histograms: HistogramRows, series_starts: Numbers) -> HistogramRows:
+def _rechecked(histograms: HistogramCells, series_starts: Numbers) -> HistogramRows:
     """Clear the "no reset" hints that do not hold for a histogram's predecessor, as ``rechecked`` does."""
-    parts = []
     is_start = np.zeros(len(histograms), np.bool_)
     is_start[series_starts] = True
-    for rows, table in cells_of(histograms).parts():
-        if np.count_nonzero(rows[1:] < rows[:-1]):
-            rows, table = np.sort(rows), table.take(rows.argsort())  # noqa: PLW2901 - the same, in time order
+    parts: list[Part] = []
+    table_numbers, all_rows = histograms.locations()
+    for number, whole in enumerate(histograms.tables):
+        cells = (table_numbers == number).nonzero()[0]
+        rows = all_rows[cells]
+        table = whole.take(rows) if len(rows) < len(whole) or np.count_nonzero(rows[1:] < rows[:-1]) else whole
         is_lower = table.numbers[1:] < table.numbers[:-1]
         is_lower[:, SUM] = False
         is_wrong = np.ones(len(table), np.bool_)
-        is_wrong[1:] = (table.hints[:-1] == CounterResetHint.GAUGE.value) | (rows[1:] != rows[:-1] + 1)
-        is_wrong[np.flatnonzero(is_lower) // is_lower.shape[1] + 1] = True
-        is_wrong &= (table.hints == CounterResetHint.NO_RESET.value) & ~is_start[rows]
+        is_wrong[1:] = (table.hints[:-1] == CounterResetHint.GAUGE.value) | (cells[1:] != cells[:-1] + 1)
+        is_wrong[1:][is_lower.ravel().nonzero()[0] // is_lower.shape[1]] = True
+        is_wrong &= (table.hints == CounterResetHint.NO_RESET.value) & ~is_start[cells]
         hints = np.where(is_wrong, CounterResetHint.UNKNOWN.value, table.hints)
-        parts.append((rows, table.holding(table.numbers, hints)))
+        parts.append((cells, table.holding(table.numbers, hints)))
     return parts[0][1] if len(parts) == 1 else HistogramCells.of_parts(len(histograms), parts)

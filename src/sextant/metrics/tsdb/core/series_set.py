@@ -6,7 +6,7 @@ from typing import Any, NamedTuple, Protocol
 import numpy as np
 from numpy.typing import NDArray
 
-from sextant.metrics.model.histogram_cells import HistogramRows
+from sextant.metrics.model.histogram_table import HistogramTable
 from sextant.metrics.tsdb.core.cache import GenerationalCache
 from sextant.metrics.tsdb.core.shapes import Ids, Refs
 from sextant.metrics.tsdb.core.symbols import SymbolTable
@@ -51,7 +51,7 @@ class HistogramFragment(NamedTuple):
     """Native histograms of one series in time order, at least one, with their timestamps."""
 
     times: Times
-    table: HistogramRows
+    table: HistogramTable
 
 
 class BufferedSamples(NamedTuple):

@@ -124,10 +124,10 @@ class ColumnBlock:
     def has_histograms(self, columns: NDArray[np.intp]) -> bool:
         return bool(self._histograms) and not self._histograms.keys().isdisjoint(columns.tolist())
 
-    def histogram_table(self, column: int) -> SeriesTable | None:
-        """Return the native histograms of a series, with their row indexes, or None if it has none."""
+    def histogram_tables(self, column: int) -> Sequence[SeriesTable]:
+        """Return the native histograms of a series, with their row indexes."""
         by_row = self._histograms.get(column)
-        return self._tables.of(column, by_row) if by_row else None
+        return self._tables.by_schema(column, by_row) if by_row else ()
 
     def read(self, columns: NDArray[np.intp], first: int, last: int) -> tuple[Values, Histograms]:
         """Read the series at ``columns``, from row ``first`` up to but excluding ``last``.
@@ -192,8 +192,7 @@ class HeadColumnReader:
 
     def histograms(self, members: slice, first: int, times: Times) -> Iterator[tuple[int, HistogramFragment]]:
         for member, column in enumerate(self.columns[members].tolist(), members.start):
-            if (series_table := self.column_block.histogram_table(column)) is None:
-                continue
-            rows = slice(*series_table.positions.searchsorted((first, first + len(times))).tolist())
-            if rows.start < rows.stop:
-                yield member, series_table.fragment(rows, times[series_table.positions[rows] - first])
+            for table in self.column_block.histogram_tables(column):
+                if rows := table.rows(first, first + len(times)):
+                    is_gapless = rows.stop - rows.start == len(times)
+                    yield member, table.fragment(rows, times if is_gapless else times[table.positions[rows] - first])

@@ -179,12 +179,9 @@ class SampleBuffer:
         """Yield the native histograms of the series ``refs`` in the time range, as ``ColumnReader.histograms`` does."""
         for member, ref in enumerate(refs.tolist()) if self._by_series else ():
             if by_time := self._by_series.get(ref):
-                series_table = self._tables.of(ref, by_time)
-                rows = slice(
-                    series_table.positions.searchsorted(start), series_table.positions.searchsorted(end, side="right")
-                )
-                if rows.start < rows.stop:
-                    yield member, series_table.fragment(rows, series_table.positions[rows])
+                for table in self._tables.by_schema(ref, by_time):
+                    if rows := table.rows(start, end + 1):
+                        yield member, table.fragment(rows, table.positions[rows])
 
     def pieces(self, wanted: Refs, start: int, end: int) -> Iterator[Piece]:
         yield from pieces_of(self.of(wanted, start, end), wanted, self._histograms)
