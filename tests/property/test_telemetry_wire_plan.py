@@ -30,7 +30,7 @@ from sextant.telemetry.wireplan.views import PayloadView
 from sextant.testing.telemetry import Sink, counted, settings_for
 from sextant.testing.telemetry_data import SinkOutlets, configured, items, payload, processor
 from tests.support.effort import scaled
-from tests.support.otlp_fuzz import KEYS, Requests, canonical, damaged, random_processor
+from tests.support.otlp_fuzz import INTEGERS, KEYS, Requests, canonical, damaged, random_processor
 
 SIGNALS = [Signal.TRACES, Signal.LOGS, Signal.METRICS]
 CLIENT = Client("10.0.0.1:5", {"tenant": ("x", "y")})
@@ -365,3 +365,98 @@ def test_the_debug_log_says_which_statements_fall_back_and_why():
         stage.plan()
     usual = processor("transform", json.dumps({"trace_statements": statements[:1]}), Signal.TRACES, Sink())
     assert (usual.steps is not None) == prefers_encoded()
+
+
+async def test_nested_maps_are_edited_alike():
+    nested = {"a": {"a": {"b": 1}, "b": None}, "b": {"a": "x", "b": [1]}}
+    parts = [payload(Signal.LOGS, [{"body": nested, "attributes": nested}, {"body": {}}, {"body": "x"}, {}]).data]
+    editors = [
+        *["set(%s, %s)"] * 3,
+        *(f"set(%s, {value}) where %s != nil" for value in ("1", "nil", '{"a": {}}', "log.time")),
+        'delete_key(%s, "a") where %s == nil',
+        'keep_keys(%s, ["b"]) where IsMap(%s)',
+        'merge_maps(%s, %s, "upsert")',
+        'merge_maps(%s, {"a": %s}, "insert")',
+        "flatten(%s) where log.cache != nil and %s != true",
+    ]
+    paths = [
+        f"log.{root}" + "".join(f'["{key}"]' for key in keys)
+        for root in ("body", "attributes", "cache")
+        for keys in ("", "a", "a", "b", "aa", "ab", "ba", "aba")
+    ]
+    for seed in range(scaled(25)):
+        rng = Random(seed)
+        statements = [rng.choice(editors) % tuple(rng.choices(paths, k=2)) for _ in range(8)]
+        config = {"error_mode": "ignore", "log_statements": [*statements, 'set(log.attributes["c"], log.cache)']}
+        plan, reference = (Chain(Signal.LOGS, [("transform", config)], [way]) for way in (True, False))
+        assert await plan.outcome(parts) == await reference.outcome(parts), statements
+
+
+def test_a_map_that_is_only_indexed_is_not_decoded():
+    statements = [
+        'set(log.body["a"]["b"], log.body["c"]) where log.body != nil and log.body["c"] != nil',
+        'merge_maps(log.body, log.body["a"], "upsert")',
+        'delete_key(log.body, "c")',
+    ]
+    view = PayloadView("logs", [payload(Signal.LOGS, [{"body": {"c": 1}}]).data])
+    run_steps(Chain(Signal.LOGS, [("transform", {"log_statements": statements})], [True]).first.steps, view, CLIENT)
+    assert view.resources()[0].children()[0].children()[0].body().message is None
+    assert items(Payload(Signal.LOGS, view.parts()))[0]["body"] == {"a": {"b": 1}, "b": 1}
+
+
+REDACTIONS = [
+    {"allowed_keys": KEYS[:3], "ignored_keys": KEYS[3:4], "blocked_values": ["[aT1]"], "redact_all_types": True},
+    {"allow_all_keys": True, "blocked_key_patterns": ["^[bm]"], "allowed_values": ["^a"], "hash_function": "md5"},
+    {"allow_all_keys": True, "url_sanitizer": {"enabled": True, "attributes": KEYS[:2]}},
+]
+UPDATES = [
+    {"include": "^([aG].*)$", "match_type": "regexp", "new_name": "x$1"},
+    {"include": "^[x{]", "match_type": "regexp", "operations": [{"label": "a", "new_label": "z"}]},
+    {"include": "^(.?)$", "match_type": "regexp", "new_name": "short"},
+]
+BY_NAME = ['metric.name > "a" and datapoint.attributes["a"] != nil', 'IsMatch(metric.unit, "T") or scope.name == "a"']
+
+
+@pytest.mark.parametrize(
+    ("signal", "type_", "config"),
+    [
+        *((signal, "redaction", config) for signal in SIGNALS for config in REDACTIONS),
+        (Signal.METRICS, "metrics_transform", {"transforms": UPDATES}),
+        (Signal.METRICS, "filter", {"metrics": {"datapoint": BY_NAME}}),
+    ],
+)
+async def test_a_plan_goes_on_with_the_view_of_any_other(signal, type_, config):
+    for seed in range(scaled(3)):
+        rng = Random(f"{config} {seed}")
+        configs, parts = [random_processor(rng, signal), (type_, config)], [random_request(rng, signal)]
+        try:
+            reference = Chain(signal, configs, [False, False])
+        except InvalidError:
+            reference = Chain(signal, configs := configs[1:], [False])
+        plan = Chain(signal, configs, [True] * len(configs))
+        assert await plan.outcome(parts) == await reference.outcome(parts), (seed, configs)
+
+
+@pytest.mark.parametrize("initial_value", ["auto", "keep", "drop"])
+async def test_deltas_are_computed_alike(initial_value):
+    edit = ("transform", {"metric_statements": ['set(datapoint.flags, 1) where datapoint.attributes["a"] == 2']})
+    configs = [edit, ("cumulative_to_delta", {"initial_value": initial_value})]
+    plan, reference = (Chain(Signal.METRICS, configs, [way, False]) for way in (True, False))
+    plan.first.next.takes_views, reference.first.next.takes_views = True, False
+    values = [{}, *({"as_int": one} for one in INTEGERS), *({"as_double": float(one)} for one in (0, 2, "inf", "nan"))]
+    rng = Random(1)
+
+    def point(value):
+        pairs = rng.sample([("a", rng.randrange(3)), ("b", "x" * 200)], 2)
+        times = {name: rng.choice([0, 1 << 63]) for name in ("start_time_unix_nano", "time_unix_nano")}
+        return {"attributes": dict(pairs), **times, **value}
+
+    for _ in range(scaled(15)):
+        sums = {"is_monotonic": rng.random() < 0.9, "data_points": [point(one) for one in rng.sample(values, 6)]}
+        histogram = {"data_points": [point({"count": rng.randrange(9)})]}
+        metrics = [
+            {"name": rng.choice("aab"), kind: data | {"aggregation_temporality": rng.choice([1, 2, 2, 2])}}
+            for kind, data in (("sum", sums), ("histogram", histogram))
+        ]
+        parts = [payload(Signal.METRICS, metrics).data]
+        assert await plan.outcome(parts) == await reference.outcome(parts)

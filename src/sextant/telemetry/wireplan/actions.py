@@ -1,14 +1,16 @@
-"""The nodes of the ``attributes`` and ``resource`` processors' actions. ``delete`` uses OTTL's editors."""
+"""The nodes of the processors that are configured without OTTL. The action ``delete`` uses OTTL's editors."""
 
 from collections.abc import Callable
 from typing import Any, final
 
+from librt.vecs import append, vec
 from mypy_extensions import i64
 
 from sextant.telemetry.pdata.wire_reader import key_of
 from sextant.telemetry.wireplan.attributes import Attributes, Pair, empty_pair
 from sextant.telemetry.wireplan.editors import MapEditor
-from sextant.telemetry.wireplan.nodes import Cursor, Matcher
+from sextant.telemetry.wireplan.nodes import Cursor, Matcher, Memo, Predicate
+from sextant.telemetry.wireplan.views import METRIC_NAME
 
 
 def _pair_of(value: object) -> Pair | None:
@@ -104,3 +106,66 @@ class Convert(MapEditor):
             value = convert(pair.get(), self._kind)
             if value is not None:
                 pair.set(value)
+
+
+@final
+class Redact(MapEditor):
+    """``redaction`` of an attribute map.
+
+    ``verdicts`` gives False for a key to remove, None for one to keep, and True for one whose value ``masked`` may
+    replace, given the key, the value and the database system.
+    """
+
+    def __init__(self, role: i64, verdicts: Memo, masked: Callable[[str, Any, str], str | None]) -> None:
+        super().__init__(role)
+        self._verdicts = verdicts
+        self._masked = masked
+
+    def edit(self, attributes: Attributes, cursor: Cursor) -> None:  # noqa: ARG002
+        kept_indexes, masked = vec[i64](capacity=attributes.count()), self._masked
+        system: str | None = None
+        for index in range(attributes.count()):
+            key = attributes.key_at(index).text
+            verdict = self._verdicts.call(key)
+            if verdict is not False:
+                kept_indexes = append(kept_indexes, index)
+            if verdict is True:
+                system = _database_system(attributes) if system is None else system
+                pair = attributes.at(index)
+                replacement = masked(key, pair.get(), system)
+                if replacement is not None:
+                    pair.set(replacement)
+        attributes.keep(kept_indexes)
+
+
+def _database_system(attributes: Attributes) -> str:
+    for key in ("db.system.name", "db.system"):
+        pair = attributes.find(key_of(key))
+        system = None if pair is None else pair.text()
+        if system:
+            return system.lower()
+    return ""
+
+
+@final
+class UpdateMetric(Predicate):
+    """``metrics_transform``'s ``update``, which then tells whether the metric has no data points.
+
+    ``names`` gives a metric's new name, or None if more may change. Only then is it decoded, for ``change``.
+    """
+
+    def __init__(self, names: Memo, change: Callable[[Any], None]) -> None:
+        self._names = names
+        self._change = change
+
+    def test(self, cursor: Cursor) -> bool:
+        metric, change = cursor.item.settled(), self._change
+        name = metric.text(METRIC_NAME)
+        new_name = self._names.call(name)
+        if not isinstance(new_name, str):
+            message = metric.to_message()
+            change(message)
+            metric.set_message(message)
+        elif new_name != name:
+            metric.set_text(METRIC_NAME, new_name)
+        return not metric.point_count()

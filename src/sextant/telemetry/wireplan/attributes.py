@@ -30,6 +30,7 @@ _DOUBLE: Final = 0x21
 _ARRAY: Final = 0x2A
 _KVLIST: Final = 0x32
 _BYTES: Final = 0x3A
+_EMPTY_MAP: Final = b"\x32\x00"
 UNREAD: Final = object()
 _NO_KEY: Final = key_of("")
 
@@ -40,7 +41,8 @@ class Pair:
     """One attribute. Its ``AnyValue`` is ``data[at:end]``: empty, or exactly one field of a known type.
 
     ``start`` is where the whole ``KeyValue`` field starts in ``data``, or -1 if it must be written anew. A map or list
-    that a statement has read, and any other encoding, is in the decoded ``message`` instead.
+    that a statement has read whole, and any other encoding, is in the decoded ``message`` instead. A map that is only
+    indexed is *opened*: it gets ``Attributes``, whose changes are encoded when its bytes are needed.
     """
 
     def __init__(self, key: Key, data: bytes, start: i64, at: i64, end: i64) -> None:
@@ -51,6 +53,7 @@ class Pair:
         self.end = end
         self.cached: object = UNREAD
         self.message: Any = None
+        self._opened: Attributes | None = None
 
     def kind(self) -> i64:
         """Return the tag of the encoded value, 0 if it is empty, or -1 if the value is in ``message``."""
@@ -63,6 +66,9 @@ class Pair:
     def is_scalar(self) -> bool:
         kind = self.kind()
         return kind >= 0 and kind not in (_ARRAY, _KVLIST)
+
+    def is_nil(self) -> bool:
+        return self.at == self.end if self.message is None else self.message.value.WhichOneof("value") is None
 
     def is_map(self) -> bool:
         return self.kind() == _KVLIST or (self.message is not None and self.message.value.HasField("kvlist_value"))
@@ -101,12 +107,33 @@ class Pair:
         """Return a copy of the value if it is a map that is still encoded, and has no fields but its entries."""
         if self.kind() != _KVLIST:
             return None
+        self._store_opened()
         start = read_varint(self.data, self.at + 1, self.end)[1]
         inner = read_attributes(self.data, _VALUES, start, self.end)
         return inner if start == self.end or (inner.run_start == start and inner.run_end == self.end) else None
 
+    def opened(self) -> "Attributes | None":
+        """Return the map itself, for reading, if ``inner`` would return a copy."""
+        if self._opened is None:
+            self._opened = self.inner()
+        return self._opened
+
+    def editable(self) -> "Attributes | None":
+        """Return the ``opened`` map for editing. An empty value becomes a map first."""
+        if not self.kind():
+            self._point_to(_EMPTY_MAP, 0, len(_EMPTY_MAP))
+        self.start = -1
+        return self.opened()
+
+    def _store_opened(self) -> None:
+        opened = self._opened
+        if opened is not None:
+            self.set_inner(opened)
+            self._opened = opened
+
     def elements(self) -> "list[Pair] | None":
         """Return copies of a map's entries, or of a list's items with their positions as keys; None for a scalar."""
+        self._store_opened()
         kind, data, offset, end = self.kind(), self.data, self.at, self.end
         if kind in (_ARRAY, _KVLIST):
             offset = read_varint(data, offset + 1, end)[1]
@@ -130,11 +157,12 @@ class Pair:
     def decoded(self) -> Any:
         """Return the ``AnyValue`` message, which holds the value from now on."""
         if self.message is None:
-            self.hold(KeyValue(value=AnyValue.FromString(self.data[self.at : self.end])))
+            self.hold(KeyValue(value=AnyValue.FromString(self.encoded_value())))
         return self.message.value
 
     def hold(self, message: Any) -> None:
         self.message = message
+        self._opened = None
         self.cached = UNREAD
         self.start = -1
 
@@ -164,6 +192,7 @@ class Pair:
         if other is self:
             return
         if self.message is None and other.message is None:
+            other._store_opened()  # noqa: SLF001
             self._point_to(other.data, other.at, other.end)
             self.cached = other.cached
         else:
@@ -171,6 +200,7 @@ class Pair:
 
     def encoded_value(self) -> bytes:
         if self.message is None:
+            self._store_opened()
             return self.data if self.end - self.at == len(self.data) else self.data[self.at : self.end]
         data: bytes = self.message.value.SerializeToString()
         return data
@@ -181,9 +211,10 @@ class Pair:
             self.message.key = self.key.text
             write_bytes(out, tag, self.message.SerializeToString())
             return
-        write_header(out, tag, field_size(self.key.length) + field_size(self.end - self.at))
+        value = self.encoded_value()
+        write_header(out, tag, field_size(self.key.length) + field_size(len(value)))
         write_bytes(out, _KEY, self.key.data)
-        write_bytes(out, _VALUE, self.encoded_value())
+        write_bytes(out, _VALUE, value)
 
     def _point_to(self, data: bytes, start: i64, end: i64) -> None:
         self.data = data
@@ -191,6 +222,7 @@ class Pair:
         self.at = start
         self.end = end
         self.cached = UNREAD
+        self._opened = None
 
 
 def empty_pair(key: Key = _NO_KEY) -> Pair:
@@ -322,7 +354,8 @@ class Attributes:
         slot = self._slots[index]
         if slot & 0xFFFF00:
             return slot & 0xFF == key.length and is_at(key.data, self._data, (slot >> 24) + 2, key.length)
-        return self._pairs[slot >> 24].key.text == key.text
+        own = self._pairs[slot >> 24].key
+        return own is key or (own.length == key.length and is_at(key.data, own.data, 0, key.length))
 
     def text_at(self, index: i64, least: i64 = 0) -> str | None:
         """Return a value if it is a string. For one of less than ``least`` bytes, None may be returned."""
@@ -425,6 +458,22 @@ class Attributes:
             if pair.start < 0:
                 return False
         return True
+
+    def write_sorted(self, out: BytesWriter) -> None:
+        """Append the attributes as a ``KeyValueList`` that does not depend on their order."""
+        entries: list[bytes] = []
+        for slot in self._slots:
+            offset, size = slot >> 24, slot >> 8 & 0xFFFF
+            if size:
+                entries.append(self._data[offset : offset + size])
+            else:
+                field = BytesWriter()
+                self._pairs[offset].write(field, _VALUES)
+                data = field.getvalue()
+                entries.append(data[read_varint(data, 1, len(data))[1] :])
+        entries.sort()
+        for entry in entries:
+            write_bytes(out, _VALUES, entry)
 
     def write(self, out: BytesWriter, tag: i64) -> None:
         """Append the attributes as fields with this ``tag``. Adjacent unchanged ones are copied as one slice."""

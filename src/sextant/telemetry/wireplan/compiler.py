@@ -13,9 +13,11 @@ from sextant.foundation.errors import SextantError
 from sextant.telemetry.ottl import signature, syntax
 from sextant.telemetry.ottl.compiler import Compiler, calculation
 from sextant.telemetry.ottl.context import Context, Expression
+from sextant.telemetry.ottl.functions.layouts import in_current_year
 from sextant.telemetry.ottl.functions.replace import fixed_replacer, replace_parts, replace_whole
 from sextant.telemetry.ottl.functions.standard import STANDARD
 from sextant.telemetry.ottl.functions.strings import CONCAT_VALUES
+from sextant.telemetry.ottl.functions.times import time_
 from sextant.telemetry.ottl.paths.contexts import SENDER, find, owner_of
 from sextant.telemetry.ottl.signature import Environment, Form, Function, Functions, Type
 from sextant.telemetry.ottl.statements import ConditionSequence, Parser, StatementSequence
@@ -56,6 +58,7 @@ _COSTLY: Final = {
     *("SHA512", "ToCamelCase", "ToSnakeCase", "URL", "UserAgent"),
 }
 """The converters of a string whose results are worth memoizing."""
+_PAIR_PATHS: Final = (paths.Value, paths.Nested, paths.KeyedBody)
 _MAX_FLATTEN_DEPTH: Final = 1000
 
 
@@ -78,6 +81,10 @@ def _node(expression: Expression) -> Node:
 
 def _predicate(node: Node) -> Callable[[Context], bool]:
     return cast("Any", node.test)  # type: ignore[no-any-return]
+
+
+def _is_constant(node: Node, value: object) -> bool:
+    return isinstance(node, nodes.Constant) and node.value is value
 
 
 def _is_time(node: Node) -> TypeGuard[paths.Scalar]:
@@ -105,6 +112,10 @@ class PlanCompiler(Compiler):
 
     def _comparison(self, node: syntax.Comparison) -> Callable[[Context], bool]:
         left, right = _node(self.value(node.left)), _node(self.value(node.right))
+        if node.operator in {"==", "!="} and _is_constant(right, None):
+            if isinstance(left, paths.WholeMap):
+                return _predicate(nodes.Constant(node.operator == "!="))
+            return _predicate(nodes.IsNil(left, node.operator == "=="))
         if isinstance(left, paths.Elapsed) and isinstance(right, nodes.Constant) and isinstance(right.value, Duration):
             left, right = paths.Elapsed(left.end, left.start, is_number=True), nodes.Constant(right.value.nanoseconds)
         return _predicate(nodes.Comparison(left, node.operator, right))
@@ -113,7 +124,9 @@ class PlanCompiler(Compiler):
         operands = [node_of(self.condition(operand)) for operand in node.operands]
         if node.operator == "not":
             return _predicate(nodes.Not(operands[0]))
-        return _predicate(nodes.Junction(operands, node.operator == "or"))
+        is_or = node.operator == "or"
+        operands = [operand for operand in operands if not _is_constant(operand, not is_or)] or operands
+        return _predicate(operands[0] if len(operands) == 1 else nodes.Junction(operands, is_or))
 
     def _arithmetic(self, node: syntax.Arithmetic) -> Expression:
         if node.left is None:
@@ -135,7 +148,10 @@ class PlanCompiler(Compiler):
             return expression
         if expression.is_constant:
             return super()._converted(expression, kind)
-        return _expression(nodes.Converted(_node(expression), kind.convert, _NATIVE_TYPES.get(kind)))
+        node, native = _node(expression), _NATIVE_TYPES.get(kind)
+        if native is str and isinstance(node, paths.Scalar) and node.is_text:
+            return expression
+        return _expression(nodes.Converted(node, kind.convert, native))
 
     def _field(self, node: syntax.Path) -> Expression:
         keys: list[Expression] = []
@@ -196,6 +212,8 @@ class PlanCompiler(Compiler):
             return _expression(_converter(function.name, function.call, arguments))
         if function.name == "IsRootSpan":
             return _expression(paths.IsRootSpan(nodes.ITEM, expression))
+        if function.name == "Time" and all(argument.is_constant for argument in arguments[1:]):
+            return _expression(_time(arguments, self._environment.now))
         if isinstance(function, PlannedFunction):
             return expression
         if function is not STANDARD.get(function.name):
@@ -215,9 +233,9 @@ class PlanCompiler(Compiler):
             return None
         role, target_node = _map_role(target), _unconverted(target)
         if role is None:
-            is_constant = all(argument.is_constant for argument in other_arguments)
-            inner_editor = _map_editor(name, nodes.CACHE, other_arguments) if is_constant else None
-            if inner_editor is None or not isinstance(target_node, paths.Value):
+            is_direct = name == "merge_maps" or all(argument.is_constant for argument in other_arguments)
+            inner_editor = _map_editor(name, nodes.CACHE, other_arguments) if is_direct else None
+            if inner_editor is None or not isinstance(target_node, _PAIR_PATHS):
                 return None
             return editors.OnInnerMap(target_node, inner_editor, _node(decoded))
         editor = _map_editor(name, role, other_arguments)
@@ -230,11 +248,18 @@ class PlanCompiler(Compiler):
 
 
 def _set(target: Node, value: Node) -> Node:
-    if isinstance(target, paths.Value) and isinstance(value, paths.Value):
+    if isinstance(target, _PAIR_PATHS) and isinstance(value, _PAIR_PATHS):
         return editors.SetValue(target, value)
-    if isinstance(target, paths.Value) and isinstance(value, nodes.Constant) and type(value.value) in {str, bool, int}:
+    if isinstance(target, _PAIR_PATHS) and isinstance(value, nodes.Constant) and type(value.value) in {str, bool, int}:
         return editors.SetValue(target, None, value.value)
     return editors.Set(target, value)
+
+
+def _time(arguments: list[Expression], now: Callable[[], int]) -> Node:
+    """Return the node of ``Time`` with a constant layout. Only the year can depend on the clock."""
+    constants = [argument.constant for argument in arguments[1:]]
+    parsed = nodes.Remembered(nodes.Memo(lambda text: time_(text, *constants)), _node(arguments[0]))
+    return nodes.Apply(lambda time: time if time.nanoseconds > 0 else in_current_year(time, now()), [parsed])
 
 
 def _converter(name: str, call: Callable[..., object], arguments: list[Expression]) -> Node:
@@ -259,6 +284,8 @@ def _simple_converter(name: str, call: Callable[..., object], arguments: list[Ex
         return nodes.Result(first)
     if name in {"IsMap", "IsString"} and isinstance(first, paths.Value):
         return paths.HasType(first, name == "IsMap")
+    if name in {"IsMap", "IsString"} and isinstance(first, paths.WholeMap):
+        return nodes.Constant(name == "IsMap")
     if name in _COSTLY:
         return nodes.Remembered(nodes.Memo((lambda text: call(text, *constants)) if constants else call), first)
     return None

@@ -9,16 +9,16 @@ from mypy_extensions import i64
 from sextant.telemetry.pdata.wire_reader import key_of
 from sextant.telemetry.wireplan.attributes import Attributes, Pair, attributes_of, empty_pair
 from sextant.telemetry.wireplan.nodes import Constant, Converted, Cursor, Matcher, Memo, Node
-from sextant.telemetry.wireplan.paths import Value, WholeMap
+from sextant.telemetry.wireplan.paths import NIL, WholeMap
 
-_MAX_LINEAR_LOOKUPS: Final = 8
+_MAX_LINEAR_LOOKUPS: Final = 16
 """To look up more keys than this in a map, it is first indexed in a dict."""
 Replace = Callable[[Any, str], str | None]
 
 
 def _encoded_map(node: Node, cursor: Cursor) -> Attributes | None:
     """Return a copy of the map in an attribute or a body, if ``node`` is the path to one that is still encoded."""
-    pair = node.find(cursor) if isinstance(node, Value) else None
+    pair = node.source_pair(cursor)
     return None if pair is None else pair.inner()
 
 
@@ -45,22 +45,27 @@ class Set(Node):
 class SetValue(Node):
     """``set`` of an attribute or a body to another or to a constant. A scalar or a map is copied as it is encoded."""
 
-    def __init__(self, target: Value, source: Value | None, constant: object = None) -> None:
+    def __init__(self, target: Node, source: Node | None, constant: object = None) -> None:
         self._target = target
         self._source = source
         self._constant = empty_pair()
         self._constant.set(constant)
 
     def get(self, cursor: Cursor) -> object:
-        source_pair = self._constant if self._source is None else self._source.find(cursor)
-        if source_pair is None or not (source_pair.is_scalar() or source_pair.inner() is not None):
-            self._target.set(cursor, None if source_pair is None else source_pair.get())
-            return None
-        entry = self._target.entry(cursor)
-        if entry.message is None:
-            entry.copy_from(source_pair)
+        source, pair = self._source, self._constant
+        if source is not None:
+            found = source.source_pair(cursor)
+            if found is None or not (found.is_scalar() or found.opened() is not None):
+                self._target.set(cursor, source.get(cursor))
+                return None
+            pair = NIL if found.is_nil() else found  # an empty value on the way to the target becomes a map
+        entry = self._target.target_pair(cursor)
+        if entry is None:
+            self._target.set(cursor, pair.get() if source is None or pair.is_scalar() else source.get(cursor))
+        elif entry.message is None:
+            entry.copy_from(pair)
         else:
-            entry.set(source_pair.get())
+            entry.set(pair.get())
         return None
 
 
@@ -82,21 +87,28 @@ class MapEditor(Node):
 class OnInnerMap(Node):
     """An ``editor`` of a map in an attribute or a body. If that is decoded or no map, ``otherwise`` runs."""
 
-    def __init__(self, target: Value, editor: MapEditor, otherwise: Node) -> None:
+    def __init__(self, target: Node, editor: MapEditor, otherwise: Node) -> None:
         self._target = target
         self._editor = editor
         self._otherwise = otherwise
 
     def get(self, cursor: Cursor) -> object:
-        pair = self._target.find(cursor)
-        inner = None if pair is None else pair.inner()
-        if pair is None or inner is None:
+        inner, editor = self._editable(cursor), self._editor
+        if inner is None:
             return self._otherwise.get(cursor)
-        try:
-            self._editor.edit(inner, cursor)
-        finally:
-            pair.set_inner(inner)
+        if not isinstance(editor, Merge):
+            editor.edit(inner, cursor)
+            return None
+        source = editor.source_attributes(cursor)
+        if self._editable(cursor) is not inner:  # reading the source has decoded the target
+            return self._otherwise.get(cursor)
+        editor.merge(inner, source.copy() if editor.is_shared else source)  # it may enclose the target
         return None
+
+    def _editable(self, cursor: Cursor) -> Attributes | None:
+        pair = self._target.source_pair(cursor)
+        pair = None if pair is None or pair.opened() is None else self._target.target_pair(cursor)
+        return None if pair is None else pair.editable()
 
 
 @final
@@ -128,11 +140,10 @@ class DeleteKey(MapEditor):
     def __init__(self, role: i64, key: Node) -> None:
         super().__init__(role)
         self._key = key
+        self._constant = key_of(str(key.value)) if isinstance(key, Constant) else None
 
     def edit(self, attributes: Attributes, cursor: Cursor) -> None:
-        key = self._key.get(cursor)
-        assert isinstance(key, str)
-        attributes.remove(key_of(key))
+        attributes.remove(key_of(str(self._key.get(cursor))) if self._constant is None else self._constant)
 
 
 @final
@@ -238,13 +249,16 @@ class Merge(MapEditor):
         self._source = source
         self._constant_source = attributes_of(source.value) if isinstance(source, Constant) else None
         is_whole = isinstance(source, Converted) and isinstance(source.source, WholeMap)
-        self._is_shared = is_whole or self._constant_source is not None
-        """Whether ``_source_attributes`` gives the source itself, rather than a copy."""
+        self.is_shared = is_whole or self._constant_source is not None
+        """Whether ``source_attributes`` gives the source itself, rather than a copy."""
         self._inserts = strategy != "update"
         self._updates = strategy != "insert"
 
     def edit(self, attributes: Attributes, cursor: Cursor) -> None:
-        pairs = self._source_attributes(cursor).pairs()
+        self.merge(attributes, self.source_attributes(cursor))
+
+    def merge(self, attributes: Attributes, source: Attributes) -> None:
+        pairs = source.pairs()
         by_key: dict[str, Pair] = {}
         uses_index = len(pairs) > _MAX_LINEAR_LOOKUPS
         if uses_index:
@@ -254,14 +268,14 @@ class Merge(MapEditor):
             existing = by_key.get(pair.key.text) if uses_index else attributes.find(pair.key)
             if existing is None:
                 if self._inserts:
-                    added = attributes.add(pair.key) if self._is_shared else attributes.adopt(pair)
+                    added = attributes.add(pair.key) if self.is_shared else attributes.adopt(pair)
                     added.copy_from(pair)
                     if uses_index:
                         by_key[pair.key.text] = added
             elif self._updates:
                 existing.copy_from(pair)
 
-    def _source_attributes(self, cursor: Cursor) -> Attributes:
+    def source_attributes(self, cursor: Cursor) -> Attributes:
         source = self._source
         if self._constant_source is not None:
             return self._constant_source

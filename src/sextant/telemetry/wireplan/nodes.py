@@ -14,7 +14,7 @@ from sextant.telemetry.ottl.arithmetic import calculate
 from sextant.telemetry.ottl.comparison import compare
 from sextant.telemetry.ottl.compiler import boolean
 from sextant.telemetry.ottl.values import to_text
-from sextant.telemetry.wireplan.attributes import UNREAD, Attributes
+from sextant.telemetry.wireplan.attributes import UNREAD, Attributes, Pair
 from sextant.telemetry.wireplan.views import View
 
 # which message a path refers to
@@ -115,6 +115,26 @@ class Node:
     def set(self, cursor: Cursor, value: object) -> None:
         raise NotImplementedError
 
+    def is_nil(self, cursor: Cursor) -> bool:
+        pair = self.source_pair(cursor)
+        return self.get(cursor) is None if pair is None else pair.is_nil()
+
+    def source_pair(self, cursor: Cursor) -> Pair | None:  # noqa: ARG002
+        """Return the pair that holds a path's value, an empty one if that is missing, or None if ``get`` must tell."""
+        return None
+
+    def target_pair(self, cursor: Cursor) -> Pair | None:  # noqa: ARG002
+        """Return the pair to set for a path, adding it if it is missing, or None if ``set`` must do it."""
+        return None
+
+    def is_invariant(self) -> bool:
+        """Whether the node cannot fail, and has one value for all events of a span or all points of a metric."""
+        return False
+
+    def may_hold(self, cursor: Cursor) -> bool:
+        """Return False only if ``test`` would, without an error, for every event or point of the cursor's item."""
+        return not self.is_invariant() or self.get(cursor) is not False
+
 
 class Predicate(Node):
     """A node whose value is always a bool."""
@@ -138,6 +158,9 @@ class Constant(Node):
 
     def get(self, cursor: Cursor) -> object:  # noqa: ARG002
         return self.value
+
+    def is_invariant(self) -> bool:
+        return True
 
 
 @final
@@ -356,14 +379,29 @@ class IsMatch(Predicate):
         self._target = target
         self._matcher = matcher
 
+    def is_invariant(self) -> bool:
+        return self._target.is_invariant()
+
     def test(self, cursor: Cursor) -> bool:
         text = self._target.get(cursor)
         return isinstance(text, str) and self._matcher.matches(text)
 
 
 @final
+class IsNil(Predicate):
+    """``== nil`` or, unless ``expected``, ``!= nil``. The value of a path stays encoded."""
+
+    def __init__(self, operand: Node, expected: bool) -> None:
+        self._operand = operand
+        self._expected = expected
+
+    def test(self, cursor: Cursor) -> bool:
+        return self._operand.is_nil(cursor) == self._expected
+
+
+@final
 class Comparison(Predicate):
-    """A comparison. Those of two strings, of two integers and with nil are decided here, others by ``compare``."""
+    """A comparison. Those of two strings, integers or bools and with nil are decided here, others by ``compare``."""
 
     def __init__(self, left: Node, sign: str, right: Node) -> None:
         self._left = left
@@ -374,6 +412,9 @@ class Comparison(Predicate):
         self._if_greater = sign in (">", ">=", "!=")
         self._if_unordered = sign == "!="
 
+    def is_invariant(self) -> bool:
+        return self._left.is_invariant() and self._right.is_invariant()
+
     def test(self, cursor: Cursor) -> bool:
         left, right = self._left.get(cursor), self._right.get(cursor)
         if left is None or right is None:
@@ -382,7 +423,7 @@ class Comparison(Predicate):
             if left == right:
                 return self._if_equal
             return self._if_less if self._if_less == self._if_greater or left < right else self._if_greater
-        if isinstance(left, bool) or isinstance(right, bool) or not (isinstance(left, int) and isinstance(right, int)):
+        if type(left) is not type(right) or not (isinstance(left, int) and isinstance(right, int)):
             return compare(left, self._operator, right)
         if left == right:
             return self._if_equal
@@ -428,6 +469,11 @@ class Junction(Predicate):
     def __init__(self, operands: list[Node], deciding: bool) -> None:
         self._operands = operands
         self._short_circuit_value = deciding
+
+    def may_hold(self, cursor: Cursor) -> bool:
+        if self._short_circuit_value:
+            return any(operand.may_hold(cursor) for operand in self._operands)
+        return self._operands[0].may_hold(cursor)
 
     def test(self, cursor: Cursor) -> bool:
         for operand in self._operands:

@@ -10,8 +10,8 @@ from sextant.telemetry.ottl.paths.indexing import entry_for, get_inner, indexed_
 from sextant.telemetry.ottl.values import Duration, Map, Time, set_map, set_value, to_text
 from sextant.telemetry.pdata.wire_reader import Key, key_of
 from sextant.telemetry.pdata.wire_writer import write_bytes, write_fixed64, write_int, write_string
-from sextant.telemetry.wireplan.attributes import UNREAD, Attributes, Pair, attributes_of
-from sextant.telemetry.wireplan.nodes import CACHE, Cursor, Node, Predicate
+from sextant.telemetry.wireplan.attributes import Pair, attributes_of, empty_pair
+from sextant.telemetry.wireplan.nodes import CACHE, INNER, Cursor, Node, Predicate
 from sextant.telemetry.wireplan.views import SPAN_PARENT_ID, View
 
 # the types of scalar fields
@@ -21,6 +21,8 @@ FIXED64: Final = 2
 FIXED32: Final = 3
 BINARY: Final = 4
 
+NIL: Final = empty_pair()
+"""Stands for a missing value. It is never set."""
 _MAX_SCANNED_BYTES: Final = 1024
 """An enclosing message of more bytes is decoded once, rather than searched or rewritten for each item in it."""
 
@@ -59,6 +61,10 @@ class Scalar(Decoded):
         self._tag: i64 = tags[1]
         self._derive = derive
         self.is_time = derive is Time
+        self.is_text = kind == TEXT
+
+    def is_invariant(self) -> bool:
+        return self.role != INNER
 
     def _reads_encoded(self, cursor: Cursor, view: View) -> bool:
         if view.is_decoded:
@@ -190,20 +196,29 @@ def _constant_names(keys: list[Any]) -> list[Key] | None:
     return names if len(names) == len(keys) else None
 
 
-def _nested_scalar(pair: Pair, names: list[Key] | None) -> object:
-    """Return the scalar at ``names`` in encoded maps, None for a missing key, and ``UNREAD`` for anything else."""
+def _nested_source(pair: Pair, names: list[Key] | None) -> Pair | None:
+    """Return the pair at ``names``, ``NIL`` for a missing key, or None unless only encoded maps lead there."""
     if names is None:
-        return UNREAD
+        return None
     for name in names:
-        inner: Attributes | None = pair.inner()
+        inner = pair.opened()
         if inner is None:
-            return UNREAD
+            return None
         entry = inner.find(name)
         if entry is None:
-            return None
+            return NIL
         pair = entry
-    value = pair.get()
-    return value if pair.message is None else UNREAD
+    return pair
+
+
+def _nested_target(pair: Pair, names: list[Key]) -> Pair | None:
+    """Return the pair at ``names``, adding what is missing, or None unless only encoded maps lead there."""
+    for name in names:
+        inner = pair.editable()
+        if inner is None:
+            return None
+        pair = inner.entry(name)
+    return pair
 
 
 class Value(Node):
@@ -224,6 +239,17 @@ class Value(Node):
     def set(self, cursor: Cursor, value: object) -> None:
         self.entry(cursor).set(value)
 
+    def is_nil(self, cursor: Cursor) -> bool:
+        pair = self.find(cursor)
+        return pair is None or pair.is_nil()
+
+    def source_pair(self, cursor: Cursor) -> Pair | None:
+        pair = self.find(cursor)
+        return NIL if pair is None else pair
+
+    def target_pair(self, cursor: Cursor) -> Pair | None:
+        return self.entry(cursor)
+
 
 @final
 class Attribute(Value):
@@ -233,6 +259,9 @@ class Attribute(Value):
         self.role = role
         self._expression = key
         self._constant = key_of(key.constant) if isinstance(key.constant, str) else None
+
+    def has_constant_key(self) -> bool:
+        return self._constant is not None
 
     def _key(self, cursor: Any) -> Key:
         return key_of(key_name(self._expression, cursor)) if self._constant is None else self._constant
@@ -256,17 +285,30 @@ class Nested(Node):
         self._keys = keys
         self._names = _constant_names(keys)
 
-    def get(self, cursor: Cursor) -> object:
-        pair = self._outer.find(cursor)
-        if pair is None:
+    def source_pair(self, cursor: Cursor) -> Pair | None:
+        outer = self._outer.find(cursor)
+        return NIL if outer is None else _nested_source(outer, self._names)
+
+    def target_pair(self, cursor: Cursor) -> Pair | None:
+        if self._names is None or not self._outer.has_constant_key():
             return None
-        value = _nested_scalar(pair, self._names)
+        return _nested_target(self._outer.entry(cursor), self._names)
+
+    def get(self, cursor: Cursor) -> object:
+        outer = self._outer.find(cursor)
+        if outer is None:
+            return None
+        pair = _nested_source(outer, self._names)
         context: Any = cursor
-        return get_inner(pair.decoded(), self._keys, context) if value is UNREAD else value
+        return pair.get() if pair is not None and pair.is_scalar() else get_inner(outer.decoded(), self._keys, context)
 
     def set(self, cursor: Cursor, value: object) -> None:
+        pair = self.target_pair(cursor)
         context: Any = cursor
-        set_value(entry_for(self._outer.entry(cursor).decoded(), self._keys, context), value)
+        if pair is None:
+            set_value(entry_for(self._outer.entry(cursor).decoded(), self._keys, context), value)
+        else:
+            pair.set(value)
 
 
 @final
@@ -337,9 +379,20 @@ class KeyedBody(Node):
         self._names = _constant_names(keys)
         self._expression: Any = indexed_value(_decoded_body, keys)
 
+    def source_pair(self, cursor: Cursor) -> Pair | None:
+        return _nested_source(cursor.item.body(), self._names)
+
+    def target_pair(self, cursor: Cursor) -> Pair | None:
+        body = cursor.item.body()
+        return None if self._names is None or body.opened() is None else _nested_target(body, self._names)
+
     def get(self, cursor: Cursor) -> object:
-        value = _nested_scalar(cursor.item.body(), self._names)
-        return self._expression.get(cursor) if value is UNREAD else value
+        pair = self.source_pair(cursor)
+        return pair.get() if pair is not None and pair.is_scalar() else self._expression.get(cursor)
 
     def set(self, cursor: Cursor, value: object) -> None:
-        self._expression.set(cursor, value)
+        pair = self.target_pair(cursor)
+        if pair is None:
+            self._expression.set(cursor, value)
+        else:
+            pair.set(value)

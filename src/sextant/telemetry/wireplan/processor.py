@@ -39,6 +39,11 @@ class PlannedProcessor(StatelessProcessor):
         self.decode_reasons: Sequence[str] = ()
         """The reasons why some of the steps decode the payload, if they do. ``plan`` sets them."""
 
+    @property
+    def takes_views(self) -> bool:
+        """Whether the processor before this one may pass on its view instead of encoding it."""
+        return bool(self.steps)
+
     def plan(self) -> list[Step]:
         """Compile the steps. Raises ``UnplannedError`` for a configuration that they cannot express."""
         raise NotImplementedError
@@ -70,17 +75,17 @@ class PlannedProcessor(StatelessProcessor):
     def _run(self, steps: list[Step], payload: Payload) -> Payload | None:
         if not steps:
             return payload
-        view = _edited_view(steps, payload)
+        view = edited_view(steps, payload)
         if self.drops and not view.requests:
             return None
         counts = view.counts() if self.drops or self.decode_reasons else payload.counts
-        next_processor = getattr(self.next, "target", self.next)
-        if isinstance(next_processor, PlannedProcessor) and next_processor.steps:
-            return payload.with_view(view, counts, lambda: _edited_view(steps, payload))
+        if getattr(getattr(self.next, "target", self.next), "takes_views", False):
+            return payload.with_view(view, counts, lambda: edited_view(steps, payload))
         return Payload(payload.signal, view.parts(), payload.client, counts=counts)
 
 
-def _edited_view(steps: list[Step], payload: Payload) -> PayloadView:
+def edited_view(steps: list[Step], payload: Payload) -> PayloadView:
+    """Run ``steps`` on the view that came with a payload, or on a new one."""
     view: PayloadView = payload.taken_view() or PayloadView(payload.signal.value, payload.parts)
     run_steps(steps, view, payload.client)
     return view

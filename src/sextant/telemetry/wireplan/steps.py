@@ -54,6 +54,9 @@ class Conditions(Predicate):
         self._conditions = conditions
         self._on_error = failed
 
+    def may_hold(self, cursor: Cursor) -> bool:
+        return any(condition.may_hold(cursor) for condition in self._conditions)
+
     def test(self, cursor: Cursor) -> bool:
         for index in range(len(self._conditions)):
             try:
@@ -169,8 +172,10 @@ class Drop(Step):
         group = None if condition is None else _inner_group(payload, item)
         if condition is None or group is None:
             return True
-        kept_children: list[View] = []
         cursor.role = INNER
+        if not condition.may_hold(cursor):
+            return not payload.is_metrics or group.child_count() > 0
+        kept_children: list[View] = []
         for index, inner in enumerate(group.children()):
             cursor.inner = inner
             cursor.event_index = index

@@ -12,9 +12,12 @@ from opentelemetry.proto.resource.v1 import resource_pb2
 from opentelemetry.proto.trace.v1 import trace_pb2
 
 from sextant.telemetry.pdata.wire_reader import Key, find_message, next_field, read_int64, read_text, read_uint64
-from sextant.telemetry.pdata.wire_writer import rewrite_length, varint_size, write_bytes, write_header
+from sextant.telemetry.pdata.wire_writer import rewrite_length, varint_size, write_bytes, write_header, write_string
 from sextant.telemetry.wireplan.attributes import Attributes, Pair, find_attribute, read_attributes, value_pair
 
+METRIC_NAME: Final = 0x0A
+SPAN_NAME: Final = 0x2A
+SPAN_KIND: Final = 0x30
 SPAN_PARENT_ID: Final = 0x22
 SPAN_START_TIME: Final = 0x39
 SPAN_END_TIME: Final = 0x41
@@ -22,6 +25,7 @@ _STATUS: Final = 0x7A
 _CODE: Final = 0x18
 _BODY: Final = 0x2A
 _NO_TAG: Final = -1
+_MAX_RESCANNED_BYTES: Final = 1024
 
 
 @final
@@ -42,6 +46,7 @@ class Layout:
         self.children_tag: i64 = _NO_TAG if children is None else _tag_of(message_type, children[0])
         self.child = None if children is None else children[1]
         self.heads: dict[int, Layout] = {_tag_of(message_type, name): head for name, head in (heads or {}).items()}
+        self.first_head_tag: i64 = min(self.heads, default=_NO_TAG)
 
 
 def _tag_of(message_type: Any, name: str) -> i64:
@@ -114,12 +119,23 @@ class View:
         self._run_end: i64 = -1
         self._was_peeked = False
         self._field_ranges: dict[int, tuple[int, int]] | None = None
+        self._child_count: i64 = -1
+        # the string field that was read last
+        self._text_tag: i64 = _NO_TAG
+        self._text = ""
 
     # scalar fields, by tag
 
     def text(self, tag: i64) -> str:
+        if tag != self._text_tag:
+            start, end = self._find(tag)
+            self._text = read_text(self.data, start, end) if start < end else ""
+            self._text_tag = tag
+        return self._text
+
+    def boolean(self, tag: i64) -> bool:
         start, end = self._find(tag)
-        return read_text(self.data, start, end) if start < end else ""
+        return start < end and read_int64(self.data, start, end) != 0
 
     def binary(self, tag: i64) -> bytes:
         start, end = self._find(tag)
@@ -139,7 +155,7 @@ class View:
 
     def _find(self, wanted_tag: i64) -> tuple[i64, i64]:
         """Return where the content of the last field with this tag starts and ends. A missing one is empty."""
-        if not self.is_enclosing():
+        if not self.is_enclosing() or self.end - self.start <= _MAX_RESCANNED_BYTES:
             return self._scan_fields(wanted_tag)
         ranges = self._field_ranges
         if ranges is None:
@@ -151,7 +167,7 @@ class View:
         return content_start, content_end
 
     def is_enclosing(self) -> bool:
-        """Whether nested messages have views. Field ranges are then cached, as each of those may read them."""
+        """Whether nested messages have views. A large message then caches its fields' ranges for them."""
         return self._children is not None or self._head is not None
 
     def _scan_fields(self, wanted_tag: i64) -> tuple[i64, i64]:
@@ -184,15 +200,38 @@ class View:
         data, start, end = find_message(self.data, tag, self.start, self.end)
         return View(self.layout, data, -1, start, end)
 
-    def replace_field(self, tag: i64, field: bytes) -> None:
-        """Put an encoded ``field`` in place of those with the ``tag``."""
+    def replace_field(self, tag: i64, field: bytes, other_tag: i64 = _NO_TAG) -> None:
+        """Put an encoded ``field`` in place of those with the ``tag`` or the ``other_tag``."""
         out = BytesWriter()
-        self._copy_except(out, tag, _NO_TAG, _NO_TAG)
+        self._copy_except(out, tag, other_tag, _NO_TAG)
         out.write(field)
         self._replace(out.getvalue())
         self._message = None
 
+    def set_text(self, tag: i64, text: str) -> None:
+        out = BytesWriter()
+        write_string(out, tag, text)
+        self.replace_field(tag, out.getvalue())
+
+    def settled(self) -> "View":
+        """Return this view, with any changes to its decoded message encoded, so that its scalar fields can be used."""
+        if self.is_decoded:
+            self._store_decoded()
+        return self
+
     # any other field
+
+    def to_message(self) -> Any:
+        """Return a decoded copy with all changes."""
+        return self.layout.message_type.FromString(self.encoded())
+
+    def set_message(self, message: Any) -> None:
+        """Replace the whole message, and forget the parts that were opened."""
+        self._replace(message.SerializeToString())
+        self._head = self._attributes = self._body = self._children = self._message = None
+        self.is_decoded = self._has_lost_children = False
+        self.head_tag = _NO_TAG
+        self._child_count = -1
 
     def decoded(self) -> Any:
         """Return the decoded message. Whatever has been opened may be out of date in it."""
@@ -216,6 +255,7 @@ class View:
         self.end = len(data)
         self._field_bitmap = 0
         self._field_ranges = None
+        self._text_tag = _NO_TAG
         self._run_start = self._run_end = -1
 
     # parts that are opened
@@ -255,7 +295,7 @@ class View:
         head = self._head
         if head is None:
             if self.head_tag == _NO_TAG:
-                self.head_tag = next(iter(self.layout.heads))
+                self.head_tag = self.layout.first_head_tag
             data, start, end = find_message(self.data, self.head_tag, self.start, self.end)
             head = self._head = View(self.layout.heads[self.head_tag], data, 0, start, end)
         return head
@@ -272,7 +312,7 @@ class View:
         offset = self.start
         while offset < self.end:
             tag, _start, offset = next_field(self.data, offset, self.end)
-            if tag in self.layout.heads:
+            if tag >= self.layout.first_head_tag and tag in self.layout.heads:
                 self.head_tag = tag
                 count += 1
         return count
@@ -298,6 +338,23 @@ class View:
             offset = field_end
         self._children = children
         return children
+
+    def child_count(self) -> i64:
+        """Return the number of ``children``, without opening them."""
+        if self._children is not None:
+            return len(self._children)
+        if self._child_count < 0:
+            self._child_count = 0
+            offset = self.start
+            while offset < self.end:
+                tag, _start, offset = next_field(self.data, offset, self.end)
+                if tag == self.layout.children_tag:
+                    self._child_count += 1
+        return self._child_count
+
+    def point_count(self) -> i64:
+        """Return the number of a metric's data points."""
+        return self.head().child_count() if self.has_data() else i64(0)
 
     def keep_children(self, kept: "list[View]") -> None:
         if len(kept) < len(self.children()):
@@ -426,15 +483,14 @@ class PayloadView:
         return [self._count(request) for request in self.requests]
 
     def _count(self, request: View) -> int:
-        count = 0
+        count: i64 = 0
         for resource in request.children():
             for scope in resource.children():
                 if not self.is_metrics:
-                    count += len(scope.children())
+                    count += scope.child_count()
                     continue
                 for metric in scope.children():
-                    if metric.has_data():
-                        count += len(metric.head().children())
+                    count += metric.point_count()
         return count
 
     def parts(self) -> list[bytes]:

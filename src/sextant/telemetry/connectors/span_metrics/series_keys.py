@@ -4,11 +4,9 @@ from typing import Final, final
 
 from sextant.telemetry.pdata.wire_reader import key_of
 from sextant.telemetry.wireplan.nodes import Matcher
-from sextant.telemetry.wireplan.views import SPAN_END_TIME, SPAN_START_TIME, View, status_code
+from sextant.telemetry.wireplan.views import SPAN_END_TIME, SPAN_KIND, SPAN_NAME, SPAN_START_TIME, View, status_code
 
 _TRACE_STATE: Final = 0x1A
-_NAME: Final = 0x2A
-_KIND: Final = 0x30
 _MAX_PEEKS: Final = 3
 """With more dimensions, reading all attributes once is faster than searching for each."""
 EncodedSeriesKey = tuple[object, ...]
@@ -44,8 +42,8 @@ class SeriesKeyReader:
         if "ot=" in span.text(_TRACE_STATE) or (self._counts_events and span.children()):
             return None
         values = self.dimensions(span)
-        values.append(span.binary(_NAME))
-        values.append(span.enum(_KIND))
+        values.append(span.binary(SPAN_NAME))
+        values.append(span.enum(SPAN_KIND))
         values.append(status_code(span))
         return tuple(values)
 

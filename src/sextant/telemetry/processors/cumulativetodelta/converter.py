@@ -2,19 +2,25 @@
 
 import math
 from collections.abc import Callable
+from functools import cache
 from typing import Any, Final
 
 from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, DataPointFlags
 
 from sextant.foundation.component import Host
-from sextant.telemetry.component import Consumer, Payload, Processor, Settings
+from sextant.telemetry.component import Consumer, Level, Payload, Processor, Settings
 from sextant.telemetry.isolation import Faults
 from sextant.telemetry.ottl.walk import remove_if
+from sextant.telemetry.pdata.engine import prefers_encoded
 from sextant.telemetry.pdata.identity import identity
 from sextant.telemetry.processors.cumulativetodelta import deltas
 from sextant.telemetry.processors.cumulativetodelta.config import TYPES, CumulativeToDeltaConfig, MatchMetrics
 from sextant.telemetry.processors.cumulativetodelta.deltas import DroppedError
+from sextant.telemetry.processors.cumulativetodelta.encoded import EncodedDeltas
 from sextant.telemetry.processors.matching import text_test
+from sextant.telemetry.wireplan.nodes import ITEM, Matcher
+from sextant.telemetry.wireplan.processor import edited_view
+from sextant.telemetry.wireplan.steps import Drop
 
 _CUMULATIVE: Final = AggregationTemporality.AGGREGATION_TEMPORALITY_CUMULATIVE
 _DELTA: Final = AggregationTemporality.AGGREGATION_TEMPORALITY_DELTA
@@ -37,10 +43,15 @@ class Converter(Processor):
         self._previous: dict[bytes, Any] = {}
         self._included = _test(config.include, default=True)
         self._excluded = _test(config.exclude, default=False)
+        self._counter = cache(self._outcome_counter)
+        sums = Matcher(lambda name: self._selects(name, "sum"))
+        self._encoded = EncodedDeltas(sums, config.initial_value, self._started_at, self._empties_metric)
+        self.takes_views = prefers_encoded()
+        self.needs = Level.COUNT if self.takes_views else Level.FULL
         settings.meter.gauge(
             "otelcol_cumulativetodelta_streams_tracked",
             "Number of metric streams currently tracked in memory for cumulative-to-delta conversion.",
-            callback=lambda: len(self._previous),
+            callback=lambda: len(self._previous) + self._encoded.streams(),
         )
 
     async def start(self, host: Host) -> None:
@@ -48,15 +59,39 @@ class Converter(Processor):
             host.spawn(self._forget_on(), name="forgetting series")
 
     async def consume(self, payload: Payload) -> None:
+        result = self._convert_encoded(payload) if self.takes_views else self._convert_decoded(payload)
+        if result is not None:
+            await self.next.consume(result)
+
+    def _convert_encoded(self, payload: Payload) -> Payload | None:
+        view = edited_view([Drop({ITEM: self._encoded})], payload)
+        for reason, count in self._encoded.finish().items():
+            if count:
+                self._counter("sum", reason).add(count)
+        return Payload(payload.signal, view.parts(), payload.client, counts=view.counts()) if view.requests else None
+
+    def _convert_decoded(self, payload: Payload) -> Payload | None:
         message = payload.editable()
         remove_if(message.resource_metrics, self._empties_resource)
-        if message.resource_metrics:
-            await self.next.consume(payload.replaced(message))
+        return payload.replaced(message) if message.resource_metrics else None
+
+    def _outcome_counter(self, kind: str, reason: str) -> Any:
+        """Return the counter of the points that were dropped for a ``reason`` or, without one, converted."""
+        name, meter = "otelcol_cumulativetodelta_datapoints", self._settings.meter
+        if reason:
+            text = "Number of datapoints dropped instead of being converted."
+            return meter.counter(f"{name}_dropped", text, metric_type=kind, reason=reason)
+        text = "Number of datapoints converted from cumulative to delta temporality."
+        return meter.counter(name, text, metric_type=kind)
+
+    def _selects(self, name: str, kind: str) -> bool:
+        return self._included(name, kind) and not self._excluded(name, kind)
 
     async def _forget_on(self) -> None:
         while True:
             await self._settings.clock.sleep(self._config.max_staleness)
             oldest = int((self._settings.clock.now() - self._config.max_staleness) * 1e9)
+            self._encoded.forget(oldest)
             for key in [key for key, point in self._previous.items() if point.time_unix_nano < oldest]:
                 del self._previous[key]
 
@@ -72,7 +107,7 @@ class Converter(Processor):
 
     def _empties_metric(self, outer: bytes, metric: Any) -> bool:
         kind = metric.WhichOneof("data")
-        if kind not in _CHANGES or not self._included(metric.name, kind) or self._excluded(metric.name, kind):
+        if kind not in _CHANGES or not self._selects(metric.name, kind):
             return False
         data = getattr(metric, kind)
         if data.aggregation_temporality != _CUMULATIVE:
@@ -104,12 +139,9 @@ class Converter(Processor):
                 if kind != "sum" and math.isnan(kept.sum):
                     kept.sum = previous.sum
         except DroppedError as reason:
-            text = "Number of datapoints dropped instead of being converted."
-            name = "otelcol_cumulativetodelta_datapoints_dropped"
-            self._settings.meter.counter(name, text, metric_type=kind, reason=str(reason)).add()
+            self._counter(kind, str(reason)).add()
             return True
-        text = "Number of datapoints converted from cumulative to delta temporality."
-        self._settings.meter.counter("otelcol_cumulativetodelta_datapoints", text, metric_type=kind).add()
+        self._counter(kind, "").add()
         return False
 
     def _begin(self, point: Any) -> None:

@@ -7,7 +7,6 @@ from typing import Any
 
 from sextant.foundation.regex import Regex
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal, Stability, processor
-from sextant.telemetry.isolation import StatelessProcessor
 from sextant.telemetry.ottl.errors import EvalError
 from sextant.telemetry.ottl.walk import remove_if
 from sextant.telemetry.pdata.items import Attributes
@@ -15,6 +14,11 @@ from sextant.telemetry.processors.grouping import points_of, remove_empty
 from sextant.telemetry.processors.metricstransform import operations
 from sextant.telemetry.processors.metricstransform.config import MetricsTransformConfig, Transform
 from sextant.telemetry.processors.transform.aggregation import aggregate
+from sextant.telemetry.wireplan.actions import UpdateMetric
+from sextant.telemetry.wireplan.compiler import UnplannedError
+from sextant.telemetry.wireplan.nodes import ITEM, Matcher, Memo
+from sextant.telemetry.wireplan.processor import PlannedProcessor
+from sextant.telemetry.wireplan.steps import Drop, Step
 
 _CASES: dict[str, Callable[[str], str]] = {"": str, "lower": str.lower, "upper": str.upper}
 
@@ -30,7 +34,7 @@ class _Rule:
         self._labels = {name: self._test(value) for name, value in config.experimental_match_labels.items()}
 
     def _test(self, wanted: str) -> Callable[[str], bool]:
-        return wanted.__eq__ if self._regex is None else Regex(wanted).search
+        return wanted.__eq__ if self._regex is None else Matcher(Regex(wanted).search).matches
 
     def _matches(self, point: Any) -> bool:
         labels = {pair.key: pair.value.string_value for pair in point.attributes} if self._labels else {}
@@ -44,14 +48,27 @@ class _Rule:
         remove_if(points_of(part), lambda point: not self._matches(point))
         return part
 
+    def renamed(self, name: str) -> str | None:
+        """Return the name that an ``update`` gives to a metric, or None if it must look at the data points."""
+        if not self._has_name(name):
+            return name
+        return None if self._labels or self._config.operations else self._new_name(name)
+
+    def _new_name(self, name: str) -> str:
+        template = self._config.new_name
+        return (self._regex and self._regex.expand(name, template)) or template or name
+
+    def update(self, metric: Any) -> None:
+        if self._selects(metric):
+            self._transform(metric)
+
     def apply(self, message: Any, holder: Any, scoped: Any) -> None:
         """Apply the transform to the metrics of one scope, which is in the resource ``holder`` of ``message``."""
-        selected = [metric for metric in scoped.metrics if self._selects(metric)]
         if self._config.action == "update":
-            for metric in selected:
-                self._transform(metric)
+            for metric in scoped.metrics:
+                self.update(metric)
             return
-        parts = [self._matching_part(metric) for metric in selected]
+        parts = [self._matching_part(metric) for metric in scoped.metrics if self._selects(metric)]
         if self._config.action == "insert":
             scoped.metrics.extend([self._transform(part) for part in parts])
         elif parts and self._config.action == "group":
@@ -65,9 +82,9 @@ class _Rule:
 
     def _transform(self, metric: Any) -> Any:
         config = self._config
-        is_whole = config.action != "update" or all(map(self._matches, points_of(metric)))
+        is_whole = config.action != "update" or not self._labels or all(map(self._matches, points_of(metric)))
         if config.new_name and is_whole:
-            metric.name = (self._regex and self._regex.expand(metric.name, config.new_name)) or config.new_name
+            metric.name = self._new_name(metric.name)
         for operation in config.operations:
             if is_whole or operation.action not in operations.ON_WHOLE_METRIC:
                 points = [point for point in points_of(metric) if is_whole or self._matches(point)]
@@ -111,14 +128,34 @@ def _shape(metric: Any) -> Hashable:
     return kind, metric.unit, *settings, frozenset(pair.key for point in points_of(metric) for pair in point.attributes)
 
 
-class MetricsTransformer(StatelessProcessor):
+class MetricsTransformer(PlannedProcessor):
     """Applies the transforms to each scope of a payload. Nothing is aggregated across scopes or payloads."""
+
+    drops = True
 
     def __init__(self, _: Signal, config: MetricsTransformConfig, settings: Settings, next_: Consumer) -> None:
         super().__init__(next_)
         self._rules = [_Rule(transform, settings.logger) for transform in config.transforms]
+        self._other_actions = sorted({transform.action for transform in config.transforms} - {"update"})
+        self.enable_plan(settings.logger)
 
-    def process(self, payload: Payload) -> Payload | None:
+    def plan(self) -> list[Step]:
+        if self._other_actions:
+            raise UnplannedError(*(f"the action {action} needs the decoded message" for action in self._other_actions))
+        return [Drop({ITEM: UpdateMetric(Memo(self._renamed), self._update)})]
+
+    def _renamed(self, name: str) -> str | None:
+        for rule in self._rules:
+            if (new_name := rule.renamed(name)) is None:
+                return None
+            name = new_name
+        return name
+
+    def _update(self, metric: Any) -> None:
+        for rule in self._rules:
+            rule.update(metric)
+
+    def process_decoded(self, payload: Payload) -> Payload | None:
         message = payload.editable()
         for holder in list(message.resource_metrics):
             for scoped in holder.scope_metrics:

@@ -5,8 +5,8 @@ from sextant.telemetry.processors.redaction.config import RedactionConfig
 from sextant.telemetry.processors.redaction.redaction import Redaction
 
 
-def build(signal: Signal, config: RedactionConfig, _: Settings, next_: Consumer) -> Redaction:
-    return Redaction(signal, config, next_)
+def build(signal: Signal, config: RedactionConfig, settings: Settings, next_: Consumer) -> Redaction:
+    return Redaction(signal, config, next_).enable_plan(settings.logger)
 
 
 _STABILITY = {Signal.TRACES: Stability.BETA, Signal.METRICS: Stability.ALPHA, Signal.LOGS: Stability.ALPHA}

@@ -45,6 +45,10 @@ class Masker:
             return hmac.new(self._config.hmac_key.encode(), text.encode(), name[5:]).hexdigest()
         return str(_HASHES[name](text.encode()).hexdigest())
 
+    def may_change(self, key: str) -> bool:
+        """Whether ``attribute`` can change a value with this key."""
+        return bool(self._blocked) or key in self._urls or any(key in keys for _, keys, _ in self._systems)
+
     def attribute(self, text: str, key: str, system: str) -> str:
         """Mask and sanitize an attribute's value.
 
@@ -74,7 +78,7 @@ class Masker:
             name = sanitized_name(span)
             if name is not None:
                 return name
-        if databases.sanitize_span_name and span.kind in _DATABASE_KINDS:
+        if self._systems and databases.sanitize_span_name and span.kind in _DATABASE_KINDS:
             system = database_system(span.attributes)
             for names, _, clean in self._systems:
                 if system in names:

@@ -3,21 +3,40 @@
 from typing import Any, Final
 
 from sextant.telemetry.component import Consumer, Payload, Signal
-from sextant.telemetry.isolation import StatelessProcessor
 from sextant.telemetry.ottl.values import Map, Slice, get_value, set_value, to_text
 from sextant.telemetry.ottl.walk import ITEMS, RESOURCES, SCOPES, points_of
 from sextant.telemetry.processors.redaction.config import RedactionConfig
 from sextant.telemetry.processors.redaction.masking import Masker, database_system
 from sextant.telemetry.processors.redaction.summary import KINDS, SUMMARY_KEYS, RedactedKeys, Summary
+from sextant.telemetry.wireplan.actions import Redact
+from sextant.telemetry.wireplan.compiler import UnplannedError
+from sextant.telemetry.wireplan.nodes import INNER, ITEM, RESOURCE, SCOPE, Closure, Cursor, Memo
+from sextant.telemetry.wireplan.processor import PlannedProcessor
+from sextant.telemetry.wireplan.steps import Edit, Step
+from sextant.telemetry.wireplan.views import SPAN_KIND, SPAN_NAME, View
 
 _DEEPEST: Final = 64
 
 
-class Redaction(StatelessProcessor):
+class _EncodedSpan:
+    """The fields of a span that decide its name. The attributes are decoded only if they are asked for."""
+
+    __slots__ = ("kind", "name", "view")
+
+    def __init__(self, view: View) -> None:
+        self.view, self.name, self.kind = view, view.text(SPAN_NAME), view.enum(SPAN_KIND)
+
+    @property
+    def attributes(self) -> Any:
+        return self.view.attributes().to_map().pairs
+
+
+class Redaction(PlannedProcessor):
     """The ``redaction`` processor. It covers resource, scope and item attributes, span names and log bodies."""
 
     def __init__(self, signal: Signal, config: RedactionConfig, next_: Consumer) -> None:
         super().__init__(next_)
+        self._signal = signal
         self._config = config
         self._allowed = frozenset(config.allowed_keys)
         self._ignored = frozenset(config.ignored_keys)
@@ -27,7 +46,37 @@ class Redaction(StatelessProcessor):
         self._masker = Masker(config, signal)
         self._summary = Summary(config.summary)
 
-    def process(self, payload: Payload) -> Payload | None:
+    def plan(self) -> list[Step]:
+        if self._summary.is_on:
+            raise UnplannedError("a summary needs the decoded message")
+        roles = {Signal.LOGS: [ITEM], Signal.METRICS: [INNER], Signal.TRACES: [ITEM, INNER]}[self._signal]
+        verdicts = Memo(self._verdict)
+        steps: list[Step] = [
+            Edit(role, None, [Redact(role, verdicts, self._masked)]) for role in (RESOURCE, SCOPE, *roles)
+        ]
+        if ITEM in roles:
+            edit = self._redact_body if self._signal is Signal.LOGS else self._redact_name
+            steps.append(Edit(ITEM, None, [Closure(edit)]))
+        return steps
+
+    def _verdict(self, key: str) -> bool | None:
+        """Return False for a key to remove, True for one whose value may change, and otherwise None."""
+        if key in SUMMARY_KEYS:
+            return None if self._allows_key(key) else False
+        if self._ignores(key):
+            return None
+        return self._allows_key(key) and (self._blocks(key) or self._masker.may_change(key) or None)
+
+    def _redact_body(self, cursor: Cursor) -> None:
+        self._inner(cursor.item.body().decoded(), "", RedactedKeys(), 0)
+
+    def _redact_name(self, cursor: Cursor) -> None:
+        span = _EncodedSpan(cursor.item.settled())
+        name = self._masker.name(span)
+        if name != span.name and not self._allows_value(span.name):
+            span.view.set_text(SPAN_NAME, name)
+
+    def process_decoded(self, payload: Payload) -> Payload | None:
         message = payload.editable()
         signal = payload.signal
         for holder in getattr(message, RESOURCES[signal]):
@@ -65,25 +114,26 @@ class Redaction(StatelessProcessor):
                 found.ignored.append(key)
             elif not self._allows_key(key):
                 found.redacted.append(key)
-            else:
-                self._value(pair, system, found)
+            elif (masked := self._masked(key, get_value(pair.value), system, found)) is not None:
+                found.masked.append(key)
+                set_value(pair.value, masked)
         attributes = Map(pairs)
         if found.redacted:
             gone = set(found.redacted)
             attributes.keep_if(lambda pair: pair.key not in gone)
         self._summary.write(attributes, found, KINDS)
 
-    def _value(self, pair: Any, system: str, found: RedactedKeys) -> None:
-        value = get_value(pair.value)
-        text = to_text(value) if self._config.redact_all_types or isinstance(value, str) else ""
+    def _masked(self, key: str, value: Any, system: str, found: RedactedKeys | None = None) -> str | None:
+        """Return what replaces an attribute's value, if anything does. An allowed value is noted in ``found``."""
+        text = value if isinstance(value, str) else to_text(value) if self._config.redact_all_types else ""
         if self._allows_value(text):
-            found.allowed.append(pair.key)
-            return
-        is_blocked = self._blocks(pair.key)
-        changed = self._masker.hidden(text) if is_blocked else self._masker.attribute(text, pair.key, system)
-        if is_blocked or changed != text:
-            found.masked.append(pair.key)
-            set_value(pair.value, changed)
+            if found is not None:
+                found.allowed.append(key)
+            return None
+        if self._blocks(key):
+            return self._masker.hidden(text)
+        changed = self._masker.attribute(text, key, system)
+        return None if changed == text else changed
 
     def _body(self, record: Any) -> None:
         found = RedactedKeys()
@@ -135,7 +185,7 @@ class Redaction(StatelessProcessor):
         return key in self._ignored or any(pattern.search(key) for pattern in self._ignored_patterns)
 
     def _blocks(self, key: str) -> bool:
-        return any(pattern.search(key) for pattern in self._blocked_keys)
+        return bool(self._blocked_keys) and any(pattern.search(key) for pattern in self._blocked_keys)
 
     def _allows_value(self, text: str) -> bool:
-        return any(pattern.search(text) for pattern in self._allowed_values)
+        return bool(self._allowed_values) and any(pattern.search(text) for pattern in self._allowed_values)

@@ -1,15 +1,13 @@
 """Reduces the cardinality of URL paths by replacing IDs with ``*``."""
 
+import re
 from typing import Any, Final
 
-from sextant.foundation.regex import Regex
-from sextant.telemetry.ottl.values import Map
-
 _MOST_SEGMENTS: Final = 10
-_WORD: Final = Regex(r"[A-Za-z][0-9]?|[A-Za-z_. -]+")
-_VOWEL: Final = Regex("[aeiouyAEIOUY]")
-_SHORT: Final = 4
-_CONSONANTS: Final = Regex("[^aeiouyAEIOUY_. -]{6}")
+_is_word: Final = re.compile(
+    r"[a-z][0-9]|[a-z_. -]{1,4}|(?=.*?[aeiouy])(?!.*[^aeiouy_. -]{6})[a-z_. -]++", re.ASCII | re.IGNORECASE
+).fullmatch
+"""A version such as ``v1``, a short word, or a longer one with a vowel and without six consonants in a row."""
 _HTTP: Final = (
     "http.route",
     "http.request.method",
@@ -27,13 +25,7 @@ _SERVER_OR_CLIENT: Final = (2, 3)
 def sanitized(path: str) -> str:
     """Strip a URL path's query, and replace segments that contain digits or do not look like words with ``*``."""
     segments = path.partition("?")[0].partition("#")[0].partition("&")[0].split("/")[:_MOST_SEGMENTS]
-    return "/".join(segment if not segment or _is_word(segment) else "*" for segment in segments)
-
-
-def _is_word(segment: str) -> bool:
-    if not _WORD.fullmatch(segment):
-        return False
-    return len(segment) <= _SHORT or (_VOWEL.search(segment) and not _CONSONANTS.search(segment))
+    return "/".join([segment if not segment or _is_word(segment) else "*" for segment in segments])
 
 
 def sanitized_name(span: Any) -> str | None:
@@ -43,8 +35,7 @@ def sanitized_name(span: Any) -> str | None:
     """
     if span.kind not in _SERVER_OR_CLIENT:
         return None
-    attributes = Map(span.attributes)
-    if "/" not in span.name and not any(attributes.find(key) is not None for key in _HTTP):
-        return None
     name = sanitized(span.name)
-    return None if name == span.name or not set(name) - {"*", "/"} else name
+    if name == span.name or not name.strip("*/"):
+        return None
+    return name if "/" in span.name or any(pair.key in _HTTP for pair in span.attributes) else None
