@@ -13,7 +13,7 @@ from sextant.metrics.promql.syntax.functions import ValueType
 from sextant.metrics.promql.syntax.parser import ParserOptions, parse
 from sextant.metrics.promql.values.annotations import Annotations
 from sextant.metrics.promql.values.frames import Frame, Grid, Ints, merged, stacked, without_reserved
-from sextant.metrics.promql.values.histogram_cells import as_objects
+from sextant.metrics.promql.values.histogram_cells import as_objects, has_histogram
 from sextant.metrics.promql.values.histogram_stats import selectors_of_totals
 from sextant.metrics.promql.values.label_cache import RANGE_SHARE, LabelCache, reusable
 from sextant.metrics.promql.values.result import Result, SparseResult
@@ -187,10 +187,13 @@ def _by_row(frame: Vector) -> dict[int, dict[int, Histogram]]:
     if frame.histograms is None:
         return found
     if isinstance(frame, Frame):
-        frame = SparseFrame.of(frame)
-    assert frame.histograms is not None
-    rows = np.arange(len(frame.labels)).repeat(frame.sample_counts)
-    for row, column, histogram in zip(rows.tolist(), frame.columns.tolist(), as_objects(frame.histograms), strict=True):
-        if histogram is not None:
-            found.setdefault(row, {})[column] = histogram
+        cells = frame.is_histogram
+        rows, columns = cells.nonzero()
+    else:
+        cells = has_histogram(frame.histograms)
+        rows, columns = np.arange(len(frame.labels)).repeat(frame.sample_counts)[cells], frame.columns[cells]
+    for row, column, histogram in zip(
+        rows.tolist(), columns.tolist(), as_objects(frame.histograms[cells]), strict=True
+    ):
+        found.setdefault(row, {})[column] = histogram
     return found

@@ -14,6 +14,7 @@ from sextant.metrics.promql.histograms.buckets import is_custom
 from sextant.metrics.promql.syntax.ast import Span
 from sextant.metrics.promql.values.annotations import Annotations, mixed_samples, mixed_schemas
 from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints, Objects, stacked
+from sextant.metrics.promql.values.histogram_cells import as_columns
 from sextant.metrics.promql.values.samples import Block, MixedSeries, Samples, series_of
 from sextant.metrics.promql.values.source import Reader, Selected
 from sextant.metrics.promql.windows.extended import float_between, histogram_between
@@ -130,7 +131,8 @@ def _mixed_lookup(series: list[MixedSeries], moments: Ints, lookback: int) -> Lo
             present[row, column] = True
             times[row, column] = timeseries.times[index]
             starts[row, column] = timeseries.start_times[index] if timeseries.start_times else 0
-    return Lookup(Frame([timeseries.labels for timeseries in series], values, present, histograms), times, starts)
+    cells = as_columns(histograms) if series else None  # objects would slow all series that these are stacked with
+    return Lookup(Frame([timeseries.labels for timeseries in series], values, present, cells), times, starts)
 
 
 def smoothed_samples(samples: Samples, moments: Ints, lookback: int, span: Span, notes: Annotations) -> Frame:

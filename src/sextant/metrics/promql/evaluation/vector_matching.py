@@ -55,8 +55,9 @@ class _Join(NamedTuple):
     matches: _Matches
     partners: Groups
     """The series of the "one" side by match group and included labels. Those of a group can stand in for each other."""
-    many_rows: Ints
-    partner_ids: Ints
+    many_rows: Ints | None
+    partner_ids: Ints | None
+    """The two sides of each pair. None stands for all of that side, in their order."""
     many_labels: list[Labels]
     included: list[Labels]
     by_match_group: Groups
@@ -95,7 +96,12 @@ def _join(many_labels: list[Labels], many: list[Labels], one: list[Labels], incl
     is_matched = np.bincount(ids) > 0
     by_match_group = Groups(is_matched.cumsum()[ids] - 1, int(np.count_nonzero(is_matched)))
     labels, included = [many_labels[row] for row in rows.tolist()], [included[row] for row in one_rows.tolist()]
-    return _Join(matches, partners, rows, partner_ids, labels, included, by_match_group)
+    sides = _unless_all(rows, len(many)), _unless_all(partner_ids, partners.count)
+    return _Join(matches, partners, *sides, labels, included, by_match_group)
+
+
+def _unless_all(rows: Ints, count: int) -> Ints | None:
+    return None if len(rows) == count and not np.count_nonzero(rows[1:] <= rows[:-1]) else rows
 
 
 def combine_sets(op: str, left: Frame, right: Frame, matching: VectorMatching) -> Frame:
@@ -167,7 +173,7 @@ class VectorOperation:
             has_match = join.matches.any(one.present, len(many.labels))
             frames.append(self._filled(many, many_keys, has_match, is_one_missing=True))
         if self._fill_many is not None:
-            pair_keys = [many_keys[row] for row in join.many_rows.tolist()]
+            pair_keys = many_keys if join.many_rows is None else [many_keys[row] for row in join.many_rows.tolist()]
             has_match = _match_sets(pair_keys, one_keys).any(is_defined, len(one.labels))
             frames.append(self._filled(one, one_keys, has_match, is_one_missing=False))
         _add_annotations(self._last_notes, self._notes, self._node)
@@ -245,7 +251,9 @@ def _with_included(series: list[Labels], included: list[Labels], dropped: frozen
     ]
 
 
-def _operand(frame: Frame, rows: Ints) -> Operand:
+def _operand(frame: Frame, rows: Ints | None) -> Operand:
+    if rows is None:
+        return Operand(frame.values, frame.present, frame.histograms)
     histograms = None if frame.histograms is None else frame.histograms[rows]
     return Operand(frame.values.take(rows, axis=0), frame.present.take(rows, axis=0), histograms)
 
