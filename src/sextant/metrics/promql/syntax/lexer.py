@@ -145,7 +145,8 @@ class Lexer:
 
     def _next(self) -> bool:
         query = self._query
-        self._at = _matched_end(_SPACE, query, self._at)
+        if query[self._at : self._at + 1].isspace():
+            self._at = _matched_end(_SPACE, query, self._at)
         if self._at >= len(query):
             self._finish()
             return False
@@ -214,8 +215,8 @@ class Lexer:
             self._in_brackets = False
             self._emit("]", 1)
             return
-        symbol = next((symbol for symbol in _SYMBOLS if self._query.startswith(symbol, self._at)), None)
-        if symbol is None:
+        symbol = char + following if char + following in _SYMBOLS else char
+        if symbol not in _SYMBOLS:
             raise _LexError(f"unexpected character: {_rune(char)}")
         self._parenthesis(symbol)
         self._emit(symbol, len(symbol))

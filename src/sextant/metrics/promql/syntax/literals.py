@@ -1,11 +1,14 @@
 """Scanning of number, duration and string literals."""
 
+import re
 from typing import Final
 
 from sextant.metrics.promql.syntax.text import unescape
 
 _DIGITS: Final = "0123456789"
 _HEX_DIGITS: Final = "0123456789abcdefABCDEF"
+_PLAIN_TEXT: Final = re.compile(r"""(?:[^"'\\\n]+|\\\\){1,256}""")
+"""Matches text that is valid in any quoted string and does not end it."""
 
 
 class Scanner:
@@ -89,9 +92,11 @@ class Scanner:
                 raise ValueError("unterminated raw string")
             return
         while not self._accept(mark):
-            if self.at >= len(self._text) or self._is("\n"):
+            if plain := _PLAIN_TEXT.match(self._text, self.at):
+                self.at = plain.end()
+            elif self.at >= len(self._text) or self._is("\n"):
                 raise ValueError("unterminated quoted string")
-            if self._accept("\\"):
+            elif self._accept("\\"):
                 _, self.at = unescape(self._text, self.at, mark)
             else:
                 self.at += 1

@@ -303,7 +303,7 @@ class _Parser(TokenReader):
         if name.kind not in (lexer.IDENTIFIER, lexer.STRING):
             self.unexpected(name, context=context, expected='identifier or "}"')
         text = unquote(name.text) if name.kind == lexer.STRING else name.text
-        operator = self.accept(*MatchOp)
+        operator = self.accept("=", "!=", "=~", "!~")
         if operator is None:
             if name.kind == lexer.STRING and self.peek.kind in (",", "}"):
                 return Matcher(NAME, MatchOp.EQUAL, text)

@@ -41,14 +41,14 @@ class TokenReader:
 
     def take(self) -> Token:
         """Return the current token and advance, stopping at the last token."""
-        token = self.peek
+        token = self.tokens[self._at]
         if self._scan_more is not None and self._at + 2 >= len(self.tokens) and not self._scan_more():
             self._scan_more = None
-        self._at = min(self._at + 1, len(self.tokens) - 1)
+        self._at += self._at + 1 < len(self.tokens)
         return token
 
     def accept(self, *kinds: str) -> Token | None:
-        return self.take() if self.peek.kind in kinds else None
+        return self.take() if self.tokens[self._at].kind in kinds else None
 
     def expect(self, kind: str, context: str = "", expected: str = "") -> Token:
         return self.accept(kind) or self.unexpected(context=context, expected=expected)
