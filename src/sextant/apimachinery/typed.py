@@ -20,6 +20,9 @@ _KEY_DEFAULTS = {"protocol": "TCP"}
 _ALWAYS_THERE = frozenset({"metadata", "spec", "status", "template", "jobTemplate", "strategy", "updateStrategy"})
 _MISSING: Final[Any] = object()
 _SCALARS: Final = frozenset({str, int, float, bool})
+_FIELD_ELEMENTS: Final[dict[object, str]] = {}
+_MOST_INTERNED: Final = 2048
+_LONGEST_INTERNED: Final = 64
 
 
 class TypedError(ValueError):
@@ -43,6 +46,18 @@ def child_of(schema: Schema | None, key: str) -> Schema | None:
 
 def items_of(schema: Schema | None) -> Schema | None:
     return schema.items if schema is not None else None
+
+
+def _field_element(key: object) -> str:
+    """Return the path element of a field. Short ones are interned, since most objects have the same fields."""
+    element = _FIELD_ELEMENTS.get(key)
+    if element is None:
+        element = f"f:{key}"
+        if len(_FIELD_ELEMENTS) >= _MOST_INTERNED:
+            _FIELD_ELEMENTS.clear()
+        if len(element) <= _LONGEST_INTERNED:
+            _FIELD_ELEMENTS[key] = element
+    return element
 
 
 def item_element(item: Any, schema: Schema) -> str:
@@ -217,7 +232,7 @@ def _compare_maps(old: JSONObject, new: JSONObject, schema: Schema | None, depth
     for key, after in new.items():
         if key not in old:
             child = child_of(schema, key)
-            parts.append((f"f:{key}", _compare(_there(_MISSING, key, child), after, child, depth + 1)))
+            parts.append((_field_element(key), _compare(_there(_MISSING, key, child), after, child, depth + 1)))
     return _gather(parts)
 
 
@@ -279,10 +294,12 @@ def _whole(value: Any, schema: Schema | None, depth: int) -> FieldSet:
     _check(depth)
     if isinstance(value, dict) and value and not is_atomic_map(schema):
         _check(depth + 1)
-        out: FieldSet = {SELF: {}}
+        member: FieldSet = {}
+        out: FieldSet = {SELF: member}
         for key in sorted(value):  # which saves `fieldset.ordered` a copy
             item = value[key]
-            out[f"f:{key}"] = _whole(item, child_of(schema, key), depth + 1) if isinstance(item, (dict, list)) else {}
+            node = _whole(item, child_of(schema, key), depth + 1) if isinstance(item, (dict, list)) else member
+            out[_field_element(key)] = node
         return out
     if isinstance(value, list) and value and schema is not None and not is_atomic_list(schema):
         out = {SELF: {}}

@@ -37,11 +37,11 @@ def built_in_plugins(
     """
     live = ObjectLister(registry)
     return [
-        NamespaceLifecycle(live),
+        NamespaceLifecycle(live.read_only()),
         LimitRanger(live),
         ServiceAccount(live, clock),
         TaintNodesByCondition(),
-        Priority(live),
+        Priority(live.read_only()),
         DefaultTolerationSeconds(),
         DefaultStorageClass(live),
         StorageObjectInUseProtection(),

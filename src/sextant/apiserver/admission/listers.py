@@ -4,10 +4,17 @@ Like upstream's informers, a cache may lag by a few milliseconds; ``fresh`` wait
 """
 
 import builtins
+import copy
+from functools import lru_cache
 
 from sextant.apimachinery import meta
 from sextant.apiserver.objects.resources import ResourceRegistry
+from sextant.apiserver.persistence.encoded import StoredObject
 from sextant.foundation.jsonio import JSONObject
+
+# Small built-in objects of one version, which every new pod consults.
+_SHARED = frozenset({("", "namespaces"), ("scheduling.k8s.io", "priorityclasses")})
+_shared_document = lru_cache(maxsize=64)(StoredObject.document)
 
 
 class ObjectLister:
@@ -15,6 +22,13 @@ class ObjectLister:
 
     def __init__(self, registry: ResourceRegistry) -> None:
         self._registry = registry
+        self._shared: frozenset[tuple[str, str]] = frozenset()
+
+    def read_only(self) -> "ObjectLister":
+        """Return a lister for a caller that modifies no result, so that some objects are parsed once for all."""
+        lister = copy.copy(self)
+        lister._shared = _SHARED  # noqa: SLF001 - of this class
+        return lister
 
     async def find(self, group: str, plural: str, namespace: str, name: str) -> JSONObject | None:
         """Return an object from the watch cache, falling back to the store; None if it does not exist."""
@@ -25,7 +39,9 @@ class ObjectLister:
         key = store.kind.objects.key(namespace, name)
         await store.kind.cache.ready()
         found = store.kind.cache.get(key) or await store.kind.objects.get(key)
-        return None if found is None else await store.view.load(found)
+        if found is None:
+            return None
+        return _shared_document(found) if (group, plural) in self._shared else await store.view.load(found)
 
     async def list(
         self, group: str, plural: str, namespace: str = "", *, fresh: bool = False
@@ -41,5 +57,7 @@ class ObjectLister:
         await (store.kind.cache.fresh() if fresh else store.kind.cache.ready())
         if not store.kind.cache.count:
             return []
+        if (group, plural) in self._shared:
+            return list(map(_shared_document, store.kind.cache.snapshot(namespace)))
         objects = [await store.view.load(item) for item in store.kind.cache.snapshot(namespace)]
         return sorted(objects, key=meta.name)

@@ -67,7 +67,7 @@ class PodSecurity(BasePlugin):
 
     def __init__(self, live: ObjectLister, settings: JSONObject) -> None:
         read = read_section(settings, _Settings, "configuration of PodSecurity")
-        self._live = live
+        self._live = live.read_only()
         self._exempt = read.exemptions
         self._defaults = {PREFIX + key: value for key, value in read.defaults.items() if value}
         if errors := _label_errors(self._defaults):
