@@ -56,7 +56,9 @@ def _compensated_sums(groups: Groups, values: Floats, present: Bools) -> tuple[F
     is_instant = values.shape[1] == 1
 
     def add(terms: Floats) -> Floats:
-        return np.bincount(groups.ids, terms[:, 0])[:, np.newaxis] if is_instant else groups.reduce(np.add, terms)
+        if is_instant:
+            return np.asarray(np.bincount(groups.ids, terms[:, 0]), np.float64)[:, np.newaxis]
+        return groups.reduce(np.add, terms)
 
     if groups.is_distinct:
         return groups.reduce(np.add, values) + 0.0, None
