@@ -68,7 +68,8 @@ def _interpolate(ends: Floats, counts: Floats, last: Ints, rank: Floats) -> Floa
     start, before = ends.take(cells - len(rank), mode="clip"), counts.take(cells - len(rank), mode="clip")
     start[is_first] = before[is_first] = 0.0
     inside = start + (end - start) * ((rank - before) / (count - before))
-    return np.where(bucket == last, start, np.where(is_first & (end <= 0), end, inside))
+    values: Floats = np.where(bucket == last, start, np.where(is_first & (end <= 0), end, inside))
+    return values
 
 
 def bucket_fractions(lower: Floats, upper: Floats, bounds: Floats, counts: Floats, present: Bools) -> Floats:

@@ -43,7 +43,7 @@ def _sums(windows: ColumnWindows, values: Floats, divisors: Ints) -> Floats:
     if np.count_nonzero(is_finite) == values.size:
         return _finite_sums(windows, values, divisors)
     result = _finite_sums(windows, np.where(is_finite, values, 0.0), divisors)
-    rows = (~is_finite.all(axis=1)).nonzero()[0]
+    rows = np.flatnonzero(~is_finite.all(axis=1))
     windows, values = windows.of_rows(rows), values[rows]
     # NaN acts like both infinities together.
     is_high, is_low = windows.total(~(values < np.inf)) > 0, windows.total(~(values > -np.inf)) > 0

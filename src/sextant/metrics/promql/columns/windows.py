@@ -64,7 +64,7 @@ class ColumnWindows:
     def at(self, source: NDArray[Any], positions: Ints) -> NDArray[Any]:
         """Pick from each series of the matrix ``source`` the values at ``positions``. Invalid ones give any value."""
         if len(positions) == 1:
-            return source.take(positions[0], axis=1, mode="clip")
+            return source.take(positions.ravel(), axis=1, mode="clip")
         return source.take(positions + _row_starts(source), mode="clip")
 
     def of_rows(self, rows: Ints) -> "ColumnWindows":

@@ -163,7 +163,7 @@ class HistogramFunctions:
                 is_pending.reshape(-1)[cells] = ~is_done
                 if len(skewed := cells[is_done & has_nan_observations(table)]):
                     # One sample of each series and effect is evaluated again, for its annotation.
-                    kinds = 2 * (skewed // values.shape[1]) + np.isnan(values.take(skewed))
+                    kinds = 2 * (skewed // frame.values.shape[1]) + np.isnan(values.take(skewed))
                     is_pending.flat[skewed[np.unique(kinds, return_index=True)[1]]] = True
         pending = zip(np.argwhere(is_pending).tolist(), as_objects(frame.histograms[is_pending]), strict=True)
         for (row, column), histogram in pending:

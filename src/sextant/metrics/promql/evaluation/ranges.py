@@ -52,7 +52,7 @@ _SEQUENTIAL: Final = ("double_exponential_smoothing", "integral", "stddev_over_t
 """The functions that are recurrences in Prometheus. Small instant queries follow them, to be equal to the last bit."""
 
 _FEW_SERIES: Final = 16
-_BATCH_VALUES: Final = 1 << 15
+_BATCH_VALUES: Final = 1 << 17
 """Number of values processed per batch."""
 
 

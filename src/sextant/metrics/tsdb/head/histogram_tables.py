@@ -59,7 +59,7 @@ class HistogramTables:
 
 def _extended(known: SeriesTable | None, added: dict[int, Histogram]) -> SeriesTable:
     if known is not None and min(added) < known.positions.item(-1):  # a late sample
-        known, added = None, dict(zip(known.positions.tolist(), known.histograms, strict=True)) | added
+        return _extended(None, dict(zip(known.positions.tolist(), known.histograms, strict=True)) | added)
     positions = sorted(added)
     histograms = [added[position] for position in positions]
     size = 1 if histograms[0].schema == CUSTOM_BUCKETS else _BUCKETS_AT_ONCE
