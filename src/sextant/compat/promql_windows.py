@@ -49,7 +49,8 @@ def increases(windows: ColumnWindows, table: HistogramTable, seconds: float) -> 
     """Return a mask of the windows that have an ``increase``, and those increases divided by ``seconds``."""
     frame = HistogramWindows(windows, 2, Annotations(), (0, 0)).increase(is_rate=False)
     assert isinstance(frame.histograms, HistogramCells)
-    found = (*frame.histograms.tables, table)[0].take(frame.histograms.index[frame.present])
+    cells = frame.histograms[frame.present].compacted()
+    found = (*cells.tables, table)[0].take(cells.index)
     return frame.present, found.holding(found.numbers / seconds, found.hints)
 
 

@@ -9,6 +9,7 @@ import numpy as np
 
 from sextant.foundation.go.quoting import quote
 from sextant.metrics.model.histogram_cells import HistogramCells
+from sextant.metrics.promql.columns.histogram_operators import of_tables
 from sextant.metrics.promql.histograms.arithmetic import (
     IncompatibleHistogramsError,
     added,
@@ -18,7 +19,6 @@ from sextant.metrics.promql.histograms.arithmetic import (
     subtracted,
 )
 from sextant.metrics.promql.histograms.buckets import without_empty
-from sextant.metrics.promql.histograms.operators import of_tables
 from sextant.metrics.promql.histograms.trimming import trimmed
 from sextant.metrics.promql.syntax.ast import COMPARISONS
 from sextant.metrics.promql.syntax.errors import QueryError

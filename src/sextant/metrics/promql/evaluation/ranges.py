@@ -48,7 +48,7 @@ _OF_TIMESTAMPS: Final = (
 """The functions that do not look at the sample values."""
 _PICKING: Final = ("first_over_time", "last_over_time")
 
-_SEQUENTIAL: Final = ("double_exponential_smoothing", "integral", "stddev_over_time", "stdvar_over_time")
+_SEQUENTIAL: Final = ("integral", "stddev_over_time", "stdvar_over_time")
 """The functions that are recurrences in Prometheus. Small instant queries follow them, to be equal to the last bit."""
 
 _FEW_SERIES: Final = 16
@@ -127,6 +127,8 @@ def apply(name: str, samples: Samples, windows: Range, notes: Annotations) -> Fr
 def _is_per_window(name: str, block: Block, windows: Range) -> bool:
     if block.table is not None:
         return bool(windows.extension)
+    if name == "double_exponential_smoothing":  # a few windows are too few to go through in lockstep
+        return len(block.labels) * len(windows.moments) <= _FEW_SERIES
     is_small = len(windows.moments) == 1 and len(block.labels) <= _FEW_SERIES and block.values.size <= FEW_SAMPLES
     return is_small and name in _SEQUENTIAL
 

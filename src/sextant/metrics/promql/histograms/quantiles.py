@@ -4,6 +4,8 @@ import math
 from collections.abc import Callable
 from dataclasses import replace
 from enum import Enum
+from functools import reduce
+from operator import add
 from typing import NamedTuple
 
 from sextant.metrics.promql.histograms.arithmetic import compensated
@@ -64,7 +66,7 @@ def _quantile_in(
     if seen < rank:
         return Quantile(math.nan, NanEffect.RESULT) if is_unsure else Quantile(bucket.upper)
     rank = rank - (seen - bucket.count) if from_below else seen - rank
-    all_seen = seen + sum(later.count for later in buckets[position + 1 :])
+    all_seen = reduce(add, (later.count for later in buckets[position + 1 :]), seen)
     effect = NanEffect.SKEW if is_unsure and all_seen < histogram.count else NanEffect.NONE
     part = rank / bucket.count
     if is_custom(histogram) or bucket.lower <= 0 <= bucket.upper:
