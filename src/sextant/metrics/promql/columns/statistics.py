@@ -7,7 +7,10 @@ import numpy as np
 from sextant.metrics.promql.columns.slices import Slices, kahan_sums
 from sextant.metrics.promql.columns.windows import ColumnWindows
 from sextant.metrics.promql.values.frames import Bools, Floats, Ints
+from sextant.metrics.promql.windows.overtime import smoothed_level
 
+_FEW_WINDOWS: Final = 48
+"""The most windows for which a recurrence is faster in Python than in lockstep with numpy."""
 _EXACT_SAMPLES: Final = 2048
 """The most samples whose regression repeats Prometheus' rounding, as rule unit tests compare to the last bit."""
 
@@ -109,11 +112,22 @@ def _line(count: Ints, sum_x: Floats, sum_y: Floats, sum_xy: Floats, sum_xx: Flo
 
 
 def double_exponential_smoothing(windows: ColumnWindows, parameters: tuple[Floats, ...]) -> tuple[Floats, Bools]:
-    """Smooth all windows in lockstep, one sample after another."""
     firsts, counts = windows.slices()
     order = (-counts).argsort(kind="stable")
     firsts, counts, values = firsts[order], counts[order], windows.block.values.ravel()
     smoothing, trend = (factors[order % len(factors)] for factors in parameters)
+    result = np.zeros(windows.shape)
+    if (used := int(np.count_nonzero(counts > 1))) > _FEW_WINDOWS:
+        result.put(order, _smoothed_levels(values, firsts, counts, smoothing, trend))
+    else:
+        for at in range(used):
+            samples = values[firsts[at] : firsts[at] + counts[at]].tolist()
+            result.flat[order[at]] = smoothed_level(samples, smoothing.item(at), trend.item(at))
+    return result, windows.has(2)
+
+
+def _smoothed_levels(values: Floats, firsts: Ints, counts: Ints, smoothing: Floats, trend: Floats) -> Floats:
+    """Smooth slices of ``values``, the longest first, in lockstep."""
     level_weight, slope_weight = 1 - smoothing, 1 - trend
     levels = values.take(firsts, mode="clip")
     slopes = values.take(firsts + 1, mode="clip") - levels
@@ -122,6 +136,4 @@ def double_exponential_smoothing(windows: ColumnWindows, parameters: tuple[Float
         level = smoothing[:size] * values[place:].take(firsts[:size]) + level_weight[:size] * (before + slopes)
         slopes = trend[:size] * (level - before) + slope_weight[:size] * slopes
         before[:] = level
-    result = np.empty(windows.shape)
-    result.put(order, levels)
-    return result, windows.has(2)
+    return levels

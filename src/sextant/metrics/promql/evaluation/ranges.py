@@ -127,8 +127,6 @@ def apply(name: str, samples: Samples, windows: Range, notes: Annotations) -> Fr
 def _is_per_window(name: str, block: Block, windows: Range) -> bool:
     if block.table is not None:
         return bool(windows.extension)
-    if name == "double_exponential_smoothing":  # a few windows are too few to go through in lockstep
-        return len(block.labels) * len(windows.moments) <= _FEW_SERIES
     is_small = len(windows.moments) == 1 and len(block.labels) <= _FEW_SERIES and block.values.size <= FEW_SAMPLES
     return is_small and name in _SEQUENTIAL
 

@@ -257,18 +257,15 @@ def check_smoothing(factors: Sequence[float]) -> None:
 
 def _double_exponential_smoothing(window: Window) -> Sample | None:
     check_smoothing(window.parameters)
-    return _trend(_smoothing)(window)
+    return _trend(lambda window: smoothed_level(window.floats.values, *window.parameters))(window)
 
 
-def _smoothing(window: Window) -> float:
-    """Evaluate ``double_exponential_smoothing``."""
-    smoothing, trend = window.parameters
-    values = window.floats.values
-    before, level, slope = 0.0, values[0], values[1] - values[0]
-    for index, value in enumerate(values[1:]):
-        if index:
-            slope = trend * (level - before) + (1 - trend) * slope
-        before, level = level, smoothing * value + (1 - smoothing) * (level + slope)
+def smoothed_level(values: Sequence[float], smoothing: float, trend: float) -> float:
+    """Evaluate ``double_exponential_smoothing`` for two or more values."""
+    level, slope, level_weight, slope_weight = values[0], values[1] - values[0], 1 - smoothing, 1 - trend
+    for value in values[1:]:
+        before, level = level, smoothing * value + level_weight * (level + slope)
+        slope = trend * (level - before) + slope_weight * slope
     return level
 
 
