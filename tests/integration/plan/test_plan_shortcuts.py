@@ -67,6 +67,6 @@ def test_no_rule_names_a_routine_event():
 async def test_a_long_rehearsal_shows_progress():
     shown = []
     async with rehearsal(await snapshot_of(), progress=shown.append) as copy:
-        await apply(copy.cluster.client(), deployment("web", 70))
+        await apply(copy.cluster.client(), deployment("web", 90))  # each pod is created, bound and started
         await copy.settle()
     assert "Rehearsing: 250 updates so far" in shown
