@@ -2,10 +2,11 @@
 
 Each has a connection with its workload's certificate, and subscribes and acknowledges over delta xDS as Envoy does.
 Equal responses are decoded once, so that the server is what is measured. Each line of standard input is a command,
-``connect``, ``expect`` or ``storm``; a line of output says that it is complete.
+``connect``, ``prime``, ``expect`` or ``storm``; a line of output says that it is complete.
 """
 
 import asyncio
+import random
 import socket
 import ssl
 import struct
@@ -78,10 +79,23 @@ class State:
         self.versions = versions
         self.after = cache(lambda response: State(self.versions | dict(RESPONSES[response].versions)))
         self.outbound = cache(lambda: sorted(name for name in versions if name.startswith("outbound")))
-        self.subscription = cache(lambda: encoded(resource_names_subscribe=self.outbound()))
-        self.initial = cache(
-            lambda: encoded(initial_resource_versions=[{"key": key, "value": value} for key, value in versions.items()])
-        )
+        self.subscription = cache(lambda: [_subscribe_field(name) for name in self.outbound()])
+        self.initial = cache(lambda: [_version_field(name, version) for name, version in versions.items()])
+
+
+@cache
+def _subscribe_field(name: str) -> bytes:
+    return encoded(resource_names_subscribe=[name])
+
+
+@cache
+def _version_field(name: str, version: str) -> bytes:
+    return encoded(initial_resource_versions=[{"key": name, "value": version}])
+
+
+def shuffled(fields: Sequence[bytes]) -> bytes:
+    """Join encoded fields in an order of their own, as each Envoy's hash tables have."""
+    return b"".join(sorted(fields, key=lambda _: random.random()))
 
 
 class Response(NamedTuple):
@@ -122,6 +136,8 @@ class Proxy(asyncio.Protocol):
         self.states = dict.fromkeys((CLUSTER, ENDPOINTS, *FIXED), NOTHING)
         self.told: Callable[[str], object] = len
         self.received = self.retries = 0
+        self.resources = 0
+        """How many resources, other than secrets, it has been sent."""
 
     async def connect(self, port: int) -> None:
         """Connect, and wait for the whole configuration or, with one from an earlier connection, for the secrets."""
@@ -160,7 +176,8 @@ class Proxy(asyncio.Protocol):
         clusters = self.states[CLUSTER]
         if "PassthroughCluster" not in clusters.versions or len(clusters.outbound()) < self._pod.services:
             return False
-        self._subscribe(ENDPOINTS, clusters.subscription())
+        if ENDPOINTS not in self._subscribed:
+            self._subscribe(ENDPOINTS, shuffled(clusters.subscription()))
         for type_url, names in FIXED.items():
             if type_url != ROUTES or self.states[LISTENER].versions:
                 self._subscribe(type_url, names)
@@ -170,7 +187,7 @@ class Proxy(asyncio.Protocol):
         if type_url not in self._subscribed:
             self._subscribed.add(type_url)
             self._transport.write(
-                data_frames(frame(encoded(type_url=type_url) + fields + self.states[type_url].initial()))
+                data_frames(frame(encoded(type_url=type_url) + fields + shuffled(self.states[type_url].initial())))
             )
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -197,8 +214,10 @@ class Proxy(asyncio.Protocol):
         self._pieces.append(data)
         if not self._missing:
             key, self._pieces = decoded(self._pieces), []
-            type_url, acknowledgement, _ = RESPONSES[key]
-            self.states[type_url] = self.states[type_url].after(key)
+            type_url, acknowledgement, versions = RESPONSES[key]
+            if versions:
+                self.states[type_url] = self.states[type_url].after(key)
+                self.resources += len(versions) if type_url != SECRET else 0
             self._transport.write(acknowledgement)
             self.told(type_url)
 
@@ -211,6 +230,17 @@ async def connect_all(proxies: Sequence[Proxy], port: int) -> None:
             await proxy.connect(port)
 
     await asyncio.gather(*(lane() for _ in range(CONNECTING)))
+
+
+async def prime(proxies: Sequence[Proxy], workloads: int, port: int) -> None:
+    """Give all proxies their resources and leave them disconnected. One of each workload fetches them for the rest."""
+    await connect_all(proxies[:workloads], port)
+    for proxy in proxies[:workloads]:
+        proxy.disconnect()
+    for number, proxy in enumerate(proxies):
+        proxy.states = dict(proxies[number % workloads].states)
+        proxy.received = proxy.resources = proxy.retries = 0
+    RESPONSES.clear()  # the next server uses the same nonces
 
 
 async def endpoints_arrive(proxies: Sequence[Proxy]) -> None:
@@ -247,6 +277,8 @@ async def main(directory: Path, port: int, pods: int, workloads: int) -> None:
     while command := (await asyncio.to_thread(sys.stdin.readline)).strip():
         if command == "connect":
             await connect_all(proxies, port)
+        elif command == "prime":
+            await prime(proxies, workloads, port)
         elif command == "expect":
             await endpoints_arrive(proxies)
         else:
@@ -258,7 +290,8 @@ async def main(directory: Path, port: int, pods: int, workloads: int) -> None:
             say("arrived")
             await storm
         megabytes = sum(proxy.received for proxy in proxies) / pods / 1e6
-        say(f"{megabytes:.1f} MB to each, {sum(proxy.retries for proxy in proxies)} retries")
+        resources, retries = max(proxy.resources for proxy in proxies), sum(proxy.retries for proxy in proxies)
+        say(f"{resources} resources and {megabytes:.3f} MB to each, {retries} retries")
 
 
 if __name__ == "__main__":

@@ -138,23 +138,63 @@ class Fleet:
         return cpu_of(self._server.pid) - cpu, wall
 
 
-def sidecars() -> Iterator[Result]:
+def pod_count() -> int:
     pods = min(int(os.environ.get("SEXTANT_BENCH_PROXIES", "20000")), raise_open_files() - 2 * RESERVED_FILES)
     if pods < SERVICES:
         raise ValueError(f"each of the {SERVICES} workloads needs a proxy")
-    port, monitoring = free_port(), free_port()
+    return pods
+
+
+@contextlib.contextmanager
+def pilot(directory: Path, port: int) -> Iterator["subprocess.Popen[str]"]:
+    monitoring = free_port()
+    flags = [
+        *(f"--configDir={directory / 'objects'}", f"--caDir={directory / 'ca'}", "--log_output_level=warn"),
+        *(f"--secureGRPCAddr=127.0.0.1:{port}", f"--monitoringAddr=127.0.0.1:{monitoring}"),
+        *("--grpcAddr=", "--httpsAddr=", "--httpAddr="),
+    ]
+    with process("sextant", "run", "pilot-discovery", "discovery", *flags) as server:
+        wait_until_ready(server, monitoring)
+        yield server
+
+
+def sidecars() -> Iterator[Result]:
+    pods, port = pod_count(), free_port()
     with scratch() as directory:
         prepare(directory, pods)
-        flags = [
-            *(f"--configDir={directory / 'objects'}", f"--caDir={directory / 'ca'}", "--log_output_level=warn"),
-            *(f"--secureGRPCAddr=127.0.0.1:{port}", f"--monitoringAddr=127.0.0.1:{monitoring}"),
-            *("--grpcAddr=", "--httpsAddr=", "--httpAddr="),
-        ]
-        with process("sextant", "run", "pilot-discovery", "discovery", *flags) as server:
-            wait_until_ready(server, monitoring)
-            with process("bench._mesh_proxies", directory, port, pods, SERVICES) as proxies:
-                yield from exercise(Fleet(server, proxies), directory, pods)
-                yield Result("peak memory", peak_megabytes(server.pid), "MB", "the server's, over all of the above")
+        with (
+            pilot(directory, port) as server,
+            process("bench._mesh_proxies", directory, port, pods, SERVICES) as proxies,
+        ):
+            yield from exercise(Fleet(server, proxies), directory, pods)
+            yield Result("peak memory", peak_megabytes(server.pid), "MB", "the server's, over all of the above")
+
+
+def reconnect() -> Iterator[Result]:
+    """Restart the server under proxies that have their resources, which must not be sent again; then cause a storm."""
+    pods, port = pod_count(), free_port()
+    with scratch() as directory:
+        prepare(directory, pods)
+        with process("bench._mesh_proxies", directory, port, pods, SERVICES) as proxies:
+            with pilot(directory, port) as server:
+                Fleet(server, proxies).tell("prime")
+            with pilot(directory, port) as server:
+                fleet, received = Fleet(server, proxies), list[str]()
+                cpu, wall = fleet.measure(lambda: received.append(fleet.tell("connect").strip()))
+                if not received[0].startswith("0 resources"):
+                    raise RuntimeError(f"versions changed with the restart: {received[0]}")
+                how = f"{pods} proxies, with generating their configuration; {received[0]}; {wall:.0f} s elapsed"
+                yield Result("all reconnect after restart", cpu, "CPU s", how)
+                yield from storm(fleet, directory, pods)
+                proxies.kill()
+
+
+def change_endpoint(fleet: Fleet, directory: Path, pods: int, workload: int) -> tuple[float, float]:
+    def work() -> None:
+        write_workloads(directory, [workload], pods, is_first_ready=False)
+        fleet.hear()
+
+    return fleet.measure(work)
 
 
 def exercise(fleet: Fleet, directory: Path, pods: int) -> Iterator[Result]:
@@ -167,28 +207,25 @@ def exercise(fleet: Fleet, directory: Path, pods: int) -> Iterator[Result]:
         f"{pods} delta proxies with mutual TLS, {SERVICES} services and workloads in {NAMESPACES} namespaces, STRICT, "
         f"no Sidecar resources; {received[0].strip()}; {wall:.0f} s elapsed",
     )
-
-    def change(workload: int) -> tuple[float, float]:
-        def work() -> None:
-            write_workloads(directory, [workload], pods, is_first_ready=False)
-            fleet.hear()
-
-        return fleet.measure(work)
-
-    rounds = [(fleet.tell("expect"), change(workload))[1] for workload in range(CHANGING - 1)]
+    rounds = [(fleet.tell("expect"), change_endpoint(fleet, directory, pods, one))[1] for one in range(CHANGING - 1)]
     cpu, wall = sorted(rounds)[2]
     yield Result("one endpoint to all", cpu, "CPU s", f"median of 5, worst {max(rounds)[0]:.2f}; {wall:.1f} s elapsed")
     yield Result("idle", fleet.measure(lambda: time.sleep(29.5))[0] / 0.3, "% CPU", "30 s, with keepalive pings")
+    yield from storm(fleet, directory, pods)
+
+
+def storm(fleet: Fleet, directory: Path, pods: int) -> Iterator[Result]:
     fleet.tell("storm")
-    cpu, wall = change(CHANGING - 1)
+    cpu, wall = change_endpoint(fleet, directory, pods, CHANGING - 1)
     yield Result(
         "one endpoint in a storm", wall, "s", "elapsed until half of the proxies have it; the others reconnect"
     )
-    yield Result("half reconnect", cpu + fleet.measure(fleet.hear)[0], "CPU s", "with the resources that they had")
+    yield Result("half reconnect", cpu + fleet.measure(fleet.hear)[0], "CPU s", f"of {pods}, with their resources")
 
 
 def scenarios() -> list[Scenario]:
     return [
         Scenario("proxies", "connecting, an endpoint change, a reconnect storm and memory", sidecars),
+        Scenario("reconnect", "proxies with their resources reconnect, after a restart and in a storm", reconnect),
         Scenario("generation", "computing the configuration for 1,000 services", generation),
     ]

@@ -8,6 +8,8 @@ from sextant.mesh.model.push_context import World
 from sextant.mesh.model.workloads import Workload
 from sextant.mesh.xds.messages import _PREFIX, frame_delta_response
 
+REMEMBERED_REQUESTS, REMEMBERED_REQUEST_BYTES = 64, 256 << 10
+
 
 def encode_delta_response(type_url: str, nonce: str, entries: Iterable[bytes], removed: Sequence[str] = ()) -> bytes:
     return frame_delta_response(type_url, nonce, entries, removed)[_PREFIX.size :]

@@ -222,6 +222,8 @@ RENAMED: dict[str, str] = {
     "sextant.mesh.server.control:UPKEEP_SECONDS": "MAINTENANCE_SECONDS",
     "sextant.mesh.sources.cluster:Stored": "StoredObject",
     "sextant.mesh.sources.jwks:KeySets": "JwksResolver",
+    "sextant.mesh.xds.discovery_server:REMEMBERED_REQUESTS": "sextant.compat.mesh:REMEMBERED_REQUESTS",
+    "sextant.mesh.xds.discovery_server:REMEMBERED_REQUEST_BYTES": "sextant.compat.mesh:REMEMBERED_REQUEST_BYTES",
     "sextant.mesh.xds.messages:encode_delta_response": "sextant.compat.mesh:encode_delta_response",
     "sextant.mesh.xds.resources:Need": "Dependency",
     "sextant.metrics.config.sections:SentMetadata": "MetadataConfig",

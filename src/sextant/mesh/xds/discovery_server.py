@@ -71,9 +71,6 @@ LARGE_REQUEST_BYTES: Final = 32 << 10
 
 Decoding 4 MiB of short fields takes seconds, and an unauthenticated client can send that.
 """
-REMEMBERED_REQUESTS: Final = 64
-REMEMBERED_REQUEST_BYTES: Final = 256 << 10
-"""Decoded large requests up to this size are cached, since proxies with equal clusters subscribe with equal bytes."""
 MAX_BACKLOG_REQUESTS: Final = 1024
 MAX_BACKLOG_BYTES: Final = 16 << 20
 """The maximum bytes buffered for a client while one of its earlier requests is being decoded."""
@@ -163,8 +160,6 @@ class Discovery:
         self.named: dict[str, list[Client]] = {}
         self.rejecting: dict[Client, None] = {}
         """The clients that have NACKed a resource which is still being served."""
-        self.decoded: dict[tuple[bool, bytes], Request] = {}
-        """Recent large requests, by whether they are of the delta protocol, and by their bytes."""
         self._name_of = name_of
         self._group_of = group_of
         self._refused = refused or log_refusal
@@ -360,8 +355,6 @@ class Client:
     def on_message(self, message: bytes) -> None:
         if not self._backlog and len(message) <= LARGE_REQUEST_BYTES:
             self._on_request(self._decode(message))
-        elif not self._backlog and (request := self._discovery.decoded.get((self.exchange.is_delta, message))):
-            self._on_request(request)
         elif len(self._backlog) >= MAX_BACKLOG_REQUESTS or sum(map(len, self._backlog)) > MAX_BACKLOG_BYTES:
             self.end(GrpcError(Status.RESOURCE_EXHAUSTED, "too many requests wait to be decoded"))
         else:
@@ -372,33 +365,24 @@ class Client:
     async def work_off_backlog(self, turn: asyncio.Lock) -> None:
         """Decode and handle a client's queued requests in order: a large one, and those that arrived after it.
 
-        ``turn`` is the lock that all clients share, so that only one request is decoded at a time.
+        ``turn`` is the lock that all clients share, so that only one large request is decoded at a time.
         """
         try:
             while self._backlog:  # the end of the call empties it
-                async with turn:
-                    if not self._backlog:
-                        return
-                    request = await self._decode_queued(self._backlog[0])
-                if self._backlog:
+                request = await self._decode_queued(turn)
+                if request and self._backlog:
                     del self._backlog[0]
                     self._on_request(request)
         except Exception:  # one caller's failure must not end the server
             logger.exception("cannot handle a request of %r", self.node.id)
             self.end(GrpcError(Status.INTERNAL, "the request failed; see the server's log"))
 
-    async def _decode_queued(self, message: bytes) -> Request | GrpcError:
-        if len(message) <= LARGE_REQUEST_BYTES:
-            return self._decode(message)
-        decoded, key = self._discovery.decoded, (self.exchange.is_delta, message)
-        if key in decoded:
-            return decoded[key]
-        request = await asyncio.to_thread(self._decode, message)
-        if len(message) <= REMEMBERED_REQUEST_BYTES and isinstance(request, Request) and not request.versions:
-            decoded[key] = request
-            if len(decoded) > REMEMBERED_REQUESTS:
-                del decoded[next(iter(decoded))]
-        return request
+    async def _decode_queued(self, turn: asyncio.Lock) -> Request | GrpcError | None:
+        """Decode the first queued request. Return None if the call ends while that waits for its turn."""
+        if len(self._backlog[0]) <= LARGE_REQUEST_BYTES:
+            return self._decode(self._backlog[0])
+        async with turn:
+            return await asyncio.to_thread(self._decode, self._backlog[0]) if self._backlog else None
 
     def _decode(self, message: bytes) -> Request | GrpcError:
         try:

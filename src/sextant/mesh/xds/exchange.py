@@ -162,7 +162,7 @@ class Exchange:
         is_legacy = (
             self._has_legacy_wildcard and not (names or request.unsubscribe) and request.type_url in (CLUSTER, LISTENER)
         )
-        interest = Interest(EVERYTHING in names or is_legacy, shared_names(names - {EVERYTHING}))
+        interest = _interest(names, is_legacy=is_legacy)
         current = self._snapshot.get(request.type_url, EMPTY).versions
         known = (current if request.versions == current else shared_versions(request.versions)) or NOTHING
         subscription = Subscription(interest, known, is_legacy=is_legacy)
@@ -229,7 +229,7 @@ class Exchange:
         names = frozenset(request.subscribe)
         was = subscription.interest
         subscription.is_legacy &= not names
-        interest = Interest(EVERYTHING in names or subscription.is_legacy, shared_names(names - {EVERYTHING}))
+        interest = _interest(names, is_legacy=subscription.is_legacy)
         if interest != was:
             subscription.interest, subscription.synced = interest, None
             if was.is_wildcard:
@@ -318,3 +318,8 @@ class Exchange:
             found.again, found.synced = shared_names(found.again | known), None
         if type_url == ENDPOINTS:
             self._warming = with_served(self._warming, names, self._snapshot.get(ENDPOINTS, EMPTY))
+
+
+def _interest(names: frozenset[str], *, is_legacy: bool) -> Interest:
+    is_explicit = EVERYTHING in names
+    return Interest(is_explicit or is_legacy, shared_names(names - {EVERYTHING} if is_explicit else names))

@@ -25,7 +25,7 @@ class _Versions(dict[str, str]):
     __slots__ = ("__weakref__",)
 
 
-_versions = Interner[_Versions](lambda versions: hash(frozenset(versions.items())))
+_versions = Interner[_Versions](lambda versions: sum(map(hash, versions.items())))
 
 
 def shared_versions(versions: Mapping[str, str]) -> Mapping[str, str]:

@@ -12,7 +12,8 @@ from google.protobuf.message import DecodeError
 from google.protobuf.struct_pb2 import Struct
 
 from sextant.mesh.xds.resources import VIRTUAL_HOST, Resource, canonical_name
-from sextant.wire.proto.codec import Schema
+from sextant.prometheus.textparse.schema import messages
+from sextant.wire.proto.codec import Fields, ProtoError, Schema
 
 SCHEMA: Final = Schema("""
 Locality: 1 region string, 2 zone string, 3 sub_zone string
@@ -29,6 +30,18 @@ DeltaDiscoveryRequest: 1 node Node, 2 type_url string, 3 resource_names_subscrib
 DiscoveryTail: 1 version_info string, 4 type_url string, 5 nonce string
 DeltaDiscoveryTail: 4 type_url string, 5 nonce string, 6 removed_resources *string
 """)
+_LISTS: Final = messages(
+    "sextant.xds",
+    """
+    Versions: 1 names *string, 2 versions *string
+    DiscoveryRequest: 3 names *string
+    DeltaDiscoveryRequest: 3 names *string, 5 initial Versions
+    """,
+)
+"""The fields of a request that list every resource, which Google's library decodes far faster than ``SCHEMA``.
+
+The version map is declared as a single message, so protobuf merges its entries into a list of keys and one of values.
+"""
 _PREFIX: Final = struct.Struct("!BI")
 
 
@@ -70,7 +83,8 @@ def decode_request(data: bytes) -> Request:
         ProtoError: the input is invalid.
 
     """
-    found = SCHEMA["DiscoveryRequest"].decode(data)
+    lists = _lists("DiscoveryRequest", data)
+    found = {"resource_names": lists.names[:]} | _other_fields(lists)
     return Request(
         type_url=found.get("type_url", ""),
         node=_node(found.get("node")),
@@ -97,19 +111,35 @@ def _short_request(data: bytes) -> Request:
 
 
 def _delta_request(data: bytes) -> Request:
-    found = SCHEMA["DeltaDiscoveryRequest"].decode(data)
+    lists = _lists("DeltaDiscoveryRequest", data)
+    names, versions = lists.initial.names[:], lists.initial.versions[:]
+    if len(names) != len(versions):  # an encoder may omit an empty version
+        entries = SCHEMA["DeltaDiscoveryRequest"].decode(data)["initial_resource_versions"]
+        names, versions = ([entry.get(part, "") for entry in entries] for part in ("key", "value"))
+    found = {"resource_names_subscribe": lists.names[:]} | _other_fields(lists)
     return Request(
         type_url=sys.intern(found.get("type_url", "")),
         node=_node(found.get("node")),
         subscribe=_names(found, "_subscribe"),
         unsubscribe=_names(found, "_unsubscribe"),
-        versions={
-            initial_resource_version.get("key", ""): initial_resource_version.get("value", "")
-            for initial_resource_version in found.get("initial_resource_versions", ())
-        },
+        versions=dict(zip(names, versions, strict=True)),
         nonce=found.get("response_nonce", ""),
         error=_error(found),
     )
+
+
+def _lists(kind: str, data: bytes) -> Any:
+    try:
+        return _LISTS[kind].FromString(data)
+    except DecodeError as error:
+        raise ProtoError(f"{kind}: {error}") from error
+
+
+def _other_fields(lists: Any) -> Fields:
+    """Empty a message of ``_LISTS``, and decode the fields that it has kept as unknown."""
+    for declared, _ in lists.ListFields():
+        lists.ClearField(declared.name)
+    return SCHEMA[lists.DESCRIPTOR.name].decode(lists.SerializeToString())
 
 
 def encode_response(type_url: str, version: str, nonce: str, resources: Iterable[Resource]) -> bytes:
@@ -132,7 +162,8 @@ def _names(found: Mapping[str, Any], suffix: str) -> list[str]:
     Resource locators are reduced to their names, since dynamic parameters are not used here.
     """
     located = [entry.get("name", "") for entry in found.get(f"resource_locators{suffix}", ())]
-    return [canonical_name(name) for name in (*found.get(f"resource_names{suffix}", ()), *located)]
+    names = [*found.get(f"resource_names{suffix}", ()), *located]
+    return list(map(canonical_name, names)) if "?" in "".join(names) else names
 
 
 def _error(found: Mapping[str, Any]) -> str | None:
