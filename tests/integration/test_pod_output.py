@@ -421,3 +421,23 @@ async def test_the_consoles_log_view(site, page, tmp_path):
         await page.screenshot(path=tmp_path / "live.png")
         tones = await page.locator(".line").evaluate_all("lines => lines.map((line) => line.classList[1] ?? '')")
         assert tones == ["warn-record", "bad-record", ""]
+
+
+async def test_a_quiet_log_stays_open_and_is_followed_through_rotation_and_deletion(site, monkeypatch):
+    monkeypatch.setattr(receiver, "_SETTLED_SECONDS", 0.05)
+    site.write("web", "one")
+    async with site.receiving():
+        await SystemClock().sleep(0.06)
+        await site.collect()
+        opened = dict(site.receiver._open)
+        await site.collect()
+        assert site.receiver._open == opened
+        site.write("web", "two", age=4)
+        site.file("web").rename(site.file("web", name="0.log.20260101-000000"))
+        site.write("web", "three", age=3)
+        for _ in range(2):
+            await site.collect()
+        site.write("web", "four", age=2)
+        shutil.rmtree(site.file("web").parent)
+        await site.collect()
+    assert await site.bodies() == ["one", "two", "three", "four"]

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from sextant.foundation.cgroups import CgroupTree
+from sextant.foundation.cgroups import CgroupTree, read_kernel_file
 
 Sample = tuple[Any, ...]
 """One metric sample: the name without the ``container_`` prefix, the value, and the values of its ``OWN_LABELS``."""
@@ -67,6 +67,11 @@ def parse_links(text: str) -> dict[str, list[int]]:
     return {name: [int(word) for word in rest.split()] for name, _, rest in rows if name != "lo"}
 
 
+def links_of_process(pid: int) -> dict[str, list[int]]:
+    """Return the interfaces' counters in the network namespace of a process."""
+    return parse_links(read_kernel_file(f"/proc/{pid}/net/dev"))
+
+
 def of_links(links: dict[str, list[int]]) -> list[Sample]:
     return [(name, row[column], link) for link, row in links.items() for name, column in _LINK_COLUMNS.items()]
 
@@ -89,30 +94,41 @@ def of_cgroup(tree: CgroupTree, path: str) -> Iterator[Sample]:
         OSError: the cgroup has been removed.
 
     """
+    files: dict[str, list[str]] = {}
+
+    def value_of(file: str, key: str | int) -> int | None:
+        if (words := files.get(file)) is None:
+            words = files[file] = _read(tree, path, file).split()
+        try:
+            word = words[key if isinstance(key, int) else words.index(key) + 1]
+        except (IndexError, ValueError):
+            return None
+        return number if word.isdigit() and (number := int(word)) < _NO_LIMIT else 0
+
     for name, places in _IN_GROUP.items():
         file, key, units = places[tree.version - 1]
-        words = _read(tree, path, file).split()
-        if words and (isinstance(key, int) or key in words):
-            word = words[key if isinstance(key, int) else words.index(key) + 1]
-            value = int(word) if word.isdigit() and int(word) < _NO_LIMIT else 0
+        if (value := value_of(file, key)) is not None:
             yield name, value if units == 1 else value / units
     for numbers, operation, unit, value in _transfers(tree, path):
         yield f"fs_{operation.lower()}s{unit}_total", value, _device(numbers)
         if unit:
             yield "blkio_device_usage_total", value, _device(numbers), *numbers.split(":"), operation
-    usage = tree.usage(path)
-    yield "memory_working_set_bytes", usage.working_set_bytes
-    yield "memory_failures_total", usage.page_faults, "pgfault", "hierarchy"
-    yield "memory_failures_total", usage.major_page_faults, "pgmajfault", "hierarchy"
+    if not files["memory.stat"]:
+        raise FileNotFoundError(f"cgroup {path} has no memory.stat")
+    total = "total_" if tree.version == 1 else ""
+    if (used := value_of(*_IN_GROUP["memory_usage_bytes"][tree.version - 1][:2])) is not None:
+        yield "memory_working_set_bytes", max(0, used - (value_of("memory.stat", f"{total}inactive_file") or 0))
+    for fault in ("pgfault", "pgmajfault"):
+        yield "memory_failures_total", value_of("memory.stat", total + fault) or 0, fault, "hierarchy"
 
 
 def of_processes(pids: list[int]) -> Iterator[Sample]:
     files: list[str] = []
     for pid in pids:
         with contextlib.suppress(OSError):  # it has just ended
-            for link in Path(f"/proc/{pid}/fd").iterdir():
+            for descriptor in os.listdir(f"/proc/{pid}/fd"):  # noqa: PTH208 - paths cost more than the calls
                 with contextlib.suppress(FileNotFoundError):  # it has just been closed
-                    files.append(str(link.readlink()))
+                    files.append(os.readlink(f"/proc/{pid}/fd/{descriptor}"))  # noqa: PTH115
     yield "processes", len(pids)
     yield "file_descriptors", len(files)
     yield "sockets", sum(name.startswith("socket:") for name in files)
@@ -129,9 +145,14 @@ def _transfers(tree: CgroupTree, path: str) -> Iterator[tuple[str, str, str, int
 
 
 def _device(numbers: str) -> str:
-    return f"/dev/{Path('/sys/dev/block', numbers).resolve().name}"
+    try:
+        return f"/dev/{os.readlink(f'/sys/dev/block/{numbers}').rpartition('/')[2]}"  # noqa: PTH115
+    except OSError:  # no block device, as under overlayfs
+        return f"/dev/{numbers}"
 
 
 def _read(tree: CgroupTree, path: str, file: str) -> str:
-    place = tree.root / (file.partition(".")[0] if tree.version == 1 else "") / path.lstrip("/") / file
-    return place.read_text() if place.exists() else ""
+    try:
+        return tree.read(path, file)
+    except FileNotFoundError:
+        return ""

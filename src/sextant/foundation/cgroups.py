@@ -11,7 +11,7 @@ import logging
 import math
 import os
 import signal
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -22,6 +22,8 @@ V1_CONTROLLERS = ("cpu", "cpuacct", "cpuset", "memory", "pids", "freezer", "devi
 V1_BARE = ("systemd", "unified")
 V2_CONTROLLERS = ("cpu", "cpuset", "memory", "pids", "io")
 UNLIMITED = -1
+_LINKS_OF_LEAF = 2
+"""The link count of a directory without subdirectories."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,11 +94,15 @@ class CgroupTree:
 
     def pids(self, path: str) -> list[int]:
         """List the processes of the group and of the groups below it."""
-        found: set[int] = set()
-        for directory in self._driver.process_directories(path):
-            for group in _descend(directory):
-                found.update(_read_pids(group))
-        return sorted(found)
+        return _pids_below(self._driver.directories(path))
+
+    def counted_pids(self, path: str) -> list[int]:
+        """Like ``pids``, for statistics: on cgroup v1 it asks only the memory controller, not each hierarchy."""
+        return _pids_below([self._driver.directory("memory", path)])
+
+    def read(self, path: str, file: str) -> str:
+        """Return the content of one of the group's control files, such as ``memory.stat``."""
+        return read_kernel_file(f"{self._driver.directory(file.partition('.')[0], path)}/{file}")
 
     def kill(self, path: str) -> None:
         """SIGKILL every process of the group; the group itself stays.
@@ -138,7 +144,7 @@ class CgroupTree:
                 _write(control, str(int(frozen)))
                 return not frozen or bool(_key_values(control.with_name("cgroup.events"))["frozen"])
             _write(control, "FROZEN" if frozen else "THAWED")
-            return not frozen or _read(control).strip() == "FROZEN"
+            return not frozen or read_kernel_file(control).strip() == "FROZEN"
         except OSError as problem:
             if problem.errno not in (errno.ENOENT, errno.ENODEV):
                 raise
@@ -160,7 +166,7 @@ class CgroupTree:
         """Remove the cgroup and its descendants, if they exist; return False if one still has processes."""
         removed = True
         for directory in self._driver.every_directory(path):
-            for group in reversed(list(_descend(directory))):
+            for group in map(Path, reversed(_descend(directory))):
                 removed = _remove_directory(group) and removed
         return removed
 
@@ -183,19 +189,19 @@ class _V1:
     def __init__(self, root: Path) -> None:
         self.root = root
         self.controllers = tuple(name for name in V1_CONTROLLERS if (root / name).is_dir())
-
-    def directories(self, path: str) -> list[Path]:
         # cpu and cpuacct are often one mount with two names: each real directory counts once
-        real = {(self.root / name).resolve(): None for name in self.controllers}
-        return [base / path.lstrip("/") for base in real]
+        self._hierarchies = list(dict.fromkeys((root / name).resolve() for name in self.controllers))
+
+    def directory(self, controller: str, path: str) -> str:
+        return f"{self.root}/{controller}/{path}"
+
+    def directories(self, path: str) -> Iterable[Path]:
+        return (base / path.lstrip("/") for base in self._hierarchies)
 
     def every_directory(self, path: str) -> list[Path]:
         """Return the cgroup's directory in every hierarchy, including those without controllers."""
         bare = [self.root / name / path.lstrip("/") for name in V1_BARE if (self.root / name).is_dir()]
         return [*self.directories(path), *bare]
-
-    def process_directories(self, path: str) -> list[Path]:
-        return self.directories(path)
 
     def create(self, path: str) -> None:
         for directory in self.directories(path):
@@ -209,8 +215,8 @@ class _V1:
         for part in Path(path.lstrip("/")).parts:
             child = parent / part
             for name in ("cpuset.cpus", "cpuset.mems"):
-                if not _read(child / name).strip():
-                    _write(child / name, _read(parent / name).strip())
+                if not read_kernel_file(child / name).strip():
+                    _write(child / name, read_kernel_file(parent / name).strip())
             parent = child
 
     def set_limits(self, path: str, limits: Limits) -> None:
@@ -241,19 +247,19 @@ class _V1:
         return False
 
     def usage(self, path: str) -> Usage:
-        memory = self._at("memory", path)
-        stat = _key_values(memory / "memory.stat")
-        used = int(_read(memory / "memory.usage_in_bytes"))
-        limit = int(_read(memory / "memory.limit_in_bytes"))
+        memory, cpu, pids = (self.directory(controller, path) for controller in ("memory", "cpuacct", "pids"))
+        stat = _key_values(f"{memory}/memory.stat")
+        used = int(read_kernel_file(f"{memory}/memory.usage_in_bytes"))
+        limit = int(read_kernel_file(f"{memory}/memory.limit_in_bytes"))
         return Usage(
-            cpu_ns=int(_read(self._at("cpuacct", path) / "cpuacct.usage")),
+            cpu_ns=int(read_kernel_file(f"{cpu}/cpuacct.usage")),
             memory_bytes=used,
             working_set_bytes=max(0, used - stat.get("total_inactive_file", 0)),
             rss_bytes=stat.get("total_rss", 0),
             page_faults=stat.get("total_pgfault", 0),
             major_page_faults=stat.get("total_pgmajfault", 0),
             memory_limit_bytes=UNLIMITED if limit >= 1 << 60 else limit,
-            pids=int(_read(self._at("pids", path) / "pids.current")) if "pids" in self.controllers else 0,
+            pids=int(read_kernel_file(f"{pids}/pids.current")) if "pids" in self.controllers else 0,
         )
 
     def oom_kills(self, path: str) -> int:
@@ -268,16 +274,18 @@ class _V2:
 
     def __init__(self, root: Path) -> None:
         self.root = root
-        offered = _read(root / "cgroup.controllers").split() if (root / "cgroup.controllers").exists() else []
+        offered = (
+            read_kernel_file(root / "cgroup.controllers").split() if (root / "cgroup.controllers").exists() else []
+        )
         self.controllers = tuple(name for name in V2_CONTROLLERS if name in offered)
+
+    def directory(self, _controller: str, path: str) -> str:
+        return f"{self.root}/{path}"
 
     def directories(self, path: str) -> list[Path]:
         return [self.root / path.lstrip("/")]
 
     def every_directory(self, path: str) -> list[Path]:
-        return self.directories(path)
-
-    def process_directories(self, path: str) -> list[Path]:
         return self.directories(path)
 
     def create(self, path: str) -> None:
@@ -289,7 +297,7 @@ class _V2:
 
     def _enable_controllers(self, directory: Path) -> None:
         control = directory / "cgroup.subtree_control"
-        enabled = _read(control).split() if control.exists() else []
+        enabled = read_kernel_file(control).split() if control.exists() else []
         for name in self.controllers:
             if name not in enabled:
                 try:
@@ -322,35 +330,43 @@ class _V2:
         return True
 
     def usage(self, path: str) -> Usage:
-        group = self.root / path.lstrip("/")
-        memory = _key_values(group / "memory.stat")
-        used = int(_read(group / "memory.current"))
-        limit = _read(group / "memory.max").strip()
+        group = self.directory("", path)
+        memory = _key_values(f"{group}/memory.stat")
+        used = int(read_kernel_file(f"{group}/memory.current"))
+        limit = read_kernel_file(f"{group}/memory.max").strip()
         return Usage(
-            cpu_ns=_key_values(group / "cpu.stat").get("usage_usec", 0) * 1000,
+            cpu_ns=_key_values(f"{group}/cpu.stat").get("usage_usec", 0) * 1000,
             memory_bytes=used,
             working_set_bytes=max(0, used - memory.get("inactive_file", 0)),
             rss_bytes=memory.get("anon", 0),
             page_faults=memory.get("pgfault", 0),
             major_page_faults=memory.get("pgmajfault", 0),
             memory_limit_bytes=UNLIMITED if limit == "max" else int(limit),
-            pids=int(_read(group / "pids.current")),
+            pids=int(read_kernel_file(f"{group}/pids.current")),
         )
 
     def oom_kills(self, path: str) -> int:
         return _key_values(self.root / path.lstrip("/") / "memory.events").get("oom_kill", 0)
 
 
-def _descend(directory: Path) -> Iterator[Path]:
-    """Yield ``directory`` and its descendant cgroups, parents first; nothing if it was deleted."""
-    for current, names, _ in os.walk(directory):
-        names.sort()
-        yield Path(current)
+def _descend(directory: Path | str) -> list[str]:
+    """Return ``directory`` and its descendant cgroups, parents first."""
+    groups = [os.fspath(directory)]
+    for group in groups:  # grows as it is read
+        with contextlib.suppress(OSError):  # it has been removed
+            if os.lstat(group).st_nlink != _LINKS_OF_LEAF:
+                with os.scandir(group) as entries:
+                    groups += sorted(entry.path for entry in entries if entry.is_dir(follow_symlinks=False))
+    return groups
 
 
-def _read_pids(group: Path) -> list[int]:
+def _pids_below(directories: Iterable[Path | str]) -> list[int]:
+    return sorted({pid for directory in directories for group in _descend(directory) for pid in _read_pids(group)})
+
+
+def _read_pids(group: str) -> list[int]:
     try:
-        return [int(line) for line in _read(group / "cgroup.procs").split()]
+        return [int(line) for line in read_kernel_file(f"{group}/cgroup.procs").split()]
     except OSError as problem:
         if problem.errno in (errno.ENOENT, errno.ENODEV, errno.EOPNOTSUPP):
             return []  # removed meanwhile, or a threaded v2 group, whose processes its parent lists
@@ -369,13 +385,22 @@ def _remove_directory(group: Path) -> bool:
     return True
 
 
-def _key_values(path: Path) -> dict[str, int]:
-    pairs = (line.split() for line in _read(path).splitlines())
-    return {pair[0]: int(pair[1]) for pair in pairs if len(pair) == 2 and pair[1].lstrip("-").isdigit()}
+def _key_values(path: Path | str) -> dict[str, int]:
+    """Read a flat keyed file, each of whose lines has a name and an integer."""
+    words = read_kernel_file(path).split()
+    return dict(zip(words[::2], map(int, words[1::2]), strict=True))
 
 
-def _read(path: Path) -> str:
-    return path.read_text()
+def read_kernel_file(path: Path | str) -> str:
+    """Read a file of ``/proc`` or ``/sys`` with half the system calls of ``Path.read_text``, and no file object."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        content = b""
+        while piece := os.read(descriptor, 8192):
+            content += piece
+        return content.decode()
+    finally:
+        os.close(descriptor)
 
 
 def _write(path: Path, value: str) -> None:

@@ -8,6 +8,7 @@ import resource
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import lru_cache
 from pathlib import Path
 from typing import Literal
 
@@ -70,11 +71,16 @@ class Distribution:
         """Yield the text after the metric name for each cumulative bucket, the sum and the count."""
         text, cumulative = label_text(labels), 0
         opening = f"{text[:-1]}," if text else "{"
-        for bound, count in zip((*(f"{bound:.12g}" for bound in self.bounds), "+Inf"), self.counts, strict=True):
+        for bound, count in zip(_bound_texts(*self.bounds), self.counts, strict=True):
             cumulative += count
             yield f'_bucket{opening}le="{bound}"}} {cumulative}'
         yield f"_sum{text} {self.total:.16g}"
         yield f"_count{text} {cumulative}"
+
+
+@lru_cache(maxsize=64)
+def _bound_texts(*bounds: float) -> tuple[str, ...]:
+    return (*(f"{bound:.12g}" for bound in bounds), "+Inf")
 
 
 class Histogram(Distribution):

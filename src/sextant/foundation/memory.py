@@ -13,6 +13,8 @@ QUIET_SHARE: Final = 0.1
 """A process counts as idle below this fraction of one CPU."""
 COLLECTING_SHARE: Final = 0.003
 """The maximum fraction of time spent in full collections, whose pauses grow with the heap."""
+WORK_PER_COLLECTION: Final = 20
+"""Garbage comes from work, so a full collection waits for other work of so many times the last one's cost."""
 
 # musl has none
 _TRIM: Final[Callable[[int], int] | None] = getattr(ctypes.CDLL(None), "malloc_trim", None)
@@ -36,14 +38,15 @@ def _processor_seconds() -> float:
 
 async def give_back_when_quiet(clock: Clock, used: Callable[[], float] = _processor_seconds) -> None:
     """Release memory whenever the process is idle, until cancelled. ``used`` returns the CPU seconds consumed."""
-    due = clock.monotonic()
+    due, due_after_work = clock.monotonic(), 0.0
     while True:
         before = used()
         await clock.sleep(LOOK_SECONDS)
         if (began := used()) - before >= QUIET_SHARE * LOOK_SECONDS:
             continue
-        if clock.monotonic() >= due:
+        if clock.monotonic() >= due and began >= due_after_work:
             gc.collect()
-            due = clock.monotonic() + (used() - began) / COLLECTING_SHARE
+            cost = used() - began
+            due, due_after_work = clock.monotonic() + cost / COLLECTING_SHARE, began + cost * WORK_PER_COLLECTION
         # cheap, and caches let go of their objects minutes after a collection
         _trim()

@@ -23,6 +23,7 @@ GLANCE_SECONDS = 2.0
 """
 _NETLINK_NETFILTER, _NEW_TABLE, _GET_TABLE, _REQUEST, _TABLE_NAME = 12, 0xA00, 0xA01, 1, 1
 _DELETE_TABLE, _EVENTS_GROUP = 0xA02, 1 << 6
+_NEW_GENERATION, _GET_GENERATION = 0xA0F, 0xA10
 _FAMILIES = {"inet": 1, "ip": 2, "bridge": 7, "ip6": 10}
 
 logger = logging.getLogger("sextant.nftables")
@@ -32,13 +33,24 @@ def is_in_kernel(table: str) -> bool:
     """Whether the kernel has the nftables ``table``, a family and a name. False if the kernel cannot be queried."""
     family, _, name = table.partition(" ")
     attribute = struct.pack("=HH", len(name) + 5, _TABLE_NAME) + name.encode().ljust(len(name) // 4 * 4 + 4, b"\0")
-    body = struct.pack("=BBH", _FAMILIES[family], 0, 0) + attribute
+    return _query(_GET_TABLE, struct.pack("=BBH", _FAMILIES[family], 0, 0) + attribute, _NEW_TABLE) is not None
+
+
+def generation() -> int | None:
+    """Return the number that the kernel raises with each change of the ruleset; None if it cannot be queried."""
+    reply = _query(_GET_GENERATION, bytes(4), _NEW_GENERATION)
+    return None if reply is None else int.from_bytes(reply[8:12])  # the first attribute, NFTA_GEN_ID
+
+
+def _query(request: int, body: bytes, expected: int) -> bytes | None:
+    """Send a netlink request, and return the reply's body if its type is ``expected``."""
     try:
         with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, _NETLINK_NETFILTER) as link:
-            link.send(struct.pack("=IHHII", 16 + len(body), _GET_TABLE, _REQUEST, 0, 0) + body)
-            return bool(struct.unpack_from("=IH", link.recv(4096))[1] == _NEW_TABLE)
+            link.send(struct.pack("=IHHII", 16 + len(body), request, _REQUEST, 0, 0) + body)
+            reply = link.recv(4096)
     except OSError:
-        return False
+        return None
+    return reply[16:] if struct.unpack_from("=IH", reply)[1] == expected else None
 
 
 async def is_lost(table: str, nft: str = "nft") -> bool:

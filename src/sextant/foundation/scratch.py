@@ -19,6 +19,14 @@ def scratch_directory(prefix: str) -> tempfile.TemporaryDirectory[str]:
     return tempfile.TemporaryDirectory(prefix=prefix)  # what is left may do; otherwise its error names the cause
 
 
+def memory_directory(prefix: str) -> tempfile.TemporaryDirectory[str]:
+    """Like ``scratch_directory``, but in memory if possible, so that frequent work does not touch the disk."""
+    with contextlib.suppress(OSError):
+        if _has_room(MEMORY_DIRECTORY):
+            return tempfile.TemporaryDirectory(prefix=prefix, dir=MEMORY_DIRECTORY)
+    return scratch_directory(prefix)
+
+
 def _has_room(directory: str) -> bool:
     usage = os.statvfs(directory)
     has_inodes = usage.f_favail >= _ROOM_INODES or not usage.f_files  # btrfs does not count inodes

@@ -94,7 +94,7 @@ def test_a_real_group_limits_counts_and_kills() -> None:
     try:
         tree.set_limits(path, Limits(memory_bytes=64 << 20, pids=50))
         # the shell moves itself before it makes children
-        directories = " ".join(f"{d}/cgroup.procs" for d in tree._driver.process_directories(path))
+        directories = " ".join(f"{d}/cgroup.procs" for d in tree._driver.directories(path))
         script = f"for f in {directories}; do echo $$ > $f; done; (while true; do sleep 100; done) & echo ready; wait"
         with subprocess.Popen(["sh", "-c", script], stdout=subprocess.PIPE) as process:
             assert process.stdout is not None

@@ -1,6 +1,7 @@
 """Watches a cluster and serves the metrics of its objects."""
 
 import asyncio
+import sys
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
@@ -50,6 +51,7 @@ class StateExporter:
     def __init__(self, kubeconfig: Path) -> None:
         self._kubeconfig = kubeconfig
         self._informers: dict[ResourceType, SharedInformer] = {}
+        self._renderer = _Renderer()
 
     async def start(self, host: Host) -> None:
         client = connect(
@@ -72,25 +74,47 @@ class StateExporter:
         objects = {kind: informer.store.list() for kind, informer in self._informers.items() if informer.has_synced}
         if not objects:
             return plain(503, "the API server has not answered yet")
-        text = await asyncio.to_thread(exposition, objects)
+        text = await asyncio.to_thread(self._renderer.render, objects)
         return Response(200, [("content-type", "text/plain; version=0.0.4; charset=utf-8")], text.encode())
 
 
 def exposition(objects: Mapping[ResourceType, Iterable[JSONObject]]) -> str:
     """Render the metrics of Kubernetes objects in the Prometheus text exposition format."""
-    families: dict[str, dict[str, float]] = defaultdict(dict)
-    for resource, members in objects.items():
-        kind = resource.kind.lower()
-        for obj in members:
-            identity = _identity(kind, obj["metadata"])
-            for point in (*times(obj, created="metadata.creationTimestamp"), *KINDS[resource](obj)):
-                labels = label_text((*identity.items(), *point.labels.items()))
-                families[f"kube_{kind}_{point.name}".removesuffix("_")][labels] = point.value
-    lines: list[str] = []
-    for name, samples in sorted(families.items()):
-        lines.append(f"# TYPE {name} {'counter' if name.endswith('_total') else 'gauge'}\n")
-        lines += (f"{name}{labels} {value:.16g}\n" for labels, value in samples.items())
-    return "".join(lines)
+    return _Renderer().render(objects)
+
+
+class _Renderer:
+    """Renders each version of an object once, as kube-state-metrics does. An informer replaces what has changed."""
+
+    def __init__(self) -> None:
+        self._rendered: dict[int, tuple[JSONObject, dict[str, str]]] = {}
+        """By the identity of an object: the object, which keeps that from being reused, and its lines by family."""
+
+    def render(self, objects: Mapping[ResourceType, Iterable[JSONObject]]) -> str:
+        self._rendered = rendered = {
+            id(obj): self._rendered.get(id(obj)) or (obj, _lines_by_family(resource, obj))
+            for resource, members in objects.items()
+            for obj in members
+        }
+        families: dict[str, list[str]] = defaultdict(list)
+        for _, own in rendered.values():
+            for name, lines in own.items():
+                families[name].append(lines)
+        return "".join(
+            f"# TYPE {name} {'counter' if name.endswith('_total') else 'gauge'}\n{''.join(texts)}"
+            for name, texts in sorted(families.items())
+        )
+
+
+def _lines_by_family(resource: ResourceType, obj: JSONObject) -> dict[str, str]:
+    families: dict[str, dict[str, str]] = defaultdict(dict)
+    kind = resource.kind.lower()
+    identity = _identity(kind, obj["metadata"])
+    for point in (*times(obj, created="metadata.creationTimestamp"), *KINDS[resource](obj)):
+        name = sys.intern(f"kube_{kind}_{point.name}".removesuffix("_"))
+        labels = label_text((*identity.items(), *point.labels.items()))
+        families[name][labels] = f"{name}{labels} {point.value:.16g}\n"
+    return {name: "".join(lines.values()) for name, lines in families.items()}
 
 
 def _identity(kind: str, metadata: JSONObject) -> dict[str, str]:

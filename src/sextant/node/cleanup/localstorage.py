@@ -4,6 +4,7 @@ Upstream counterpart: kubelet's ``localStorageEviction``.
 """
 
 import asyncio
+import logging
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
@@ -20,6 +21,8 @@ from sextant.node.volumes.manager import VolumeManager
 
 STORAGE = "ephemeral-storage"
 CRITICAL_PRIORITY = 2_000_000_000
+
+logger = logging.getLogger("sextant.node.housekeeping")
 
 
 class LocalStorageWatch:
@@ -42,13 +45,21 @@ class LocalStorageWatch:
     async def check(self) -> None:
         """Measure the pods that have a storage limit, and evict those that exceed it."""
         limited = [pod for pod in self._pods() if _is_limited(pod)]
-        layers = await self._layers() if any(map(_total_limit, limited)) else {}
-        for pod in limited:
-            uid = pod["metadata"]["uid"]
-            volumes, logs = self._volumes.layout(uid).plugin_directory(EMPTY_DIR), log_directory(pod, self._log_root)
-            reason = await asyncio.to_thread(excess, pod, volumes, logs, layers.get(uid, {}))
-            if reason:
-                self._evict(uid, reason)
+        if limited:
+            layers = await self._layers() if any(map(_total_limit, limited)) else {}
+            reasons = await asyncio.to_thread(lambda: [self._excess(pod, layers) for pod in limited])
+            for pod, reason in zip(limited, reasons, strict=True):
+                if reason:
+                    self._evict(pod["metadata"]["uid"], reason)
+
+    def _excess(self, pod: JSONMapping, layers: Mapping[str, Mapping[str, int]]) -> str:
+        uid = pod["metadata"]["uid"]
+        volumes, logs = self._volumes.layout(uid).plugin_directory(EMPTY_DIR), log_directory(pod, self._log_root)
+        try:
+            return excess(pod, volumes, logs, layers.get(uid, {}))
+        except OSError as error:
+            logger.warning("the storage of pod %s was not measured: %s", pod["metadata"]["name"], error)
+            return ""
 
     async def _layers(self) -> dict[str, dict[str, int]]:
         """Return the size in bytes of each container's writable layer, by pod UID and container name."""

@@ -89,16 +89,23 @@ class Sweeper:
 
     async def run(self, adopt_orphans: Callable[[], Awaitable[None]]) -> None:
         turn = 0
+        seen: list[JSONObject] | None = None
+        containers: list[JSONObject] = []
         while True:
             await self._clock.sleep(PERIOD_SECONDS)
             turn += 1
             try:
-                active = [pod for pod in self._pods() if (pod.get("status") or {}).get("phase") not in FINAL_PHASES]
-                await asyncio.to_thread(self._services.cgroups.weigh_classes, active)
-                await self.rotate_logs()
+                pods = self._pods()  # their statuses change with their containers
+                if is_stale := pods != seen or turn % ROUNDS_PER_CLEANUP == 0:
+                    active = [pod for pod in pods if (pod.get("status") or {}).get("phase") not in FINAL_PHASES]
+                    await asyncio.to_thread(self._services.cgroups.weigh_classes, active)
+                    containers = await self._cri.containers()
+                await self.rotate_logs(containers)
                 if self._storage is not None:
                     await self._storage.check()
-                await self.link_logs()
+                if is_stale:
+                    await self.link_logs()
+                seen = pods
                 if turn % ROUNDS_PER_CLEANUP == 0:
                     await adopt_orphans()
                     await asyncio.to_thread(remove_strange_logs, self._services.log_root, set(self._known()))
@@ -115,10 +122,11 @@ class Sweeper:
         except OSError as error:  # as on a full disk, when the rest of the housekeeping is needed most
             logger.warning("the links to containers' logs were not updated: %s", error)
 
-    async def rotate_logs(self) -> None:
-        """Rotate the logs of all running containers that have grown too long."""
+    async def rotate_logs(self, containers: list[JSONObject] | None = None) -> None:
+        """Rotate the logs of all running containers that have grown too long. ``containers`` spares listing them."""
+        ids: dict[Path, str] = {}
         pods = {pod["metadata"]["uid"]: pod for pod in self._pods()}
-        for item in await self._cri.containers():
+        for item in await self._cri.containers() if containers is None else containers:
             labels = item.get("labels") or {}
             pod = pods.get(labels.get(POD_UID) or "")
             if pod is None or item.get("state") != "CONTAINER_RUNNING":
@@ -127,8 +135,10 @@ class Sweeper:
             path = (
                 log_directory(pod, self._services.log_root) / metadata["name"] / f"{metadata.get('attempt') or 0}.log"
             )
+            ids[path] = item["id"]
+        for path in await asyncio.to_thread(list, filter(self._rotator.is_due, ids)):
             try:
-                await self._rotator.rotate(path, partial(self._cri.reopen_log, item["id"]))
+                await self._rotator.rotate(path, partial(self._cri.reopen_log, ids[path]))
             except (CRIError, OSError) as error:  # as on a full disk, when the rest of the housekeeping is needed most
                 logger.warning("%s was not rotated: %s", path, error)
 

@@ -7,6 +7,7 @@ an agent restart, results are seeded from the pod's status. Upstream counterpart
 
 import asyncio
 import logging
+import math
 import random
 from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager, suppress
@@ -28,6 +29,8 @@ from sextant.wire.http.messages import TransportError
 KINDS = ("startupProbe", "livenessProbe", "readinessProbe")
 EXEC_MARGIN_SECONDS = 5.0
 TIMEOUT_STEPS = 20
+TICK_SLACK_SECONDS = 0.5
+"""A probe that takes less than this is repeated exactly one period after its start."""
 MAX_PROBE_ATTEMPTS = 3
 _ERRORS = (UnsupportedHandlerError, InconclusiveError, CRIError)
 
@@ -164,7 +167,7 @@ class ProbeManager:
         while run.id in self._running:
             if await self._once(kind, container, run, address) and kind == "startupProbe":
                 return
-            await self._clock.sleep(period)
+            await self._clock.sleep(_until_tick(self._clock.monotonic(), period) if verdict.passed else period)
 
     async def _once(self, kind: str, container: JSONMapping, run: Container, address: str) -> bool:
         """Run a container's probe once and count the result. ``kind`` is the spec field, such as ``livenessProbe``.
@@ -258,6 +261,11 @@ async def attentive_timeout(seconds: float) -> AsyncIterator[None]:
             yield
         finally:
             timer.cancel()
+
+
+def _until_tick(now: float, period: int) -> float:
+    """Return about ``period`` seconds, ending on a whole second: the node then wakes once for all probes due in it."""
+    return math.ceil(now + period - TICK_SLACK_SECONDS) - now
 
 
 def _expanded(command: list[str], container: JSONMapping) -> list[str]:

@@ -291,6 +291,8 @@ class PodWorker:
         await self._services.forward_loopback(self.pod, observed)
         observed = observed.with_unhealthy(self._unhealthy.values()).with_outdated(self._outdated.values())
         observed = with_rounds(self.pod, observed)
+        if all(run.is_running for run in observed.runs()):
+            return observed
         return await self._services.run_blocking(self._messages.fill, self.pod, observed)
 
     def _current(self) -> JSONObject:

@@ -27,6 +27,13 @@ class LogRotator:
         self._max_bytes = max_bytes
         self._max_files = max_files
 
+    def is_due(self, path: Path) -> bool:
+        """Whether ``rotate`` has anything to do, or an error to raise."""
+        try:
+            return path.stat().st_size >= self._max_bytes
+        except OSError:
+            return True
+
     async def rotate(self, path: Path, reopen: Callable[[], Awaitable[None]]) -> bool:
         """Rotate the log at ``path`` if it is too large, and return whether it was rotated.
 

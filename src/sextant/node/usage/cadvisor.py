@@ -7,6 +7,7 @@ Upstream counterpart: cAdvisor's ``metrics`` as the kubelet serves them.
 import contextlib
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 from itertools import chain
 from pathlib import Path
 from typing import Any
@@ -15,7 +16,8 @@ from sextant.apimachinery.meta import parse_rfc3339
 from sextant.foundation import cadvisor
 from sextant.foundation.cadvisor import Sample
 from sextant.foundation.cgroups import CgroupTree
-from sextant.foundation.jsonio import JSONMapping
+from sextant.foundation.exposition import label_text
+from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.node.pod.criconfig import PODS_CGROUP, cgroup_parent, linux_resources
 from sextant.node.pod.spec import every_container
 from sextant.node.usage.stats import NANO, NodeUsage, Samples, start_time
@@ -56,12 +58,41 @@ def container_metrics(
     page.add({"id": "/"}, _of_machine(usage))
     if page.tree is not None and page.tree.exists(pods_cgroup):
         page.add({"id": pods_cgroup}, page.of_cgroup(pods_cgroup))
+    for pod, linux in _paired(pods, stats):
+        page.add_pod(pod, linux, cgroup_parent(pod, pods_cgroup))
+    return page.samples.text()
+
+
+def are_in_cgroups(
+    pods: Iterable[JSONMapping], stats: Iterable[JSONMapping], tree: CgroupTree, pods_cgroup: str
+) -> bool:
+    """Whether each container of the PodSandboxStats ``stats`` runs in the cgroup that ``container_metrics`` reads."""
+    return bool(tree.version) and all(
+        tree.counted_pids(f"{cgroup_parent(pod, pods_cgroup)}/{container['attributes']['id']}")
+        for pod, linux in _paired(pods, stats)
+        for container in linux.get("containers") or ()
+    )
+
+
+def without_counters(stats: JSONMapping) -> JSONObject:
+    """Reduce PodSandboxStats to what cgroups and processes do not tell: containers, layers and the interface's name."""
+    linux = stats.get("linux") or {}
+    containers = [
+        {key: container.get(key) for key in ("attributes", "writableLayer")}
+        for container in linux.get("containers") or ()
+    ]
+    network = linux.get("network") or {}
+    if containers and (interface := network.get("defaultInterface")):
+        network = {"defaultInterface": {"name": interface.get("name")}}
+    return {"attributes": stats.get("attributes"), "linux": {"containers": containers, "network": network}}
+
+
+def _paired(pods: Iterable[JSONMapping], stats: Iterable[JSONMapping]) -> Iterator[tuple[JSONMapping, JSONMapping]]:
+    """Yield each pod that has PodSandboxStats, with their part ``linux``."""
     by_uid = {pod["metadata"]["uid"]: pod for pod in pods}
     for stat in stats:
-        pod = by_uid.get(((stat.get("attributes") or {}).get("metadata") or {}).get("uid") or "")
-        if pod is not None:
-            page.add_pod(pod, stat.get("linux") or {}, cgroup_parent(pod, pods_cgroup))
-    return page.samples.text()
+        if pod := by_uid.get(((stat.get("attributes") or {}).get("metadata") or {}).get("uid") or ""):
+            yield pod, stat.get("linux") or {}
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,22 +121,20 @@ class _Page:
                 _of_layer(stats.get("writableLayer") or {}),
                 _of_start(start_time(pod, name)),
                 self.of_cgroup(path),
-                cadvisor.of_processes(self.tree.pids(path)) if self.tree else (),
+                cadvisor.of_processes(self.tree.counted_pids(path)) if self.tree else (),
             )
 
     def add(self, labels: Mapping[str, str], *sources: Iterable[Sample]) -> None:
         """Add the samples of one cgroup. Of two samples of one series, the later counts."""
-        series = {(name, *own): value for name, value, *own in chain(*sources)}
+        series = {sample[:1] + sample[2:]: sample[1] for sample in chain(*sources)}
         if self.now:
             series["last_seen",] = int(self.now)
         has_quota = series.get(("spec_cpu_quota",)) or series.get(("cpu_cfs_periods_total",))
-        for (name, *own), value in series.items():
-            if name.startswith(("cpu_cfs_", "spec_cpu_quota")) and not has_quota:
-                continue  # dashboards divide by these
-            more = dict(zip(cadvisor.OWN_LABELS[name], own, strict=True))
-            more |= {"cpu": "total"} if name == "cpu_usage_seconds_total" else {}
-            kind = "counter" if cadvisor.is_counter(name) else "gauge"
-            self.samples.add(f"container_{name}", kind, value, {**_NO_LABELS, **labels, **more})
+        common = label_text({**_NO_LABELS, **labels}.items()).removesuffix("}")
+        for key, value in series.items():
+            if has_quota or not key[0].startswith(("cpu_cfs_", "spec_cpu_quota")):  # dashboards divide by these
+                name, kind, ending = _series(*key)
+                self.samples.add_line(name, kind, f"{name}{common}{ending} {value!r}")
 
     def of_cgroup(self, path: str) -> Iterator[Sample]:
         if self.tree is not None:
@@ -118,9 +147,18 @@ class _Page:
         for key in _NETWORK.keys() & interface.keys():
             yield _NETWORK[key], _value(interface[key]), str(interface.get("name") or "")
         if self.tree is not None and interface and (first := next(iter(linux.get("containers") or ()), None)):
-            for pid in self.tree.pids(f"{cgroup}/{first['attributes']['id']}")[:1]:
+            for pid in self.tree.counted_pids(f"{cgroup}/{first['attributes']['id']}")[:1]:
                 with contextlib.suppress(OSError):  # it has just exited
-                    yield from cadvisor.of_links(cadvisor.parse_links(Path(f"/proc/{pid}/net/dev").read_text()))
+                    yield from cadvisor.of_links(cadvisor.links_of_process(pid))
+
+
+@lru_cache(maxsize=1024)
+def _series(name: str, *own: str) -> tuple[str, str, str]:
+    """Return a series' full name, its type, and the end of its label set, which has the values ``own``."""
+    labels = dict(zip(cadvisor.OWN_LABELS[name], own, strict=True))
+    labels |= {"cpu": "total"} if name == "cpu_usage_seconds_total" else {}
+    ending = f",{label_text(labels.items())[1:]}" if labels else "}"
+    return f"container_{name}", "counter" if cadvisor.is_counter(name) else "gauge", ending
 
 
 def _of_machine(usage: NodeUsage) -> Iterator[Sample]:

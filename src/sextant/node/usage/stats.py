@@ -212,8 +212,11 @@ class Samples:
         self._samples: dict[str, list[str]] = {}
 
     def add(self, name: str, kind: str, value: float, labels: Mapping[str, str] | None = None) -> None:
+        self.add_line(name, kind, f"{name}{label_text((labels or {}).items())} {value!r}")
+
+    def add_line(self, name: str, kind: str, line: str) -> None:
         self._kinds[name] = kind
-        self._samples.setdefault(name, []).append(f"{name}{label_text((labels or {}).items())} {value!r}")
+        self._samples.setdefault(name, []).append(line)
 
     def text(self) -> str:
         parts = [f"# TYPE {name} {kind}\n" + "\n".join(self._samples[name]) for name, kind in self._kinds.items()]

@@ -1,10 +1,12 @@
 """The kubelet API's stats and metrics endpoints, as JSON and in the Prometheus text format."""
 
 import asyncio
+import math
 import os
 from collections.abc import Callable, Iterable
 from itertools import chain
 from pathlib import Path
+from typing import NamedTuple
 
 from sextant.apimachinery.meta import parse_rfc3339
 from sextant.foundation.cgroups import CgroupTree
@@ -15,13 +17,19 @@ from sextant.node.cri import CRIClient
 from sextant.node.machine.capacity import NodeCapacity
 from sextant.node.pod.spec import every_container
 from sextant.node.runtime_metrics import RuntimeOperationMetrics
-from sextant.node.usage.cadvisor import container_metrics
+from sextant.node.usage.cadvisor import are_in_cgroups, container_metrics, without_counters
 from sextant.node.usage.kubeletmetrics import certificate_metrics, eviction_metrics, kubelet_metrics
 from sextant.node.usage.stats import read_node_usage, resource_metrics, start_time, summary
-from sextant.node.usage.storage import VolumeStatsCache, add_storage
+from sextant.node.usage.storage import FRESH_SECONDS, VolumeStatsCache, add_storage
 
 METRICS = ("", "cadvisor", "probes", "resource")
 TEXT_FORMAT = "text/plain; version=0.0.4; charset=utf-8"
+
+
+class _Inventory(NamedTuple):
+    pods: list[JSONObject]
+    stats: list[JSONObject]
+    expires: float
 
 
 class StatsProvider:
@@ -52,6 +60,7 @@ class StatsProvider:
         self._claims = claims
         self._clock = clock
         self._rate = _Rate()
+        self._inventory = _Inventory([], [], -math.inf)
         self._tree = CgroupTree(config.cgroup_root) if config.cgroup_root is not None else None
         self.capacity = NodeCapacity(
             config.kubelet, config.data_dir, self._tree if self._tree and self._tree.version else None
@@ -86,7 +95,7 @@ class StatsProvider:
             return resource_metrics(document, _starts(document)).encode()
         if which == "cadvisor":
             usage = await asyncio.to_thread(read_node_usage, self._config.data_dir)
-            cpus, stats = len(os.sched_getaffinity(0)), await self._cri.pod_stats()
+            cpus, stats = len(os.sched_getaffinity(0)), await self._stats_beside_cgroups()
             text = await asyncio.to_thread(
                 container_metrics,
                 usage,
@@ -102,6 +111,20 @@ class StatsProvider:
         claims = sorted(self._claims())
         text = kubelet_metrics(self._config.name, self._pods(), self._counts, claims, chain(*volumes.values()))
         return (text + await asyncio.to_thread(self._headroom)).encode()
+
+    async def _stats_beside_cgroups(self) -> list[JSONObject]:
+        """Return the runtime's PodSandboxStats for cAdvisor's metrics.
+
+        Where those read the counters from the cgroups, they need only the containers and the sizes of their layers.
+        The runtime is then asked when a pod has changed, and otherwise once a minute, as cAdvisor measures disks.
+        """
+        pods, now = self._pods(), self._clock.monotonic()
+        if now < self._inventory.expires and pods == self._inventory.pods:
+            return self._inventory.stats
+        stats = await self._cri.pod_stats()
+        if self._tree and are_in_cgroups(pods, stats, self._tree, self._config.kubelet.pods_cgroup):
+            self._inventory = _Inventory(pods, [*map(without_counters, stats)], now + FRESH_SECONDS)
+        return stats
 
     def _headroom(self) -> str:
         """Return the metrics that give early warning of resource exhaustion or expiry."""

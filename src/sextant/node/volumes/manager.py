@@ -67,6 +67,8 @@ class PodVolume:
     claim: tuple[str, str] | None = None
     is_block: bool = False
     size: str = ""
+    content: int | None = None
+    """A hash of the files that were written to it, if they come from the API."""
 
 
 class VolumeManager:
@@ -149,19 +151,25 @@ class VolumeManager:
             return PodVolume(await asyncio.to_thread(self._host_path, volume, context.pod))
         if "csi" in volume:
             return PodVolume(await self._csi.publish(volume, context), CSI)
-        layout = await asyncio.to_thread(PodLayout.create, self.pod_dir(context.pod["metadata"]["uid"]))
+        uid, files = context.pod["metadata"]["uid"], await files_of(volume, context)
+        content = None if files is None else hash(frozenset(files.items()))
+        if (earlier := self._volumes.get(uid, {}).get(volume["name"])) and _is_current(earlier, volume, content):
+            return earlier
+        layout = await asyncio.to_thread(PodLayout.create, self.pod_dir(uid))
         if claim_name(volume, context.pod):
             return await self._persistent(volume, context, layout)
         plugin, group = api_plugin(volume) or EMPTY_DIR, fs_group(context.pod)
         directory = layout.plugin_directory(plugin) / volume["name"]
-        if (files := await files_of(volume, context)) is not None:
+        if files is not None:
+            if earlier:
+                earlier.content = None  # unknown, should the write fail halfway
             await asyncio.to_thread(write_payload, directory, files, group)
         elif "emptyDir" in volume or len(volume) == 1:
             await asyncio.to_thread(_empty_dir, directory, volume.get("emptyDir") or {}, group, _memory_bound(context))
         else:
             kind = next(key for key in volume if key != "name")
             raise VolumeSourceError(f"volume {volume['name']!r}: type {kind!r} is not supported by this node")
-        return PodVolume(directory, plugin)
+        return PodVolume(directory, plugin, content=content)
 
     def _translate(self, path: Path) -> Path:
         return self.host_paths.translate(path) if self.host_paths else path
@@ -345,6 +353,13 @@ def needed_volumes(pod: JSONMapping) -> list[JSONObject]:
         for entry in container.get("volumeMounts") or ()
     }
     return [volume for volume in spec.get("volumes") or () if volume["name"] in mounted or not api_plugin(volume)]
+
+
+def _is_current(made: PodVolume, volume: JSONMapping, content: int | None) -> bool:
+    """Whether a volume that was set up needs no refresh: an emptyDir on disk, or one whose files are unchanged."""
+    if content is not None:
+        return content == made.content and (made.path / DATA_LINK).exists()
+    return made.plugin == EMPTY_DIR and not (volume.get("emptyDir") or {}).get("medium") and made.path.is_dir()
 
 
 def _mount_failure(volume: JSONMapping, context: Context, cause: Exception) -> VolumeSourceError:

@@ -1,11 +1,13 @@
 """Rendering sandboxes and containers as CRI messages, and the filters of the list calls."""
 
-from typing import Any
+from collections.abc import Iterable
+from typing import Any, TypeVar
 
 from sextant.runtime.image.store import ImageStore
 from sextant.runtime.pods.state import Container, Sandbox
 
 _ROOT = "linux"
+_Listed = TypeVar("_Listed", Sandbox, Container)
 
 
 def sandbox_item(sandbox: Sandbox) -> dict[str, Any]:
@@ -63,6 +65,12 @@ def container_status(container: Container, images: ImageStore) -> dict[str, Any]
         "resources": {"linux": resources},
         "user": container.user,
     }
+
+
+def labelled(candidates: Iterable[_Listed], given: dict[str, Any]) -> list[_Listed]:
+    """Return the sandboxes or containers that have the labels of the CRI list filter ``given``."""
+    wanted = (given.get("labelSelector") or {}).items()
+    return [candidate for candidate in candidates if wanted <= (candidate.config.get("labels") or {}).items()]
 
 
 def matches(item: dict[str, Any], given: dict[str, Any]) -> bool:

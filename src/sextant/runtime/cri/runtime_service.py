@@ -140,7 +140,7 @@ class RuntimeService:
 
     async def ListPodSandbox(self, request: Message) -> Message:
         given = request.get("filter") or {}
-        items = [messages.sandbox_item(sandbox) for sandbox in self._state.sandboxes.values()]
+        items = map(messages.sandbox_item, messages.labelled(self._state.sandboxes.values(), given))
         return {"items": [item for item in items if messages.matches(item, given)]}
 
     # --- containers -----------------------------------------------------------------------------------------------
@@ -173,7 +173,7 @@ class RuntimeService:
 
     async def ListContainers(self, request: Message) -> Message:
         given = request.get("filter") or {}
-        items = [messages.container_item(container) for container in self._state.containers.values()]
+        items = map(messages.container_item, messages.labelled(self._state.containers.values(), given))
         return {"containers": [item for item in items if messages.matches(item, given)]}
 
     async def ContainerStatus(self, request: Message) -> Message:

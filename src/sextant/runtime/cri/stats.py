@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
@@ -41,12 +42,13 @@ class StatsService:
         """Return a sandbox's resource usage as a CRI ``PodSandboxStats`` message."""
         containers = [c for c in self._state.containers_of(sandbox.id) if c.state == RUNNING]
         linux: dict[str, Any] = {"containers": [self.container(c) for c in containers]}
+        pids: list[int] = []
         if sandbox.cgroup_parent and self._cgroups.exists(sandbox.cgroup_parent):
             linux |= self._usage(sandbox.id, sandbox.cgroup_parent)
-            pids = len(self._cgroups.pids(sandbox.cgroup_parent))
-            linux["process"] = {"timestamp": self.now(), "processCount": {"value": pids}}
+            pids = self._cgroups.counted_pids(sandbox.cgroup_parent)
+            linux["process"] = {"timestamp": self.now(), "processCount": {"value": len(pids)}}
         if sandbox.address:
-            linux["network"] = self._network(sandbox)
+            linux["network"] = self._network(sandbox, pids)
         return {"attributes": _attributes(sandbox.id, sandbox.metadata, sandbox.config), "linux": linux}
 
     def _usage(self, key: str, path: str) -> dict[str, Any]:
@@ -98,10 +100,10 @@ class StatsService:
             "inodesUsed": {"value": inodes},
         }
 
-    def _network(self, sandbox: Sandbox) -> dict[str, Any]:
+    def _network(self, sandbox: Sandbox, pids: Iterable[int]) -> dict[str, Any]:
         interfaces = [
             {"name": link, **{name: {"value": counters[column]} for name, column in _INTERFACE_COUNTERS}}
-            for link, counters in _links(sandbox).items()
+            for link, counters in _links(sandbox, pids).items()
         ]
         default = next((interface for interface in interfaces if interface["name"] == "eth0"), {"name": "eth0"})
         return {"timestamp": self.now(), "defaultInterface": default, "interfaces": interfaces}
@@ -140,9 +142,9 @@ def _free_fractions(directory: Path) -> tuple[float, float]:
     return disk.f_bfree / (disk.f_blocks or 1), disk.f_ffree / (disk.f_files or 1)
 
 
-def _links(sandbox: Sandbox) -> dict[str, list[int]]:
+def _links(sandbox: Sandbox, pids: Iterable[int] = ()) -> dict[str, list[int]]:
     try:
-        return link_counters(Path(sandbox.namespaces["net"])) if "net" in sandbox.namespaces else {}
+        return link_counters(Path(sandbox.namespaces["net"]), pids) if "net" in sandbox.namespaces else {}
     except OSError:
         return {}  # it has been stopped
 

@@ -6,6 +6,7 @@ import signal
 import socket
 
 READ_BYTES = 65536
+_ENVIRONMENT = dict(os.environb)
 _IGNORED = (signal.SIGPIPE, signal.SIGXFSZ, signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 
@@ -17,7 +18,7 @@ def exit_code(status: int) -> int:
 def spawn(argv: list[str], stdio: list[int]) -> int:
     # what this process ignores, the container would too
     actions = [(os.POSIX_SPAWN_DUP2, fd, number) for number, fd in enumerate(stdio)]
-    return os.posix_spawn(argv[0], argv, dict(os.environ), file_actions=actions, setsigdef=_IGNORED)
+    return os.posix_spawn(argv[0], argv, _ENVIRONMENT, file_actions=actions, setsigdef=_IGNORED)
 
 
 def read_pid(path: str) -> int:

@@ -19,7 +19,7 @@ from sextant.foundation.netns import open_socket
 from sextant.foundation.nftables import CHECK_SECONDS, GLANCE_SECONDS, is_in_kernel, is_lost
 from sextant.foundation.programs import run_program
 from sextant.runtime.errors import InvalidArgumentError, UnavailableError
-from sextant.runtime.net.hostfirewall import let_through, take_back
+from sextant.runtime.net.hostfirewall import firewall_version, let_through, take_back
 from sextant.runtime.net.ipam import AddressPool
 from sextant.runtime.net.netlink import NetlinkError, RouteSocket
 
@@ -87,6 +87,7 @@ class BridgeNetwork:
 
     async def keep_open(self, clock: Clock) -> None:
         """Keep the bridge's firewall rules in place, since Docker may start later or the firewall may be reloaded."""
+        checked: int | None = None
         while True:
             was_there = is_in_kernel(f"ip {self.table}")
             for _ in range(round(CHECK_SECONDS / GLANCE_SECONDS)):
@@ -96,8 +97,9 @@ class BridgeNetwork:
             if not self.problem:
                 self._keep_sysctls()
             await self._restore_rules()
-            if not self.problem:
+            if not self.problem and ((version := firewall_version()) is None or version != checked):
                 await self.pass_firewall()
+                checked = None if self._firewall_problem else version
 
     async def pass_firewall(self) -> None:
         """Ensure that the host firewall forwards pod traffic; another program may have removed the rules."""
@@ -158,7 +160,8 @@ class BridgeNetwork:
     async def _restore_rules(self) -> None:
         async with self._writing:
             is_outdated = self._is_filtered != sysctls.is_on(BRIDGE_SYSCTL)
-            if self._has_table and (is_outdated or await is_lost(f"ip {self.table}", self.config.nft)):
+            table = f"ip {self.table}"
+            if self._has_table and (is_outdated or (not is_in_kernel(table) and await is_lost(table, self.config.nft))):
                 try:
                     await self._write_rules()
                 except OSError as problem:

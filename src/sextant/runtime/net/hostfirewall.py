@@ -9,7 +9,7 @@ import re
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
-from sextant.foundation.nftables import is_in_kernel
+from sextant.foundation.nftables import generation, is_in_kernel
 from sextant.foundation.programs import Outcome, find_program, run_program
 
 # Docker asks this chain first and leaves what others write there.
@@ -37,6 +37,11 @@ async def let_through(bridge: str, run: Run = run_program) -> bool:
     """
     changes = [await _let_through_nft(bridge, chain, run) for chain in _SIDES]
     return any([*changes, await _let_through_legacy(bridge, run), await _trust_in_firewalld(bridge, run)])
+
+
+def firewall_version() -> int | None:
+    """Return a number that changes with the firewall's rules; None if there is none, as for iptables-legacy."""
+    return None if _is_legacy_used() else generation()
 
 
 async def take_back(bridge: str, run: Run = run_program) -> None:

@@ -16,7 +16,7 @@ from typing import Any
 import orjson
 
 from sextant.foundation.clock import Clock
-from sextant.foundation.scratch import scratch_directory
+from sextant.foundation.scratch import memory_directory
 from sextant.runtime.errors import DeadlineExceededError, FailedPreconditionError, InvalidArgumentError
 from sextant.runtime.pods.containers import ContainerService
 from sextant.runtime.pods.state import RUNNING, Container, State
@@ -75,7 +75,7 @@ class ExecService:
         if not command:
             raise InvalidArgumentError("exec command is empty")
         # a socket's path may have 107 bytes only: not below the data directory
-        with await asyncio.to_thread(scratch_directory, "sextant-") as directory:
+        with memory_directory("sextant-") as directory:
             scratch = Path(directory)
             process = self._process(container, command, tty=tty)
             (scratch / "process.json").write_bytes(orjson.dumps(process))

@@ -7,6 +7,7 @@ import os
 import re
 from collections import deque
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -36,6 +37,10 @@ _SYNC_SECONDS: Final = 10.0
 """How long the first poll waits for the list of pods, which names their workloads."""
 _DELETED_SECONDS: Final = 120.0
 _STORED_POLLS: Final = 30
+_SETTLED_SECONDS: Final = 2.0
+"""A directory that changed more recently may change again with the same timestamp, so its listing is not kept."""
+_Listings = dict[str, tuple[int, list[os.DirEntry[str]]]]
+"""By directory: the time of its last change, and its entries."""
 
 
 class PodLogs(FileLog):
@@ -60,6 +65,8 @@ class PodLogs(FileLog):
         self._listing: Registration | None = None
         self._remote: RemoteLogs | None = None
         self._saved_positions: dict[str, Position] = {}
+        self._listings: _Listings = {}
+        self._resting: dict[Checkpoint, LogFile] = {}
         self._stack = contextlib.AsyncExitStack()
         self._first_poll_by = self._clock.monotonic() + _SYNC_SECONDS
 
@@ -117,25 +124,46 @@ class PodLogs(FileLog):
         await self._commit()
 
     def _find(self) -> list[str]:
-        """Return the containers' log files. Those of one container are in the order of their writing."""
+        """Return the log files that may have news. Those of one container are in the order of their writing."""
         paths: list[str] = []
-        for pod in (pod for root in self._own.log_directories for pod in self._entries_of(root)):
+        entries_of, self._listings = partial(self._entries_of, self._listings), {}
+        for pod in (pod for root in self._own.log_directories for pod in entries_of(root)):
             if pod.name.partition("_")[0] not in self._own.exclude_namespaces:
-                for container in self._entries_of(pod.path):
-                    files = [file.path for file in self._entries_of(container.path) if _FILE.fullmatch(file.name)]
+                for container in entries_of(pod.path):
+                    files = [file.path for file in entries_of(container.path) if _FILE.fullmatch(file.name)]
                     paths += sorted(files, key=lambda path: f"{path}~")
-        return paths
+        self._resting = {checkpoint: file for checkpoint, file in self._open.items() if _rests(checkpoint, file)}
+        resting = {file.path for file in self._resting.values()}
+        return [path for path in paths if path not in resting]
 
-    def _entries_of(self, directory: str) -> list[os.DirEntry[str]]:
+    async def _read_batch(self, paths: list[str], *, is_all: bool) -> None:
+        """Read ``paths``. The files that rest stay open, instead of being opened and recognized again."""
+        for checkpoint in self._resting:
+            checkpoint.seen = self._poll
+            del self._open[checkpoint]
+        try:
+            if paths or self._open:
+                await super()._read_batch(paths, is_all=is_all)
+        finally:
+            self._open = self._resting | self._open
+
+    def _entries_of(self, previous: _Listings, directory: str) -> list[os.DirEntry[str]]:
         """Return a directory's entries, but no links. A directory that was removed meanwhile has none."""
         try:
-            with os.scandir(directory) as entries:
-                return [entry for entry in entries if not entry.is_symlink()]
+            changed_ns = os.stat(directory).st_ctime_ns  # noqa: PTH116 - a path costs more than the call
+            listed_ns, entries = previous.get(directory, (0, []))
+            if listed_ns != changed_ns:
+                is_settled = self._clock.now() - changed_ns / 1e9 > _SETTLED_SECONDS
+                with os.scandir(directory) as found:
+                    entries = [entry for entry in found if not entry.is_symlink()]
+                listed_ns = changed_ns if is_settled else 0
         except OSError as error:
             if not isinstance(error, FileNotFoundError | NotADirectoryError) and directory not in self._unreadable:
                 self._unreadable.add(directory)
                 self._settings.logger.warning("the logs in %s cannot be read: %s", directory, error.strerror)
             return []
+        self._listings[directory] = listed_ns, entries
+        return entries
 
     async def _read(self, checkpoint: Checkpoint, file: LogFile, *, is_last: bool, end: float = math.inf) -> None:
         del is_last
@@ -199,3 +227,14 @@ class PodLogs(FileLog):
             with contextlib.suppress(OSError):  # as on a full disk; the next poll tries again
                 await asyncio.to_thread(write_atomic, self._directory / "remote.json", msgspec.json.encode(positions))
                 self._saved_positions = positions
+
+
+def _rests(checkpoint: Checkpoint, file: LogFile) -> bool:
+    """Whether an open file has been read to its end, and its path has not been written or replaced since."""
+    try:
+        status = os.lstat(file.path)
+    except OSError:
+        return False
+    is_read = not file.is_packed and checkpoint.offset == status.st_size
+    is_unwritten = checkpoint.stamp == (status.st_mtime_ns, status.st_size)
+    return is_read and is_unwritten and os.path.samestat(status, file.stat())

@@ -1,0 +1,49 @@
+"""Periodic work that is skipped while nothing changes, and done again as soon as something does."""
+
+import asyncio
+from unittest.mock import AsyncMock, Mock
+
+from sextant.foundation.clock import VirtualClock
+from sextant.node.config import NodeConfig
+from sextant.node.usage.summary import StatsProvider
+from sextant.runtime.net import bridge
+
+
+async def test_cadvisors_counters_are_fresh_while_the_runtime_is_not_asked(tmp_path):
+    group = tmp_path / "kubepods/besteffort/podu/c1"
+    group.mkdir(parents=True)
+    (tmp_path / "cgroup.controllers").write_text("memory\n")
+    (group / "memory.stat").write_text("inactive_file 1\n")
+    pods = [{"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": {"containers": [{"name": "c"}]}}]
+    container = {"attributes": {"id": "c1", "metadata": {"name": "c"}}, "memory": {"workingSetBytes": {"value": 99}}}
+    stats = [{"attributes": {"metadata": {"uid": "u"}}, "linux": {"containers": [container]}}]
+    cri, clock = Mock(pod_stats=AsyncMock(return_value=stats)), VirtualClock()
+    config = NodeConfig("node", tmp_path, tmp_path / "cri.sock", cgroup_root=tmp_path)
+    provider = StatsProvider(config, cri, pods.copy, Mock(), list, clock)
+
+    async def scrape(used):
+        (group / "memory.current").write_text(str(used))
+        lines = (await provider.text("cadvisor")).decode().splitlines()
+        (line,) = (line for line in lines if line.startswith('container_memory_working_set_bytes{container="c"'))
+        assert line.endswith(f" {used - 1}")
+        return cri.pod_stats.await_count
+
+    assert [await scrape(10), await scrape(11)] == [1, 2], "the container does not run in that cgroup"
+    (group / "cgroup.procs").write_text("99999999\n")
+    assert [await scrape(12), await scrape(13)] == [3, 3]
+    pods[0] = pods[0] | {"status": {"phase": "Running"}}
+    assert [await scrape(14), await scrape(15)] == [4, 4]
+    await clock.advance(60)
+    assert await scrape(16) == 5
+
+
+async def test_the_hosts_firewall_is_read_again_when_it_has_changed_or_refused(monkeypatch):
+    clock, network = VirtualClock(), AsyncMock(problem="", table="none", _keep_sysctls=Mock())
+    keeping = asyncio.create_task(bridge.BridgeNetwork.keep_open(network, clock))
+    await clock.advance(1)
+    for version, problem, readings in ((1, "", 1), (2, "refused", 2), (2, "", 1), (None, "", 2)):
+        monkeypatch.setattr(bridge, "firewall_version", Mock(return_value=version))
+        network._firewall_problem, network.pass_firewall = problem, AsyncMock()
+        await clock.advance(2 * bridge.CHECK_SECONDS)
+        assert network.pass_firewall.await_count == readings
+    keeping.cancel()
