@@ -30,10 +30,11 @@ class PatternError(SextantError, ValueError):
 class _Program:
     """What is compiled once for a pattern."""
 
-    def __init__(self, pattern: str, dot_takes_newline: bool) -> None:
+    def __init__(self, pattern: str, dot_takes_newline: bool, captures: bool = True) -> None:
         options = _re2.RE2.Options()
         options.log_errors = False
         options.dot_nl = dot_takes_newline
+        options.never_capture = not captures
         options.max_mem = MAX_PROGRAM_BYTES
         compiled = _re2.RE2(pattern.encode(), options)
         if not compiled.ok():
@@ -50,6 +51,19 @@ class _Program:
         self._match_start: Any = None
         self._search: Any = None
         self._search_limit = 0
+        self._without_groups: _Program | None = None
+
+    def without_groups(self) -> "_Program":
+        """Return a program with the same matches. RE2 takes several times as long to find their groups too."""
+        if not self.group_count:
+            return self
+        if self._without_groups is None:
+            pattern = self.pattern
+            for name in self.numbers:
+                if pattern.count(f"<{name}>") == 1:  # so it is the group's, and no literal text
+                    pattern = pattern.replace(f"(?P<{name}>", "(").replace(f"(?<{name}>", "(")
+            self._without_groups = _Program(pattern, self.dot_takes_newline, captures=False)
+        return self._without_groups
 
     def number_of(self, name: str) -> int:
         """Return the number of the group that a template names, or -1 if there is none."""
@@ -107,7 +121,8 @@ class Regex:
         search = self._program.search(text)
         if search is not None:
             return search(text) is not None
-        return self._first(_ANYWHERE, text.encode()) is not None
+        data = text.encode()
+        return self._program.without_groups().match(_ANYWHERE, data, 0, len(data))[0][0] >= 0
 
     def groups(self, text: str) -> tuple[str | None, ...] | None:
         """Match the whole text and return it followed by the capture groups; None if it does not match."""
@@ -134,6 +149,10 @@ class Regex:
         if spans is None:
             return None
         numbers = self._program.numbers
+        if len(data) == len(text):
+            return {
+                name: absent if spans[at][0] < 0 else text[spans[at][0] : spans[at][1]] for name, at in numbers.items()
+            }
         return {name: absent if spans[at][0] < 0 else _text(data, spans[at]) for name, at in numbers.items()}
 
     def find_all(self, text: str) -> Iterator[str]:

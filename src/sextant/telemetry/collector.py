@@ -12,13 +12,13 @@ from sextant.telemetry.config import CollectorConfig
 from sextant.telemetry.extension_manager import ExtensionView, RunningExtension
 from sextant.telemetry.interfaces import PipelineWatcher
 from sextant.telemetry.introspection import Overview, PipelineView
+from sextant.telemetry.log_sampling import LogSampler, SampledLogger
 from sextant.telemetry.meter import Instruments
 from sextant.telemetry.pdata.signal import Signal
 from sextant.telemetry.pipeline.graph import Pipelines, StartError
 from sextant.telemetry.pipeline.host import ComponentHost, StatusBoard
 from sextant.telemetry.pipeline.plan import Node
 from sextant.telemetry.reload_state import ReloadState
-from sextant.telemetry.self_telemetry.sampling import LogSampler, SampledLogger
 
 VERSION = "0.166.0"
 """The OpenTelemetry Collector release whose configuration and behaviour this collector follows."""

@@ -40,3 +40,12 @@ def test_what_re2_refuses_is_refused(pattern: str) -> None:
 
 def test_no_pattern_backtracks() -> None:
     assert not Regex("(a*)*(a*)*b").fullmatch("a" * 20_000)
+
+
+@pytest.mark.parametrize(
+    ("pattern", "text", "other"),
+    [(r"(?i)(?P<a>x)+(?<b>y)(z)", "éXXyz", "xy"), (r"(?P<a>x)+[(?P<a>]", "xP", "xy"), (r"(x)+\(?<a>", "x<a>", "x(")],
+)
+def test_a_search_does_not_depend_on_the_groups(pattern: str, text: str, other: str) -> None:
+    assert Regex(pattern).search(text)
+    assert not Regex(pattern).search(other)

@@ -152,7 +152,7 @@ class Payload:
     @property
     def item_count(self) -> int:
         """The number of spans, data points or log records in the payload."""
-        return sum(self.counts)
+        return sum(self._counts or self.counts)
 
     def message(self) -> Any:
         """Return the decoded message, read-only. It is valid until the payload is passed on.

@@ -113,8 +113,9 @@ class View:
         self._has_lost_children = False
         self._message: Any = None
         # The first scan of the fields records these to speed up later ones: a bit for each field number (modulo 32)
-        # that occurs, or 0 before that scan, and the byte range of a run of attributes, which can be skipped.
+        # that occurs, or 0 before that scan; one for each that recurs; and a run of attributes, which can be skipped.
         self._field_bitmap: i64 = 0
+        self._repeated_bitmap: i64 = 0
         self._run_start: i64 = -1
         self._run_end: i64 = -1
         self._was_peeked = False
@@ -176,14 +177,19 @@ class View:
         content_end: i64 = 0
         if self._field_bitmap and not self._field_bitmap >> ((wanted_tag >> 3) & 31) & 1:
             return content_start, content_end
+        is_single = self._field_bitmap != 0 and not self._repeated_bitmap >> ((wanted_tag >> 3) & 31) & 1
         bitmap: i64 = 1
         while offset < end:
             if offset == self._run_start:
                 offset = self._run_end
                 continue
             tag, start, field_end = next_field(data, offset, end)
-            bitmap |= 1 << ((tag >> 3) & 31)
+            bit: i64 = 1 << ((tag >> 3) & 31)
+            self._repeated_bitmap |= bitmap & bit
+            bitmap |= bit
             if tag == wanted_tag:
+                if is_single:
+                    return start, field_end
                 content_start, content_end = start, field_end
             elif tag == attributes_tag and not self._field_bitmap:
                 if offset != self._run_end:

@@ -8,7 +8,6 @@ from opentelemetry.proto.common.v1.common_pb2 import AnyValue
 from sextant.foundation.regex import PatternError, Regex
 from sextant.telemetry.component import Config
 from sextant.telemetry.connectors.span_metrics.series_keys import SeriesKeyReader
-from sextant.telemetry.ottl.values import Map
 from sextant.telemetry.wireplan.nodes import Matcher
 
 OWN: Final = ("service.name", "span.kind", "status.code", "span.name", "collector.instance.id")
@@ -91,26 +90,24 @@ class Dimensions:
             if dimension.name
         ]
         self._globs = [glob(dimension.glob) for dimension in dimensions if dimension.glob]
+        self._by_glob = Matcher(lambda key: any(pattern.fullmatch(key) for pattern in self._globs))
 
     def __bool__(self) -> bool:
         return bool(self._named or self._globs)
 
     def key_reader(self, *, counts_events: bool) -> SeriesKeyReader:
         """Return a reader of series keys that include these dimensions."""
-        globs = Matcher(lambda key: any(pattern.fullmatch(key) for pattern in self._globs)) if self._globs else None
+        globs = self._by_glob if self._globs else None
         return SeriesKeyReader([name for name, _ in self._named], globs, counts_events)
 
     def read(self, *owners: Any) -> Iterator[tuple[str, AnyValue]]:
         """Yield each dimension's name and value, from the first attribute list in ``owners`` that has the attribute."""
+        if not self:
+            return
+        pairs = {pair.key: pair for owner in reversed(owners) for pair in reversed(owner[:])}
         for name, default in self._named:
-            values = (Map(owner).find(name) for owner in owners)
-            value = next((value for value in values if value is not None), default)
+            value = pairs[name].value if name in pairs else default
             if value is not None:
                 yield name, value
         if self._globs:
-            found: dict[str, AnyValue] = {}
-            for owner in owners:
-                for pair in owner:
-                    if pair.key not in found and any(pattern.fullmatch(pair.key) for pattern in self._globs):
-                        found[pair.key] = pair.value
-            yield from sorted(found.items())
+            yield from ((name, pairs[name].value) for name in sorted(filter(self._by_glob.matches, pairs)))

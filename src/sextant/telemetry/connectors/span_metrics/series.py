@@ -4,8 +4,10 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, Final, Generic, TypeVar
 
+from librt.strings import BytesWriter
 from opentelemetry.proto.common.v1.common_pb2 import KeyValue
-from opentelemetry.proto.metrics.v1.metrics_pb2 import Exemplar
+
+from sextant.telemetry.pdata.wire_writer import write_bytes
 
 Key = tuple[str, ...]
 OVERFLOW: Final = "otel.metric.overflow"
@@ -30,9 +32,26 @@ class Series(Generic[V]):
     value: V
     started_at: int
     seen_at: float
-    exemplars: list[Exemplar] = field(default_factory=list)
+    exemplars: list[tuple[bytes, bytes, float]] = field(default_factory=list)
+    """The trace ID, span ID and value of each."""
     is_new: bool = True
     """Whether the series has not been exported yet."""
+    max_exemplars: int = 0
+    encoded_attributes: bytes = b""
+
+    def write_attributes(self, point: Any) -> None:
+        """Give a data point the attributes. Protobuf parses them several times as fast as it copies them."""
+        if not self.encoded_attributes:
+            out, tag = BytesWriter(), point.DESCRIPTOR.fields_by_name["attributes"].number << 3 | 2
+            for pair in self.attributes:
+                write_bytes(out, tag, pair.SerializeToString())
+            self.encoded_attributes = out.getvalue()
+        point.MergeFromString(self.encoded_attributes)
+
+    def add_exemplar(self, trace_id: bytes, span_id: bytes, value: float) -> None:
+        """Add an exemplar if there is room for one and the trace ID is valid."""
+        if len(self.exemplars) < self.max_exemplars and any(trace_id):
+            self.exemplars.append((trace_id, span_id, value))
 
 
 class Table(Generic[V]):
@@ -60,26 +79,33 @@ class Table(Generic[V]):
             if is_overflow:
                 found[0].value.bool_value = True
             series = self._series[key] = Series(found, self.make(), int(now * 1e9), now)
+            series.max_exemplars = 0 if is_overflow else self._max_exemplars
         series.seen_at = now
-        if not is_overflow and len(series.exemplars) < self._max_exemplars and any(span.trace_id):
-            series.exemplars.append(Exemplar(trace_id=span.trace_id, span_id=span.span_id, as_double=value))
+        series.add_exemplar(span.trace_id, span.span_id, value)
         return series.value
 
+    def used(self, key: Key) -> Series[V]:
+        """Return the series that ``get`` has just used for ``key``."""
+        return self._series.get(key) or self._series[OVERFLOW,]
+
     def settled(self, key: Key) -> Series[V] | None:
-        """Return the series that ``get`` has just used for ``key``, or None while it has room for exemplars."""
-        series = self._series.get(key)
-        if series is None:
-            return self._series[OVERFLOW,]
-        return series if len(series.exemplars) >= self._max_exemplars else None
+        """Return the ``used`` series, or None while it has room for exemplars."""
+        series = self.used(key)
+        return series if len(series.exemplars) >= series.max_exemplars else None
+
+    @property
+    def size(self) -> int:
+        return len(self._series)
 
     def items(self) -> Iterator[tuple[Key, Series[V]]]:
         return iter(self._series.items())
 
-    def finish(self, now: float, expiration: float) -> None:
+    def finish(self, now: float, expiration: float) -> bool:
         """After a flush, clear the exported exemplars and drop the series not updated within ``expiration``.
 
-        With an ``expiration`` of 0, series never expire.
+        With an ``expiration`` of 0, series never expire. Return whether any has.
         """
+        count = len(self._series)
         for key, series in list(self._series.items()):
             if series.is_new:
                 series.is_new = False
@@ -87,3 +113,4 @@ class Table(Generic[V]):
             series.exemplars.clear()
             if expiration and now - series.seen_at >= expiration:
                 del self._series[key]
+        return len(self._series) < count

@@ -5,7 +5,7 @@ import random
 import uuid
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Mapping
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any, Final
 
 from opentelemetry.proto.common.v1.common_pb2 import AnyValue, KeyValue
@@ -39,7 +39,11 @@ _TEMPORALITIES: Final = {
 }
 _KINDS: Final = {number: name for name, number in Span.SpanKind.items()}
 _CODES: Final = {number: name for name, number in Status.StatusCode.items()}
+_TRACE_ID: Final = 0x0A
+_SPAN_ID: Final = 0x12
 AnyHistogram = ExplicitHistogram | ExponentialHistogram
+_Resource = tuple[Any, object, bytes, list[object]]
+"""A decoded resource with its service name, its identity and its dimensions."""
 _Shortcuts = dict[EncodedSeriesKey, tuple[Series[Counter], Series[AnyHistogram] | None]]
 
 
@@ -56,7 +60,7 @@ class ResourceSeries:
         self.events: Table[Counter] = Table(Counter, *sizes)
         self.self_time: Table[AnyHistogram] = Table(make, *sizes)
         self.shortcuts: dict[EncodedSeriesKey, _Shortcuts] = {}
-        """The series of calls and durations until the next flush, by the series keys of scope and span."""
+        """The series of calls and durations until one expires, by the series keys of scope and span."""
         self.shortcut_count = 0
 
     @property
@@ -85,6 +89,8 @@ class SpanMetrics(Connector):
         self._last_times: OrderedDict[tuple[bytes, Key], int] = OrderedDict()
         every = Dimensions([*config.dimensions, *config.calls_dimensions, *config.histogram.dimensions])
         self._key_reader = every.key_reader(counts_events=config.events.enabled)
+        # overflowing spans can have any number of keys
+        self._max_shortcuts = 2 * config.aggregation_cardinality_limit or math.inf
         reasons = ["self times need the decoded spans"] if config.histogram.self_time else []
         reasons += [] if prefers_encoded() else [NOT_COMPILED]
         log_engine(settings.logger, reasons)
@@ -108,17 +114,22 @@ class SpanMetrics(Connector):
                 faults.each(partial(self._count_decoded, own_times, now, faults), message.resource_spans)
             else:
                 groups = PayloadView(Signal.TRACES.value, payload.parts).resources()
-                faults.each(partial(self._count_encoded, now, faults), groups)
+                faults.each(partial(self._count_encoded, {}, now, faults), groups)
 
-    def _count_encoded(self, now: float, faults: Faults, group: View) -> None:
-        resource = group.head().decoded()
-        service = Map(resource.attributes).get("service.name")
+    def _count_encoded(self, known: dict[bytes, _Resource], now: float, faults: Faults, group: View) -> None:
+        """Count the spans of a resource. ``known`` has the payload's resources, which a batch repeats many times."""
+        head = group.head()
+        encoded = head.data[head.start : head.end]
+        if encoded not in known:
+            message = head.decoded()
+            name = Map(message.attributes).get("service.name")
+            known[encoded] = message, name, self._identity(message.attributes), self._key_reader.dimensions(head)
+        resource, service, key, dimensions = known[encoded]
         if service is not None:
-            series = self._series(resource.attributes)
-            series.seen_at = now
+            series = self._series(key, resource, now)
             for scope in group.children():
                 around = _Span(None, scope.head().decoded(), resource, service if isinstance(service, str) else "")
-                self._count_scope(series, around, self._key_reader.dimensions(group.head()), scope, now, faults)
+                self._count_scope(series, around, dimensions, scope, now, faults)
 
     def _count_scope(
         self,
@@ -134,49 +145,50 @@ class SpanMetrics(Connector):
         is_named = around.scope.name in config.include_instrumentation_scope
         scope_key = (around.service, (around.scope.name, around.scope.version) if is_named else None, *of_resource)
         shortcuts = series.shortcuts.get(scope_key, {})
-        max_shortcuts = (
-            2 * config.aggregation_cardinality_limit or math.inf
-        )  # overflowing spans can have any number of keys
-        unit = config.histogram.nanoseconds
+        unit, has_exemplars = config.histogram.nanoseconds, config.exemplars.enabled
         for span in scope.children():
             try:
                 series_key = key_of_span(span)
                 shortcut = None if series_key is None else shortcuts.get(series_key)
                 if shortcut is not None:
-                    calls, duration = shortcut
+                    (calls, duration), taken = shortcut, duration_of(span) / unit
                     calls.value.value += 1
                     calls.seen_at = now
                     if duration is not None:
-                        duration.value.observe(duration_of(span) / unit)
+                        duration.value.observe(taken)
                         duration.seen_at = now
+                    for one in shortcut if has_exemplars else ():
+                        if one is not None and len(one.exemplars) < one.max_exemplars:
+                            one.add_exemplar(span.binary(_TRACE_ID), span.binary(_SPAN_ID), taken)
                     continue
                 around.span = span.decoded()
                 of_calls, of_durations = self._count(series, around, now, None)
             except Exception as error:  # noqa: BLE001 - raised again unless it is a fault
                 faults.add(error)
                 continue
-            settled = series.calls.settled(of_calls)
-            duration = None if of_durations is None else series.duration.settled(of_durations)
-            is_settled = duration is not None or of_durations is None
-            if series_key is not None and settled is not None and is_settled and series.shortcut_count < max_shortcuts:
-                shortcuts[series_key] = settled, duration
+            if series_key is not None and series.shortcut_count < self._max_shortcuts:
+                duration = None if of_durations is None else series.duration.used(of_durations)
+                shortcuts[series_key] = series.calls.used(of_calls), duration
                 series.shortcuts[scope_key] = shortcuts
                 series.shortcut_count += 1
 
     def _count_decoded(self, own_times: Mapping[bytes, int], now: float, faults: Faults, holder: Any) -> None:
         service = Map(holder.resource.attributes).get("service.name")
         if service is not None:
-            series, name = self._series(holder.resource.attributes), service if isinstance(service, str) else ""
-            series.seen_at = now
+            series = self._series(self._identity(holder.resource.attributes), holder.resource, now)
+            name = service if isinstance(service, str) else ""
             spans = (_Span(span, one.scope, holder.resource, name) for one in holder.scope_spans for span in one.spans)
             faults.each(lambda around: self._count(series, around, now, own_times.get(around.span.span_id)), spans)
 
-    def _series(self, attributes: Any) -> ResourceSeries:
+    def _identity(self, attributes: Any) -> bytes:
         keys = self._config.resource_metrics_key_attributes
-        key = identity([pair for pair in attributes if pair.key in keys] if keys else attributes)
+        return identity([pair for pair in attributes if pair.key in keys] if keys else attributes)
+
+    def _series(self, key: bytes, resource: Any, now: float) -> ResourceSeries:
         series = self._resources.get(key) or self._evicted.pop(key, None)
         if series is None:
-            series = ResourceSeries(self._config, attributes)
+            series = ResourceSeries(self._config, resource.attributes)
+        series.seen_at = now
         self._resources[key] = series
         self._resources.move_to_end(key)
         if len(self._resources) > self._config.resource_metrics_cache_size:
@@ -244,9 +256,13 @@ class SpanMetrics(Connector):
         owners.append(around.resource.attributes)
         others = [*self._common.read(*owners), *dimensions.read(*owners)]
 
+        pairs: dict[str, KeyValue] = {}
+
         def attributes() -> list[KeyValue]:
-            pairs = [(name, AnyValue(string_value=value)) for name, value in own]
-            return [KeyValue(key=name, value=value) for name, value in dict([*pairs, *others]).items()]
+            if not pairs:
+                pairs.update({name: _text_attribute(name, value) for name, value in own})
+                pairs.update({name: KeyValue(key=name, value=value) for name, value in others})
+            return list(pairs.values())
 
         key = [part for pair in own for part in pair]
         return (*key, *(f"{name}:{to_text(get_value(value))}" for name, value in others)), attributes
@@ -311,15 +327,14 @@ class SpanMetrics(Connector):
         told: set[Key] = set()
         for key, series in table.items():
             point = data.data_points.add(time_unix_nano=now, start_time_unix_nano=series.started_at)
-            point.attributes.extend(series.attributes)
+            series.write_attributes(point)
             told.add(key)
             if series.is_new and not is_delta and not self._is_over:
                 empty.write(point)
                 continue
             series.value.write(point)
-            for exemplar in series.exemplars:
-                exemplar.time_unix_nano = now
-            point.exemplars.extend(series.exemplars)
+            for trace_id, span_id, value in series.exemplars:
+                point.exemplars.add(trace_id=trace_id, span_id=span_id, as_double=value, time_unix_nano=now)
             if is_delta:
                 point.start_time_unix_nano = self._last_times.get((resource, key), series.started_at)
         return told
@@ -331,12 +346,19 @@ class SpanMetrics(Connector):
             return
         now, expiration = self._settings.clock.now(), self._config.metrics_expiration
         for key, series in list(self._resources.items()):
-            series.shortcuts.clear()
-            series.shortcut_count = 0
-            for table in series.tables:
-                table.finish(now, self._config.series_expiration)
+            expired = [table.finish(now, self._config.series_expiration) for table in series.tables]
+            # where the names of spans are no dimension, any number of keys can lead to one series
+            if any(expired) or series.shortcut_count >= 2 * series.calls.size:
+                series.shortcuts.clear()
+                series.shortcut_count = 0
             if expiration and now - series.seen_at >= expiration:
                 del self._resources[key]
+
+
+@lru_cache(maxsize=256)
+def _text_attribute(key: str, value: str) -> KeyValue:
+    """Return an attribute that series can share, as none changes it."""
+    return KeyValue(key=key, value=AnyValue(string_value=value))
 
 
 class _Span:

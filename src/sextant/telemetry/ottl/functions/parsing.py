@@ -71,7 +71,7 @@ def parse_csv(target: str, headers: str, delimiter: str, header_delimiter: str |
     row = target.strip("\n")
     fields: Sequence[str] = row.split(delimiter)
     if mode != "ignoreQuotes":
-        fields = csv_fields(row, delimiter, is_lazy=mode == "lazyQuotes")
+        fields = csv_fields(target.replace("\r\n", "\n").strip("\n"), delimiter, is_lazy=mode == "lazyQuotes")
     if len(fields) != len(names):
         raise EvalError(f"wrong number of fields: expected {len(names)}, found {len(fields)}")
     return dict(zip(names, fields, strict=True))
@@ -156,5 +156,4 @@ def _named(value: Value) -> Value:
 
 @declare(PARSING, "ExtractPatterns", _TARGET, ("pattern", Type(_named, is_strict=True)))
 def extract_patterns(target: str, pattern: Value) -> dict[str, Value]:
-    found = pattern.named_groups(target)
-    return {} if found is None else {name: text or "" for name, text in found.items()}
+    return pattern.named_groups(target, "") or {}

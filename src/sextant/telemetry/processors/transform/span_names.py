@@ -1,17 +1,15 @@
 """The OTTL function that names spans from their attributes, following the semantic conventions."""
 
 from collections.abc import Callable
-from typing import Any, Final, cast
+from typing import Any, Final
 
 from sextant.telemetry.ottl.context import Context, Expression, Getter
 from sextant.telemetry.ottl.errors import EvalError
-from sextant.telemetry.ottl.paths.traces import SPAN
 from sextant.telemetry.ottl.signature import STRING, Environment, Functions, Type, declare_builder, optional
 from sextant.telemetry.ottl.values import Map, Value, get_value, to_text
 from sextant.telemetry.pdata.wire_reader import key_of
 from sextant.telemetry.wireplan.compiler import PlannedFunction
-from sextant.telemetry.wireplan.fields import field_node
-from sextant.telemetry.wireplan.nodes import ITEM
+from sextant.telemetry.wireplan.views import SPAN_KIND, SPAN_NAME
 
 SPAN_NAMES: Final[Functions] = {}
 _FIRST: Final = (1, 37, 0)
@@ -52,7 +50,8 @@ def build_set_span_name(_: Environment, version: Expression, original: Expressio
         span = context.span
         before = span.name
         texts = {pair.key: to_text(get_value(pair.value)) for pair in reversed(span.attributes)}
-        span.name = _Attributes(texts.get).name(span.kind, version.get(context)) or before
+        attributes = _Attributes(lambda *keys: next((texts[key] for key in keys if key in texts), None))
+        span.name = attributes.name(span.kind, version.get(context)) or before
         key = original.get(context)
         if key is not None and span.name != before:
             Map(span.attributes).put(key, before)
@@ -61,13 +60,12 @@ def build_set_span_name(_: Environment, version: Expression, original: Expressio
 
 
 def _build_planned(_: Environment, version: Expression, original: Expression) -> Getter:
-    name, kind = (field_node("span", ITEM, path, cast("Expression", SPAN[path].whole)) for path in ("name", "kind"))
-
     def run(cursor: Any) -> None:
-        before, attributes = name.get(cursor), cursor.item.attributes()
-        after = _Attributes(attributes.text).name(cast("int", kind.get(cursor)), version.get(cursor)) or before
+        span = cursor.item.settled()
+        attributes, before = span.attributes(), span.text(SPAN_NAME)
+        after = _Attributes(attributes.first_text).name(span.enum(SPAN_KIND), version.get(cursor)) or before
         if after != before:
-            name.set(cursor, after)
+            span.set_text(SPAN_NAME, after)
         key = original.get(cursor)
         if key is not None and after != before:
             attributes.entry(key_of(key)).set(before)
@@ -82,16 +80,12 @@ PLANNED_SPAN_NAMES: Final[Functions] = {
 
 
 class _Attributes:
-    """Names a span. ``text_of`` gives an attribute's value as a string, or None if the span lacks it."""
+    """Names a span. ``first_text`` gives the first of some attributes that the span has, as a string, or None."""
 
-    def __init__(self, text_of: Callable[[str], str | None]) -> None:
-        self._text_of = text_of
+    __slots__ = ("_get",)
 
-    def _get(self, *names: str) -> str | None:
-        for name in names:
-            if (text := self._text_of(name)) is not None:
-                return text
-        return None
+    def __init__(self, first_text: Callable[..., str | None]) -> None:
+        self._get = first_text
 
     def name(self, kind: int, version: Version) -> str:
         """Return the span name from the first semantic convention that fits the span's kind, or "" if none does."""
