@@ -1,6 +1,7 @@
 """The ``sextant`` command: a group that loads a verb's module only when the verb is used."""
 
 import atexit
+import contextlib
 import gc
 import os
 import select
@@ -18,6 +19,7 @@ from sextant.cli.output import show
 from sextant.foundation import exit_codes
 from sextant.foundation.deferred_methods import defer_dataclass_methods
 
+_RESOURCES = "Resources (as in kubectl)"
 GROUPS: dict[str, dict[str, tuple[str, str]]] = {
     "Develop": {
         "init": ("dev:init", "Write a small Python service with its manifests."),
@@ -45,7 +47,7 @@ GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "certs": ("certs:certs", "Check certificate expiry and rotate the cluster CA."),
         "doctor": ("doctor:doctor", "Check this machine's prerequisites."),
     },
-    "Resources (as in kubectl)": {
+    _RESOURCES: {
         "get": ("get:get", "Show one or many resources."),
         "describe": ("describe:describe", "Show resources in detail, with their events."),
         "apply": ("apply:apply", "Apply manifests with server-side apply."),
@@ -141,10 +143,11 @@ def main(arguments: list[str] | None = None) -> None:
     When called through a symbolic link named after an upstream program, it runs that drop-in replacement: ``etcd`` is
     ``sextant run etcd``.
     """
+    quick_exit: list[int] = []
     if arguments is None:
         defer_dataclass_methods()
         arguments = [*_program(Path(sys.argv[0]).name), *sys.argv[1:]]
-        atexit.register(gc.freeze)  # collecting the modules' objects would only delay the exit
+        atexit.register(_shorten_exit, quick_exit)  # first, so that it runs last
     # starting makes many objects that stay: at Python's own pace the collector would look at them again and again
     gc.set_threshold(50_000, 20, 20)
     try:
@@ -167,7 +170,20 @@ def main(arguments: list[str] | None = None) -> None:
         sys.exit(exit_codes.OK)
     except Exception as error:  # noqa: BLE001 - told to the user, with the traceback if asked for
         _end_with(error, arguments)
-    sys.exit(code if isinstance(code, int) else exit_codes.OK)
+    code = code if isinstance(code, int) else exit_codes.OK
+    if next((word for word in arguments if word in COMMANDS), "") in GROUPS[_RESOURCES]:  # they leave no file open
+        quick_exit.append(code)
+    sys.exit(code)
+
+
+def _shorten_exit(codes: list[int]) -> None:
+    """Skip the interpreter's last collection and, given an exit code, all its teardown: a tenth of a short command."""
+    gc.freeze()
+    if codes:
+        with contextlib.suppress(OSError, ValueError):  # the usual exit reports a stream that cannot be written
+            for stream in filter(None, (sys.stdout, sys.stderr)):
+                stream.flush()
+            os._exit(codes[0])
 
 
 def _program(name: str) -> list[str]:

@@ -596,5 +596,6 @@ RENAMED: dict[str, str] = {
     "sextant.wire.http.observer:Served": "RequestRecord",
     "sextant.wire.http.outbound:Outbound": "WriteBuffer",
     "sextant.wire.http.state:Admission": "ConnectionLimiter",
+    "sextant.wire.http.ws:RemoteProtocolError": "wsproto.utilities:RemoteProtocolError",
     "sextant.wire.limits:MOST_OPEN_FILES": "MAX_OPEN_FILES",
 }

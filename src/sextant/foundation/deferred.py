@@ -9,6 +9,7 @@ The dependency stays at the top of the file, where type checkers and the import 
 """
 
 from importlib import import_module
+from types import ModuleType
 from typing import Any
 
 
@@ -17,6 +18,9 @@ class DeferredModule:
 
     def __init__(self, name: str) -> None:
         self._name = name
+        self._module: ModuleType | None = None
 
     def __getattr__(self, attribute: str) -> Any:
-        return getattr(import_module(self._name), attribute)
+        if self._module is None:
+            self._module = import_module(self._name)
+        return getattr(self._module, attribute)

@@ -32,7 +32,7 @@ COMMON_MODULES = (
     *("client.events", "foundation.regex", "wire.http.server", "wire.http.h2_requests", "wire.otlp"),
 )
 PRIVILEGED_MODULES = ("cluster.wiring.identity", "cluster.port_table", "node.net.localports")
-SANDBOXED_MODULES = ("cluster.confinement.process", "wire.grpc", "wire.proto.schema")
+SANDBOXED_MODULES = ("cluster.confinement.process", "wire.grpc", "wire.proto.schema", "mesh.ca.authority")
 OWN_MODULES = {
     "control-plane": (
         *("cluster.wiring.controlplane", "cluster.bundled.component", "controllers.factory", "scheduler.factory"),
@@ -40,12 +40,10 @@ OWN_MODULES = {
     ),
     "node": ("cluster.wiring.nodeconfig", "runtime.factory", "node.factory"),
     "node-listeners": ("cluster.wiring.listeners",),
-    "mesh": ("mesh.factory",),
     "metrics": ("metrics.factory",),
-    "telemetry": (
-        *("telemetry.program", "telemetry.receivers.otlp.factory", "telemetry.receivers.pod_logs.factory"),
-        "telemetry.exporters.explorer.factory",
-    ),
+    # These load while the node tests its network, and until then leave the processor to the control plane.
+    "mesh": (),
+    "telemetry": (),
     "console": (),
 }
 """The systems that are pre-forked, and what each imports ahead: outside its sandbox, and without its environment."""

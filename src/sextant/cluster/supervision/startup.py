@@ -29,7 +29,6 @@ from sextant.cluster.supervision import maintenance
 from sextant.cluster.supervision.backup_schedule import back_up_on_schedule
 from sextant.cluster.supervision.forking import ForkedProcess, become, can_fork, fork, own_command
 from sextant.cluster.supervision.further_nodes import further_parts, look_after_nodes
-from sextant.cluster.supervision.health import report_to_service_manager
 from sextant.cluster.supervision.orphans import STOP_SECONDS, stop_process
 from sextant.cluster.supervision.pausing import PauseRequests
 from sextant.cluster.supervision.prefork import ONE_BLAS_THREAD, OWN_MODULES, Spare, prefork
@@ -176,6 +175,8 @@ async def _run_parts(
     layout: Layout, settings: ClusterSettings, notifier: Notifier, pauses: PauseRequests, spares: dict[str, Spare]
 ) -> bool:
     """Run the cluster's processes and the supervisor's chores. Return whether a pause ended that, and not a stop."""
+    from sextant.cluster.supervision.health import report_to_service_manager
+
     has_started, clock = asyncio.Event(), SystemClock()
     parts = parts_of(layout, settings)
     for part in parts:  # under systemd, its WatchdogSec holds for the systems too

@@ -1,7 +1,14 @@
 """Floats as Go writes them: the shortest digits that read back exactly, and ``NaN``, ``+Inf`` and ``-Inf``."""
 
 import math
-from decimal import Decimal
+from typing import TYPE_CHECKING
+
+from sextant.foundation.deferred import DeferredModule
+
+if TYPE_CHECKING:
+    import decimal
+else:
+    decimal = DeferredModule("decimal")
 
 
 def format_float(value: float) -> str:
@@ -12,7 +19,7 @@ def format_float(value: float) -> str:
         return "+Inf" if value > 0 else "-Inf"
     text = repr(float(value))
     if "e" in text:
-        text = format(Decimal(text), "f")
+        text = format(decimal.Decimal(text), "f")
     return text.removesuffix(".0")
 
 
@@ -34,5 +41,5 @@ def format_json(value: float) -> str:
 def _with_exponent(value: float, lowest: float, end: float) -> str:
     if not math.isfinite(value) or value == 0 or lowest <= abs(value) < end:
         return format_float(value)
-    mantissa, _, exponent = format(Decimal(repr(float(value))).normalize(), "e").partition("e")
+    mantissa, _, exponent = format(decimal.Decimal(repr(float(value))).normalize(), "e").partition("e")
     return f"{mantissa}e{exponent[0]}{exponent[1:].zfill(2)}"

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Literal
 
 from sextant.foundation.clock import Clock, SystemClock, timeout
 from sextant.foundation.deferred import DeferredModule
-from sextant.wire.egress import EgressPolicy
 from sextant.wire.http import heads
 from sextant.wire.http.client_connection import BrokenConnectionError, ClientConnection
 from sextant.wire.http.h1 import ResponseHead
@@ -25,6 +24,7 @@ from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS
 
 if TYPE_CHECKING:
+    from sextant.wire.egress import EgressPolicy
     from sextant.wire.http import dispatch, h2_pool, h2_requests
 else:
     dispatch = DeferredModule("sextant.wire.http.dispatch")
@@ -64,7 +64,7 @@ class HttpClient:
         http2: bool | Literal["auto"] = False,
         host: str = "",
         proxy: str = "",
-        egress: EgressPolicy | None = None,
+        egress: "EgressPolicy | None" = None,
     ) -> None:
         self._origin = Origin.parse(url)
         self._limits = limits or ClientLimits()

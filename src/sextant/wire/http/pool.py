@@ -6,17 +6,19 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import TypeVar, cast
+from typing import TYPE_CHECKING, TypeVar, cast
 from urllib.parse import urlsplit
 
 from sextant.foundation.clock import Clock, timeout
 from sextant.wire.dialer import connect
-from sextant.wire.egress import EgressPolicy
 from sextant.wire.http.client_connection import ClientConnection
 from sextant.wire.http.messages import TransportError
 from sextant.wire.http.sockets import peer_of
 from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS, ReloadingClientContext
+
+if TYPE_CHECKING:
+    from sextant.wire.egress import EgressPolicy
 
 CLOSE_SECONDS = 1.0
 
@@ -86,7 +88,7 @@ async def dial(
 
 
 async def dial_permitted(
-    egress: EgressPolicy, origin: Origin, context: ssl.SSLContext | None, tls: ClientTLS | None, make: Callable[[], P]
+    egress: "EgressPolicy", origin: Origin, context: ssl.SSLContext | None, tls: ClientTLS | None, make: Callable[[], P]
 ) -> P:
     """Connect to ``origin``, but only at an address or unix socket that the policy ``egress`` permits.
 

@@ -7,10 +7,9 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from ipaddress import ip_address, ip_network
-from typing import Self, TypeVar
+from typing import TYPE_CHECKING, Self, TypeVar
 from urllib.parse import SplitResult, unquote, urlsplit
 
-from sextant.wire.egress import EgressPolicy
 from sextant.wire.http import heads
 from sextant.wire.http.basic_auth import basic_header
 from sextant.wire.http.client_connection import ClientConnection
@@ -18,6 +17,9 @@ from sextant.wire.http.pool import Origin, check_server_uri, dial, dial_permitte
 from sextant.wire.http.tunnel import Tunnel
 from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS
+
+if TYPE_CHECKING:
+    from sextant.wire.egress import EgressPolicy
 
 PROXY_VARIABLES = ("HTTP_PROXY", "HTTPS_PROXY")
 
@@ -99,7 +101,7 @@ class Route:
     """The headers sent to the proxy itself, including its credentials."""
     socks_login: tuple[str, str] | None = field(default=None, repr=False)
     """The user name and password for a SOCKS5 proxy, possibly empty. None if the proxy is not SOCKS5."""
-    egress: EgressPolicy | None = field(default=None, repr=False, compare=False)
+    egress: "EgressPolicy | None" = field(default=None, repr=False, compare=False)
     """The egress policy for an origin that a tenant specified. It does not apply to the administrator's proxy."""
 
     @property

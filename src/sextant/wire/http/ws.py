@@ -10,13 +10,17 @@ import hashlib
 import os
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from wsproto.connection import Connection, ConnectionState, ConnectionType
-from wsproto.events import BytesMessage, CloseConnection, Message, Ping, Pong, TextMessage
-from wsproto.utilities import RemoteProtocolError
-
+from sextant.foundation.deferred import DeferredModule
 from sextant.wire.http.messages import Headers
+
+if TYPE_CHECKING:
+    from wsproto import connection
+    from wsproto import events as frames
+else:
+    connection = DeferredModule("wsproto.connection")
+    frames = DeferredModule("wsproto.events")
 
 _GUID = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 
@@ -92,18 +96,20 @@ class WebSocketCore:
     __slots__ = ("_buffer", "_connection", "_limit")
 
     def __init__(self, *, is_client: bool, message_limit: int) -> None:
-        self._connection = Connection(ConnectionType.CLIENT if is_client else ConnectionType.SERVER)
+        self._connection = connection.Connection(
+            connection.ConnectionType.CLIENT if is_client else connection.ConnectionType.SERVER
+        )
         self._limit = message_limit
         self._buffer = bytearray()
 
     @property
     def may_send(self) -> bool:
-        return self._connection.state is ConnectionState.OPEN
+        return self._connection.state is connection.ConnectionState.OPEN
 
     @property
     def is_closed(self) -> bool:
         """Whether both sides have sent a close frame."""
-        return self._connection.state is ConnectionState.CLOSED
+        return self._connection.state is connection.ConnectionState.CLOSED
 
     def receive(self, data: bytes) -> tuple[list[bytes | str | Closed], bytes]:
         """Consume received bytes.
@@ -112,16 +118,16 @@ class WebSocketCore:
         """
         events: list[bytes | str | Closed] = []
         replies: list[bytes] = []
-        if self._connection.state not in {ConnectionState.OPEN, ConnectionState.LOCAL_CLOSING}:
+        if self._connection.state not in {connection.ConnectionState.OPEN, connection.ConnectionState.LOCAL_CLOSING}:
             return events, b""
         self._connection.receive_data(data)
         for event in self._connection.events():
-            if isinstance(event, Message):
+            if isinstance(event, frames.Message):
                 self._collect(event, events)
-            elif isinstance(event, Ping):
+            elif isinstance(event, frames.Ping):
                 if self.may_send:
                     replies.append(self._connection.send(event.response()))
-            elif isinstance(event, CloseConnection):
+            elif isinstance(event, frames.CloseConnection):
                 events.append(Closed(int(event.code), event.reason or ""))
                 replies.append(self._answer_close(event))
             if len(self._buffer) > self._limit:
@@ -134,31 +140,31 @@ class WebSocketCore:
 
     def send(self, message: bytes | str) -> bytes:
         if isinstance(message, str):
-            return self._connection.send(TextMessage(data=message))
-        return self._connection.send(BytesMessage(data=message))
+            return self._connection.send(frames.TextMessage(data=message))
+        return self._connection.send(frames.BytesMessage(data=message))
 
     def ping(self, payload: bytes = b"") -> bytes:
-        return self._connection.send(Ping(payload=payload)) if self.may_send else b""
+        return self._connection.send(frames.Ping(payload=payload)) if self.may_send else b""
 
     def pong(self, payload: bytes = b"") -> bytes:
-        return self._connection.send(Pong(payload=payload)) if self.may_send else b""
+        return self._connection.send(frames.Pong(payload=payload)) if self.may_send else b""
 
     def close(self, code: int, reason: str) -> bytes:
         """Return the close frame with the RFC 6455 ``code`` and ``reason``; ``b""`` if one was already sent."""
-        if self._connection.state not in {ConnectionState.OPEN, ConnectionState.REMOTE_CLOSING}:
+        if self._connection.state not in {connection.ConnectionState.OPEN, connection.ConnectionState.REMOTE_CLOSING}:
             return b""
-        return self._connection.send(CloseConnection(code=code, reason=_fit(reason)))
+        return self._connection.send(frames.CloseConnection(code=code, reason=_fit(reason)))
 
-    def _answer_close(self, event: CloseConnection) -> bytes:
+    def _answer_close(self, event: "frames.CloseConnection") -> bytes:
         code = int(event.code)
         return self.close(1000 if code in {1005, 1006} else code, "")
 
-    def _collect(self, event: Message[Any], events: list[bytes | str | Closed]) -> None:
+    def _collect(self, event: "frames.Message[Any]", events: list[bytes | str | Closed]) -> None:
         """Append the fragment ``event`` to the current WebSocket message, and the message to ``events`` once complete.
 
         Memory use depends on the total size, not the number of fragments.
         """
-        is_text = isinstance(event, TextMessage)
+        is_text = isinstance(event, frames.TextMessage)
         self._buffer += event.data.encode() if is_text else event.data
         if event.message_finished and len(self._buffer) <= self._limit:
             events.append(self._buffer.decode() if is_text else bytes(self._buffer))
@@ -170,4 +176,4 @@ def _fit(reason: str) -> str:
     return reason.encode()[:123].decode(errors="ignore")
 
 
-__all__ = ["Closed", "HandshakeError", "RemoteProtocolError", "WebSocketCore"]
+__all__ = ["Closed", "HandshakeError", "WebSocketCore"]

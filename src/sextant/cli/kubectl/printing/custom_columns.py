@@ -1,12 +1,18 @@
 """The ``custom-columns`` output format, as in ``-o custom-columns=NAME:.metadata.name``."""
 
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 import click
 
-from sextant.apimachinery import jsonpath
 from sextant.cli.tables import Columns
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.jsonio import JSONObject
+
+if TYPE_CHECKING:
+    from sextant.apimachinery import jsonpath
+else:
+    jsonpath = DeferredModule("sextant.apimachinery.jsonpath")
 
 
 def custom_columns(spec: str, *, headers: bool = True) -> Callable[[JSONObject], str]:
@@ -31,6 +37,6 @@ def custom_columns(spec: str, *, headers: bool = True) -> Callable[[JSONObject],
     return render
 
 
-def _cell(template: jsonpath.Template, obj: JSONObject) -> str:
+def _cell(template: "jsonpath.Template", obj: JSONObject) -> str:
     values = [value for found in template.results(obj) for value in found]
     return ",".join(jsonpath.to_text(value) for value in values) if values else "<none>"

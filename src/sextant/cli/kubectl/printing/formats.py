@@ -6,15 +6,20 @@ A printer turns one document (an object, or a List of them) into text; equal doc
 import json
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
-from sextant.apimachinery import jsonpath
 from sextant.cli.kubectl.printing.custom_columns import custom_columns
 from sextant.foundation import yamlio
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.terminal import escape_terminal
+
+if TYPE_CHECKING:
+    from sextant.apimachinery import jsonpath
+else:
+    jsonpath = DeferredModule("sextant.apimachinery.jsonpath")
 
 Printer = Callable[[JSONObject], str]
 
@@ -65,7 +70,7 @@ def _braced(text: str) -> str:
     return text if "{" in text else jsonpath.relaxed(text)
 
 
-def _render(template: jsonpath.Template, document: JSONObject, text: str) -> str:
+def _render(template: "jsonpath.Template", document: JSONObject, text: str) -> str:
     try:
         return template.render(document)
     except jsonpath.JSONPathError as error:

@@ -2,11 +2,17 @@
 
 import re
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 import click
 
-from sextant.apimachinery import jsonpath
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.jsonio import JSONObject
+
+if TYPE_CHECKING:
+    from sextant.apimachinery import jsonpath
+else:
+    jsonpath = DeferredModule("sextant.apimachinery.jsonpath")
 
 Key = tuple[int, float, list[tuple[int, int | str]]]
 
