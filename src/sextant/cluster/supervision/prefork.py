@@ -88,7 +88,7 @@ def prefork(privileged: Mapping[str, Path], sandboxed: Mapping[str, Path]) -> di
         for name, log_file in privileged.items():
             spares[name] = Spare(_fork_spare(name, log_file, channels[name][1]), channels[name][0])
         if zygote:
-            spares |= {name: Spare(pid, channels[name][0]) for name, pid in _adopt(zygote).items()}
+            spares |= {name: Spare(pid, channels[name][0]) for name, pid in _adopt(*zygote).items()}
     except (OSError, subprocess.SubprocessError) as error:
         logger.warning("not all systems are pre-forked, so they start more slowly: %s", error)
     set_child_subreaper(False)  # pod monitors must not become the supervisor's children
@@ -115,28 +115,30 @@ def _channel() -> tuple[int, int]:
     return one.detach(), other.detach()
 
 
-def _start_zygote(orders: Mapping[str, tuple[str, int]]) -> subprocess.Popen[bytes] | None:
+def _start_zygote(orders: Mapping[str, tuple[str, int]]) -> tuple[subprocess.Popen[bytes], int] | None:
+    """Return the zygote and its output. That is a bare descriptor, since a fork would close a file object twice."""
     if not orders:
         return None
     set_child_subreaper(True)  # its children become ours when it exits
-    return subprocess.Popen(  # noqa: S603 - our own command
-        [sys.executable, "-P", "-m", __name__, json.dumps(orders)],
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        pass_fds=[channel for _, channel in orders.values()],
-    )
+    command, channels = [sys.executable, "-P", "-m", __name__, json.dumps(orders)], [end for _, end in orders.values()]
+    own_end, its_end = socket.socketpair()
+    with own_end, its_end:
+        zygote = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=its_end.fileno(), pass_fds=channels)  # noqa: S603 - our own command
+        return zygote, own_end.detach()
 
 
-def _adopt(zygote: subprocess.Popen[bytes]) -> dict[str, int]:
+def _adopt(zygote: subprocess.Popen[bytes], output: int) -> dict[str, int]:
     """Wait for the zygote to exit, and return the pids of its children by system."""
-    with zygote:
+    with zygote, socket.socket(fileno=output) as channel, channel.makefile("rb") as stream:
+        channel.settimeout(ZYGOTE_SECONDS)
         try:
-            output, _ = zygote.communicate(timeout=ZYGOTE_SECONDS)
-        finally:
+            lines = stream.readlines()
+        except TimeoutError:
             zygote.kill()
+            raise
     if zygote.returncode:
         raise subprocess.CalledProcessError(zygote.returncode, "the zygote")
-    return dict(json.loads(output.splitlines()[-1]))
+    return dict(json.loads(lines[-1]))
 
 
 def _run_zygote(orders: Mapping[str, tuple[str, int]]) -> NoReturn:
