@@ -9,7 +9,6 @@ The dependency stays at the top of the file, where type checkers and the import 
 """
 
 from importlib import import_module
-from types import ModuleType
 from typing import Any
 
 
@@ -17,10 +16,9 @@ class DeferredModule:
     """Stands in for a module, and imports it when an attribute is first read."""
 
     def __init__(self, name: str) -> None:
-        self._name = name
-        self._module: ModuleType | None = None
+        self.__name__ = name
 
     def __getattr__(self, attribute: str) -> Any:
-        if self._module is None:
-            self._module = import_module(self._name)
-        return getattr(self._module, attribute)
+        module = import_module(self.__name__)
+        self.__dict__ = vars(module)  # later reads are as fast as the module's own, and see its changes
+        return getattr(module, attribute)

@@ -20,6 +20,7 @@ from typing import NoReturn
 
 from sextant.cluster.sdnotify import DUMP_SIGNAL
 from sextant.cluster.supervision.forking import ForkedProcess, become, fork, show_as
+from sextant.foundation import exit_codes
 from sextant.foundation.deferred_methods import defer_dataclass_methods
 from sextant.foundation.syscalls import set_child_subreaper
 
@@ -161,9 +162,11 @@ def _fork_spare(name: str, log_file: Path, channel: int) -> int:
             command = stream.read()
         if command:
             become(*json.loads(command))
+    except KeyboardInterrupt:
+        sys.exit(exit_codes.INTERRUPTED)
     except Exception:  # noqa: BLE001 - as an interpreter ends; the handlers further up are the parent's
         sys.excepthook(*sys.exc_info())
-        sys.exit(1)
+        sys.exit(exit_codes.FAILURE)
     sys.exit()
 
 
