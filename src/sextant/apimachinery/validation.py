@@ -212,7 +212,9 @@ def validate_field_manager(manager: str, path: Path) -> list[FieldError]:
     errors = []
     if len(manager.encode()) > FIELD_MANAGER_LENGTH:
         errors.append(field.too_long(path, "", FIELD_MANAGER_LENGTH))
-    for position, char in enumerate("" if manager.isprintable() else manager):
+    if manager.isprintable():
+        return errors
+    for position, char in enumerate(manager):
         if not char.isprintable():
             text = f"invalid character U+{ord(char):04X} (at position {position})"
             errors.append(field.invalid(path, manager, text))

@@ -26,7 +26,9 @@ else:
     x509 = DeferredModule("cryptography.x509")
     exec_transport = DeferredModule("sextant.client.exec_transport")
 
-_LIMITS = ClientLimits(idle_connections=128)
+_H2_LIMITS = replace(ClientLimits().h2, stream_window=512 << 10, connection_window=1 << 30)
+"""As in Go, only the streams' windows bound what is buffered, so that unread logs never hold up a watch."""
+_LIMITS = ClientLimits(idle_connections=128, h2=_H2_LIMITS)
 """Client limits with a large idle connection pool.
 
 Group commit completes writes in bursts, and the next burst would otherwise need new handshakes.

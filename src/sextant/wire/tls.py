@@ -19,6 +19,7 @@ from sextant.wire.trust import client_context
 logger = logging.getLogger("sextant.wire.tls")
 
 ALPN = ["http/1.1"]
+_RELOAD_SECONDS = 10.0
 H2_ALPN = ["h2", "http/1.1"]
 
 Stamp = tuple[tuple[int, int, int], ...]
@@ -140,6 +141,17 @@ class ReloadingClientContext:
         self._stamp = _stamp(self._files)
         self._source_stamp: Stamp = ()
         self._context = tls.context(alpn)
+        self._check_at = 0.0
+
+    def has_replaced(self, context: ssl.SSLContext | None, now: float) -> bool:
+        """Whether a connection made with ``context`` should get no more requests, at the monotonic time ``now``.
+
+        A server such as kube-apiserver verifies the certificate for each request, and so refuses it once it expires.
+        """
+        if now >= self._check_at:
+            self._check_at = now + _RELOAD_SECONDS
+            self.current()
+        return context is not self._context
 
     def current(self) -> ssl.SSLContext:
         """Return the TLS context for a new connection, reloading it if its files have changed.

@@ -16,6 +16,7 @@ from sextant.wire.http.messages import Response, TransportError
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.limits import ClientLimits, H2Limits, Limits
 from tests.support.stalls import ignoring_stalls
+from tests.support.waits import until
 
 CLOCK = SystemClock()
 OK = encode_plain([(b":status", b"200")])
@@ -353,3 +354,18 @@ async def test_who_waits_for_a_connection_shares_its_failure():
     for writer in accepted:
         writer.transport.abort()
     server.close()
+
+
+async def test_a_dead_connection_is_given_up_though_its_requests_were_cancelled():
+    def die(core, stream, writer):
+        writer.write = lambda _: None
+
+    limits = ClientLimits(h2=H2Limits(keepalive_seconds=0.15, keepalive_timeout_seconds=0.05))
+    async with Scripted(die) as server, asyncio.timeout(10):
+        client = HttpClient(server.url, http2=True, limits=limits)
+        request = asyncio.create_task(client.request("GET", "/"))
+        await until(lambda: server.requests)
+        request.cancel()
+        await asyncio.gather(request, return_exceptions=True)
+        await asyncio.shield(server.tasks[0])  # ends with the connection
+        await client.close()

@@ -37,16 +37,18 @@ class H2ClientConnection(H2Protocol):
         self._settled: asyncio.Future[None] = self.loop.create_future()
         self.goaway: GoAwayReceived | None = None
         self.idle_since = 0.0
+        self._asked_at = 0.0
+        self._is_retired = False
 
     @property
     def can_open(self) -> bool:
         """Whether a request may be sent now."""
-        return not self.is_lost and not self._is_closing and self.core.can_open
+        return not self.is_lost and not self._is_closing and not self._is_retired and self.core.can_open
 
     @property
     def is_usable(self) -> bool:
         """Whether requests may be sent now or later."""
-        return not self.is_lost and not self._is_closing and not self.core.is_ending
+        return not self.is_lost and not self._is_closing and not self._is_retired and not self.core.is_ending
 
     @property
     def ended_reason(self) -> str:
@@ -64,7 +66,8 @@ class H2ClientConnection(H2Protocol):
 
         Call it only while ``can_open`` is true.
         """
-        return self.core.open(self.core.sender.encoder.encode(fields), end=end, now=self.clock.monotonic())
+        self._asked_at = self.clock.monotonic()
+        return self.core.open(self.core.sender.encoder.encode(fields), end=end, now=self._asked_at)
 
     def done(self, stream: Stream) -> None:
         """Release a stream that the caller no longer needs."""
@@ -73,6 +76,11 @@ class H2ClientConnection(H2Protocol):
         stream.release()
         if not self.core.streams:
             self.idle_since = self.clock.monotonic()
+        self._on_change(self)
+
+    def retire(self) -> None:
+        """Open no more streams, and close soon after the last one has ended."""
+        self._is_retired = True
         self._on_change(self)
 
     async def settled(self) -> None:
@@ -154,7 +162,11 @@ class H2ClientConnection(H2Protocol):
 
     def _tick(self) -> None:
         now = self.clock.monotonic()
-        if not self.core.streams:
+        if not self.core.streams and self._is_retired:
+            self.close()
+            return
+        # A request that was given up before anything was heard leaves the connection in doubt.
+        if not self.core.streams and self._heard_at >= self._asked_at:
             self._heard_at = now  # an idle connection is not asked: servers mind
             self._pinged_at = None
         if self.check_health(now, STALL_SECONDS):

@@ -1,6 +1,7 @@
 """A client's HTTP/2 connection pool. It opens another connection only when the stream limit is reached."""
 
 import asyncio
+import ssl
 from dataclasses import replace
 
 from sextant.foundation.clock import Clock, timeout
@@ -38,7 +39,7 @@ class H2Pool:
         self._context = ReloadingClientContext(tls or ClientTLS(), alpn) if origin.is_tls else None
         self._tls = tls
         self._connections: list[H2ClientConnection] = []
-        self._all: set[H2ClientConnection] = set()
+        self._all: dict[H2ClientConnection, ssl.SSLContext | None] = {}
         self._changed = Signal()
         self._dialling = asyncio.Lock()
         self._failures: list[TransportError] = []
@@ -72,6 +73,7 @@ class H2Pool:
             Http1NegotiatedError: the server chose HTTP/1.1.
 
         """
+        self._retire_outdated()
         while True:
             if self._is_http1:
                 raise Http1NegotiatedError
@@ -105,6 +107,12 @@ class H2Pool:
             for connection in connections:
                 connection.abort()
 
+    def _retire_outdated(self) -> None:
+        if self._context is not None:
+            for connection in list(self._connections):
+                if self._context.has_replaced(self._all.get(connection), self._clock.monotonic()):
+                    connection.retire()
+
     async def _try_to_connect(self) -> None:
         try:
             await self._connect()
@@ -118,7 +126,7 @@ class H2Pool:
                 context = self._context.current() if self._context else None
                 connection = await dial(self._origin, context, self._tls, self._make)
                 if not connection.is_lost:
-                    self._all.add(connection)
+                    self._all[connection] = context
                 await self._shake_hands(connection)
         except TimeoutError as error:
             raise TransportError(f"connect to {self._origin}: timed out", sent=False) from error
@@ -147,7 +155,7 @@ class H2Pool:
 
     def _note_change(self, connection: H2ClientConnection) -> None:
         if connection.is_lost:
-            self._all.discard(connection)
+            self._all.pop(connection, None)
         if not connection.is_usable and connection in self._connections:
             self._connections.remove(connection)
             self._heed(connection)

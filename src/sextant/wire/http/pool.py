@@ -128,7 +128,7 @@ class Pool:
         self._context = ReloadingClientContext(tls or ClientTLS()) if origin.is_tls else None
         self._tls = tls
         self._idle: list[ClientConnection] = []
-        self._open: set[ClientConnection] = set()
+        self._open: dict[ClientConnection, ssl.SSLContext | None] = {}
         self._slots = asyncio.Semaphore(limits.connections)
         self._is_closed = False
 
@@ -149,7 +149,7 @@ class Pool:
                 self._drop_aged()
                 while self._idle:
                     connection = self._idle.pop()
-                    if connection.is_reusable:
+                    if connection.is_reusable and not self._is_outdated(connection):
                         return connection, True
                     connection.abort()
             return await self.connect(), False
@@ -202,16 +202,21 @@ class Pool:
                 connection.abort()
 
     async def _open_connection(self) -> ClientConnection:
-        connection = await self._dial(self._context.current() if self._context else None, self._tls, self._make)
+        context = self._context.current() if self._context else None
+        connection = await self._dial(context, self._tls, self._make)
         if not connection.is_lost:
-            self._open.add(connection)
+            self._open[connection] = context
         return connection
+
+    def _is_outdated(self, connection: ClientConnection) -> bool:
+        context = self._context
+        return context is not None and context.has_replaced(self._open.get(connection), self._clock.monotonic())
 
     def _make(self) -> ClientConnection:
         return ClientConnection(self._limits, self._lost)
 
     def _lost(self, connection: ClientConnection) -> None:
-        self._open.discard(connection)
+        self._open.pop(connection, None)
         if connection in self._idle:
             self._idle.remove(connection)
 

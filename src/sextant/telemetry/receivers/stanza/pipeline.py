@@ -74,7 +74,8 @@ class LogPipeline:
             with tolerated() as mistakes:
                 built.append(_built(index, raw, logger))
             if warns and mistakes:
-                logger.warning("operators[%d] (%s): %s", index, built[index].name, "; ".join(mistakes))
+                # as one text, since the log is sampled by format string
+                logger.warning("%s", f"operators[{index}] ({built[index].name}): {'; '.join(mistakes)}")
         self._start = Operator(OperatorConfig(), logger)
         self._start.outputs = built[:1] or [self._end]
         self._operators = _connected(built, self._end)

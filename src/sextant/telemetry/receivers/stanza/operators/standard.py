@@ -53,7 +53,7 @@ def parse_json(text: str, *, keeps_ints: bool = False) -> Any:
     except (ValueError, msgspec.DecodeError) as error:
         if "\\u" not in text:
             raise ValueError(str(error)) from error
-        # the standard library is slower, but takes lone surrogates
+        # the standard library is slower, but takes lone surrogates; `number` refuses the texts NaN and Infinity
         return sanitize_value(_with_floats(json.loads(text, parse_constant=number), keeps_ints=keeps_ints))
     return _with_floats(found, keeps_ints=keeps_ints)
 
@@ -66,7 +66,7 @@ def _with_floats(value: Any, *, keeps_ints: bool) -> Any:
                 value[key] = changed
     elif isinstance(value, list):
         return [_with_floats(item, keeps_ints=keeps_ints) for item in value]
-    elif type(value) is int and not (keeps_ints and -2 <= value >> 62 <= 1):
+    elif type(value) is int and not (keeps_ints and -2 <= value >> 62 <= 1):  # that is, it fits 64 bits
         return float(value)
     return value
 
