@@ -16,6 +16,7 @@ from sextant.telemetry.config_loader import load_config
 from sextant.telemetry.feature_gates import QUEUE_BATCHES, Gates
 from sextant.telemetry.meter import Instruments
 from sextant.telemetry.pipeline.graph import StartError
+from sextant.telemetry.receivers.stanza.pipeline import LogPipeline
 from sextant.testing.collector import collector
 from sextant.testing.telemetry import counted, settings_for, spans
 from sextant.testing.telemetry_data import exporter, items, resources
@@ -86,3 +87,9 @@ async def test_the_log_is_sampled_by_message(logs: str, written: list[int], capl
         assert caplog.messages == [*(f"line {number} failed" for number in written), *"xyz"]
         await clock.advance(10)
     await running.stop()
+
+
+def test_sampling_hides_no_warning_about_an_operator(caplog: pytest.LogCaptureFixture) -> None:
+    settings = Collector(VirtualClock(), lambda _: None, Instruments()).settings("receiver", ComponentID("a"))
+    LogPipeline([{"type": "noop", "typo": 1}] * 12, settings.logger)
+    assert len(caplog.messages) == 12
