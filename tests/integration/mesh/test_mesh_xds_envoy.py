@@ -6,12 +6,13 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock, patch
 
 import pytest
 
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
-from sextant.mesh.xds import Discovery, Refusal
+from sextant.mesh.xds import Discovery, Refusal, planning
 from sextant.testing.ports import free_port
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import Response, TransportError
@@ -172,3 +173,11 @@ async def test_a_proxy_goes_on_without_its_control_plane_and_finds_it_again(tmp_
             async with discovery.listening(port=xds):
                 await until(port, name)
             assert await get(port) == name
+        restarted = Discovery()
+        restarted.serve(discovery.groups[""].served)
+        sent = Mock(wraps=planning.frame_delta_response)
+        with patch.object(planning, "frame_delta_response", sent):
+            async with restarted.listening(port=xds):
+                while not (restarted.is_settled and any(len(c.exchange.subscriptions) == 4 for c in restarted.clients)):
+                    await SystemClock().sleep(0.05)
+        assert [call.args[2] for call in sent.call_args_list] == [[], []], "it has every resource already"
