@@ -173,16 +173,18 @@ async def _evaluations(server: Server) -> float:
     return sum(float(line.split()[-1]) for line in lines if line.startswith("prometheus_rule_evaluations_total"))
 
 
-async def evaluate_rules(command: Sequence[str], file: Path, count: int) -> tuple[float, bytes]:
-    """Return a server's CPU milliseconds for one evaluation of all ``count`` rules, and how many series each wrote.
+async def evaluate_rules(command: Sequence[str], file: Path, groups: Sequence[Any]) -> tuple[float, bytes]:
+    """Return a server's CPU milliseconds for one evaluation of all rules, and how many series each wrote.
 
     A query offset moves the rules to ``NOW``. It is a multiple of the interval, so all servers use the same times.
     """
+    count = sum(len(group["rules"]) for group in groups)
     async with serving_fleet(command) as (server, config):
         await CLOCK.sleep((NOW - CLOCK.now()) % RULE_SECONDS)
         offset = round((CLOCK.now() - NOW) / RULE_SECONDS) * RULE_SECONDS
-        settings = {"evaluation_interval": f"{RULE_SECONDS}s", "rule_query_offset": f"{offset}s"}
-        config.write_bytes(orjson.dumps({"global": settings, "rule_files": [str(file)]}))
+        timing = {"interval": f"{RULE_SECONDS}s", "query_offset": f"{offset}s"}
+        file.write_bytes(orjson.dumps({"groups": [group | timing for group in groups]}))
+        config.write_bytes(orjson.dumps({"rule_files": [str(file)]}))
         os.kill(server.pid, signal.SIGHUP)
         await CLOCK.sleep(2 * RULE_SECONDS)
         evaluations, before = await _evaluations(server), server.cpu
@@ -193,11 +195,10 @@ async def evaluate_rules(command: Sequence[str], file: Path, count: int) -> tupl
 
 
 def fleet_rules() -> Iterable[Result]:
-    groups = [{"name": group["name"], "rules": group["rules"]} for group in rule_groups()]
+    groups = rule_groups()
     count = sum(len(group["rules"]) for group in groups)
     with scratch() as root:
-        (root / "rules.yml").write_bytes(orjson.dumps({"groups": groups}))
-        ours, peer = (asyncio.run(evaluate_rules(command, root / "rules.yml", count)) for command in (OURS, PROMETHEUS))
+        ours, peer = (asyncio.run(evaluate_rules(command, root / "rules", groups)) for command in (OURS, PROMETHEUS))
     assert not (found := difference(ours[1], peer[1])), found
     series = sum(int(one["value"][1]) for one in orjson.loads(peer[1])["data"]["result"])
     yield result(
