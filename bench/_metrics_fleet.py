@@ -29,7 +29,8 @@ from sextant.prometheus.model.labels import NAME, labels_of
 
 NOW = END // 1000 - 240
 """The time of the first queries, in seconds. Recorded series end here, and scraped ones go on."""
-REFRESHES = 3
+MIN_REFRESHES, MAX_REFRESHES, ENOUGH_MILLISECONDS = 3, 15, 30
+"""A query is refreshed until it has used this much CPU time, within these bounds."""
 RULE_SECONDS = 8
 """The evaluation interval of all rule groups."""
 _SEED_VERSION = b"1"
@@ -130,11 +131,11 @@ class Measured:
 
 
 async def measure(server: Server, queries: Mapping[str, Query]) -> dict[str, Measured]:
-    """Send all queries in turn, then again for later times. Small ones are refreshed more often."""
+    """Send all queries in turn, then again for later times. They share the server's caches, as in real use."""
     measured: dict[str, Measured] = {}
-    for refresh in range(10 * REFRESHES):
+    for refresh in range(MAX_REFRESHES + 1):
         for name, query in queries.items():
-            if refresh <= REFRESHES or name.startswith("small/"):
+            if refresh <= MIN_REFRESHES or sum(measured[name].refreshes) < ENOUGH_MILLISECONDS:
                 before = server.own_cpu
                 response = await ask(server, later(query, refresh * 7))
                 used = (server.own_cpu - before) * 1000
@@ -164,7 +165,7 @@ def fleet_queries() -> Iterable[Result]:
     yield result("queries, first run", used, "CPU ms", "all of them after a start, with empty caches")
     medians = {name: [median(one[name].refreshes) for one in both] for name in ours if not name.startswith("small/")}
     for rank, name in enumerate(sorted(medians, key=lambda name: medians[name][1] / medians[name][0])[:10], 1):
-        yield result(f"worst query {rank}", medians[name], "CPU ms", f"{name}; the median of {REFRESHES} refreshes")
+        yield result(f"worst query {rank}", medians[name], "CPU ms", f"{name}; the median refresh")
 
 
 async def _evaluations(server: Server) -> float:
@@ -183,7 +184,7 @@ async def evaluate_rules(command: Sequence[str], file: Path, groups: Sequence[An
         await CLOCK.sleep((NOW - CLOCK.now()) % RULE_SECONDS)
         offset = round((CLOCK.now() - NOW) / RULE_SECONDS) * RULE_SECONDS
         timing = {"interval": f"{RULE_SECONDS}s", "query_offset": f"{offset}s"}
-        file.write_bytes(orjson.dumps({"groups": [group | timing for group in groups]}))
+        await asyncio.to_thread(file.write_bytes, orjson.dumps({"groups": [group | timing for group in groups]}))
         config.write_bytes(orjson.dumps({"rule_files": [str(file)]}))
         os.kill(server.pid, signal.SIGHUP)
         await CLOCK.sleep(2 * RULE_SECONDS)

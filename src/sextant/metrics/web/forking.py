@@ -13,7 +13,6 @@ import pickle
 import select
 import signal
 import sys
-import time
 import traceback
 from collections.abc import Callable
 from dataclasses import replace
@@ -22,6 +21,7 @@ from typing import Final, NoReturn, TypeVar
 
 from sextant.metrics.promql import Limits, QueryError
 from sextant.metrics.promql.values.source import Guard
+from sextant.metrics.web.cpu_timer import CpuTimer
 
 IN_PROCESS_SECONDS: Final = 0.1
 """The CPU time that the queries in the server's process share. Each gets at least a fifth of it."""
@@ -82,7 +82,7 @@ class _Query:
     def __init__(self, limits: Limits, may_fork: Callable[[], bool], share: Callable[[], float]) -> None:
         self.is_child = False
         self._limits, self._may_fork, self._share = limits, may_fork, share
-        self._began = time.thread_time()
+        self._timer = CpuTimer()
         self._stays = sys.platform != "linux"
         self._parent = self._child = self._pipe = 0
 
@@ -90,7 +90,7 @@ class _Query:
         """The query's cancellation check, which is also where it forks."""
         if self.is_child:
             return os.getppid() != self._parent
-        if not self._stays and time.thread_time() - self._began >= self._share():
+        if not self._stays and self._timer.has_used(self._share()):
             self._stays = True
             if self._may_fork():
                 self._fork()

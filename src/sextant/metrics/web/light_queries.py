@@ -1,6 +1,5 @@
 """Runs light queries on the event loop, since handing one to a thread costs about as much as evaluating it."""
 
-import time
 from collections.abc import Callable, Hashable
 from dataclasses import replace
 from typing import Final, TypeVar
@@ -8,6 +7,7 @@ from typing import Final, TypeVar
 from sextant.metrics.promql import Limits
 from sextant.metrics.tsdb.core.cache import GenerationalCache
 from sextant.metrics.tsdb.core.errors import NotCachedError
+from sextant.metrics.web.cpu_timer import CpuTimer
 
 LIGHT_SECONDS: Final = 0.005
 """The CPU time of a light query. It is the interpreter's switch interval, for which a thread may block the loop too."""
@@ -28,9 +28,9 @@ class LightQueries:
 
     def measure(self, key: Hashable, work: Callable[[Limits], _T], limits: Limits) -> _T:
         """Run a query in the calling thread, and note whether it is light."""
-        began = time.thread_time()
+        timer = CpuTimer()
         found = work(limits)
-        self._is_light.put(key, time.thread_time() - began < LIGHT_SECONDS, 1)
+        self._is_light.put(key, not timer.has_used(LIGHT_SECONDS), 1)
         return found
 
     def is_light(self, key: Hashable) -> bool:
@@ -38,10 +38,10 @@ class LightQueries:
 
     def attempt(self, key: Hashable, work: Callable[[Limits], _T], limits: Limits) -> _T | None:
         """Run a light query. Return None if it must run in a thread: it has become heavy, or must search the index."""
-        deadline = time.thread_time() + LIGHT_SECONDS
+        timer = CpuTimer()
 
         def stop_if_heavy() -> bool:
-            if time.thread_time() > deadline:
+            if timer.has_used(LIGHT_SECONDS):
                 raise _TooHeavyError
             return False
 

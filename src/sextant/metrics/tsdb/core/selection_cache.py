@@ -30,8 +30,8 @@ CACHE_SECONDS: Final = 120.0
 """An entry that is not used stays in the caches for between once and twice this time."""
 
 _SELECTION_WEIGHT: Final = 128
-_COLUMN_BLOCK_WEIGHT: Final = 2
-"""The memory of an empty selection, and of reading from a column block, in series."""
+_OBJECT_WEIGHT: Final = 2
+"""The memory of an empty selection, and of a label set or the reader of a column block, in series."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +79,7 @@ class Selection:
         self.is_intact = not self.has_tombstone.any()
         spreads = [len(run_starts(located.panels)) for located in self._locations]
         self.is_of_one_target = all(spread == 1 for spread in spreads)
-        self.weight = _SELECTION_WEIGHT + sum(map(len, merged.refs)) + _COLUMN_BLOCK_WEIGHT * sum(spreads)
+        self.weight = _SELECTION_WEIGHT + sum(map(len, merged.refs)) + _OBJECT_WEIGHT * (merged.count + sum(spreads))
         self.segment_readers = self._segment_readers(spreads, pages if columns is None else columns)
         """The readers of all column blocks, newest first, or None if the selection must be read by cohorts."""
         self._cohorts: list[Cohort] | None = None
