@@ -20,19 +20,21 @@ import orjson
 from bench import Result
 from bench._machine import CLOCK, scratch
 from bench._metrics_fleet_samples import END, INTERVAL, START, History, histories
+from bench._metrics_fleet_series import Pod
 from bench._metrics_fleet_server import write_blocks
 from bench._metrics_mixins import dashboard_queries, manifests, recording_rules, rule_groups
 from bench._metrics_queries import Query, ask, later
 from bench._metrics_servers import OURS, PEER, PEERS, PROMETHEUS, Server, difference, result, scaled, serving
 from sextant.metrics.model.samples import ABSENT
+from sextant.metrics.remote.compression import pack
 from sextant.prometheus.model.labels import NAME, labels_of
 
 NOW = END // 1000 - 240
 """The time of the first queries, in seconds. Recorded series end here, and scraped ones go on."""
 MIN_REFRESHES, MAX_REFRESHES, ENOUGH_MILLISECONDS = 3, 15, 30
 """A query is refreshed until it has used this much CPU time, within these bounds."""
-RULE_SECONDS = 8
-"""The evaluation interval of all rule groups."""
+ROUND_SECONDS = 8
+"""The evaluation interval of all rule groups, and how far a refresh moves a query."""
 _SEED_VERSION = b"1"
 """Part of the name of the cached data. Change it along with the samples or with how they are stored."""
 _ONE_HEAD = "--storage.tsdb.min-block-duration=4h"
@@ -121,44 +123,64 @@ async def serving_fleet(command: Sequence[str]) -> AsyncIterator[tuple[Server, P
             yield server, root / "data.yml"
 
 
+async def _new_pod(server: Server, number: int, matchers: str = "") -> bytes:
+    """Return a remote write request for a copy of some pod, which lives for three rounds around the round ``number``."""
+    original = number * 9 * 13 % (scaled(100) * 10)
+    name = Pod(original, original // 5, 0, (0, 0)).labels["pod"]
+    query = {"query": f'{{pod="{name}",job!="node-exporter",{matchers}}}', "time": NOW}
+    found = orjson.loads(await ask(server, query))["data"]["result"]
+    series = [labels_of(one["metric"] | {"pod": f"{name}-{number}"}) for one in found]
+    values = [float(one["value"][1]) for one in found]
+    times = (NOW + (number + np.array([-1, 0, 2])) * ROUND_SECONDS) * 1000
+    return next(History(series, times, np.array([values, values, [ABSENT] * len(values)])).write_requests(), pack(b""))
+
+
 @dataclass(frozen=True, slots=True)
 class Measured:
-    """A query's first response, and the CPU milliseconds of its first run and of each refresh."""
+    """A query's first and a later response, and the CPU milliseconds of its first run and of each refresh."""
 
-    response: bytes
+    responses: list[bytes]
     first: float
     refreshes: list[float]
 
 
 async def measure(server: Server, queries: Mapping[str, Query]) -> dict[str, Measured]:
-    """Send all queries in turn, then again for later times. They share the server's caches, as in real use."""
+    """Send all queries in turn, then again for later times. Before each round, one pod appears and one ends."""
     measured: dict[str, Measured] = {}
     for refresh in range(MAX_REFRESHES + 1):
+        await server.write(await _new_pod(server, refresh))
         for name, query in queries.items():
             if refresh <= MIN_REFRESHES or sum(measured[name].refreshes) < ENOUGH_MILLISECONDS:
                 before = server.own_cpu
-                response = await ask(server, later(query, refresh * 7))
+                response = await ask(server, later(query, refresh * ROUND_SECONDS))
                 used = (server.own_cpu - before) * 1000
                 assert response, f"{name}: refused by {server.command}"
                 if refresh:
                     measured[name].refreshes.append(used)
                 else:
-                    measured[name] = Measured(response, used, [])
+                    measured[name] = Measured([], used, [])
+                if refresh in (0, MIN_REFRESHES):
+                    measured[name].responses.append(response)
     return measured
 
 
-async def _measure_queries(command: Sequence[str]) -> dict[str, Measured]:
+async def _measure_queries(command: Sequence[str]) -> tuple[dict[str, Measured], float]:
     async with serving_fleet(command) as (server, _):
-        return await measure(server, orjson.loads((await prepared() / "queries.json").read_bytes()))
+        queries = orjson.loads((await prepared() / "queries.json").read_bytes())
+        return await measure(server, queries), server.resident_mib
 
 
 def fleet_queries() -> Iterable[Result]:
-    both = ours, peer = [asyncio.run(_measure_queries(command)) for command in (OURS, PROMETHEUS)]
-    differences = {name: found for name in ours if (found := difference(ours[name].response, peer[name].response))}
+    both, sizes = zip(*(asyncio.run(_measure_queries(command)) for command in (OURS, PROMETHEUS)), strict=True)
+    ours, peer = both
+    differences = {
+        name: found for name in ours for found in map(difference, ours[name].responses, peer[name].responses) if found
+    }
     assert not differences, differences
+    yield result("queries, memory", sizes, "MiB", "resident after all of them")
     for kind in ("rules", "dashboards", "small", "irregular"):
         names = [name for name in ours if name.startswith(f"{kind}/")]
-        empty = sum(b'"result":[]' in peer[name].response for name in names)
+        empty = sum(b'"result":[]' in peer[name].responses[0] for name in names)
         used = [sum(mean(one[name].refreshes) for name in names) for one in both]
         yield result(f"queries, {kind}", used, "CPU ms", f"a refresh of {len(names)} queries; {empty} have no result")
     used = [sum(query.first for query in one.values()) for one in both]
@@ -174,25 +196,31 @@ async def _evaluations(server: Server) -> float:
     return sum(float(line.split()[-1]) for line in lines if line.startswith("prometheus_rule_evaluations_total"))
 
 
-async def evaluate_rules(command: Sequence[str], file: Path, groups: Sequence[Any]) -> tuple[float, bytes]:
-    """Return a server's CPU milliseconds for one evaluation of all rules, and how many series each wrote.
+async def evaluate_rules(command: Sequence[str], file: Path, groups: Sequence[Any]) -> tuple[list[float], bytes]:
+    """Return a server's CPU milliseconds for the first and a later round of rules, its memory, and what they wrote.
 
     A query offset moves the rules to ``NOW``. It is a multiple of the interval, so all servers use the same times.
     """
     count = sum(len(group["rules"]) for group in groups)
     async with serving_fleet(command) as (server, config):
-        await CLOCK.sleep((NOW - CLOCK.now()) % RULE_SECONDS)
-        offset = round((CLOCK.now() - NOW) / RULE_SECONDS) * RULE_SECONDS
-        timing = {"interval": f"{RULE_SECONDS}s", "query_offset": f"{offset}s"}
+        pods = [await _new_pod(server, number, '__name__!~".*:.*"') for number in range(2, 8)]
+        await CLOCK.sleep((NOW - CLOCK.now()) % ROUND_SECONDS)
+        offset = round((CLOCK.now() - NOW) / ROUND_SECONDS) * ROUND_SECONDS
+        timing = {"interval": f"{ROUND_SECONDS}s", "query_offset": f"{offset}s"}
         await asyncio.to_thread(file.write_bytes, orjson.dumps({"groups": [group | timing for group in groups]}))
         config.write_bytes(orjson.dumps({"rule_files": [str(file)]}))
         os.kill(server.pid, signal.SIGHUP)
-        await CLOCK.sleep(2 * RULE_SECONDS)
-        evaluations, before = await _evaluations(server), server.cpu
-        await CLOCK.sleep(4 * RULE_SECONDS)
-        used = (server.cpu - before) * 1000 * count / (await _evaluations(server) - evaluations)
-        written = f'count by (__name__) (last_over_time({{__name__=~".*:.*|ALERTS"}}[{RULE_SECONDS}s]))'
-        return used, await ask(server, {"query": written, "time": NOW + 5 * RULE_SECONDS})
+        while b'"name"' not in await server.get("/api/v1/rules", group_limit=1):
+            await CLOCK.sleep(0.1)
+        began, marks = CLOCK.monotonic(), [(server.cpu, await _evaluations(server))]
+        for number, pod in enumerate(pods, 1):
+            await server.write(pod)
+            await CLOCK.sleep(began + number * ROUND_SECONDS - CLOCK.monotonic())
+            marks.append((server.cpu, await _evaluations(server)))
+        spans = np.subtract([marks[1], marks[-1]], [marks[0], marks[2]]).tolist()
+        figures = [*(seconds * 1000 * count / evaluations for seconds, evaluations in spans), server.resident_mib]
+        written = f'count by (__name__) (last_over_time({{__name__=~".*:.*|ALERTS"}}[{ROUND_SECONDS}s]))'
+        return figures, await ask(server, {"query": written, "time": NOW + 5 * ROUND_SECONDS})
 
 
 def fleet_rules() -> Iterable[Result]:
@@ -202,6 +230,7 @@ def fleet_rules() -> Iterable[Result]:
         ours, peer = (asyncio.run(evaluate_rules(command, root / "rules", groups)) for command in (OURS, PROMETHEUS))
     assert not (found := difference(ours[1], peer[1])), found
     series = sum(int(one["value"][1]) for one in orjson.loads(peer[1])["data"]["result"])
-    yield result(
-        "rules", [ours[0], peer[0]], "CPU ms", f"the server evaluates {count} rules; {series:,} series written"
-    )
+    first, usual, sizes = zip(ours[0], peer[0], strict=True)
+    yield result("rules", usual, "CPU ms", f"a round of {count} rules with a new pod; {series:,} series written")
+    yield result("rules, first run", first, "CPU ms", "with empty caches")
+    yield result("rules, memory", sizes, "MiB", "resident after six rounds")

@@ -27,12 +27,15 @@ async def test_a_repeated_query_runs_on_the_loop_until_there_are_new_series(clie
     assert [*answers, *later] == ["2", "2", "3", "3"]
 
 
-async def test_new_series_of_other_metrics_leave_a_query_on_the_loop(client, on_loop):
-    await client.found("count(up)")
-    client.add("other", [1])
-    await client.found("count(up)")
+async def test_new_series_that_cannot_match_leave_a_query_on_the_loop(client, on_loop):
+    query, counts = 'count(up{job=~"a|c",zone=""})', []
+    await client.found(query)
+    for name, labels in [("other", {}), ("up", {"job": "d"}), ("up", {"job": "a", "zone": "z"}), ("up", {"job": "c"})]:
+        client.add(name, [1], **labels)
+        counts.append((await client.found(query))[0]["value"][1])
 
-    assert on_loop == [False, True]
+    assert on_loop == [False, True, True, True, False]
+    assert counts == ["1", "1", "1", "2"]
 
 
 async def test_a_query_that_has_become_heavy_goes_back_to_a_thread(client, on_loop, monkeypatch):

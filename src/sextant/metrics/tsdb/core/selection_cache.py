@@ -117,14 +117,22 @@ class Selection:
         return [source.version_of(metric) if metric else source.version for source in self.sources]
 
     def is_unchanged(self) -> bool:
-        """Whether no tombstone, and no series or column of the metric, was added since ``is_current`` last looked."""
-        return self._current_versions() == self._versions
+        """Whether ``is_current`` is known to hold without searching an index."""
+        known, versions = self._versions, self._current_versions()
+        if versions != known:
+            for source, old_version, new_version in zip(self.sources, known, versions, strict=True):
+                if old_version != new_version and not (
+                    self._metric and source.is_unaffected(self._matchers, old_version)
+                ):
+                    return False
+            self._versions = versions
+        return True
 
     def is_current(self) -> bool:
         """Whether no matching series, column or tombstone was added since the selection was made."""
-        versions = self._current_versions()
-        if versions == self._versions:
+        if self.is_unchanged():
             return True
+        versions = self._current_versions()
         for source, old_version, new_version in zip(self.sources, self._versions, versions, strict=True):
             if old_version != new_version and len(refs := source.select(self._matchers)):
                 # All three only grow, so equal sizes mean equal contents.

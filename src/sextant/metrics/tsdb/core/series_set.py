@@ -143,6 +143,10 @@ class Source(Protocol):
         """Return a number that grows like ``version``, but need not for the series of other metrics."""
         ...
 
+    def is_unaffected(self, matchers: Sequence[Matcher], version: int) -> bool:
+        """Whether a quick look shows that no matching series has changed since their metric had ``version``."""
+        ...
+
     def select(self, matchers: Sequence[Matcher]) -> Refs:
         """Return the sorted references of the series that satisfy all label matchers."""
         ...

@@ -196,6 +196,9 @@ class Block:
     def version_of(self, metric: str) -> int:  # noqa: ARG002 - the interface of a head
         return len(self.deletions)
 
+    def is_unaffected(self, matchers: Sequence[Matcher], version: int) -> bool:  # noqa: ARG002 - the interface of a head
+        return version == len(self.deletions)
+
     def _locations(self, refs: Refs) -> Locations:
         ends = self._column_ends[refs].astype(np.intp)
         counts = ends - np.where(refs > 0, self._column_ends[refs - 1], 0)

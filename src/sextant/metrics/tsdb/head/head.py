@@ -187,6 +187,9 @@ class Head:
     def version_of(self, metric: str) -> int:
         return self.index.version_of(metric) + len(self.deletions)
 
+    def is_unaffected(self, matchers: Sequence[Matcher], version: int) -> bool:
+        return not self.deletions and self.index.is_unaffected(matchers, version)
+
     def locate(self, refs: Refs, start: int, end: int) -> Locations:  # noqa: ARG002 - any column block may yet get samples
         column_block_of = self._column_block_of
         column_blocks = column_block_of[refs[: refs.searchsorted(len(column_block_of))]]

@@ -1,6 +1,7 @@
 """The head's series index, which maps labels to references assigned in order of arrival."""
 
-from collections import Counter
+from array import array
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -9,11 +10,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.tsdb.core.postings import MatcherCache, ShapeView, label_names, label_values, metric_name, select
+from sextant.metrics.tsdb.core.regex_matcher import alternatives
 from sextant.metrics.tsdb.core.shapes import Ids, Refs, Shape, grown, label_sets
 from sextant.metrics.tsdb.core.symbols import Symbols
-from sextant.prometheus.model.labels import NAME, Labels, Matcher
+from sextant.prometheus.model.labels import NAME, Labels, Matcher, MatchOp
 
 UNKNOWN: Final = -1
+_FEW_CHANGES: Final = 128
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,8 +45,8 @@ class HeadIndex:
         self._shape_of: Refs = np.zeros(64, np.int32)
         self._row_of: Refs = np.zeros(64, np.int32)
         self._metric_of: Ids = np.zeros(64, np.uint32)
-        self._versions: Counter[int | None] = Counter()
-        """How often the series of a metric have changed, by the symbol of its name."""
+        self._changes: defaultdict[int | None, array[int]] = defaultdict(lambda: array("i"))
+        """The references of the series that were added or touched, in that order, by the symbol of their metric."""
         self._labels: list[Labels | None] = []
         self._verdicts = MatcherCache(self.symbols)
 
@@ -183,15 +186,34 @@ class HeadIndex:
                 shapes = self._by_metric.setdefault(self.symbols.text(metric), [])
                 if shape not in shapes:
                     shapes.append(shape)
-                self._versions[metric] += 1
+            self.touch(refs)
 
     def touch(self, refs: Refs) -> None:
-        """Raise the version of the metrics of some series."""
-        self._versions.update(set(self._metric_of[refs].tolist()))
+        """Note a change of some series, which raises the version of their metrics."""
+        for metric, ref in zip(self._metric_of[refs].tolist(), refs.tolist(), strict=True):
+            self._changes[metric].append(ref)
 
     def version_of(self, metric: str) -> int:
         """Return a number that grows after a series of the metric has been added or touched."""
-        return self._versions.get(self.symbols.find(metric), 0)
+        return len(self._changes.get(self.symbols.find(metric), ()))
+
+    def is_unaffected(self, matchers: Sequence[Matcher], version: int) -> bool:
+        """Whether literal matchers rule out the few series that have changed since their metric had ``version``."""
+        changes = self._changes.get(self.symbols.find(metric_name(matchers)), ())
+        if len(changes) - version > _FEW_CHANGES:
+            return False
+        allowed = [
+            (matcher.name, (matcher.value,) if matcher.op is MatchOp.EQUAL else alternatives(matcher.value))
+            for matcher in matchers
+            if matcher.op in (MatchOp.EQUAL, MatchOp.REGEX)
+        ]
+        for ref in set(changes[version:]):
+            shape = self._shapes[self._shape_of.item(ref)]
+            texts = map(self.symbols.text, shape.row(self._row_of.item(ref)).tolist())
+            labels = dict(zip(shape.names, texts, strict=True))
+            if all(values is None or labels.get(name, "") in values for name, values in allowed):
+                return False
+        return True
 
     def select(self, matchers: Sequence[Matcher]) -> Refs:
         """Return the sorted references of the series that satisfy all label matchers."""
