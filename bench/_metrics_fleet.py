@@ -124,7 +124,7 @@ async def serving_fleet(command: Sequence[str]) -> AsyncIterator[tuple[Server, P
 
 
 async def _new_pod(server: Server, number: int, matchers: str = "") -> bytes:
-    """Return a remote write request for a copy of some pod, which lives for three rounds around the round ``number``."""
+    """Return a remote write request for a copy of some pod, which lives for three rounds around round ``number``."""
     original = number * 9 * 13 % (scaled(100) * 10)
     name = Pod(original, original // 5, 0, (0, 0)).labels["pod"]
     query = {"query": f'{{pod="{name}",job!="node-exporter",{matchers}}}', "time": NOW}

@@ -69,7 +69,7 @@ def _panel_queries(panels: Sequence[Any], variables: Mapping[str, str], time: in
 
 async def dashboard_queries(server: Server, time: int) -> dict[str, Query]:
     """Return the queries of all dashboards for Linux over the hour before ``time``, by dashboard and number."""
-    queries = {}
+    queries: dict[str, Query] = {}
     for config_map in _manifest(_DASHBOARDS)["items"]:
         for file, text in config_map["data"].items():
             dashboard = orjson.loads(text)

@@ -40,6 +40,13 @@ class ColumnarResult(ABC):
         If no series matches, the matrix has no rows.
         """
 
+    def latest(self) -> SeriesGroup | None:
+        """Return each series' last float as a matrix of one column, or None if that takes reading all samples.
+
+        The column has the time at which the range ends. Series whose last sample is a stale marker are left out.
+        """
+        return None
+
 
 class Queryable(Protocol):
     """The read interface of a storage. Calls may be CPU-heavy, and are safe outside the writer's thread.

@@ -290,6 +290,16 @@ async def test_many_targets_with_failed_scrapes_and_late_samples_are_read_as_one
         )
 
 
+async def test_instant_selectors_find_the_newest_appended_samples(storage, monkeypatch):
+    rng, engine = random.Random(1), Engine(QueryOptions(lookback=MINUTE))
+    for now in range(START, END, 2 * INTERVAL):
+        value = rng.choice([rng.random(), rng.random(), math.nan, STALE, Histogram(0, 1.0, 1.0, positive={0: 1.0})])
+        series = labels_of({"__name__": "m", "n": rng.choice("abc")})
+        storage.append([Sample(series, now - rng.choice([0, 0, 45_000]), value)])
+        for at in (now - 1, now, now + MINUTE - 1):
+            compare(monkeypatch, storage, "m", lambda text, source, at=at: engine.instant(text, source, at))
+
+
 async def test_selections_are_reused_and_release_what_is_gone(storage):
     def select():
         return storage.selections.get(storage.sources(0, DAY), parse_selector("m"), 0, DAY)

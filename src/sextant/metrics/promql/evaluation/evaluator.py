@@ -207,8 +207,9 @@ class Evaluator:
     ) -> Vector:
         """Evaluate an instant selector. ``latest`` is ``last_values`` or a function with the same parameters."""
         moments, lookback = self._shifted_times(shift), self._options.lookback
-        selected = self._reader.select(matchers, moments.item(0) - lookback + 1, moments.item(-1))
-        if len(moments) == 1 and latest is last_values:
+        first, needs_only_last = moments.item(0) - lookback + 1, len(moments) == 1 and latest is last_values
+        selected = self._reader.select(matchers, first, moments.item(-1), needs_only_last=needs_only_last)
+        if needs_only_last:
             return last_values_at(self._reader, selected, moments, span)
         return evaluate_in_tiles(
             self._reader.batches_of(selected, 0, keeps_stale=True, span=span),

@@ -26,7 +26,7 @@ BATCH: Final = 1 << 22
 _DURING: Final = "expression evaluation"
 
 Selected: TypeAlias = SeriesGroup | Iterable[SeriesGroup | RaggedGroup]
-"""A selector's series: one small matrix of finite floats, as ``ColumnarResult.matrix`` gives, or groups to be read."""
+"""A selector's series: one matrix, as ``ColumnarResult.matrix`` or ``latest`` gives, or groups to be read."""
 
 
 def _every_minute(_range: int) -> int:
@@ -121,12 +121,16 @@ class Reader:
     warnings: set[str] = field(default_factory=set)
     """Storage warnings that explain why samples may be missing."""
 
-    def select(self, matchers: tuple[Matcher, ...], first: int, last: int) -> Selected:
+    def select(
+        self, matchers: tuple[Matcher, ...], first: int, last: int, *, needs_only_last: bool = False
+    ) -> Selected:
         """Select series from the storage, with their samples from ``first`` to ``last`` inclusive."""
         groups = self.source.select(matchers, first, last)
         if isinstance(groups, PartialResult):
             self.warnings.update(groups.warnings)
-        elif isinstance(groups, ColumnarResult) and (matrix := groups.matrix()) is not None:
+        elif isinstance(groups, ColumnarResult) and (
+            matrix := (needs_only_last and groups.latest()) or groups.matrix()
+        ):
             self.guard.charge(len(matrix.labels), matrix.values.size)
             return matrix
         return groups

@@ -14,7 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.model.arrays import run_lengths, run_starts
-from sextant.metrics.model.samples import RaggedGroup, SeriesGroup, is_absent
+from sextant.metrics.model.samples import RaggedGroup, SeriesGroup, is_absent, is_stale
 from sextant.metrics.model.storage import ColumnarResult
 from sextant.metrics.tsdb.core.histogram_groups import Fragments, histogram_groups
 from sextant.metrics.tsdb.core.merge import MAX_SAMPLES
@@ -60,8 +60,20 @@ class SelectedSeries(ColumnarResult, Iterator[SeriesGroup]):
             if irregular:
                 yield from _merged_groups(selection, self._start, self._end, np.array(irregular, np.intp))
 
+    def latest(self) -> SeriesGroup | None:
+        selection = self._selection = self._selection or self._select()
+        if not selection.is_in_one_buffer or not selection.is_intact:
+            return None
+        if (newest := selection.merged.sources[0].last_buffered(selection.merged.refs[0])) is None:
+            return None
+        times, values = newest
+        if np.count_nonzero((times > self._end) | is_absent(values)):
+            return None
+        series_ids = ((times >= self._start) & ~is_stale(values)).nonzero()[0]
+        return SeriesGroup(selection.labels(series_ids), np.array([self._end]), values[series_ids][:, np.newaxis])
+
     def matrix(self) -> SeriesGroup | None:
-        selection = self._selection = self._select()
+        selection = self._selection = self._selection or self._select()
         if not selection.merged.count:
             return _NO_SERIES
         if not selection.is_of_one_target or len(selection.cohorts) != 1 or not selection.is_intact:

@@ -78,6 +78,7 @@ class Selection:
                 self.has_tombstone[series_ids[np.isin(refs, deletion.refs)]] = True
         self.is_intact = not self.has_tombstone.any()
         spreads = [len(run_starts(located.panels)) for located in self._locations]
+        self.is_in_one_buffer = spreads == [0]
         self.is_of_one_target = all(spread == 1 for spread in spreads)
         self.weight = _SELECTION_WEIGHT + sum(map(len, merged.refs)) + _OBJECT_WEIGHT * (merged.count + sum(spreads))
         self.segment_readers = self._segment_readers(spreads, pages if columns is None else columns)

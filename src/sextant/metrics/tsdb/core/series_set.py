@@ -195,6 +195,10 @@ class Source(Protocol):
         """
         ...
 
+    def last_buffered(self, refs: Refs) -> tuple[Times, Values] | None:
+        """Return the newest buffered sample of each series, whose value is ``ABSENT`` for a histogram, if known."""
+        ...
+
     def has_buffered(self, refs: Refs, start: int) -> bool:
         """Whether ``buffered`` may find samples of the series from ``start`` on."""
         ...

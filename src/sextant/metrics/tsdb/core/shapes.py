@@ -33,7 +33,7 @@ def fingerprints(names: Sequence[int], rows: Ids, hashes: NDArray[np.uint64]) ->
     ``names`` are the symbol IDs of the label names, and ``rows`` those of each series' values. ``hashes`` has the hash
     of each symbol, by ID.
     """
-    salts = mix(hashes[list(names)] + np.arange(len(names), dtype=np.uint64))
+    salts = mix(np.add(hashes[list(names)], np.arange(len(names), dtype=np.uint64)))
     total = np.empty(len(rows), np.uint64)
     for first in range(0, len(rows), _ROWS_AT_ONCE):
         part = slice(first, first + _ROWS_AT_ONCE)

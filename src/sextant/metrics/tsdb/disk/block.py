@@ -265,6 +265,9 @@ class Block:
             zip(indexes.tolist(), self._histograms[entry_indexes[indexes]][["offset", "size"]].tolist(), strict=True)
         )
 
+    def last_buffered(self, refs: Refs) -> None:  # noqa: ARG002 - the interface of a head
+        return None
+
     def has_buffered(self, refs: Refs, start: int) -> bool:  # noqa: ARG002 - the interface of a head
         return False
 

@@ -57,6 +57,8 @@ class Head:
         """Additional (column block, column) positions of series that are in more than one column block."""
         self._last_buffered_times: Times = np.zeros(0, np.int64)
         self._last_buffered_values: Values = np.zeros(0)
+        self._sequence = 0
+        """A sequence lock for those two arrays: it is odd while they are being written."""
 
     @property
     def is_empty(self) -> bool:
@@ -100,9 +102,11 @@ class Head:
         ``refs``, ``times`` and ``values`` are parallel arrays, and ``histograms`` is keyed by index into them.
         """
         self._reserve()
+        self._sequence += 1
         np.maximum.at(self._last_buffered_times, refs, times)
         is_newest = times == self._last_buffered_times[refs]
         self._last_buffered_values[refs[is_newest]] = values[is_newest]
+        self._sequence += 1
         self.loose.add(refs, times, values, histograms)
         self.sample_count += len(refs)
         self._extend_time_range(int(times.min()), int(times.max()))
@@ -221,6 +225,13 @@ class Head:
 
     def segment_reader(self, located: Locations, limit: int, pages: PageCache, cache: PageCache) -> HeadSegmentReader:  # noqa: ARG002 - the interface of a block
         return HeadSegmentReader(self.column_blocks, located, limit)
+
+    def last_buffered(self, refs: Refs) -> tuple[Times, Values] | None:
+        sequence = self._sequence
+        if sequence % 2 or refs.item(-1) >= len(self._last_buffered_times):
+            return None
+        samples = self._last_buffered_times.take(refs), self._last_buffered_values.take(refs)
+        return samples if sequence == self._sequence else None
 
     def has_buffered(self, refs: Refs, start: int) -> bool:
         return bool(self.loose.count and np.count_nonzero(self._last_buffered_times.take(refs, mode="clip") >= start))
