@@ -1,7 +1,7 @@
 """The nodes of the processors that are configured without OTTL. The action ``delete`` uses OTTL's editors."""
 
 from collections.abc import Callable
-from typing import Any, final
+from typing import Any, Final, final
 
 from librt.vecs import append, vec
 from mypy_extensions import i64
@@ -11,6 +11,12 @@ from sextant.telemetry.wireplan.attributes import Attributes, Pair, empty_pair
 from sextant.telemetry.wireplan.editors import MapEditor
 from sextant.telemetry.wireplan.nodes import Cursor, Matcher, Memo, Predicate
 from sextant.telemetry.wireplan.views import METRIC_NAME
+
+# what ``redaction`` does with an attribute, by its key
+KEEP: Final = object()
+REMOVE: Final = object()
+EXAMINE: Final = object()
+DATABASE_SYSTEM_KEYS: Final = ("db.system.name", "db.system")
 
 
 def _pair_of(value: object) -> Pair | None:
@@ -112,8 +118,8 @@ class Convert(MapEditor):
 class Redact(MapEditor):
     """``redaction`` of an attribute map.
 
-    ``verdicts`` gives False for a key to remove, None for one to keep, and True for one whose value ``masked`` may
-    replace, given the key, the value and the database system.
+    ``verdicts`` gives ``KEEP``, ``REMOVE`` or ``EXAMINE`` for a key. ``masked`` may replace an examined value, given
+    the key, the value and the database system.
     """
 
     def __init__(self, role: i64, verdicts: Memo, masked: Callable[[str, Any, str], str | None]) -> None:
@@ -127,9 +133,9 @@ class Redact(MapEditor):
         for index in range(attributes.count()):
             key = attributes.key_at(index).text
             verdict = self._verdicts.call(key)
-            if verdict is not False:
+            if verdict is not REMOVE:
                 kept_indexes = append(kept_indexes, index)
-            if verdict is True:
+            if verdict is EXAMINE:
                 system = _database_system(attributes) if system is None else system
                 pair = attributes.at(index)
                 replacement = masked(key, pair.get(), system)
@@ -139,7 +145,7 @@ class Redact(MapEditor):
 
 
 def _database_system(attributes: Attributes) -> str:
-    for key in ("db.system.name", "db.system"):
+    for key in DATABASE_SYSTEM_KEYS:
         pair = attributes.find(key_of(key))
         system = None if pair is None else pair.text()
         if system:

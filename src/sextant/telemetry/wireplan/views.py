@@ -16,6 +16,8 @@ from sextant.telemetry.pdata.wire_writer import rewrite_length, varint_size, wri
 from sextant.telemetry.wireplan.attributes import Attributes, Pair, find_attribute, read_attributes, value_pair
 
 METRIC_NAME: Final = 0x0A
+SPAN_TRACE_ID: Final = 0x0A
+SPAN_ID: Final = 0x12
 SPAN_NAME: Final = 0x2A
 SPAN_KIND: Final = 0x30
 SPAN_PARENT_ID: Final = 0x22

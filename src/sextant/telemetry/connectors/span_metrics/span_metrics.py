@@ -31,7 +31,7 @@ from sextant.telemetry.pdata.identity import identity
 from sextant.telemetry.processors.probabilistic_sampler.sampling_state import SpanCarrier
 from sextant.telemetry.processors.probabilistic_sampler.thresholds import SamplingError, probability_of
 from sextant.telemetry.wireplan.processor import NOT_COMPILED, log_engine
-from sextant.telemetry.wireplan.views import PayloadView, View
+from sextant.telemetry.wireplan.views import SPAN_ID, SPAN_TRACE_ID, PayloadView, View
 
 _TEMPORALITIES: Final = {
     True: AggregationTemporality.AGGREGATION_TEMPORALITY_DELTA,
@@ -39,8 +39,6 @@ _TEMPORALITIES: Final = {
 }
 _KINDS: Final = {number: name for name, number in Span.SpanKind.items()}
 _CODES: Final = {number: name for name, number in Status.StatusCode.items()}
-_TRACE_ID: Final = 0x0A
-_SPAN_ID: Final = 0x12
 AnyHistogram = ExplicitHistogram | ExponentialHistogram
 _Resource = tuple[Any, object, bytes, list[object]]
 """A decoded resource with its service name, its identity and its dimensions."""
@@ -159,7 +157,7 @@ class SpanMetrics(Connector):
                         duration.seen_at = now
                     for one in shortcut if has_exemplars else ():
                         if one is not None and len(one.exemplars) < one.max_exemplars:
-                            one.add_exemplar(span.binary(_TRACE_ID), span.binary(_SPAN_ID), taken)
+                            one.add_exemplar(span.binary(SPAN_TRACE_ID), span.binary(SPAN_ID), taken)
                     continue
                 around.span = span.decoded()
                 of_calls, of_durations = self._count(series, around, now, None)

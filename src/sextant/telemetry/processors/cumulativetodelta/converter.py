@@ -65,6 +65,10 @@ class Converter(Processor):
 
     def _convert_encoded(self, payload: Payload) -> Payload | None:
         view = edited_view([Drop({ITEM: self._encoded})], payload)
+        errors, self._encoded.errors = self._encoded.errors, []
+        with Faults(self._settings.logger) as faults:
+            for error in errors:
+                faults.add(error)
         for reason, count in self._encoded.finish().items():
             if count:
                 self._counter("sum", reason).add(count)

@@ -26,6 +26,7 @@ _TIME: Final = 0x19
 _AS_DOUBLE: Final = 0x21
 _AS_INT: Final = 0x31
 _FLAGS: Final = 0x40
+_INT64_END: Final = 1 << 63
 _CUMULATIVE: Final = 2
 _DELTA_FIELD: Final = b"\x10\x01"
 
@@ -72,6 +73,8 @@ class EncodedDeltas(Predicate):
         self._started_at: i64 = started_at
         self._empties_decoded = empties_decoded
         self._previous: dict[tuple[bytes, str, bytes], dict[bytes, _Number]] = {}
+        self.errors: list[Exception] = []
+        """The errors of the points that could not be converted, and were dropped. The caller takes them."""
         self._scope: View | None = None
         self._scope_identity = b""
         self._converted = self._initial = self._resets = 0
@@ -110,7 +113,7 @@ class EncodedDeltas(Predicate):
         if not data.boolean(_IS_MONOTONIC) or not self._sums.matches(name):
             return False
         streams = self._previous.setdefault((self._identity(cursor), name, metric.binary(_UNIT)), {})
-        data.keep_children([point for point in data.children() if self._keeps(streams, point.settled())])
+        data.keep_children([point for point in data.children() if self._keeps(streams, point)])
         data.replace_field(_TEMPORALITY, _DELTA_FIELD)
         return not data.children()
 
@@ -125,6 +128,13 @@ class EncodedDeltas(Predicate):
         return self._scope_identity
 
     def _keeps(self, streams: dict[bytes, _Number], point: View) -> bool:
+        try:
+            return self._converts(streams, point.settled())
+        except Exception as error:  # noqa: BLE001 - the caller reports it
+            self.errors.append(error)
+            return False
+
+    def _converts(self, streams: dict[bytes, _Number], point: View) -> bool:
         number, out = _Number(point), BytesWriter()
         if not number.is_recorded:
             return False
@@ -147,7 +157,7 @@ class EncodedDeltas(Predicate):
             write_double(out, _AS_DOUBLE, number.double - previous.double)
         else:
             change = int(number.integer) - int(previous.integer)
-            write_fixed64(out, _AS_INT, change - (1 << 64) if change >> 32 >> 31 else change)
+            write_fixed64(out, _AS_INT, change if change < _INT64_END else change - 2 * _INT64_END)  # as Go wraps
         point.replace_field(_START_TIME, out.getvalue(), number.value_tag)
         self._converted += 1
         return True

@@ -10,6 +10,7 @@ from sextant.telemetry.ottl.values import Map
 from sextant.telemetry.processors.redaction.config import RedactionConfig
 from sextant.telemetry.processors.redaction.db_sanitizer import SYSTEMS
 from sextant.telemetry.processors.redaction.url_sanitizer import sanitized, sanitized_name
+from sextant.telemetry.wireplan.actions import DATABASE_SYSTEM_KEYS
 
 _HASHES: Final[dict[str, Callable[[bytes], Any]]] = {
     # the two weak ones only tell values apart, as whoever configures them wants
@@ -95,7 +96,7 @@ class Masker:
 def database_system(attributes: Any) -> str:
     """Return ``db.system.name`` or ``db.system`` in lowercase, or "" if neither is set."""
     found = Map(attributes)
-    for key in ("db.system.name", "db.system"):
+    for key in DATABASE_SYSTEM_KEYS:
         value = found.get(key)
         if isinstance(value, str) and value:
             return value.lower()

@@ -8,7 +8,7 @@ from sextant.telemetry.ottl.walk import ITEMS, RESOURCES, SCOPES, points_of
 from sextant.telemetry.processors.redaction.config import RedactionConfig
 from sextant.telemetry.processors.redaction.masking import Masker, database_system
 from sextant.telemetry.processors.redaction.summary import KINDS, SUMMARY_KEYS, RedactedKeys, Summary
-from sextant.telemetry.wireplan.actions import Redact
+from sextant.telemetry.wireplan.actions import EXAMINE, KEEP, REMOVE, Redact
 from sextant.telemetry.wireplan.compiler import UnplannedError
 from sextant.telemetry.wireplan.nodes import INNER, ITEM, RESOURCE, SCOPE, Closure, Cursor, Memo
 from sextant.telemetry.wireplan.processor import PlannedProcessor
@@ -59,13 +59,14 @@ class Redaction(PlannedProcessor):
             steps.append(Edit(ITEM, None, [Closure(edit)]))
         return steps
 
-    def _verdict(self, key: str) -> bool | None:
-        """Return False for a key to remove, True for one whose value may change, and otherwise None."""
+    def _verdict(self, key: str) -> object:
         if key in SUMMARY_KEYS:
-            return None if self._allows_key(key) else False
+            return KEEP if self._allows_key(key) else REMOVE
         if self._ignores(key):
-            return None
-        return self._allows_key(key) and (self._blocks(key) or self._masker.may_change(key) or None)
+            return KEEP
+        if not self._allows_key(key):
+            return REMOVE
+        return EXAMINE if self._blocks(key) or self._masker.may_change(key) else KEEP
 
     def _redact_body(self, cursor: Cursor) -> None:
         self._inner(cursor.item.body().decoded(), "", RedactedKeys(), 0)

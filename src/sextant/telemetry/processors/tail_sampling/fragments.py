@@ -9,12 +9,11 @@ from mypy_extensions import i64, mypyc_attr
 from opentelemetry.proto.trace.v1.trace_pb2 import ResourceSpans, ScopeSpans, TracesData
 
 from sextant.telemetry.pdata.wire_writer import field_size, write_bytes, write_header
-from sextant.telemetry.wireplan.views import SPAN_PARENT_ID, PayloadView
+from sextant.telemetry.wireplan.views import SPAN_PARENT_ID, SPAN_TRACE_ID, PayloadView
 
 _RESOURCES: Final = 0x0A
 _INNER: Final = 0x12
 """The tag of both ``ResourceSpans.scope_spans`` and ``ScopeSpans.spans``."""
-_TRACE_ID: Final = 0x0A
 
 
 @final
@@ -139,7 +138,9 @@ def split_encoded(parts: Sequence[bytes]) -> dict[bytes, Arrival]:
         for scope in resource.children():
             splitter.begin_scope(scope.shell())
             for span in scope.children():
-                splitter.add(span.binary(_TRACE_ID), span.data[span.field : span.end], not span.binary(SPAN_PARENT_ID))
+                splitter.add(
+                    span.binary(SPAN_TRACE_ID), span.data[span.field : span.end], not span.binary(SPAN_PARENT_ID)
+                )
     return splitter.arrivals
 
 
