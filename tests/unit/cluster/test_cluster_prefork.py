@@ -24,7 +24,8 @@ async def look(name):
             "has_memory": "/secret" in (proc / "maps").read_text(),
         }
         manifest.write("[")
-    return seen | {"code": await process.wait()}
+    (code,) = set(await asyncio.gather(process.wait(), process.wait()))
+    return seen | {"code": code}
 
 async def main():
     os.kill(pid := spares["killed"]._process.pid, 9)

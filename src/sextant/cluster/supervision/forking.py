@@ -29,7 +29,6 @@ class ForkedProcess:
     def __init__(self, pid: int) -> None:
         self.pid = pid
         self._code: int | None = None
-        self._pidfd = pidfd_open(pid)
 
     def poll(self) -> int | None:
         """Return the exit code, which is negative for a signal, or None while the process runs."""
@@ -42,15 +41,18 @@ class ForkedProcess:
         return self.poll()
 
     async def wait(self) -> int:
-        """Return the exit code once there is one. Only one task may wait at a time."""
-        loop, has_ended = asyncio.get_running_loop(), asyncio.Event()
-        loop.add_reader(self._pidfd, has_ended.set)
+        """Return the exit code once there is one."""
+        if self._code is not None:
+            return self._code
+        loop, has_ended, pidfd = asyncio.get_running_loop(), asyncio.Event(), pidfd_open(self.pid)
+        loop.add_reader(pidfd, has_ended.set)
         try:
             while (code := self.poll()) is None:
                 await has_ended.wait()
                 has_ended.clear()
         finally:
-            loop.remove_reader(self._pidfd)
+            loop.remove_reader(pidfd)
+            os.close(pidfd)
         return code
 
     def send_signal(self, number: int) -> None:
