@@ -4,17 +4,12 @@ import contextlib
 import errno
 import fcntl
 import os
+import tempfile
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
-from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.errors import SextantError
-
-if TYPE_CHECKING:
-    import tempfile
-else:
-    tempfile = DeferredModule("tempfile")
 
 
 def fsync_dir(path: Path) -> None:
