@@ -13,7 +13,7 @@ from sextant.metrics.tsdb.core.shapes import Refs
 from sextant.metrics.tsdb.head.column_block import ColumnBlock
 from sextant.metrics.tsdb.head.head import NEVER, Head
 from sextant.metrics.tsdb.writer import Writer
-from sextant.prometheus.model.batch import Batch, ExplicitTimes, Metadata
+from sextant.prometheus.model.batch import Batch, ExplicitTimes, Metadata, indexes_in
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels
 
@@ -175,25 +175,24 @@ class ScrapeAppender:
                 new_series, refs = 0, self._writer.move(self._head, self._refs, series)
             else:
                 new_series = len(set(series).difference(self._series)) if self._series else len(series)
-                refs = self._resolve(series, {})
+                refs = self._resolve(series, ())
             self._column_block = None
         else:
-            refs = self._resolve(series, dict(zip(map(id, self._series), self._refs.tolist(), strict=True)))
+            refs = self._resolve(series, self._series)
             new_series = len(refs) - int(np.isin(refs, self._refs, assume_unique=True).sum())
         self._timestamped_indexes = None
         self._head, self._series, self._refs, self._preregistered = head, series, refs, None
         return new_series
 
-    def _resolve(self, series: Sequence[Labels], refs_by_id: dict[int, int]) -> Refs:
+    def _resolve(self, series: Sequence[Labels], previous: Sequence[Labels]) -> Refs:
         """Return the head references of ``series``, creating new series as needed.
 
-        ``refs_by_id`` maps the ``id`` of the previous scrape's label sets to their references, to save lookups.
+        ``previous`` has the last scrape's series if their references are still valid, which saves lookups.
         """
+        refs: Refs = np.append(self._refs, np.int32(-1))[indexes_in(previous, series)]
         if self._preregistered is not None and self._preregistered[0] is self._writer.head:
-            refs_by_id.update(self._preregistered[1])
-        if not refs_by_id:
-            return self._writer.register(series, keeps_objects=True)
-        refs: Refs = np.fromiter((refs_by_id.get(id(labels), -1) for labels in series), np.int32, len(series))
+            refs_by_id, unknown = self._preregistered[1], np.flatnonzero(refs < 0)
+            refs[unknown] = [refs_by_id.get(id(series[series_index]), -1) for series_index in unknown.tolist()]
         missing = np.flatnonzero(refs < 0)
         if len(missing):
             refs[missing] = self._writer.register(

@@ -32,7 +32,7 @@ def value_text(value: float) -> str:
     text = repr(value)
     if text.endswith(".0"):
         return text[:-2]
-    return format_sample(value) if "e" in text or "n" in text else text
+    return format_sample(value) if "n" in text or ("e" in text and 1e-6 <= abs(value) < 1e21) else text
 
 
 def histogram_document(histogram: Histogram) -> dict[str, Any]:

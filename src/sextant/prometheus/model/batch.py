@@ -156,3 +156,13 @@ class Sink(Protocol):
     def target(self, labels: Labels) -> TargetSink:
         """Return the appender for the target with these labels."""
         ...
+
+
+def indexes_in(known: Sequence[Labels], series: Sequence[Labels]) -> NDArray[np.intp]:
+    """Return the index in ``known`` of each of ``series``, or -1. Label sets are compared by identity."""
+    if not known:
+        return np.full(len(series), -1, np.intp)
+    known_ids, ids = (np.fromiter(map(id, labels), np.uintp, len(labels)) for labels in (known, series))
+    order = known_ids.argsort()
+    indexes = order.take(known_ids[order].searchsorted(ids), mode="clip")
+    return np.where(known_ids[indexes] == ids, indexes, -1)

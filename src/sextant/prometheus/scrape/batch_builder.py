@@ -6,7 +6,7 @@ from typing import TypeVar
 
 import numpy as np
 
-from sextant.prometheus.model.batch import Batch, Exemplar, ExplicitTimes
+from sextant.prometheus.model.batch import Batch, Exemplar, ExplicitTimes, indexes_in
 from sextant.prometheus.model.labels import Labels
 from sextant.prometheus.textparse.columns import Columns
 
@@ -135,8 +135,7 @@ class _Layout:
 
 def missing(old: Sequence[Labels], new: Sequence[Labels]) -> Sequence[Labels]:
     """Return the series in ``old`` that are not in ``new``, compared by identity."""
-    known = set(map(id, new))
-    return [labels for labels in old if id(labels) not in known]
+    return [old[index] for index in np.flatnonzero(indexes_in(new, old) < 0).tolist()]
 
 
 def _with_times(exemplars: Mapping[int, Sequence[Exemplar]], time: int) -> Mapping[int, Sequence[Exemplar]]:
