@@ -408,14 +408,6 @@ class Attributes:
         value = pair.get()
         return value if isinstance(value, str) else to_text(value)
 
-    def first_text(self, *keys: str) -> str | None:
-        """Return the ``text`` of the first of these keys that is not missing."""
-        for key in keys:
-            text = self.text(key)
-            if text is not None:
-                return text
-        return None
-
     def entry(self, key: Key) -> Pair:
         """Return the pair of ``key``, adding one with an empty value if it is missing."""
         index = self.index(key)

@@ -3,6 +3,8 @@
 import re
 from typing import Any, Final
 
+from sextant.telemetry.wireplan.nodes import Memo
+
 _MOST_SEGMENTS: Final = 10
 _is_word: Final = re.compile(
     r"[a-z][0-9]|[a-z_. -]{1,4}|(?=.*?[aeiouy])(?!.*[^aeiouy_. -]{6})[a-z_. -]++", re.ASCII | re.IGNORECASE
@@ -28,6 +30,9 @@ def sanitized(path: str) -> str:
     return "/".join([segment if not segment or _is_word(segment) else "*" for segment in segments])
 
 
+_NAMES: Final = Memo(sanitized)
+
+
 def sanitized_name(span: Any) -> str | None:
     """Return an HTTP span's name without its query, and with ID-like path segments replaced by ``*``.
 
@@ -35,7 +40,7 @@ def sanitized_name(span: Any) -> str | None:
     """
     if span.kind not in _SERVER_OR_CLIENT:
         return None
-    name = sanitized(span.name)
+    name = str(_NAMES.call(span.name))
     if name == span.name or not name.strip("*/"):
         return None
     return name if "/" in span.name or any(pair.key in _HTTP for pair in span.attributes) else None
