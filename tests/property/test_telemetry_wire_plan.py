@@ -392,6 +392,14 @@ async def test_nested_maps_are_edited_alike():
         assert await plan.outcome(parts) == await reference.outcome(parts), statements
 
 
+async def test_a_map_is_copied_into_its_own_decoded_entry():
+    statements = ['set(log.body["a"], log.time)', 'set(log.body["a"], log.body)']
+    configs = [("transform", {"error_mode": "ignore", "log_statements": statements})]
+    parts = [payload(Signal.LOGS, [{"body": {"a": 1}}]).data]
+    plan, reference = (Chain(Signal.LOGS, configs, [way]) for way in (True, False))
+    assert await plan.outcome(parts) == await reference.outcome(parts)
+
+
 def test_a_map_that_is_only_indexed_is_not_decoded():
     statements = [
         'set(log.body["a"]["b"], log.body["c"]) where log.body != nil and log.body["c"] != nil',

@@ -60,12 +60,10 @@ class SetValue(Node):
                 return None
             pair = NIL if found.is_nil() else found  # an empty value on the way to the target becomes a map
         entry = self._target.target_pair(cursor)
-        if entry is None:
+        if entry is None or entry.message is not None:  # decoding a source that encloses the entry would detach it
             self._target.set(cursor, pair.get() if source is None or pair.is_scalar() else source.get(cursor))
-        elif entry.message is None:
-            entry.copy_from(pair)
         else:
-            entry.set(pair.get())
+            entry.copy_from(pair)
         return None
 
 
