@@ -229,6 +229,9 @@ RENAMED: dict[str, str] = {
     "sextant.metrics.config.sections:SentMetadata": "MetadataConfig",
     "sextant.metrics.config_loader:Loaded": "LoadedConfig",
     "sextant.metrics.model.storage:Incomplete": "PartialResult",
+    "sextant.metrics.promql.columns.reductions:compensated_columns": (
+        "sextant.compat.promql_operators:compensated_columns"
+    ),
     "sextant.metrics.promql.columns.reductions:groups_of": "Groups",
     "sextant.metrics.promql.columns.reductions:means": "sextant.compat.promql_operators:means",
     "sextant.metrics.promql.columns.reductions:variances": "sextant.compat.promql_operators:variances",

@@ -53,6 +53,17 @@ def variances(groups: Groups, values: Floats, present: Bools, counts: Ints) -> F
         return np.where(counts > 0, group_variances(groups, values, present), np.nan)
 
 
+def compensated_columns(increment: Floats, total: Floats, rest: Floats) -> tuple[Floats, Floats]:
+    """Add ``increment`` to ``total`` element-wise, as one step of Kahan summation.
+
+    Return the new totals and the new compensation terms. ``rest`` holds the previous compensation terms.
+    """
+    new = total + increment
+    is_larger = np.abs(total) >= np.abs(increment)
+    lost = np.where(is_larger, (total - new) + increment, (increment - new) + total)
+    return new, np.where(np.isinf(new), 0.0, rest + lost)
+
+
 def of_floats(op: str, left: Floats, right: Floats) -> Outcome:
     left, right = np.broadcast_arrays(left, right)
     present = np.ones(left.shape, np.bool_)

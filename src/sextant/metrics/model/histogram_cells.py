@@ -2,17 +2,31 @@
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from itertools import accumulate
-from typing import Any, TypeAlias
+from itertools import accumulate, chain
+from typing import Any, Final, TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
 
-from sextant.metrics.model.histogram_table import BucketSchema, HistogramTable, concatenated
+from sextant.metrics.model.histogram_table import (
+    FIRST_BUCKET,
+    BucketSchema,
+    HistogramTable,
+    concatenated,
+    united_buckets,
+)
 from sextant.prometheus.model.histogram import Histogram
 
 Part: TypeAlias = tuple[NDArray[np.intp], HistogramTable]
 """Histograms with the same bucket schema, and their indexes in a flat array."""
+
+_MAX_WIDENING: Final = 4
+"""Histograms share a table only while that has at most this many times the numbers of their own tables."""
+_LARGE_SIZE: Final = 1 << 16
+_MAX_LARGE_WIDENING: Final = 1.5
+"""The limit for parts with more numbers than ``_LARGE_SIZE``, as each operation of a query may widen them again."""
+_OBJECTS_AT_ONCE: Final = 64
+"""How many histogram objects share a table whatever their buckets."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,21 +39,26 @@ class HistogramCells:
 
     @classmethod
     def of(cls, histograms: Sequence[Histogram | None]) -> "HistogramCells":
-        by_schema: dict[BucketSchema, dict[int, Histogram]] = {}
+        by_schema: dict[BucketSchema, list[dict[int, Histogram]]] = {}
         for cell, histogram in enumerate(histograms):
             if histogram is not None:
-                by_schema.setdefault(BucketSchema.of(histogram), {})[cell] = histogram
-        parts = ((np.array(list(found)), HistogramTable.of(list(found.values()))) for found in by_schema.values())
+                batches = by_schema.setdefault(BucketSchema.of(histogram), [])
+                if not batches or len(batches[-1]) == _OBJECTS_AT_ONCE:
+                    batches.append({})
+                batches[-1][cell] = histogram
+        parts = (
+            (np.array(list(batch)), HistogramTable.of(list(batch.values()))) for batch in chain(*by_schema.values())
+        )
         return cls.of_parts(len(histograms), parts)
 
     @classmethod
     def of_parts(cls, count: int, parts: Iterable[Part]) -> "HistogramCells":
-        """Build a vector of ``count`` cells, with one table for each bucket schema."""
+        """Build a vector of ``count`` cells. Parts with the same schema and similar buckets share a table."""
         by_schema: dict[BucketSchema, list[Part]] = {}
         for part in parts:
             by_schema.setdefault(part[1].schema, []).append(part)
         index, first_row, tables = np.full(count, -1), 0, []
-        for alike in by_schema.values():
+        for alike in chain(*map(_with_similar_buckets, by_schema.values())):
             for cells, _ in alike:
                 index[cells] = np.arange(first_row, first_row + len(cells))
                 first_row += len(cells)
@@ -98,7 +117,7 @@ class HistogramCells:
             first_row, first = first_row + len(table), last
 
     def compacted(self) -> "HistogramCells":
-        """Return the cells as a vector whose tables differ in their schemas, and have no other histograms."""
+        """Return the cells as a vector with few tables, which have no other histograms."""
         return self.of_parts(self.index.size, self.parts())
 
     def replaced(self, cells: NDArray[np.intp], others: "HistogramCells") -> "HistogramCells":
@@ -123,6 +142,20 @@ class HistogramCells:
     def histograms(self) -> Iterator[Histogram]:
         """Yield the histograms of a vector without empty cells."""
         return iter(self.objects())
+
+
+def have_similar_buckets(tables: Sequence[HistogramTable], max_widening: float = _MAX_WIDENING) -> bool:
+    """Whether one table for all these histograms would not consist mostly of empty buckets."""
+    united_size = sum(map(len, tables)) * (FIRST_BUCKET + sum(map(len, united_buckets(tables))))
+    return united_size <= max_widening * sum(table.size for table in tables)
+
+
+def _with_similar_buckets(parts: list[Part]) -> list[list[Part]]:
+    tables = [table for _, table in parts]
+    is_large = sum(table.size for table in tables) > _LARGE_SIZE
+    if len(parts) == 1 or have_similar_buckets(tables, _MAX_LARGE_WIDENING if is_large else _MAX_WIDENING):
+        return [parts]
+    return _with_similar_buckets(parts[: len(parts) // 2]) + _with_similar_buckets(parts[len(parts) // 2 :])
 
 
 HistogramRows: TypeAlias = HistogramTable | HistogramCells

@@ -14,7 +14,7 @@ from sextant.prometheus.model.labels import Labels, Matcher
 
 @dataclass(frozen=True, slots=True)
 class PartialResult:
-    """A partial result of ``Queryable.select``, returned when part of the storage failed."""
+    """A result of ``Queryable.select`` that involved remote storages. It is partial if there are ``warnings``."""
 
     groups: Iterable[SeriesGroup]
     warnings: Sequence[str]

@@ -155,7 +155,7 @@ class MergedStorage:
         local = self._local.select(matchers, start, end)
         others, warnings = answers.result()
         groups = joined(local, others) if others else local  # which the engine can read by columns
-        return PartialResult(groups, warnings) if warnings else groups
+        return PartialResult(groups, warnings) if others or warnings else groups
 
     async def _ask(
         self, readers: Sequence[RemoteReader], matchers: Sequence[Matcher], start: int, end: int

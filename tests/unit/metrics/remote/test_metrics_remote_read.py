@@ -117,6 +117,9 @@ async def test_older_samples_come_from_the_other_and_newer_ones_from_here(only_s
         shared = dict(found[labels_of({"__name__": "shared"})])
         assert shared[NOW + 15_000 * 35] == np.float64(5).tobytes()
         assert shared[NOW + 15_000 * 29] == np.float64(29).tobytes()
+        engine = Engine()
+        await asyncio.to_thread(engine.instant, "sum by (a) (there)", storage, NOW + 15_000)
+        assert engine.label_cache.size == 0
         # what is only recent is not asked for
         asked = len(other.asked)
         assert set(await ask(storage, start=NOW + 700_000)) == {labels_of({"__name__": "shared"})}

@@ -150,7 +150,7 @@ class HistogramWindows:
     def _gauges(self, operation: np.ufunc, change: HistogramCells, factors: Floats) -> Frame:
         """Scale ``change``, whose tables nothing else uses, in place."""
         by_row = np.ones(sum(map(len, change.tables)) + 1)  # the last is for the empty cells
-        by_row[change.index] = (factors * self._present)[self._present]
+        by_row[change.index] = np.broadcast_to(factors, self._present.shape)[self._present]
         for table in change.tables:
             operation(table.numbers, by_row[: len(table), np.newaxis], out=table.numbers)
             table.hints.fill(CounterResetHint.GAUGE)

@@ -29,7 +29,7 @@ def _running_variance(values: list[float]) -> float:
 
 
 def sums(groups: Groups, values: Floats, present: Bools) -> Floats:
-    """Return the sum of each aggregation group at each step, as accurate as Kahan summation.
+    """Return the sum of each aggregation group at each step, compensated in instant queries and where terms cancel.
 
     ``values`` is a matrix of series by steps, and ``present`` masks the cells that have a sample.
     """
@@ -85,17 +85,6 @@ def _recomputed(
             rows = groups.rows(group)
             result[group, column] = reduce(values[rows, column][present[rows, column]].tolist())
     return result
-
-
-def compensated_columns(increment: Floats, total: Floats, rest: Floats) -> tuple[Floats, Floats]:
-    """Add ``increment`` to ``total`` element-wise, as one step of Kahan summation.
-
-    Return the new totals and the new compensation terms. ``rest`` holds the previous compensation terms.
-    """
-    new = total + increment
-    is_larger = np.abs(total) >= np.abs(increment)
-    lost = np.where(is_larger, (total - new) + increment, (increment - new) + total)
-    return new, np.where(np.isinf(new), 0.0, rest + lost)
 
 
 def extremes(groups: Groups, values: Floats, present: Bools, *, is_max: bool) -> Floats:

@@ -46,7 +46,7 @@ def quantile_over_time(windows: ColumnWindows, parameters: tuple[Floats, ...]) -
     is_valid = (q >= 0) & (q <= 1)
     for batch in windows.batches(is_valid):
         result.put(batch.places, _quantiles(batch, batch.rows(values), q[batch.places % len(q)]))
-    return np.where(is_valid, result, q * np.inf), windows.has(1)
+    return np.where(is_valid, result, q * np.inf), windows.has(1)  # -Inf below 0, +Inf above 1, or NaN
 
 
 def mad_over_time(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, Bools]:

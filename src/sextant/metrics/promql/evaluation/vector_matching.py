@@ -1,7 +1,7 @@
 """Vector matching for binary operations between two vectors."""
 
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 import numpy as np
@@ -26,14 +26,15 @@ from sextant.metrics.promql.values.frames import (
     without_names,
 )
 from sextant.metrics.promql.values.grouping import RESERVED, Groups, drop_labels, grouping_keys, keep_labels, numbered
-from sextant.metrics.promql.values.label_cache import per_series, reusable
+from sextant.metrics.promql.values.label_cache import per_series, reusable, stop_caching
 from sextant.prometheus.model.labels import NAME, Labels
 
 _MANY_MATCHES = "multiple matches for labels: many-to-one matching must be explicit (group_left/group_right)"
 _SAME_RESULT = "multiple matches for labels: grouping labels must ensure unique matches"
 
 
-class _Matches(NamedTuple):
+@dataclass(eq=False, slots=True)  # the label cache compares it by identity
+class _Matches:
     """The match groups of one operand, and the series of the other operand that fall into them."""
 
     groups: Groups
@@ -52,7 +53,6 @@ class _Matches(NamedTuple):
 class _Join(NamedTuple):
     """The pairs of series that match, in the order of the "many" side."""
 
-    matches: _Matches
     partners: Groups
     """The series of the "one" side by match group and included labels. Those of a group can stand in for each other."""
     many_rows: Ints | None
@@ -70,6 +70,7 @@ def _signatures(frame: Frame, matching: VectorMatching) -> list[Labels]:
     return grouping_keys(frame.labels, matching.labels, is_without=not matching.is_on)
 
 
+@reusable
 def _match(signatures: list[Labels], others: list[Labels]) -> _Matches:
     numbers: dict[Labels, int] = {}
     groups = Groups(numbered(signatures, numbers), len(numbers))
@@ -78,14 +79,10 @@ def _match(signatures: list[Labels], others: list[Labels]) -> _Matches:
     return _Matches(groups, rows, ids[rows])
 
 
-_match_sets = reusable(_match)
-
-
 @reusable
-def _join(many_labels: list[Labels], many: list[Labels], one: list[Labels], included: list[Labels]) -> _Join:
-    """Pair series by the signatures ``many`` and ``one``. ``included`` has the labels that the latter pass on."""
-    matches = _match(one, many)
-    partners, rows, ids = matches
+def _join(many_labels: list[Labels], matches: _Matches, included: list[Labels]) -> _Join:
+    """Pair the series that match. ``included`` has the labels that each series of the "one" side passes on."""
+    partners, rows, ids = matches.groups, matches.rows, matches.ids
     one_rows = partner_ids = ids
     if not partners.is_distinct:
         partners = Groups.of(zip(matches.groups.ids.tolist(), included, strict=True))
@@ -93,11 +90,13 @@ def _join(many_labels: list[Labels], many: list[Labels], one: list[Labels], incl
         counts = candidates.sizes[ids]
         partner_ids = candidates.order[ranges(candidates.starts[ids], counts)]
         rows, ids, one_rows = rows.repeat(counts), ids.repeat(counts), partners.firsts[partner_ids]
+        if len(rows) > 2 * len(many_labels):  # the cache weighs only the arguments
+            stop_caching()
     is_matched = np.bincount(ids) > 0
     by_match_group = Groups(is_matched.cumsum()[ids] - 1, int(np.count_nonzero(is_matched)))
     labels, included = [many_labels[row] for row in rows.tolist()], [included[row] for row in one_rows.tolist()]
-    sides = _unless_all(rows, len(many)), _unless_all(partner_ids, partners.count)
-    return _Join(matches, partners, *sides, labels, included, by_match_group)
+    sides = _unless_all(rows, len(many_labels)), _unless_all(partner_ids, partners.count)
+    return _Join(partners, *sides, labels, included, by_match_group)
 
 
 def _unless_all(rows: Ints, count: int) -> Ints | None:
@@ -112,7 +111,7 @@ def combine_sets(op: str, left: Frame, right: Frame, matching: VectorMatching) -
             return merged((left if left.labels else right).without_empty_rows())
         return left.without_empty_rows() if op == "unless" else empty_frame(count)
     filtered, other = (right, left) if op == "or" else (left, right)
-    matches = _match_sets(_signatures(other, matching), _signatures(filtered, matching))
+    matches = _match(_signatures(other, matching), _signatures(filtered, matching))
     has_match = matches.any(other.present, len(filtered.labels))
     is_kept = filtered.present & (has_match if op == "and" else ~has_match)
     kept = Frame(filtered.labels, filtered.values, is_kept, filtered.histograms, filtered.drops_name)
@@ -156,13 +155,13 @@ class VectorOperation:
         """
         many, one = (right, left) if self._is_swapped else (left, right)
         many_keys, one_keys = _signatures(many, self._matching), _signatures(one, self._matching)
-        join = _join(many.labels, many_keys, one_keys, self._included(one.labels))
-        partners = one
-        if not join.matches.groups.is_distinct:
+        matches = _match(one_keys, many_keys)
+        if not matches.groups.is_distinct:
             if not self._has_fill:  # a step without samples on the other side has neither matches nor errors
                 one = replace(one, present=one.present & many.present.any(axis=0))
-            self._check_one_side(one, join.matches.groups, one_keys)
-            partners = coalesced(one, join.partners)
+            self._check_one_side(one, matches.groups, one_keys)  # first, as duplicates multiply the pairs
+        join = _join(many.labels, matches, self._included(one.labels))
+        partners = one if join.partners.is_distinct else coalesced(one, join.partners)
         result, is_defined = self._apply_operator(
             (_operand(many, join.many_rows), _operand(partners, join.partner_ids)),
             self._result_labels(join.many_labels, join.included),
@@ -170,11 +169,11 @@ class VectorOperation:
         )
         frames = [result]
         if self._fill_one is not None:
-            has_match = join.matches.any(one.present, len(many.labels))
+            has_match = matches.any(one.present, len(many.labels))
             frames.append(self._filled(many, many_keys, has_match, is_one_missing=True))
         if self._fill_many is not None:
             pair_keys = many_keys if join.many_rows is None else [many_keys[row] for row in join.many_rows.tolist()]
-            has_match = _match_sets(pair_keys, one_keys).any(is_defined, len(one.labels))
+            has_match = _match(pair_keys, one_keys).any(is_defined, len(one.labels))
             frames.append(self._filled(one, one_keys, has_match, is_one_missing=False))
         _add_annotations(self._last_notes, self._notes, self._node)
         return merged(stacked(frames, left.values.shape[1]).without_empty_rows())

@@ -4,11 +4,13 @@ The work is done once for each pair of bucket schemas that meet, so unusual hist
 """
 
 from collections.abc import Iterator
+from itertools import pairwise
 from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
+from sextant.metrics.model.arrays import run_starts
 from sextant.metrics.model.histogram_cells import HistogramCells, Part
 from sextant.metrics.model.histogram_table import COUNT, FIRST_BUCKET, SUM, ZERO_COUNT, HistogramTable
 from sextant.metrics.promql.histograms.layouts import aligned, outside_zero, same_columns, with_wider_zero
@@ -28,9 +30,12 @@ def _pairs(
 ) -> Iterator[tuple[NDArray[np.intp], HistogramTable, HistogramTable]]:
     """Yield the cells that both vectors fill, grouped by their tables, with copies of their histograms."""
     (left_tables, left_rows), (right_tables, right_rows) = left.locations(), right.locations()
-    keys = np.where((left_tables | right_tables) < 0, -1, left_tables * len(right.tables) + right_tables)
-    for key in np.bincount(keys + 1)[1:].nonzero()[0].tolist():
-        cells, (first, second) = (keys == key).nonzero()[0], divmod(key, len(right.tables))
+    keys = left_tables * len(right.tables) + right_tables
+    filled = (np.minimum(left_tables, right_tables) >= 0).nonzero()[0]
+    order = filled[keys[filled].argsort(kind="stable")]
+    for start, end in pairwise([*run_starts(keys[order]).tolist(), len(order)]):
+        cells = order[start:end]
+        first, second = left_tables[cells[0]], right_tables[cells[0]]
         yield cells, left.tables[first].take(left_rows[cells]), right.tables[second].take(right_rows[cells])
 
 
@@ -77,7 +82,7 @@ def scaled(operation: np.ufunc, histograms: HistogramCells, factors: NDArray[np.
     for cells, table in histograms.parts():
         own = factors[cells]
         numbers = operation(table.numbers, own[:, np.newaxis])
-        if np.count_nonzero(operation(0.0, own)):  # NaN, but absent buckets stay absent
+        if np.count_nonzero(operation(0.0, own)):  # an absent bucket would become NaN
             is_removed = (table.numbers[:, FIRST_BUCKET:] == 0) | (own == 0)[:, np.newaxis]
             numbers[:, FIRST_BUCKET:][is_removed] = 0.0
         hints = np.where(own < 0, CounterResetHint.GAUGE.value, table.hints)

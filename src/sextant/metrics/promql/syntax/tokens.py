@@ -44,7 +44,8 @@ class TokenReader:
         token = self.tokens[self._at]
         if self._scan_more is not None and self._at + 2 >= len(self.tokens) and not self._scan_more():
             self._scan_more = None
-        self._at += self._at + 1 < len(self.tokens)
+        if self._at + 1 < len(self.tokens):
+            self._at += 1
         return token
 
     def accept(self, *kinds: str) -> Token | None:

@@ -17,6 +17,7 @@ from sextant.metrics.promql.syntax.errors import (
 )
 from sextant.metrics.promql.values.frames import Frame
 from sextant.metrics.promql.values.histogram_stats import without_buckets
+from sextant.metrics.promql.values.label_cache import stop_caching
 from sextant.metrics.promql.values.samples import Block, Samples, read
 from sextant.metrics.promql.values.sparse import SparseFrame
 from sextant.prometheus.model.labels import Matcher
@@ -128,6 +129,7 @@ class Reader:
         groups = self.source.select(matchers, first, last)
         if isinstance(groups, PartialResult):
             self.warnings.update(groups.warnings)
+            stop_caching()  # nothing else holds labels from remote read, and the cache does not weigh them
         elif isinstance(groups, ColumnarResult) and (
             matrix := (needs_only_last and groups.latest()) or groups.matrix()
         ):

@@ -1,19 +1,13 @@
 """Assembles fragments of native histogram series, in any order and of any bucket schemas, into ragged groups."""
 
 from collections.abc import Iterator
-from typing import Final, TypeAlias
+from typing import TypeAlias
 
 import numpy as np
 
 from sextant.metrics.model.arrays import run_lengths, run_starts
-from sextant.metrics.model.histogram_cells import HistogramCells, HistogramRows, Part
-from sextant.metrics.model.histogram_table import (
-    FIRST_BUCKET,
-    SUM,
-    BucketSchema,
-    concatenated,
-    united_buckets,
-)
+from sextant.metrics.model.histogram_cells import HistogramCells, HistogramRows, Part, have_similar_buckets
+from sextant.metrics.model.histogram_table import SUM, BucketSchema, concatenated
 from sextant.metrics.model.samples import STALE, is_stale
 from sextant.metrics.tsdb.core.ragged import Numbers, Ragged
 from sextant.metrics.tsdb.core.series_set import HistogramFragment, Times
@@ -21,9 +15,6 @@ from sextant.prometheus.model.histogram import CounterResetHint
 
 Fragments: TypeAlias = dict[int, list[HistogramFragment]]
 """The native histograms of series, by series ID."""
-
-_MAX_WIDENING: Final = 4
-"""Series share a table only while that has at most this many times the numbers of their own tables."""
 
 
 def histogram_groups(histograms: Fragments, floats: Ragged, skipped: set[int]) -> tuple[list[Ragged], list[int]]:
@@ -40,8 +31,7 @@ def histogram_groups(histograms: Fragments, floats: Ragged, skipped: set[int]) -
 def _with_similar_buckets(series_ids: list[int], histograms: Fragments) -> Iterator[list[int]]:
     """Divide series into parts whose common table would not consist mostly of empty buckets."""
     tables = [fragment.table for series_id in series_ids for fragment in histograms[series_id]]
-    united_size = sum(map(len, tables)) * (FIRST_BUCKET + sum(map(len, united_buckets(tables))))
-    if len(series_ids) == 1 or united_size <= _MAX_WIDENING * sum(table.size for table in tables):
+    if len(series_ids) == 1 or have_similar_buckets(tables):
         yield series_ids
     else:
         yield from _with_similar_buckets(series_ids[: len(series_ids) // 2], histograms)
