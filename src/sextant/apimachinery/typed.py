@@ -228,17 +228,19 @@ def _compare_maps(old: JSONObject, new: JSONObject, schema: Schema | None, depth
         if before is after or (before == after and type(before) is type(after)):
             continue
         child = child_of(schema, key)
-        parts.append((f"f:{key}", _compare(before, _there(after, key, child), child, depth + 1)))
+        parts.append((f"f:{key}", _compare(before, _there(after, key, child, schema), child, depth + 1)))
     for key, after in new.items():
         if key not in old:
             child = child_of(schema, key)
-            parts.append((_field_element(key), _compare(_there(_MISSING, key, child), after, child, depth + 1)))
+            parts.append((_field_element(key), _compare(_there(_MISSING, key, child, schema), after, child, depth + 1)))
     return _gather(parts)
 
 
-def _there(value: Any, key: str, schema: Schema | None) -> Any:
+def _there(value: Any, key: str, schema: Schema | None, parent: Schema | None) -> Any:
     if value is not _MISSING or schema is None:
         return value
+    if key == "template" and parent is not None and parent.type_name == "ReplicationControllerSpec":
+        return value  # a pointer, unlike other pod templates
     if key == "containers" and schema.items is not None and schema.items.type_name:
         return []  # Go writes it even in an empty PodSpec
     return {} if key in _ALWAYS_THERE and schema.type_name else value

@@ -82,6 +82,24 @@ async def test_a_create_owns_its_containers_but_not_their_list(api):
     assert list(entry["fieldsV1"]["f:template"]["f:spec"]["f:containers"]) == ['k:{"name":"c"}']
 
 
+async def owned_after_create(api, plural, **fields):
+    body = orjson.dumps({"metadata": {"name": "a"}, **fields})
+    reply = await api.transport.request("POST", f"/api/v1/namespaces/default/{plural}", body=body)
+    (entry,) = orjson.loads(reply.body)["metadata"]["managedFields"]
+    return entry["fieldsV1"]
+
+
+async def test_a_create_owns_all_of_an_optional_template(api):
+    template = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}}
+    owned = await owned_after_create(api, "replicationcontrollers", spec={"template": template})
+    assert "." in owned["f:spec"]["f:template"]["f:spec"]["f:containers"]
+
+
+async def test_a_create_with_string_data_owns_the_data(api):
+    owned = await owned_after_create(api, "secrets", stringData={"k": "v"})
+    assert owned == {"f:data": {".": {}, "f:k": {}}, "f:type": {}}
+
+
 def test_decoding_refuses_deep_nesting_in_a_recursive_schema():
     schema, document = compile_schema({"$ref": "node"}, lambda _: {"properties": {"not": {"$ref": "node"}}}), {}
     for _ in range(2000):

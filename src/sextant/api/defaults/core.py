@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 from typing import TYPE_CHECKING
 
 from sextant.api.defaults.pod import fill_volume_source
@@ -57,7 +58,16 @@ def _fill_namespace(obj: JSONObject) -> None:
     obj.setdefault("status", {}).setdefault("phase", "Active")
 
 
+def merge_string_data(obj: JSONObject) -> None:
+    """Merge ``stringData`` into ``data``, overriding equal keys. ``stringData`` is never stored."""
+    plain = obj.pop("stringData", None)
+    if plain:
+        encoded = {key: base64.b64encode(value.encode()).decode() for key, value in plain.items()}
+        obj["data"] = {**(obj.get("data") or {}), **encoded}
+
+
 def _fill_secret(obj: JSONObject) -> None:
+    merge_string_data(obj)  # before field management and admission, which see only `data`
     if not obj.get("type"):
         obj["type"] = "Opaque"
 

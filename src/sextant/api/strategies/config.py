@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import orjson
 
+from sextant.api.defaults.core import merge_string_data
 from sextant.api.hostports import POLICY_NAME, POLICY_NAMESPACE, PortPolicy
 from sextant.api.strategies.generic import METADATA, Strategy, unchanged
 from sextant.api.strategies.trust import key_pair_problem
@@ -90,11 +91,11 @@ class SecretStrategy(Strategy):
     selectable_paths = ("type",)
 
     def prepare_create(self, obj: JSONObject) -> None:
-        _merge_string_data(obj)
+        merge_string_data(obj)
 
     def prepare_update(self, new: JSONObject, old: JSONObject) -> None:
         super().prepare_update(new, old)
-        _merge_string_data(new)
+        merge_string_data(new)
         if not new.get("type") or (new["type"] == "Opaque" and not old.get("type")):
             new["type"] = old.get("type") or "Opaque"
 
@@ -116,14 +117,6 @@ class SecretStrategy(Strategy):
             base64.b64decode((obj.get("data") or {}).get(name) or "") for name in ("tls.crt", "tls.key")
         )
         return [problem] if (problem := key_pair_problem(certificate, key)) else []
-
-
-def _merge_string_data(obj: JSONObject) -> None:
-    """Merge ``stringData`` into ``data``, overriding equal keys. ``stringData`` is never stored."""
-    plain = obj.pop("stringData", None)
-    if plain:
-        encoded = {key: base64.b64encode(value.encode()).decode() for key, value in plain.items()}
-        obj["data"] = {**(obj.get("data") or {}), **encoded}
 
 
 def _check_secret_type(obj: JSONObject, data: dict[str, str]) -> list[FieldError]:

@@ -1,7 +1,10 @@
 """What remote write and recording rules store, as the query API shows it."""
 
+import shutil
+
 import pytest
 
+from sextant.foundation.lifecycle import StandaloneHost
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.promql import Limits
 from sextant.metrics.remote.compression import pack
@@ -9,6 +12,7 @@ from sextant.metrics.rules.groups import RuleOutputs
 from sextant.metrics.rules.loader import Defaults, parse_groups
 from sextant.metrics.rules.manager import querying
 from sextant.metrics.rules.unittest import ignore
+from sextant.metrics.tsdb import Options, Storage
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import labels_of
 from sextant.prometheus.prompb import V1
@@ -48,7 +52,7 @@ async def test_buckets_end_at_the_zero_threshold(client, zero_bucket):
     assert buckets == [[1, "-1", "-0.75", "3"], *zero_bucket, [0, "0.75", "1", "2"]]
 
 
-async def test_a_recording_rule_follows_its_series_as_they_come_and_go_across_a_flush(client):
+async def test_a_recording_rule_follows_its_series_as_they_come_and_go_across_a_flush_and_a_crash(client, tmp_path):
     rules = "groups: [{name: g, rules: [{record: r, expr: m > 0, labels: {team: a, zone: ''}}]}]"
     (group,), storage = parse_groups("", rules, Defaults()), client.server.storage
     values = {"a": [1, 2, 0, 0, 5, 0], "b": [0, 0, 3, 4, 6, 0]}
@@ -62,3 +66,9 @@ async def test_a_recording_rule_follows_its_series_as_they_come_and_go_across_a_
         found = (await client.data("query", query='sort(r{team="a",zone=""})', time=time))["result"]
         expected = [(pod, str(own[step])) for pod, own in values.items() if own[step]]
         assert [(series["metric"]["pod"], series["value"][1]) for series in found] == expected
+        replayed = Storage(shutil.copytree(tmp_path / "data", tmp_path / f"crash{step}"), Options())
+        async with StandaloneHost("replay") as host:
+            await replayed.start(host)
+            vector = querying(client.server.engine(), replayed, Limits())("sort(r)", time)
+            await replayed.stop()
+        assert [(dict(labels)["pod"], f"{value:g}") for labels, value in vector] == expected

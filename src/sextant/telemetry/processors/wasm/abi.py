@@ -73,7 +73,7 @@ class OtelGuest(Guest):
     def log(self, level: int, address: int, size: int) -> None:
         self._lines += 1
         if self._lines <= LOG_LINES:
-            self._logger.log(_LEVELS.get(level, logging.DEBUG), "%r", self.memory.text(address, size))
+            self._logger.log(_LEVELS.get(level, logging.DEBUG), "%s", repr(self.memory.text(address, size)))
 
 
 HOST: HostFunctions = {
