@@ -1,21 +1,26 @@
 """The factory of the mesh's control plane."""
 
 import runpy
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_client_config, load_file
+from sextant.foundation.component import Component
 from sextant.foundation.config import ConfigError
 from sextant.foundation.registry import Deps, Factory, Registry
-from sextant.mesh.model.patches import Patch
 from sextant.mesh.server.config import MeshConfig
-from sextant.mesh.server.pilot import Pilot
+from sextant.mesh.server.standby import Standby, can_stand_by
+
+if TYPE_CHECKING:
+    from sextant.mesh.model.patches import Patch
 
 PATCH_KIND: Final = "xds_patch"
 
 
-def load_patch(name: str) -> Patch:
+def load_patch(name: str) -> "Patch":
     """Load a Python patch for Envoy configuration, by entry point name or from ``FILE.py:CLASS``."""
+    from sextant.mesh.model.patches import Patch  # noqa: PLC0415 - a stand-by must not load it
+
     file, _, attribute = name.rpartition(":")
     if file:
         patch = runpy.run_path(file).get(attribute, object)()
@@ -29,13 +34,18 @@ def load_patch(name: str) -> Patch:
     return patch
 
 
-def create(config: MeshConfig, _deps: Deps) -> Pilot:
+def create(config: MeshConfig, _deps: Deps) -> Component:
     """Create the mesh control plane, which serves xDS, certificates, sidecar injection and validation."""
     patches = [load_patch(name) for name in config.patch]
-    if config.config_dir and not config.kubeconfig:
-        return Pilot(config, None, patches)
-    access = load_file(config.kubeconfig).client_config() if config.kubeconfig else load_client_config()
-    return Pilot(config, connect(access, user_agent="sextant-mesh", multiplexes=True), patches)
+    client = None
+    if config.kubeconfig or not config.config_dir:
+        access = load_file(config.kubeconfig).client_config() if config.kubeconfig else load_client_config()
+        client = connect(access, user_agent="sextant-mesh", multiplexes=True)
+        if can_stand_by(config):
+            return Standby(config, client)
+    from sextant.mesh.server.pilot import Pilot  # noqa: PLC0415 - a stand-by must not load it
+
+    return Pilot(config, client, patches)
 
 
-FACTORY: Final[Factory[MeshConfig, Pilot]] = Factory("system", "mesh", MeshConfig, create)
+FACTORY: Final[Factory[MeshConfig, Component]] = Factory("system", "mesh", MeshConfig, create)

@@ -6,6 +6,7 @@ from typing import Final
 
 from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.foundation.jsonio import JSONMapping
+from sextant.mesh.gatewayapi.classes import CONTROLLER, DEFAULT_CLASS
 from sextant.mesh.gatewayapi.references import Problem, authorities, certificate
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.credentials import ca_bundle
@@ -16,8 +17,6 @@ from sextant.mesh.model.service_registry import services_named
 from sextant.mesh.model.services import Service
 from sextant.mesh.model.workloads import GATEWAY_NAME, Workload
 
-CONTROLLER: Final = "istio.io/gateway-controller"
-DEFAULT_CLASS: Final = "istio"
 _TLS_MODE: Final = "gateway.istio.io/tls-terminate-mode"
 _TLS_MODES: Final = ("SIMPLE", "MUTUAL", "OPTIONAL_MUTUAL", "ISTIO_MUTUAL")
 _KINDS: Final = {

@@ -5,7 +5,8 @@ from typing import Final
 
 from sextant.foundation.jsonio import JSONObject
 from sextant.mesh.gatewayapi.attachment import attachments, listener_routes
-from sextant.mesh.gatewayapi.listeners import CONTROLLER, Listener, gateway_above, listeners_of, refusal, services_of
+from sextant.mesh.gatewayapi.classes import CONTROLLER, class_status, condition
+from sextant.mesh.gatewayapi.listeners import Listener, gateway_above, listeners_of, refusal, services_of
 from sextant.mesh.gatewayapi.references import (
     Problem,
     backend,
@@ -21,34 +22,7 @@ from sextant.mesh.model.kinds import GATEWAY_API, KUBERNETES_GATEWAY, ROUTE_KIND
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.services import Service
 
-_FEATURES: Final = """
-    BackendTLSPolicy BackendTLSPolicySANValidation GRPCRoute GRPCRouteNamedRouteRule Gateway GatewayAddressEmpty
-    GatewayBackendClientCertificate GatewayFrontendClientCertificateValidation
-    GatewayFrontendClientCertificateValidationInsecureFallback GatewayHTTPListenerIsolation
-    GatewayHTTPSListenerDetectMisdirectedRequests GatewayInfrastructurePropagation GatewayPort8080
-    GatewayStaticAddresses HTTPRoute
-    HTTPRoute303RedirectStatusCode HTTPRoute307RedirectStatusCode HTTPRoute308RedirectStatusCode
-    HTTPRouteBackendProtocolH2C
-    HTTPRouteBackendProtocolWebSocket HTTPRouteBackendRequestHeaderModification HTTPRouteBackendTimeout HTTPRouteCORS
-    HTTPRouteDestinationPortMatching HTTPRouteHostRewrite HTTPRouteMethodMatching HTTPRouteNamedRouteRule
-    HTTPRouteParentRefPort HTTPRoutePathRedirect HTTPRoutePathRewrite HTTPRoutePortRedirect HTTPRouteQueryParamMatching
-    HTTPRouteRequestMirror HTTPRouteRequestMultipleMirrors HTTPRouteRequestPercentageMirror HTTPRouteRequestTimeout
-    HTTPRouteResponseHeaderModification HTTPRouteSchemeRedirect ListenerSet ReferenceGrant TCPRoute TLSRoute
-    TLSRouteModeMixed TLSRouteModeTerminate UDPRoute
-"""
 _INVALID_LISTENERS: Final = Problem("ListenersNotValid", "see the conditions of the listeners")
-
-
-def condition(config: Config, name: str, problem: Problem | None = None) -> JSONObject:
-    reason, message = problem or (name, "")
-    status = str(problem is None)
-    return {
-        "type": name,
-        "status": status,
-        "reason": reason,
-        "message": message[:4096],
-        "observedGeneration": config.generation,
-    }
 
 
 @derived
@@ -62,11 +36,7 @@ def status_of(world: World, config: Config, fault: str) -> JSONObject | None:
     if config.kind == "BackendTLSPolicy":
         return {"ancestors": _ancestors(world, config)}
     if config.kind == "GatewayClass" and config.spec["controllerName"] == CONTROLLER:
-        problem = (
-            Problem("InvalidParameters", "parametersRef is not supported") if "parametersRef" in config.spec else None
-        )
-        features = [{"name": name} for name in _FEATURES.split()]
-        return {"conditions": [condition(config, "Accepted", problem)], "supportedFeatures": features}
+        return class_status(config)
     if config.kind in (KUBERNETES_GATEWAY, "ListenerSet") and (gateway := gateway_above(world, config)):
         if fault:
             return {

@@ -5,9 +5,11 @@ from hashlib import sha256
 from typing import Final
 
 from sextant.foundation.jsonio import JSONMapping, JSONObject
-from sextant.mesh.gatewayapi.listeners import CONTROLLER, deployment_name, listeners_of
+from sextant.mesh.gatewayapi.classes import CONTROLLER
+from sextant.mesh.gatewayapi.listeners import deployment_name, listeners_of
 from sextant.mesh.inject.agent import STATUS_PORT
-from sextant.mesh.inject.pods import INJECT, InjectionConfig, inject
+from sextant.mesh.inject.opt_in import INJECT
+from sextant.mesh.inject.pods import InjectionConfig, inject
 from sextant.mesh.model.config import PROXY_CONTAINER, Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.kinds import GATEWAY_API

@@ -19,6 +19,7 @@ from sextant.mesh.inject.agent import METRICS_PORT, PROBE_PORT, READY_PATH, STAT
 from sextant.mesh.inject.bootstrap import TOKEN_DIRECTORY, TRUST_BUNDLE, TRUST_DIRECTORY, pod_bootstrap
 from sextant.mesh.inject.capture import PROXY_USER, InjectionError, flag, ruleset
 from sextant.mesh.inject.dns import DNS_CAPTURE, add_search_domain, dns_ruleset
+from sextant.mesh.inject.opt_in import NAMESPACE_LABEL, REVISION, is_wanted
 from sextant.mesh.inject.prometheus import merge_metrics
 from sextant.mesh.model.config import PROXY_CONTAINER
 from sextant.mesh.model.endpoints import TLS_MODE
@@ -29,9 +30,6 @@ from sextant.mesh.model.policies import hierarchy
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.workloads import PROXY_CONFIG, ROUTER, SIDECAR, TEMPLATES, Workload
 
-INJECT: Final = "sidecar.istio.io/inject"
-NAMESPACE_LABEL: Final = "istio-injection"
-REVISION: Final = "istio.io/rev"
 DEFAULT_IMAGE: Final = f"sextant.local/proxy:{__version__}"
 HTTP_PROXY_PORT: Final = 15002
 _STATUS: Final = "sidecar.istio.io/status"
@@ -94,15 +92,6 @@ def idle_annotations(pod: JSONMapping) -> list[str]:
     """Return a warning for each of the pod's Istio injection annotations that is not supported here."""
     keys = filter(_IDLE_ANNOTATIONS.fullmatch, pod["metadata"]["annotations"])
     return [f"annotation {key} is not supported and has no effect" for key in keys]
-
-
-def is_wanted(labels: Mapping[str, str], annotations: Mapping[str, str], of_namespace: Mapping[str, str]) -> bool:
-    if (
-        labels.get(INJECT, annotations.get(INJECT)) == "false"
-        or of_namespace.get(NAMESPACE_LABEL, "enabled") != "enabled"
-    ):
-        return False
-    return NAMESPACE_LABEL in of_namespace or of_namespace.get(REVISION) == "default" or labels.get(INJECT) == "true"
 
 
 def injection_inputs(world: World) -> World:

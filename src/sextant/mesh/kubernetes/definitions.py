@@ -15,7 +15,7 @@ from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
 from sextant.client.rest import RestClient, Selection
 from sextant.foundation.clock import timeout
 from sextant.foundation.jsonio import JSONMapping, JSONObject
-from sextant.mesh.gatewayapi.listeners import CONTROLLER, DEFAULT_CLASS
+from sextant.mesh.gatewayapi.classes import CONTROLLER, DEFAULT_CLASS
 from sextant.mesh.model.kinds import CUSTOM_KINDS, definitions
 from sextant.wire.http.messages import TransportError
 
@@ -38,7 +38,7 @@ async def define(client: RestClient, *, installs: bool = True) -> dict[str, Reso
     versions: defaultdict[str, list[str]] = defaultdict(list)
     for resource in mapper:
         versions[resource.type.group_resource].append(resource.type.version)
-    if installs:
+    if installs and any(resource.group_resource not in versions for resource in CUSTOM_KINDS.values()):
         versions |= await _install(client, [crd for crd in definitions().values() if meta.name(crd) not in versions])
     served = {
         kind: wanted if wanted.version in offered else replace(wanted, version=offered[0])
@@ -63,7 +63,7 @@ async def follow_definitions(client: RestClient, changed: Callable[[], Awaitable
             is_changed.set()
 
     informer = SharedInformer(
-        client, CUSTOMRESOURCEDEFINITIONS, selection=Selection(metadata_only=True), transform=_bare
+        client, CUSTOMRESOURCEDEFINITIONS, selection=Selection(metadata_only=True), transform=bare
     )
     informer.add_handler(EventHandler(note, note, lambda deleted: note(last_state(deleted))))
     async with asyncio.TaskGroup() as tasks:
@@ -75,8 +75,10 @@ async def follow_definitions(client: RestClient, changed: Callable[[], Awaitable
             await changed()
 
 
-def _bare(crd: JSONObject) -> JSONObject:
-    return {"metadata": {key: crd["metadata"].get(key) for key in ("name", "uid", "resourceVersion")}}
+def bare(document: JSONObject) -> JSONObject:
+    """Strip an object to what an informer needs to track it."""
+    keys = document["metadata"].keys() & {"name", "namespace", "uid", "resourceVersion"}
+    return {"metadata": {key: document["metadata"][key] for key in keys}}
 
 
 async def _install(client: RestClient, missing: Iterable[JSONObject]) -> dict[str, list[str]]:

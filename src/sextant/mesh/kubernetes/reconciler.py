@@ -21,7 +21,8 @@ from sextant.foundation.errors import SextantError
 from sextant.mesh.gatewayapi.listeners import is_ours, manual_hosts, refusal
 from sextant.mesh.inject.bootstrap import TRUST_BUNDLE, trust_bundle
 from sextant.mesh.inject.gateways import MANAGED, managed_gateway
-from sextant.mesh.inject.pods import InjectionConfig, is_wanted
+from sextant.mesh.inject.opt_in import is_wanted
+from sextant.mesh.inject.pods import InjectionConfig
 from sextant.mesh.kubernetes.ingress_reporter import IngressReporter
 from sextant.mesh.kubernetes.objects import API_ERRORS, FIELD_MANAGER
 from sextant.mesh.kubernetes.status import wanted_status

@@ -5,9 +5,9 @@ from typing import Final
 
 from sextant.apimachinery.meta import parse_rfc3339
 from sextant.foundation.jsonio import JSONMapping, JSONObject
-from sextant.mesh.gatewayapi.listeners import CONTROLLER
+from sextant.mesh.gatewayapi.classes import CONTROLLER, condition
 from sextant.mesh.gatewayapi.references import Problem
-from sextant.mesh.gatewayapi.status import condition, status_of
+from sextant.mesh.gatewayapi.status import status_of
 from sextant.mesh.kubernetes.ingress_notices import status_with_errors
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.kinds import GATEWAY_KINDS

@@ -6,21 +6,9 @@ from typing import Final
 
 import orjson
 
-from sextant.client.lookup import find
-from sextant.client.resources import ResourceType
-from sextant.client.rest import RestClient
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONMapping, JSONObject
-from sextant.mesh.inject.pods import (
-    INJECT,
-    NAMESPACE_LABEL,
-    REVISION,
-    InjectionConfig,
-    idle_annotations,
-    inject,
-    injection_inputs,
-)
-from sextant.mesh.kubernetes.objects import FIELD_MANAGER, manifest
+from sextant.mesh.inject.pods import InjectionConfig, idle_annotations, inject, injection_inputs
 from sextant.mesh.model.kinds import ISTIO_KINDS
 from sextant.mesh.model.push_context import World
 from sextant.mesh.sources.files import configs_of
@@ -34,10 +22,6 @@ MAX_REVIEW_BYTES: Final = 6 << 20
 
 As in istiod, it is twice the API server's limit, since a review holds the new and the old object.
 """
-_MUTATING, _VALIDATING = (
-    ResourceType("admissionregistration.k8s.io", "v1", f"{kind.lower()}s", kind, namespaced=False)
-    for kind in ("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration")
-)
 
 
 async def review(world: World, installation: InjectionConfig, request: Request) -> Response:
@@ -93,59 +77,3 @@ def _validation(asked: JSONMapping) -> JSONObject:
         return _denial(f"configuration is invalid: {'; '.join(found[:20])}")
     idle = [warning for config in configs if config.kind in ISTIO_KINDS for warning in warnings(config)]
     return {"allowed": True, "warnings": idle[:20]} if idle else {"allowed": True}
-
-
-async def register(client: RestClient, namespace: str, url: str, roots: str) -> None:
-    """Register the injection and validation webhooks at ``url``, under Istio's names.
-
-    ``roots`` is their CA bundle in PEM. Without a URL, only the CA bundle of existing webhooks is patched.
-    """
-    bundle = base64.b64encode(roots.encode()).decode()
-    for resource, name, path, hooks in (
-        (_MUTATING, "istio-sidecar-injector", "inject", _injectors()),
-        (_VALIDATING, f"istio-validator-{namespace}", "validate", [_validator()]),
-    ):
-        if url:
-            common = {
-                "admissionReviewVersions": ["v1"],
-                "sideEffects": "None",
-                "clientConfig": {"url": f"{url}/{path}", "caBundle": bundle},
-            }
-            document = manifest(resource, {"metadata": {"name": name}, "webhooks": [hook | common for hook in hooks]})
-            await client.apply(resource, document, field_manager=FIELD_MANAGER, force=True)
-        elif found := await find(client, resource, name):
-            for hook in found.get("webhooks", ()):
-                if "service" in hook["clientConfig"] or not hook["clientConfig"].get("caBundle"):
-                    hook["clientConfig"]["caBundle"] = bundle
-            await client.update(resource, found)
-
-
-def _injectors() -> list[JSONObject]:
-    """Return the injection webhooks. They select only pods that opt in, so no other pod depends on the mesh."""
-    unlabelled = {"key": NAMESPACE_LABEL, "operator": "DoesNotExist"}
-    willing = {"matchExpressions": [{"key": INJECT, "operator": "NotIn", "values": ["false"]}]}
-    selectors = {
-        "namespace": ({"matchLabels": {NAMESPACE_LABEL: "enabled"}}, willing),
-        "rev.namespace": ({"matchLabels": {REVISION: "default"}, "matchExpressions": [unlabelled]}, willing),
-        "object": (
-            {"matchExpressions": [unlabelled, unlabelled | {"key": REVISION}]},
-            {"matchLabels": {INJECT: "true"}},
-        ),
-    }
-    rules = [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}]
-    return [
-        {
-            "name": f"{name}.sidecar-injector.istio.io",
-            "namespaceSelector": namespaces,
-            "objectSelector": pods,
-            "rules": rules,
-            "failurePolicy": "Fail",
-        }
-        for name, (namespaces, pods) in selectors.items()
-    ]
-
-
-def _validator() -> JSONObject:
-    groups = sorted({istio_kind.group for istio_kind in ISTIO_KINDS.values()})
-    rules = [{"apiGroups": groups, "apiVersions": ["*"], "operations": ["CREATE", "UPDATE"], "resources": ["*"]}]
-    return {"name": "validation.istio.io", "rules": rules, "failurePolicy": "Ignore"}

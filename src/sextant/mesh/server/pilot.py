@@ -7,15 +7,14 @@ delay the cluster's start, and ``/ready`` reports when it is serving.
 import asyncio
 import logging
 import tempfile
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 from urllib.parse import urlsplit
 
-from sextant.apimachinery.status import StatusError
 from sextant.client.events import EventRecorder
 from sextant.client.leaderelection import Candidacy
 from sextant.client.rest import RestClient
@@ -24,16 +23,16 @@ from sextant.foundation.component import Component, Host
 from sextant.foundation.config import ConfigError
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import write_atomic
-from sextant.foundation.tasks import guard
+from sextant.foundation.tasks import first_of, guard
 from sextant.mesh.ca.authority import ROOT_SECONDS, Authority
 from sextant.mesh.ca.identity import Authenticator
 from sextant.mesh.ca.issuer import CREATE_CERTIFICATE, Issuer
-from sextant.mesh.ca.storage import load_authority, store_renewed
 from sextant.mesh.inject.image import REPOSITORY, ImageRegistry, proxy_tag
 from sextant.mesh.inject.pods import DEFAULT_IMAGE, InjectionConfig
 from sextant.mesh.kubernetes import webhooks
 from sextant.mesh.kubernetes.definitions import define, follow_definitions
 from sextant.mesh.kubernetes.reconciler import Reconciler
+from sextant.mesh.kubernetes.registration import register
 from sextant.mesh.model.kinds import CORE_KINDS
 from sextant.mesh.model.patches import Patch
 from sextant.mesh.model.push_context import World
@@ -44,20 +43,29 @@ from sextant.mesh.server.config import MeshConfig
 from sextant.mesh.server.control import PushController
 from sextant.mesh.server.load_reports import STREAM_LOAD_STATS, Traffic
 from sextant.mesh.server.monitoring import Monitoring
+from sextant.mesh.server.startup import (
+    RELOAD_SECONDS,
+    Handover,
+    closing,
+    configured_listeners,
+    current_authority,
+    listener_at,
+    persistently,
+    webhook_url,
+)
 from sextant.mesh.sources.cluster import ClusterSource, follow_settings
 from sextant.mesh.sources.files import DirectorySource
 from sextant.mesh.sources.jwks import JwksResolver
 from sextant.mesh.sources.wasm import WasmFetcher
 from sextant.mesh.xds.discovery_server import server_limits
 from sextant.wire.grpc.server import GrpcServer
-from sextant.wire.http.accept import TCPListener
 from sextant.wire.http.messages import Reply, Request, TransportError
 from sextant.wire.http.server import HttpServer
 from sextant.wire.limits import raise_open_files
 from sextant.wire.tls import ServerTLS
 
-RELOAD_SECONDS: Final = 10.0
-T = TypeVar("T")
+HOLD_SECONDS: Final = 5.0
+"""How long the stand-by's connections wait for the objects to be read: half of a webhook's timeout."""
 
 logger = logging.getLogger("sextant.mesh")
 
@@ -70,32 +78,41 @@ class Pilot:
 
     control: PushController
 
-    def __init__(self, config: MeshConfig, client: RestClient | None, patches: Sequence[Patch] = ()) -> None:
+    def __init__(
+        self,
+        config: MeshConfig,
+        client: RestClient | None,
+        patches: Sequence[Patch] = (),
+        handover: Handover | None = None,
+    ) -> None:
+        self._handover = handover
+        self._synced = asyncio.Event()
         self._config = config
         self._client = client
         self._patches = patches
         self._world = World(MeshSettings(root_namespace=config.namespace), config.domain)
         self._settings_text = b""
         self._stack = AsyncExitStack()
-        image, address, url = DEFAULT_IMAGE, f"istiod.{config.namespace}.svc:15012", ""
+        image, address = DEFAULT_IMAGE, f"istiod.{config.namespace}.svc:15012"
         if config.bridge_address:
-            image = f"{LOOPBACK}:{_listener(config.monitoring_address).port}/{REPOSITORY}:{proxy_tag()}"
-            address = f"{config.bridge_address}:{_listener(config.secure_grpc_address).port}"
-            url = f"https://{LOOPBACK}:{_listener(config.https_address).port}"
+            image = f"{LOOPBACK}:{listener_at(config.monitoring_address).port}/{REPOSITORY}:{proxy_tag()}"
+            address = f"{config.bridge_address}:{listener_at(config.secure_grpc_address).port}"
         self._installation = InjectionConfig(config.proxy_image or image, config.discovery_address or address)
-        self._webhook_url = config.webhook_url.rstrip("/") or url
+        self._webhook_url = webhook_url(config)
 
     async def start(self, host: Host) -> None:
         self._host = host
         if self._client is not None:
-            host.spawn(_closing(self._client), name="client")
+            host.spawn(closing(self._client), name="client")
         raise_open_files()
         self._read_settings()
         if self._config.config_dir and not self._config.config_dir.is_dir():
             raise ConfigError(f"{self._config.config_dir} is not a directory")
-        authority = await self._persistently(
-            partial(self._load, Authority.create(self._world.settings.trust_domain, host.clock.now()))
-        )
+        if self._handover:
+            authority = self._handover.authority
+        else:
+            fresh = Authority.create(self._world.settings.trust_domain, host.clock.now())
+            authority = await persistently(host.clock, partial(self._load, fresh))
         issuer = Issuer(self._world, authority, Authenticator(self._client), self._config.certificate_seconds)
         self.control = PushController(self._world, issuer, self._patches)
         self.control.observers.append(JwksResolver(self._world, self.control.changed, host, self._client).review)
@@ -105,10 +122,12 @@ class Pilot:
             host.spawn(self._read_objects(), name="objects")
         else:
             await self._read_objects()
+        if self._handover:
+            await first_of(self._synced.wait(), host.clock.sleep(HOLD_SECONDS))
         for component in (self.control, *self._servers(self._write_certificate())):
             self._stack.push_async_callback(component.stop)
             await component.start(host)
-        await self._persistently(self._register)
+        await persistently(self._host.clock, self._register)
         host.spawn(self._reload(), name="reload")
 
     async def stop(self) -> None:
@@ -120,9 +139,9 @@ class Pilot:
         services.unary(CREATE_CERTIFICATE, self.control.issuer.create_certificate, message_bytes=1 << 16)
         services.unary(CHECK, BasicAuthService(self._world).check, message_bytes=1 << 18)
         services.stream_stream(STREAM_LOAD_STATS, traffic.stream)
-        grpc = [*_listeners(config.grpc_address), *_listeners(config.secure_grpc_address, tls=tls)]
-        if config.bridge_address:
-            grpc.append(TCPListener(config.bridge_address, grpc[-1].port, tls, free_bind=True))
+        listeners = self._handover.listeners if self._handover else configured_listeners(config)
+        grpc = [*listeners.grpc, *(replace(listener, tls=tls) for listener in listeners.secure_grpc)]
+        https = [replace(listener, tls=replace(tls, client_ca_file=None)) for listener in listeners.https]
         registry = ImageRegistry(self._stack.enter_context(tempfile.TemporaryFile()))  # noqa: SIM115 - closed by the stack
         monitoring = Monitoring(self.control, traffic, self._installation, registry)
         review = partial(webhooks.review, self._world, self._installation)
@@ -134,8 +153,8 @@ class Pilot:
 
         return [
             GrpcServer(services, grpc, server_limits()),
-            HttpServer(review, _listeners(config.https_address, tls=replace(tls, client_ca_file=None))),
-            HttpServer(plain, _listeners(config.monitoring_address, config.http_address)),
+            HttpServer(review, https),
+            HttpServer(plain, listeners.http),
         ]
 
     def _roots(self) -> str:
@@ -158,29 +177,11 @@ class Pilot:
         return ServerTLS(*map(str, files), issues_tickets=False)
 
     async def _load(self, fresh: Authority) -> Authority:
-        authority = await load_authority(fresh, self._config.directory, self._client, self._config.namespace)
-        if renewed := authority.renewed(self._host.clock.now()):
-            await store_renewed(renewed, self._config.directory, self._client, self._config.namespace)
-            logger.warning("the mesh's root certificate neared its end and was extended, with the same key")
-            authority = renewed
-        authority.check_current(self._host.clock.now())
-        return authority
+        return await current_authority(fresh, self._config, self._client, self._host.clock)
 
     async def _register(self) -> None:
         if self._client is not None:
-            await webhooks.register(self._client, self._config.namespace, self._webhook_url, self._roots())
-
-    async def _persistently(self, work: Callable[[], Awaitable[T]]) -> T:
-        """Retry ``work`` while the API server is unavailable or overloaded. Rejections are raised."""
-        backoff = Backoff(initial=0.2, maximum=10)
-        while True:
-            try:
-                return await work()
-            except (StatusError, TransportError, TimeoutError) as error:
-                if isinstance(error, StatusError) and error.code in (400, 401, 403, 422):
-                    raise
-                logger.warning("waiting for the API server: %s", error)
-                await self._host.clock.sleep(backoff.next())
+            await register(self._client, self._config.namespace, self._webhook_url, self._roots())
 
     async def _read_objects(self) -> None:
         control, client, host = self.control, self._client, self._host
@@ -195,7 +196,7 @@ class Pilot:
             source = ClusterSource(client, self._world, control.changed)
 
             async def watch_kinds(*, installs: bool = False) -> None:
-                served = await self._persistently(partial(define, client, installs=installs))
+                served = await persistently(self._host.clock, partial(define, client, installs=installs))
                 await source.watch(host, CORE_KINDS | served)
 
             await watch_kinds(installs=not self._config.existing_crds_only)
@@ -211,13 +212,16 @@ class Pilot:
                 trusts_everywhere=not self._config.bridge_address,
             )
             control.observers.append(reconciler.changed)
-            if self._config.leader_elect:
+            if self._config.leader_elect and self._handover:
+                self._handover.run_as_leader(reconciler.run)
+            elif self._config.leader_elect:
                 candidacy = Candidacy(client, "sextant-mesh", reconciler.run, rejoins=True)
                 self._stack.push_async_callback(candidacy.stop)
                 await candidacy.start(host)
             else:
                 host.spawn(reconciler.run(), name="reconciler")
         control.is_synced = True
+        self._synced.set()
         logger.info("all objects are read; serving proxies")
 
     def _files_changed(self, kind: str) -> None:
@@ -249,25 +253,6 @@ class Pilot:
                     issuer.expire(self._host.clock.now())
                     self._write_certificate()
                     self.control.changed()
-                    await self._persistently(self._register)
+                    await persistently(self._host.clock, self._register)
             except (SextantError, TransportError, OSError) as error:
                 logger.warning("keeping the settings and the authority: %s", error)
-
-
-async def _closing(client: RestClient) -> None:
-    """Close a client when the tasks are cancelled. Closing it in ``stop`` would make its running watches log errors."""
-    try:
-        await asyncio.Event().wait()
-    finally:
-        await client.close()
-
-
-def _listener(address: str, tls: ServerTLS | None = None) -> TCPListener:
-    host, colon, port = address.rpartition(":")
-    if not (colon and port.isdecimal() and int(port) <= 65535):
-        raise ConfigError(f"address {address!r} is not HOST:PORT")
-    return TCPListener(host.strip("[]"), int(port), tls)
-
-
-def _listeners(*addresses: str, tls: ServerTLS | None = None) -> list[TCPListener]:
-    return [_listener(address, tls) for address in dict.fromkeys(addresses) if address]

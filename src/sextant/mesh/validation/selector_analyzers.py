@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from sextant.mesh.inject.pods import is_wanted
+from sextant.mesh.inject.opt_in import is_wanted
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.kinds import KUBERNETES_GATEWAY

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from sextant.mesh.inject.capture import PROXY_USER, InjectionError, ruleset
-from sextant.mesh.inject.pods import INJECT, NAMESPACE_LABEL, REVISION
+from sextant.mesh.inject.opt_in import INJECT, NAMESPACE_LABEL, REVISION
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.push_context import World
 from sextant.mesh.validation.messages import Finding

@@ -1,0 +1,72 @@
+"""Registers the mesh's admission webhooks with the API server."""
+
+import base64
+
+from sextant.client.lookup import find
+from sextant.client.resources import ResourceType
+from sextant.client.rest import RestClient
+from sextant.foundation.jsonio import JSONObject
+from sextant.mesh.inject.opt_in import INJECT, NAMESPACE_LABEL, REVISION
+from sextant.mesh.kubernetes.objects import FIELD_MANAGER, manifest
+from sextant.mesh.model.kinds import ISTIO_KINDS
+
+_MUTATING, _VALIDATING = (
+    ResourceType("admissionregistration.k8s.io", "v1", f"{kind.lower()}s", kind, namespaced=False)
+    for kind in ("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration")
+)
+
+
+async def register(client: RestClient, namespace: str, url: str, roots: str) -> None:
+    """Register the injection and validation webhooks at ``url``, under Istio's names.
+
+    ``roots`` is their CA bundle in PEM. Without a URL, only the CA bundle of existing webhooks is patched.
+    """
+    bundle = base64.b64encode(roots.encode()).decode()
+    for resource, name, path, hooks in (
+        (_MUTATING, "istio-sidecar-injector", "inject", _injectors()),
+        (_VALIDATING, f"istio-validator-{namespace}", "validate", [_validator()]),
+    ):
+        if url:
+            common = {
+                "admissionReviewVersions": ["v1"],
+                "sideEffects": "None",
+                "clientConfig": {"url": f"{url}/{path}", "caBundle": bundle},
+            }
+            document = manifest(resource, {"metadata": {"name": name}, "webhooks": [hook | common for hook in hooks]})
+            await client.apply(resource, document, field_manager=FIELD_MANAGER, force=True)
+        elif found := await find(client, resource, name):
+            for hook in found.get("webhooks", ()):
+                if "service" in hook["clientConfig"] or not hook["clientConfig"].get("caBundle"):
+                    hook["clientConfig"]["caBundle"] = bundle
+            await client.update(resource, found)
+
+
+def _injectors() -> list[JSONObject]:
+    """Return the injection webhooks. They select only pods that opt in, so no other pod depends on the mesh."""
+    unlabelled = {"key": NAMESPACE_LABEL, "operator": "DoesNotExist"}
+    willing = {"matchExpressions": [{"key": INJECT, "operator": "NotIn", "values": ["false"]}]}
+    selectors = {
+        "namespace": ({"matchLabels": {NAMESPACE_LABEL: "enabled"}}, willing),
+        "rev.namespace": ({"matchLabels": {REVISION: "default"}, "matchExpressions": [unlabelled]}, willing),
+        "object": (
+            {"matchExpressions": [unlabelled, unlabelled | {"key": REVISION}]},
+            {"matchLabels": {INJECT: "true"}},
+        ),
+    }
+    rules = [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}]
+    return [
+        {
+            "name": f"{name}.sidecar-injector.istio.io",
+            "namespaceSelector": namespaces,
+            "objectSelector": pods,
+            "rules": rules,
+            "failurePolicy": "Fail",
+        }
+        for name, (namespaces, pods) in selectors.items()
+    ]
+
+
+def _validator() -> JSONObject:
+    groups = sorted({istio_kind.group for istio_kind in ISTIO_KINDS.values()})
+    rules = [{"apiGroups": groups, "apiVersions": ["*"], "operations": ["CREATE", "UPDATE"], "resources": ["*"]}]
+    return {"name": "validation.istio.io", "rules": rules, "failurePolicy": "Ignore"}
