@@ -37,6 +37,8 @@ def hello(tmp_path_factory):
             kubectl = Kubectl(cluster, "default")
             kubectl.apply((CHECKOUT / "examples/01-hello/hello.yaml").read_text().replace("replicas: 3", "replicas: 1"))
             kubectl.ok("wait --for=condition=Available deployment/hello --timeout=120s", timeout=130)
+            cluster.sextant("status")
+            assert "loading the mesh" not in (cluster.data_dir / "logs/mesh.log").read_text()
             yield kubectl
         finally:
             cluster.stop()
