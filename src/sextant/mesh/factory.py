@@ -3,24 +3,26 @@
 import runpy
 from typing import TYPE_CHECKING, Final
 
+from sextant import mesh
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_client_config, load_file
 from sextant.foundation.component import Component
 from sextant.foundation.config import ConfigError
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.registry import Deps, Factory, Registry
 from sextant.mesh.server.config import MeshConfig
 from sextant.mesh.server.standby import Standby, can_stand_by
 
 if TYPE_CHECKING:
-    from sextant.mesh.model.patches import Patch
+    from sextant.mesh.server import pilot
+else:
+    pilot = DeferredModule("sextant.mesh.server.pilot")
 
 PATCH_KIND: Final = "xds_patch"
 
 
-def load_patch(name: str) -> "Patch":
+def load_patch(name: str) -> "mesh.Patch":
     """Load a Python patch for Envoy configuration, by entry point name or from ``FILE.py:CLASS``."""
-    from sextant.mesh.model.patches import Patch  # noqa: PLC0415 - a stand-by must not load it
-
     file, _, attribute = name.rpartition(":")
     if file:
         patch = runpy.run_path(file).get(attribute, object)()
@@ -29,7 +31,7 @@ def load_patch(name: str) -> "Patch":
         registry.load_entry_points()
         factory = registry.get(PATCH_KIND, name)
         patch = factory.create(factory.default_config(), {})
-    if not isinstance(patch, Patch):
+    if not isinstance(patch, mesh.Patch):
         raise ConfigError(f"{name} is not a subclass of sextant.mesh.Patch")
     return patch
 
@@ -43,9 +45,7 @@ def create(config: MeshConfig, _deps: Deps) -> Component:
         client = connect(access, user_agent="sextant-mesh", multiplexes=True)
         if can_stand_by(config):
             return Standby(config, client)
-    from sextant.mesh.server.pilot import Pilot  # noqa: PLC0415 - a stand-by must not load it
-
-    return Pilot(config, client, patches)
+    return pilot.Pilot(config, client, patches)
 
 
 FACTORY: Final[Factory[MeshConfig, Component]] = Factory("system", "mesh", MeshConfig, create)

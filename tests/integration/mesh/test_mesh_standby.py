@@ -15,6 +15,7 @@ import pytest_asyncio
 
 from sextant.client import resources as r
 from sextant.client.lookup import ensure, find
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.errors import flatten
 from sextant.foundation.lifecycle import running
 from sextant.mesh.kubernetes.definitions import define
@@ -76,7 +77,7 @@ async def test_an_object_loads_it_also_after_a_restart_and_a_failure_ends_it(
     cluster, config, caplog, monkeypatch, kind
 ):
     client, namespace = cluster.client(), "default" if KINDS[kind].namespaced else ""
-    monkeypatch.setitem(sys.modules, "sextant.mesh.server.pilot", None)
+    monkeypatch.setattr("sextant.mesh.server.standby.pilot", DeferredModule("uninstalled"))
     await define(client)
     await ensure(client, r.SERVICEACCOUNTS, {"metadata": {"name": "default", "namespace": "default"}})
     await ensure(client, KINDS[kind], {"metadata": {"name": "use", "namespace": namespace}, "spec": USES[kind]})

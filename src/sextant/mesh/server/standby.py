@@ -7,10 +7,12 @@ from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
+from typing import TYPE_CHECKING
 
 from sextant.client.leaderelection import Candidacy
 from sextant.client.rest import RestClient
 from sextant.foundation.component import Host
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.errors import SextantError
 from sextant.foundation.tasks import first_of
 from sextant.mesh.ca.authority import Authority
@@ -29,6 +31,11 @@ from sextant.mesh.server.startup import (
     webhook_url,
 )
 from sextant.wire.http.accept import TCPListener, bind_tcp
+
+if TYPE_CHECKING:
+    from sextant.mesh.server import pilot
+else:
+    pilot = DeferredModule("sextant.mesh.server.pilot")
 
 logger = logging.getLogger("sextant.mesh")
 
@@ -92,12 +99,10 @@ class Standby:
 
     async def _load_when_needed(self, listeners: Listeners) -> None:
         await self._wait_until_needed()
-        from sextant.mesh.server.pilot import Pilot  # noqa: PLC0415 - a stand-by must not load it
-
         handover = Handover(listeners, self._authority, self._reconcile.set_result)
-        pilot = Pilot(self._config, self._client, handover=handover)
-        self._stack.push_async_callback(pilot.stop)
-        await pilot.start(self._host)
+        loaded = pilot.Pilot(self._config, self._client, handover=handover)
+        self._stack.push_async_callback(loaded.stop)
+        await loaded.start(self._host)
 
     async def _wait_until_needed(self) -> None:
         config, loop = self._config, asyncio.get_running_loop()
