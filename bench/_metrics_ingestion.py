@@ -1,6 +1,7 @@
 """The cost of ingestion. All servers get the same samples, and our results must equal those of Prometheus."""
 
 import asyncio
+import re
 import shutil
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -122,6 +123,54 @@ def timestamps() -> Iterable[Result]:
     used = _checked([asyncio.run(_scrape(command, pages, targets, start)) for command in ALL_COMMANDS])
     series = pages[0].count(b"\n")
     yield result("timestamps", used, "CPU µs", f"a sample; {scrapes} scrapes of {targets} targets of {series:,} series")
+
+
+def _changing_page(series: int, scrape: int, replaced: int, absent: int) -> bytes:
+    """Render a scrape in which ``replaced`` and ``absent`` percent of the series, spread evenly, have changed."""
+    return "".join(
+        f'pod_metric_{n * 20 // series}{{namespace="team-{n % 7}",pod="web-{n}-{(scrape * replaced + n) // 100}"}} '
+        f"{scrape * n}\n"
+        for n in range(series)
+        if (scrape + n) * absent % 100 >= absent
+    ).encode()
+
+
+async def _scrape_changing(command: Sequence[str], pages: Sequence[bytes]) -> tuple[float, Figures]:
+    """Return the resident MiB, and the CPU milliseconds for each scrape after the first ones."""
+    requests: asyncio.Queue[None] = asyncio.Queue()
+    remaining = iter(pages)
+    is_ready = False
+
+    async def answer(_request: Request) -> Response:
+        if not is_ready:
+            return Response(503, [], b"")
+        requests.put_nowait(None)
+        return Response(200, [("content-type", "text/plain; version=0.0.4")], next(remaining, b""))
+
+    with scratch() as root:
+        async with (
+            listening(answer) as address,
+            serving(command, root / "data", {"scrape_configs": [scrape_job(address, 1, "1s")]}) as server,
+        ):
+            is_ready, readings = True, []
+            for _ in range(len(pages) + 1):
+                await requests.get()
+                readings.append(server.own_cpu)
+            used = (readings[-1] - readings[WARM_UP_SCRAPES]) / (len(pages) - WARM_UP_SCRAPES)
+            memory = server.resident_mib
+            queries = [f"{function}_over_time(pod_metric_3[10m])" for function in ("count", "sum")]
+            answers = [await server.get("/api/v1/query", query=query) for query in queries]
+            assert all(b'"value"' in found for found in answers), f"no result from {command}"
+            return memory, (used * 1e3, [re.sub(rb'"value":\[[\d.]+', b'"value":[0', found) for found in answers])
+
+
+def scrape_churn() -> Iterable[Result]:
+    series, scrapes = scaled(20_000), max(4, scaled(12))
+    for name, replaced, absent in (("stable", 0, 0), ("1 % replaced", 1, 0), ("5 % absent", 0, 5)):
+        pages = [_changing_page(series, scrape, replaced, absent) for scrape in range(WARM_UP_SCRAPES + scrapes)]
+        runs = [asyncio.run(_scrape_changing(command, pages)) for command in (OURS, PROMETHEUS)]
+        yield result(name, _checked([figures for _, figures in runs]), "CPU ms", f"a scrape of {series:,} series")
+        yield result(f"{name}, memory", [memory for memory, _ in runs], "MiB", f"resident after {len(pages)} scrapes")
 
 
 async def _receive(command: Sequence[str], requests: Sequence[bytes], start: int, scrapes: int) -> Figures:

@@ -13,7 +13,7 @@ import numpy as np
 from bench import Result, Scenario
 from bench._machine import CLOCK, scratch
 from bench._metrics_fleet import fleet_queries, fleet_rules
-from bench._metrics_ingestion import adoption, remote_write, timestamps
+from bench._metrics_ingestion import adoption, remote_write, scrape_churn, timestamps
 from bench._metrics_queries import churn, dashboard, native_histograms
 from bench._metrics_servers import COMMANDS, OURS, PEER, Server, Targets, result, scaled, serving
 from sextant.foundation.lifecycle import StandaloneHost
@@ -145,6 +145,7 @@ def scenarios() -> Iterable[Scenario]:
     yield Scenario("churn", "a 7-day query over 6,000 short-lived series", churn)
     yield Scenario("histograms", "quantiles of native histograms", native_histograms)
     yield Scenario("timestamps", "scrapes of samples with their own timestamps", timestamps)
+    yield Scenario("scrape-churn", "a target whose series change in every scrape", scrape_churn)
     yield Scenario("remote-write", "receiving remote write", remote_write)
     yield Scenario("adoption", "the first start on a data directory of Prometheus", adoption)
     yield Scenario("scrape", "one large target, then a restart", scrape)

@@ -57,6 +57,7 @@ class ScrapeAppender:
         self._refused.clear()
         if self._writer.head is not self._head and self._last_time > self._writer.newest:
             self._last_time = NEVER  # the clock was set back
+        stale_refs = self._last_refs(batch.vanished) if batch.vanished else self._refs[:0]
         if batch.series is not self._series or self._writer.head is not self._head:
             new_series = self._register_series(batch.series)
         explicit = ExplicitTimes.of(batch.times) if batch.times else _NO_TIMES
@@ -69,7 +70,7 @@ class ScrapeAppender:
         else:
             if explicit:
                 self._write_samples(batch, explicit.places, explicit.times, ())
-            self._write_row(batch, self._assign_columns(explicit.places))
+            self._write_row(batch, self._assign_columns(explicit.places, len(stale_refs)), stale_refs)
         for series_index, exemplars in batch.exemplars.items():
             self._writer.add_exemplars(batch.series[series_index], exemplars)
         return new_series
@@ -92,7 +93,8 @@ class ScrapeAppender:
         self._head = self._preregistered = self._column_block = None
         self._series = ()
 
-    def _write_row(self, batch: Batch, column_block: ColumnBlock) -> None:
+    def _write_row(self, batch: Batch, column_block: ColumnBlock, stale_refs: Refs) -> None:
+        """Append a row. ``stale_refs`` has the reference of each vanished series, or -1 if it must be looked up."""
         if (
             self._columns is None
             and not (batch.vanished or batch.histograms)
@@ -103,7 +105,7 @@ class ScrapeAppender:
             columns = self._row_indexes if self._columns is None else self._columns
             stale_columns = columns[:0]
             if batch.vanished:
-                stale_refs = self._writer.register(batch.vanished)
+                self._register_unknown(batch.vanished, stale_refs, keeps_objects=False)
                 self._writer.head.last_histograms.forget(stale_refs)
                 stale_columns = self._columns_of(column_block, stale_refs)
             row = np.full(len(column_block.refs), ABSENT)
@@ -139,7 +141,7 @@ class ScrapeAppender:
                 else len(batch.series) + sample_index - len(series_indexes)
             )
 
-    def _assign_columns(self, timestamped: NDArray[np.int64]) -> ColumnBlock:
+    def _assign_columns(self, timestamped: NDArray[np.int64], stale_count: int) -> ColumnBlock:
         """Return the target's column block, with a column for each series not in ``timestamped``."""
         column_block, previous = self._column_block, self._timestamped_indexes
         if (
@@ -150,9 +152,7 @@ class ScrapeAppender:
             return column_block
         self._timestamped_indexes, self._row_indexes = timestamped, np.delete(np.arange(len(self._refs)), timestamped)
         refs = self._refs[self._row_indexes]
-        if (
-            column_block is None or len(np.union1d(column_block.refs, refs)) > 2 * len(refs) + 64
-        ):  # most of its columns have ended
+        if column_block is None or _has_mostly_ended(column_block, refs, stale_count):
             column_block = self._column_block = self._writer.add_column_block(refs)
             self._columns = np.arange(len(refs)) if len(timestamped) else None
         else:
@@ -175,35 +175,42 @@ class ScrapeAppender:
                 new_series, refs = 0, self._writer.move(self._head, self._refs, series)
             else:
                 new_series = len(set(series).difference(self._series)) if self._series else len(series)
-                refs = self._resolve(series, ())
+                refs = self._resolve(series)
             self._column_block = None
         else:
-            refs = self._resolve(series, self._series)
+            refs = self._resolve(series)
             new_series = len(refs) - int(np.isin(refs, self._refs, assume_unique=True).sum())
         self._timestamped_indexes = None
         self._head, self._series, self._refs, self._preregistered = head, series, refs, None
         return new_series
 
-    def _resolve(self, series: Sequence[Labels], previous: Sequence[Labels]) -> Refs:
-        """Return the head references of ``series``, creating new series as needed.
-
-        ``previous`` has the last scrape's series if their references are still valid, which saves lookups.
-        """
+    def _last_refs(self, series: Sequence[Labels]) -> Refs:
+        """Return the head references of those of ``series`` that were in the last batch, and -1 for the others."""
+        previous = self._series if self._writer.head is self._head else ()
         refs: Refs = np.append(self._refs, np.int32(-1))[indexes_in(previous, series)]
+        return refs
+
+    def _resolve(self, series: Sequence[Labels]) -> Refs:
+        """Return the head references of ``series``, creating new series as needed."""
+        refs = self._last_refs(series)
         if self._preregistered is not None and self._preregistered[0] is self._writer.head:
             refs_by_id, unknown = self._preregistered[1], np.flatnonzero(refs < 0)
             refs[unknown] = [refs_by_id.get(id(series[series_index]), -1) for series_index in unknown.tolist()]
+        self._register_unknown(series, refs, keeps_objects=True)
+        return refs
+
+    def _register_unknown(self, series: Sequence[Labels], refs: Refs, *, keeps_objects: bool) -> None:
+        """Replace each -1 in ``refs`` with the head reference of the series at that index."""
         missing = np.flatnonzero(refs < 0)
         if len(missing):
             refs[missing] = self._writer.register(
-                [series[series_index] for series_index in missing.tolist()], keeps_objects=True
+                [series[series_index] for series_index in missing.tolist()], keeps_objects=keeps_objects
             )
-        return refs
 
     def _columns_of(self, column_block: ColumnBlock, refs: Refs) -> NDArray[np.intp]:
         """Return the column index of each series in the target's column block, adding columns for new series."""
-        order = np.argsort(column_block.refs)
-        positions = np.searchsorted(column_block.refs, refs, sorter=order)
+        order = np.argsort(column_block.refs, kind="stable")  # nearly sorted
+        positions = column_block.refs[order].searchsorted(refs)
         positions[positions == len(order)] = 0
         columns = order[positions] if len(order) else np.zeros(len(refs), np.intp)
         is_missing = column_block.refs[columns] != refs if len(order) else np.ones(len(refs), np.bool_)
@@ -212,6 +219,12 @@ class ScrapeAppender:
             columns[missing] = np.arange(len(column_block.refs), len(column_block.refs) + len(missing))
             self._writer.add_columns(column_block, refs[missing])
         return columns
+
+
+def _has_mostly_ended(column_block: ColumnBlock, refs: Refs, stale_count: int) -> bool:
+    """Whether a new column block for the series ``refs`` and some stale markers would be less than half as wide."""
+    new_count = int(np.isin(refs, column_block.refs, assume_unique=True, invert=True).sum())
+    return len(column_block.refs) + new_count > 2 * (len(refs) + stale_count) + 64
 
 
 def _select_histograms(histograms: Mapping[int, Histogram], series_indexes: NDArray[np.intp]) -> dict[int, Histogram]:

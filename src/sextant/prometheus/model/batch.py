@@ -1,6 +1,6 @@
 """Scrape results as columnar batches, and the sinks (appenders) that take them. Times are Unix milliseconds."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Protocol, TypeVar, runtime_checkable
@@ -158,11 +158,38 @@ class Sink(Protocol):
         ...
 
 
+class SeriesTuple(tuple[Labels, ...]):  # noqa: SLOT001 - a tuple's subclass cannot have slots
+    """Series with the ``id`` of each label set, so that two scrapes are compared without visiting their series."""
+
+    ids: NDArray[np.uintp]
+
+    @classmethod
+    def of(cls, series: Iterable[Labels], ids: NDArray[np.uintp]) -> "SeriesTuple":
+        made = cls(series)
+        made.ids = ids
+        return made
+
+    def __reduce__(self) -> tuple[type, tuple[object]]:
+        return tuple, (tuple(self),)  # copies of the label sets have other identities
+
+
+def identities(series: Sequence[Labels | None]) -> NDArray[np.uintp]:
+    """Return the ``id`` of each label set."""
+    return series.ids if isinstance(series, SeriesTuple) else np.fromiter(map(id, series), np.uintp, len(series))
+
+
+def concatenated(first: Sequence[Labels], second: Sequence[Labels]) -> Sequence[Labels]:
+    """Return the series of ``first`` followed by those of ``second``."""
+    if not second:
+        return first
+    return SeriesTuple.of([*first, *second], np.concatenate((identities(first), identities(second))))
+
+
 def indexes_in(known: Sequence[Labels], series: Sequence[Labels]) -> NDArray[np.intp]:
     """Return the index in ``known`` of each of ``series``, or -1. Label sets are compared by identity."""
-    if not known:
+    if not known or not series:
         return np.full(len(series), -1, np.intp)
-    known_ids, ids = (np.fromiter(map(id, labels), np.uintp, len(labels)) for labels in (known, series))
+    known_ids, ids = identities(known), identities(series)
     order = known_ids.argsort()
     indexes = order.take(known_ids[order].searchsorted(ids), mode="clip")
     return np.where(known_ids[indexes] == ids, indexes, -1)

@@ -1,12 +1,14 @@
 """Builds a target's batches: scraped samples, report series such as ``up``, and stale markers, without duplicates."""
 
+from bisect import bisect
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from itertools import compress
 from typing import TypeVar
 
 import numpy as np
 
-from sextant.prometheus.model.batch import Batch, Exemplar, ExplicitTimes, indexes_in
+from sextant.prometheus.model.batch import Batch, Exemplar, ExplicitTimes, concatenated, indexes_in
 from sextant.prometheus.model.labels import Labels
 from sextant.prometheus.textparse.columns import Columns
 
@@ -23,6 +25,10 @@ class BatchBuilder:
         self._reports = reports
         self._tracks_times = track_times
         self._layout = _Layout((), reports)
+        self._change: _Change | None = None
+        """How the scrape that is being written differs from the last batch."""
+        self._clashing: Sequence[Labels] = ()
+        """The scraped series of the last batch that equal a report series."""
         self._exposed: Sequence[Labels] = ()
         """The scraped series of the last batch."""
         self._ending: Sequence[Labels] = ()
@@ -42,7 +48,8 @@ class BatchBuilder:
     def release(self) -> None:
         """Forget the target's series, after its last batch."""
         self._layout = _Layout((), self._reports)
-        self._exposed = self._ending = self._left = ()
+        self._exposed = self._ending = self._left = self._clashing = ()
+        self._change = None
 
     def compare_anew(self) -> None:
         """Make the next staleness check compare label sets by value instead of by identity.
@@ -54,7 +61,23 @@ class BatchBuilder:
 
     def new(self, columns: Columns) -> Sequence[Labels]:
         """Return the series of the parsed scrape ``columns`` that were not in the target's last batch."""
-        return () if columns.series is self._exposed else missing(columns.series, self._exposed)
+        return () if columns.series is self._exposed else self._change_to(columns.series).added
+
+    def _change_to(self, series: Sequence[Labels]) -> "_Change":
+        change = self._change
+        if change is None or change.before is not self._exposed or change.after is not series:
+            change = self._change = _Change(self._exposed, series)
+        return change
+
+    def _vanished(self, columns: Columns) -> Sequence[Labels]:
+        """Return the series of the last batch that get a stale marker because ``columns`` lacks them."""
+        if columns.series is self._exposed:
+            return ()
+        change = self._change_to(columns.series)
+        ended = change.removed if self._ending is self._exposed else missing(self._ending, columns.series)
+        # A series that was evicted from the parser's cache comes back as another object.
+        present = {*change.added, *self._reports} if ended else ()
+        return [labels for labels in ended if labels not in present]
 
     def batch(self, time: int, columns: Columns, report: Sequence[float]) -> Batch:
         """Return the batch of a successful scrape at ``time``, in Unix milliseconds.
@@ -62,11 +85,9 @@ class BatchBuilder:
         ``columns`` holds the scraped samples, and ``report`` the values of ``up`` and the ``scrape_*`` series.
         """
         if columns.series is not self._layout.exposed:
-            self._layout = _Layout(columns.series, self._reports)
-        layout = self._layout
-        vanished: Sequence[Labels] = ()
-        if columns.series is not self._exposed:
-            vanished = missing(self._ending, layout.series)
+            candidates = (*self._clashing, *self.new(columns))
+            self._layout = _Layout(columns.series, self._reports, candidates)
+        layout, vanished = self._layout, self._vanished(columns)
         if self._left:
             present = set(layout.series)
             vanished = [*vanished, *(labels for labels in self._left if labels not in present)]
@@ -99,7 +120,7 @@ class BatchBuilder:
 
         ``columns`` holds the batch's scraped samples, or is None if there were none.
         """
-        self._left = ()
+        self._left, self._change, self._clashing = (), None, self._layout.clashing
         if columns is None:
             self._exposed = self._ending = ()
             return
@@ -107,30 +128,49 @@ class BatchBuilder:
             self._stamped = len(columns.times)
             self._ending = columns.series
             if columns.times and not self._tracks_times:
-                self._ending = [labels for place, labels in enumerate(columns.series) if place not in columns.times]
+                unstamped = np.ones(len(columns.series), np.bool_)
+                unstamped[ExplicitTimes.of(columns.times).places] = False
+                self._ending = list(compress(columns.series, unstamped.tolist()))
         self._exposed = columns.series
 
 
-class _Layout:
-    """The series of a target's batches: the scraped series and the report series."""
+class _Change:
+    """The series that were added and removed between two scrapes, compared by identity."""
 
-    def __init__(self, exposed: Sequence[Labels], reports: Sequence[Labels]) -> None:
+    def __init__(self, before: Sequence[Labels], after: Sequence[Labels]) -> None:
+        self.before, self.after = before, after
+        indexes = indexes_in(before, after)
+        is_removed = np.ones(len(before), np.bool_)
+        is_removed[indexes[indexes >= 0]] = False
+        self.added = [after[index] for index in np.flatnonzero(indexes < 0).tolist()]
+        self.removed = [before[index] for index in np.flatnonzero(is_removed).tolist()]
+
+
+class _Layout:
+    """The series of a target's batches: the scraped series and the report series.
+
+    A scraped series that equals a report series is left out. Only ``candidates`` are checked for that.
+    """
+
+    def __init__(self, exposed: Sequence[Labels], reports: Sequence[Labels], candidates: Sequence[Labels] = ()) -> None:
         self.exposed = exposed
         own = set(reports)
         length = len(reports[0])
-        clashes = {place for place, labels in enumerate(exposed) if len(labels) == length and labels in own}
+        found = indexes_in(exposed, [labels for labels in candidates if len(labels) == length and labels in own])
+        self._clashes: list[int] = sorted(set(found.tolist()) - {-1})
+        self.clashing = [exposed[place] for place in self._clashes]
         self.taken = None
-        self._places: dict[int, int] | None = None
-        if clashes:
-            chosen = [place for place in range(len(exposed) + len(reports)) if place not in clashes]
-            self.taken = np.array(chosen)
-            self._places = {place: index for index, place in enumerate(chosen)}
-            exposed = [labels for place, labels in enumerate(exposed) if place not in clashes]
-        self.series: Sequence[Labels] = (*exposed, *reports)
+        if self._clashes:
+            self.taken = np.delete(np.arange(len(exposed) + len(reports)), self._clashes)
+            exposed = list(exposed)
+            for place in reversed(self._clashes):
+                del exposed[place]
+        self.series = concatenated(exposed, reports)
 
     def by_series(self, items: Mapping[int, T]) -> Mapping[int, T]:
-        places = self._places
-        return items if places is None else {places[place]: item for place, item in items.items() if place in places}
+        if not (clashes := self._clashes):
+            return items
+        return {place - bisect(clashes, place): item for place, item in items.items() if place not in clashes}
 
 
 def missing(old: Sequence[Labels], new: Sequence[Labels]) -> Sequence[Labels]:

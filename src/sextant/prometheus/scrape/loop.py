@@ -217,6 +217,7 @@ class ScrapeLoop:
                 break
             await self._clock.sleep(0)
         outcome.scraped, outcome.kept = columns.scraped, columns.kept
+        self._admit.trim(columns.kept)
         if columns.histograms:
             limit, finest = self._job.native_histogram_bucket_limit, self._finest
             columns.histograms = {at: limited(found, limit, finest) for at, found in columns.histograms.items()}

@@ -59,6 +59,11 @@ class SampleAdmission:
         share = self._shared.setdefault
         return tuple([share(pair, pair) for pair in sorted(values.items())])
 
+    def trim(self, series_count: int) -> None:
+        """Drop the interned label pairs if they far outnumber the target's series, as they do after much churn."""
+        if len(self._shared) > 2 * series_count + 1000:
+            self._shared.clear()
+
     def _rename(self, conflicts: set[str], values: dict[str, str]) -> None:
         """Rename scraped labels that conflict with target labels, with the ``exported_`` prefix."""
         moved = {name: values.pop(name) for name in sorted(conflicts, key=len)}

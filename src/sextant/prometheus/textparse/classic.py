@@ -82,6 +82,11 @@ class Grouper:
         """Clear the index of groups. Series that are already cached keep their references to their groups."""
         self._groups.clear()
 
+    def retain(self, entries: Sequence[Entry]) -> None:
+        """Forget the groups to which none of ``entries`` belongs."""
+        live = {entry.group for entry in entries if isinstance(entry, Part)}
+        self._groups = {base: group for base, group in self._groups.items() if group in live}
+
     def entry(self, labels: Labels, types: Mapping[str, str]) -> Entry:
         """Relabel a scraped series and return its scrape cache entry.
 

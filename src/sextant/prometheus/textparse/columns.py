@@ -1,15 +1,16 @@
 """The columnar result of parsing an exposition, the reader interface, and deduplication of samples."""
 
-from collections.abc import Callable, Generator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from itertools import compress
-from typing import Protocol
+from typing import Protocol, cast
 
 import numpy as np
 from numpy.typing import NDArray
 
 from sextant.foundation.errors import SextantError
-from sextant.prometheus.model.batch import Exemplar, Metadata
+from sextant.prometheus.model.batch import Exemplar, Metadata, SeriesTuple, identities
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels, labels_of
 
@@ -134,23 +135,50 @@ class Selection:
         ``labels`` has each sample's labels, or None if it is dropped. Series are compared by identity, so equal labels
         must be the same object. With ``last_counts`` the last duplicate wins, otherwise the first.
         """
-        flags = [item is not None for item in labels]
-        series = [item for item in labels if item is not None]
-        kept = len(series)
-        if kept == len(set(map(id, series))):
-            taken = None if kept == len(labels) else np.flatnonzero(np.array(flags, dtype=np.bool_))
-            return cls(tuple(series), taken, kept)
-        places: dict[int, int] = {}
-        for place in compress(range(len(labels)), flags):
-            identity = id(labels[place])
-            if identity not in places or last_counts(place):
-                places[identity] = place
-        chosen = sorted(places.values())
-        return cls(tuple(item for place in chosen if (item := labels[place]) is not None), np.array(chosen), kept)
+        ids = identities(labels)
+        is_taken = ids != id(None)
+        ordered = np.sort(ids[is_taken])
+        repeated = ordered[1:][ordered[1:] == ordered[:-1]]
+        if len(repeated):
+            duplicates = np.flatnonzero(np.isin(ids, repeated))
+            winners: dict[int, int] = {}
+            for place, identity in zip(duplicates.tolist(), ids[duplicates].tolist(), strict=True):
+                if identity not in winners or last_counts(place):
+                    winners[identity] = place
+            is_taken[duplicates] = False
+            is_taken[list(winners.values())] = True
+        series = cast("Sequence[Labels]", labels)  # no None is taken
+        if is_taken.all():
+            return cls(SeriesTuple.of(series, ids), None, len(ordered))
+        taken = np.flatnonzero(is_taken)
+        return cls(SeriesTuple.of(compress(series, is_taken.tolist()), ids[taken]), taken, len(ordered))
 
     def take(self, values: Floats) -> Floats:
         return values if self.taken is None else values[self.taken]
 
     def places(self) -> Mapping[int, int] | None:
         """Map each sample's index to its index among the kept samples. Return None if all are kept."""
-        return None if self.taken is None else {place: index for index, place in enumerate(self.taken.tolist())}
+        return None if self.taken is None else _Places(self.taken)
+
+
+class _Places(Mapping[int, int]):
+    """The position of each of some sample indexes. The table is built on first use, as most scrapes need none."""
+
+    def __init__(self, taken: Integers) -> None:
+        self._taken = taken
+
+    @cached_property
+    def _table(self) -> dict[int, int]:
+        return dict(zip(self._taken.tolist(), range(len(self._taken)), strict=True))
+
+    def __getitem__(self, place: int) -> int:
+        return self._table[place]
+
+    def __contains__(self, place: object) -> bool:
+        return place in self._table
+
+    def __iter__(self) -> Iterator[int]:
+        return iter(self._table)
+
+    def __len__(self) -> int:
+        return len(self._taken)

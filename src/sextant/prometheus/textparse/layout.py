@@ -6,7 +6,7 @@ from typing import TypeVar
 
 import numpy as np
 
-from sextant.prometheus.model.batch import Exemplar, ExplicitTimes, Metadata
+from sextant.prometheus.model.batch import Exemplar, ExplicitTimes, Metadata, concatenated
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels
 from sextant.prometheus.textparse.classic import Entry, Part, Relations
@@ -71,7 +71,7 @@ class Layout:
         selection = Selection.of(labels, last_counts=samples.all_times().__contains__)  # type: ignore[arg-type]  # without groups there are no parts
         relations = Relations.of(entries) if is_grouped else None
         made = tuple(histogram.labels for histogram in relations.histograms) if relations is not None else ()
-        return cls(selection, relations, selection.series + made, selection.places())
+        return cls(selection, relations, concatenated(selection.series, made), selection.places())
 
     @property
     def kept(self) -> int:

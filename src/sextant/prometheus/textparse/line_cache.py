@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from functools import reduce
+from operator import iadd
 from typing import Final, Generic, TypeVar
 
 import numpy as np
@@ -91,6 +93,11 @@ class Lines(Generic[E]):
     def last_head(self) -> bytes:
         return self.heads[self.ends[-2] :]
 
+    def by_head(self) -> dict[bytes, E]:
+        """Return the entry of each sample, by the text before its value."""
+        spans = map(slice, self.ends[:-1][self.are_samples].tolist(), self.ends[1:][self.are_samples].tolist())
+        return dict(zip(map(self.heads.__getitem__, spans), self.entries, strict=True))
+
     def cut(self, start: int, end: int) -> "Lines[E]":
         samples = slice(int(self.samples_before[start]), int(self.samples_before[end]))
         heads = self.heads[self.ends[start] : self.ends[end]]
@@ -129,7 +136,7 @@ def join(parts: list[Lines[E]]) -> Lines[E]:
         b"".join(part.heads for part in parts),
         np.concatenate([part.lengths for part in parts]) if parts else np.zeros(0, dtype=np.int64),
         np.concatenate([part.are_samples for part in parts]) if parts else np.zeros(0, dtype=np.bool_),
-        [entry for part in parts for entry in part.entries],
+        reduce(iadd, (part.entries for part in parts), []),
     )
 
 

@@ -2,6 +2,8 @@
 
 import re
 from collections.abc import Generator
+from itertools import compress, repeat
+from operator import is_
 from typing import Final
 
 import numpy as np
@@ -29,7 +31,10 @@ from sextant.prometheus.textparse.type_labels import with_type_labels
 LINES_BETWEEN_PAUSES: Final = 500
 """Uncached lines parsed between yields to the event loop."""
 _REMARK: Final = re.compile(rb"\n(?=[ \t\r]*[#\n])")
-_UNKNOWN: Final = object()
+_LIKELY_HEAD: Final = re.compile(rb"(?:(.*\} |[^ \n]*+ )[^ \t{\n])?.*\n")
+"""Matches any line, and guesses the text before its value. A guess that is in the scrape cache is right."""
+_UNKNOWN: Final[Labels] = (("", ""),)
+"""Stands for the entry of a line that is not in the scrape cache."""
 
 
 class _LineBreakError(ExpositionError):
@@ -109,15 +114,24 @@ class TextReader:
                     follower.follow(len(piece))
                 self._read_values(piece, places, samples, exemplars)
                 yield
+            if follower.has_changed:
+                self._lines = follower.lines()
+                self._layout = Layout.of(self._lines.entries, samples, is_grouped=self._grouper is not None)
+                if len(self._known) > 2 * len(self._lines.entries) + 1000:
+                    self._evict()
+            self._check_limit(self._layout.kept, content)
+            return self._layout.columns(samples)
         finally:
             self._exemplars = exemplars
             if max(len(self._known), len(self._families)) > 2 * (len(self._lines) + follower.read) + 1000:
                 self._forget()
-        if follower.has_changed:
-            self._lines = follower.lines()
-            self._layout = Layout.of(self._lines.entries, samples, is_grouped=self._grouper is not None)
-            self._check_limit(self._layout.kept, content)
-        return self._layout.columns(samples)
+
+    def _evict(self) -> None:
+        """Remove the series that have ended from the cache. Current series need not be parsed again."""
+        self._known = self._lines.by_head()
+        self._same = {labels: labels for labels in self._layout.series}
+        if self._grouper is not None:
+            self._grouper.retain(self._lines.entries)
 
     def _forget(self) -> None:
         """Reset the cache because too much of it is stale. Current series keep their label objects."""
@@ -152,26 +166,30 @@ class TextReader:
         return SampleLimitError(text, scraped=scraped, kept=max(kept, scraped))
 
     def _read_lines(self, piece: Piece, samples: Samples) -> Generator[None, None, Lines[Entry]]:
-        """Parse a chunk line by line: the slow path for lines that do not match the previous scrape."""
-        heads: list[bytes] = []
-        entries: list[Entry] = []
-        are_samples: list[bool] = []
-        for place, line in enumerate(piece.data.tobytes().split(b"\n")[:-1]):
-            if place % LINES_BETWEEN_PAUSES == LINES_BETWEEN_PAUSES - 1:
+        """Look up the lines of a chunk that differs from the previous scrape. Only uncached lines are parsed."""
+        text = piece.data.tobytes()
+        heads: list[bytes] = _LIKELY_HEAD.findall(text)
+        entries = list(map(self._known.get, heads, repeat(_UNKNOWN)))
+        uncached = np.flatnonzero(np.frombuffer(bytes(map(is_, entries, repeat(_UNKNOWN))), np.bool_))
+        are_samples = np.ones(len(heads), np.bool_)
+        spans = zip(uncached.tolist(), piece.begins[uncached].tolist(), piece.ends[uncached].tolist(), strict=True)
+        for count, (place, begin, end) in enumerate(spans, 1):
+            if count % LINES_BETWEEN_PAUSES == 0:
                 yield
+            line = text[begin:end]
             head = self._head(line)
-            are_samples.append(head is not None)
             if head is None:
                 if self._dialect.allows_line_breaks and not self._has_line_breaks and ends_in_quotes(line):
                     raise _LineBreakError
                 self._read_metadata(line, samples)
-                heads.append(line + b"\n")
+                heads[place], are_samples[place] = line + b"\n", False
             else:
                 entry = self._known.get(head, _UNKNOWN)
-                entries.append(self._new_entry(head) if entry is _UNKNOWN else entry)  # type: ignore[arg-type]
-                heads.append(head)
+                heads[place], entries[place] = head, self._new_entry(head) if entry is _UNKNOWN else entry
+        if not are_samples.all():
+            entries = list(compress(entries, are_samples.tolist()))
         lengths = np.fromiter(map(len, heads), dtype=np.int64, count=len(heads))
-        return Lines(b"".join(heads), lengths, np.array(are_samples, dtype=np.bool_), entries)
+        return Lines(b"".join(heads), lengths, are_samples, entries)
 
     def _head(self, line: bytes) -> bytes | None:
         """Return the text before a sample's value, or None for other lines."""

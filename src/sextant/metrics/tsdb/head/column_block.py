@@ -62,7 +62,8 @@ class ColumnBlock:
         """Add columns for new series. They have no samples in the existing rows."""
         width = len(self.refs) + len(refs)
         if width > self._values.shape[1]:
-            values = np.empty((len(self._values), width + width // 4))
+            spare = width // 8 if self.count else 0  # most targets never add a series
+            values = np.empty((len(self._values), width + spare))
             values[: self.count] = ABSENT
             values[: self.count, : len(self.refs)] = self._values[: self.count, : len(self.refs)]
             self._values = values
