@@ -108,8 +108,8 @@ class BatchBuilder:
 
         Its only samples are ``up`` and the ``scrape_*`` series, whose values are in ``report``.
         """
-        gone = [labels for labels in self._left if labels not in self._reports]
-        return Batch(time, self._reports, np.array(report), [*self._ending, *gone])
+        gone = [labels for labels in (*self._ending, *self._left) if labels not in self._reports]
+        return Batch(time, self._reports, np.array(report), gone)
 
     def end(self, time: int) -> Batch:
         """Return a target's final batch, with a stale marker for each of its series."""

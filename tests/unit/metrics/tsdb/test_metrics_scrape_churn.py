@@ -79,7 +79,7 @@ async def test_only_series_that_end_are_marked_stale_while_the_cache_is_evicted(
                 builder.written(None)
             else:
                 page = {f"m{n}_{(scrape + n) // 2 * (n > 20)}": scrape * n for n in range(150) if rng.random() > 0.05}
-                own = ["up 7"] * (scrape % 13 in (1, 2))
+                own = ["up 7"] * (scrape % 13 in (1, 2, 4))
                 columns = read(reader, body_of([*own, *(f"{name} {value}" for name, value in page.items())]))
                 current = {(("__name__", name),): value for name, value in page.items()}
                 assert set(builder.new(columns)) - {UP} == current.keys() - previous.keys()
