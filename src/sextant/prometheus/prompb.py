@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from sextant.prometheus.textparse.schema import messages
+from sextant.wire.proto.classes import messages
 
 _HISTOGRAM: Final = (
     "1 count_int uint64, 2 count_float double, 3 sum double, 4 schema sint32, 5 zero_threshold double, "

@@ -12,7 +12,7 @@ from google.protobuf.message import DecodeError
 from google.protobuf.struct_pb2 import Struct
 
 from sextant.mesh.xds.resources import VIRTUAL_HOST, Resource, canonical_name
-from sextant.prometheus.textparse.schema import messages
+from sextant.wire.proto.classes import messages
 from sextant.wire.proto.codec import Fields, ProtoError, Schema
 
 SCHEMA: Final = Schema("""

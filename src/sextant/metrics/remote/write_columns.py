@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 from sextant.metrics.model.keyed import KeyedSamples
 from sextant.metrics.remote.write_request import TIME_WIDTH
 from sextant.prometheus.model.labels import NAME, Labels
-from sextant.prometheus.textparse.schema import messages
+from sextant.wire.proto.classes import messages
 
 _MESSAGES: Final = messages(
     "sextant.remote_write",

@@ -27,8 +27,8 @@ from sextant.prometheus.textparse.columns import (
 )
 from sextant.prometheus.textparse.delimited import messages_in, pieces_of
 from sextant.prometheus.textparse.label_floats import format_float
-from sextant.prometheus.textparse.schema import messages
 from sextant.prometheus.textparse.type_labels import with_type_labels
+from sextant.wire.proto.classes import messages
 
 METRICS_BETWEEN_PAUSES: Final = 200
 MAX_BUCKETS: Final = 100_000

@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from google.protobuf.message import DecodeError
 
-from sextant.prometheus.textparse.schema import messages
 from sextant.telemetry.receivers.thrift import Fields, ThriftError
+from sextant.wire.proto.classes import messages
 
 Tags = dict[str, Any]
 

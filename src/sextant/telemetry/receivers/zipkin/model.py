@@ -8,7 +8,7 @@ from typing import Any, Final
 import orjson
 from google.protobuf.message import DecodeError
 
-from sextant.prometheus.textparse.schema import messages
+from sextant.wire.proto.classes import messages
 
 _MICROSECOND: Final = 1000
 _KINDS: Final = ("", "CLIENT", "SERVER", "PRODUCER", "CONSUMER")
