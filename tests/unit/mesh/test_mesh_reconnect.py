@@ -4,6 +4,7 @@ import os
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -11,6 +12,7 @@ from sextant.foundation import yamlio
 from sextant.mesh.generate.config_generator import snapshot_for
 from sextant.mesh.model.push_context import SERVICE_NAME
 from sextant.mesh.model.workloads import Workload
+from sextant.mesh.xds.discovery_server import Client
 from sextant.mesh.xds.messages import SCHEMA, decode_delta_request
 from sextant.wire.proto.codec import ProtoError
 from tests.support.meshes import obj, world_of
@@ -56,3 +58,33 @@ def test_a_version_map_is_read_beside_the_other_fields(pairs):
 def test_malformed_lists_are_refused(data):
     with pytest.raises(ProtoError):
         decode_delta_request(data)
+
+
+def test_equal_version_maps_are_one_object_whatever_their_order():
+    entries = [{"key": name, "value": name * 80} for name in "abc"]
+    first, second = (
+        decode_delta_request(SCHEMA["DeltaDiscoveryRequest"].encode({"initial_resource_versions": order}))
+        for order in (entries, entries[::-1])
+    )
+    assert first.versions is second.versions
+
+
+@pytest.mark.parametrize(
+    ("field", "entry", "count", "needs_thread"),
+    [
+        ("initial_resource_versions", {"key": "a" * 60, "value": "1"}, 1000, False),
+        ("initial_resource_versions", {"key": "a" * 60, "value": "1"}, 5000, True),
+        ("initial_resource_versions", {"key": "a" * 60}, 1000, True),
+        ("resource_locators_subscribe", {"name": "a" * 60}, 1000, True),
+    ],
+)
+def test_only_lists_that_decode_quickly_stay_on_the_event_loop(field, entry, count, needs_thread):
+    discovery, request = Mock(), SCHEMA["DeltaDiscoveryRequest"].encode({field: [entry]}) * count
+    Client(discovery, "type", is_delta=True, call=Mock(metadata=())).on_message(request)
+    assert (discovery.decode_backlog.called, discovery.admit.called) == (needs_thread, not needs_thread)
+
+
+def test_the_last_version_of_a_repeated_name_counts_in_each_request():
+    orders = [[{"key": "a", "value": version} for version in order] for order in ("12", "21")]
+    encoded = [SCHEMA["DeltaDiscoveryRequest"].encode({"initial_resource_versions": order}) for order in orders]
+    assert [decode_delta_request(data).versions for data in encoded] == [{"a": "2"}, {"a": "1"}]

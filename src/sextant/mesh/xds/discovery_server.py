@@ -22,7 +22,7 @@ from sextant.foundation.component import Host
 from sextant.foundation.lifecycle import running
 from sextant.mesh.xds.documents import resource_from
 from sextant.mesh.xds.exchange import Exchange, SubscriptionError
-from sextant.mesh.xds.messages import Node, Request, decode_delta_request, decode_request
+from sextant.mesh.xds.messages import Node, Request, decode_delta_request, decode_request, slow_bytes
 from sextant.mesh.xds.planning import Planner
 from sextant.mesh.xds.quarantine import Quarantine
 from sextant.mesh.xds.resources import (
@@ -71,6 +71,8 @@ LARGE_REQUEST_BYTES: Final = 32 << 10
 
 Decoding 4 MiB of short fields takes seconds, and an unauthenticated client can send that.
 """
+LARGE_LISTS_BYTES: Final = 256 << 10
+"""In a delta request up to this size, the lists of names and versions do not count as large: they decode natively."""
 MAX_BACKLOG_REQUESTS: Final = 1024
 MAX_BACKLOG_BYTES: Final = 16 << 20
 """The maximum bytes buffered for a client while one of its earlier requests is being decoded."""
@@ -353,7 +355,7 @@ class Client:
         return self.quarantine.reasons if self.quarantine else {}
 
     def on_message(self, message: bytes) -> None:
-        if not self._backlog and len(message) <= LARGE_REQUEST_BYTES:
+        if not self._backlog and self._is_quick(message):
             self._on_request(self._decode(message))
         elif len(self._backlog) >= MAX_BACKLOG_REQUESTS or sum(map(len, self._backlog)) > MAX_BACKLOG_BYTES:
             self.end(GrpcError(Status.RESOURCE_EXHAUSTED, "too many requests wait to be decoded"))
@@ -361,6 +363,13 @@ class Client:
             self._backlog.append(message)
             if len(self._backlog) == 1:
                 self._discovery.decode_backlog(self)
+
+    def _is_quick(self, message: bytes) -> bool:
+        """Whether a request can be decoded without stalling the event loop."""
+        if len(message) <= LARGE_REQUEST_BYTES:
+            return True
+        may_be_lists = self.exchange.is_delta and len(message) <= LARGE_LISTS_BYTES
+        return may_be_lists and slow_bytes(message) <= LARGE_REQUEST_BYTES
 
     async def work_off_backlog(self, turn: asyncio.Lock) -> None:
         """Decode and handle a client's queued requests in order: a large one, and those that arrived after it.

@@ -163,8 +163,7 @@ class Exchange:
             self._has_legacy_wildcard and not (names or request.unsubscribe) and request.type_url in (CLUSTER, LISTENER)
         )
         interest = _interest(names, is_legacy=is_legacy)
-        current = self._snapshot.get(request.type_url, EMPTY).versions
-        known = (current if request.versions == current else shared_versions(request.versions)) or NOTHING
+        known = shared_versions(request.versions) if request.versions else NOTHING
         subscription = Subscription(interest, known, is_legacy=is_legacy)
         if request.type_url == ENDPOINTS and request.versions:
             subscription.again = shared_names(self._warming & names) or NO_NAMES

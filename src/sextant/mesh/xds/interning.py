@@ -1,6 +1,6 @@
 """Interning of the large values that describe a client's state, so that clients in equal states share one copy."""
 
-from collections.abc import Callable, Hashable, Mapping
+from collections.abc import Callable, Hashable, Iterable, Mapping
 from typing import Generic, TypeVar
 from weakref import WeakValueDictionary
 
@@ -28,6 +28,6 @@ class _Versions(dict[str, str]):
 _versions = Interner[_Versions](lambda versions: sum(map(hash, versions.items())))
 
 
-def shared_versions(versions: Mapping[str, str]) -> Mapping[str, str]:
+def shared_versions(versions: Mapping[str, str] | Iterable[tuple[str, str]]) -> Mapping[str, str]:
     """Intern a mapping of resource names to versions."""
-    return _versions(_Versions(versions))
+    return versions if isinstance(versions, _Versions) else _versions(_Versions(versions))

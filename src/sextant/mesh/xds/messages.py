@@ -6,11 +6,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any, Final
+from weakref import WeakValueDictionary
 
 from google.protobuf.json_format import MessageToDict
 from google.protobuf.message import DecodeError
 from google.protobuf.struct_pb2 import Struct
 
+from sextant.mesh.xds.interning import shared_versions
 from sextant.mesh.xds.resources import VIRTUAL_HOST, Resource, canonical_name
 from sextant.wire.proto.classes import messages
 from sextant.wire.proto.codec import Fields, ProtoError, Schema
@@ -35,13 +37,17 @@ _LISTS: Final = messages(
     """
     Versions: 1 names *string, 2 versions *string
     DiscoveryRequest: 3 names *string
-    DeltaDiscoveryRequest: 3 names *string, 5 initial Versions
+    DeltaDiscoveryRequest: 3 names *string, 5 initial *bytes
+    MergedDeltaRequest: 3 last_name bytes, 5 initial Versions
     """,
 )
 """The fields of a request that list every resource, which Google's library decodes far faster than ``SCHEMA``.
 
-The version map is declared as a single message, so protobuf merges its entries into a list of keys and one of values.
+Where the version map is declared as one message, protobuf merges its entries into a list of keys and one of values.
 """
+_MAX_RECENT: Final = 64
+_recent: Final = WeakValueDictionary[frozenset[bytes], Mapping[str, str]]()
+"""Interned version maps by their encoded entries. Replicas send the same entries, each in an order of its own."""
 _PREFIX: Final = struct.Struct("!BI")
 
 
@@ -112,20 +118,43 @@ def _short_request(data: bytes) -> Request:
 
 def _delta_request(data: bytes) -> Request:
     lists = _lists("DeltaDiscoveryRequest", data)
-    names, versions = lists.initial.names[:], lists.initial.versions[:]
-    if len(names) != len(versions):  # an encoder may omit an empty version
-        entries = SCHEMA["DeltaDiscoveryRequest"].decode(data)["initial_resource_versions"]
-        names, versions = ([entry.get(part, "") for entry in entries] for part in ("key", "value"))
+    versions = _versions(data, frozenset(lists.initial[:])) if lists.initial else {}
     found = {"resource_names_subscribe": lists.names[:]} | _other_fields(lists)
     return Request(
         type_url=sys.intern(found.get("type_url", "")),
         node=_node(found.get("node")),
         subscribe=_names(found, "_subscribe"),
         unsubscribe=_names(found, "_unsubscribe"),
-        versions=dict(zip(names, versions, strict=True)),
+        versions=versions,
         nonce=found.get("response_nonce", ""),
         error=_error(found),
     )
+
+
+def _versions(data: bytes, entries: frozenset[bytes]) -> Mapping[str, str]:
+    """Return the interned version map of the request ``data``, whose encoded entries are ``entries``."""
+    if (found := _recent.get(entries)) is not None:
+        return found
+    merged = _lists("MergedDeltaRequest", data).initial
+    names, versions = merged.names[:], merged.versions[:]
+    if len(names) != len(versions):  # an encoder may omit an empty version
+        pairs = SCHEMA["DeltaDiscoveryRequest"].decode(data)["initial_resource_versions"]
+        return shared_versions((pair.get("key", ""), pair.get("value", "")) for pair in pairs)
+    found = shared_versions(zip(names, versions, strict=True))
+    if len(found) == len(entries):  # otherwise a name is repeated, and the order counts
+        if len(_recent) >= _MAX_RECENT:
+            _recent.clear()
+        _recent[entries] = found
+    return found
+
+
+def slow_bytes(data: bytes) -> int:
+    """Return how much of a ``DeltaDiscoveryRequest`` is decoded field by field, rather than by Google's library."""
+    try:
+        lists = _lists("MergedDeltaRequest", data)
+    except ProtoError:
+        return len(data)
+    return len(_without_lists(lists) if len(lists.initial.names) == len(lists.initial.versions) else data)
 
 
 def _lists(kind: str, data: bytes) -> Any:
@@ -136,10 +165,14 @@ def _lists(kind: str, data: bytes) -> Any:
 
 
 def _other_fields(lists: Any) -> Fields:
-    """Empty a message of ``_LISTS``, and decode the fields that it has kept as unknown."""
+    return SCHEMA[lists.DESCRIPTOR.name].decode(_without_lists(lists))
+
+
+def _without_lists(lists: Any) -> bytes:
+    """Empty a message of ``_LISTS``, and return the fields that it has kept as unknown."""
     for declared, _ in lists.ListFields():
         lists.ClearField(declared.name)
-    return SCHEMA[lists.DESCRIPTOR.name].decode(lists.SerializeToString())
+    return bytes(lists.SerializeToString())
 
 
 def encode_response(type_url: str, version: str, nonce: str, resources: Iterable[Resource]) -> bytes:
