@@ -4,7 +4,10 @@ import asyncio
 from unittest.mock import AsyncMock, Mock
 
 from sextant.foundation.clock import VirtualClock
+from sextant.node.cleanup import localstorage
 from sextant.node.config import NodeConfig
+from sextant.node.cri import CONTAINER_NAME, POD_UID, CRIClient
+from sextant.node.lifecycle.worker import REFRESH_SECONDS, RELIST_SECONDS
 from sextant.node.usage.summary import StatsProvider
 from sextant.runtime.net import bridge
 
@@ -47,3 +50,33 @@ async def test_the_hosts_firewall_is_read_again_when_it_has_changed_or_refused(m
         await clock.advance(2 * bridge.CHECK_SECONDS)
         assert network.pass_firewall.await_count == readings
     keeping.cancel()
+
+
+async def test_layers_are_measured_again_when_free_space_has_changed_or_after_some_checks(tmp_path, monkeypatch):
+    disk, evict = Mock(free=10**12), Mock()
+    monkeypatch.setattr(localstorage.shutil, "disk_usage", lambda _: disk)
+    container = {"name": "c", "resources": {"limits": {"ephemeral-storage": "1G"}}}
+    pod = {"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": {"containers": [container]}}
+    layer = {"fsId": {"mountpoint": "/layers"}}
+    stats = [{"attributes": {"labels": {POD_UID: "u", CONTAINER_NAME: "c"}}, "writableLayer": layer}]
+    cri = Mock(container_stats=AsyncMock(return_value=stats))
+    watch = localstorage.LocalStorageWatch(cri, Mock(), tmp_path, [pod].copy, evict)
+    for _ in range(localstorage.MAX_SKIPPED_CHECKS + 2):
+        disk.free -= 1000
+        await watch.check()
+    assert (cri.container_stats.await_count, evict.call_count) == (2, 0)
+    disk.free, layer["usedBytes"] = disk.free - 2**30, {"value": 2**30}
+    await watch.check()
+    evict.assert_called_once()
+
+
+async def test_a_settled_pods_status_is_read_again_only_at_the_relist(world, monkeypatch):
+    await world.start()
+    await world.create(world.pod_of("web"))
+    await world.until_ready("web")
+    await world.pass_time(10)
+    asked, observe = [], CRIClient.observe
+    monkeypatch.setattr(CRIClient, "observe", lambda cri, uid: asked.append(uid) or observe(cri, uid))
+    await world.pass_time(2 * REFRESH_SECONDS)
+    assert not asked
+    await world.until(lambda: asked, RELIST_SECONDS)

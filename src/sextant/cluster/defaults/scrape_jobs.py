@@ -12,6 +12,8 @@ from sextant.foundation.jsonio import JSONObject
 
 ADDRESS: Final = "127.0.0.1:9090"
 _NODE: Final = "__meta_kubernetes_node_name"
+_CADVISOR: Final = {"scrape_interval": "30s"}
+"""The interval of kube-prometheus, for the costliest page. The console's rate windows allow for it."""
 _CONTROL_PLANE: Final = (
     ("apiserver", "drop", "(scheduler|workqueue|rest_client)_.*"),
     ("kube-controller-manager", "keep", "(workqueue|rest_client|process)_.*"),
@@ -42,7 +44,7 @@ def cluster_jobs(layout: Layout, port: int, *, has_kube_state: bool = True) -> l
         )
         for name, action, regex in _CONTROL_PLANE
     ]
-    kubelets = [_kubelet(layout, server, path) for path in ("/metrics", "/metrics/cadvisor")]
+    kubelets = [_kubelet(layout, server, "/metrics"), _kubelet(layout, server, "/metrics/cadvisor") | _CADVISOR]
     return [
         *(job | access for job in (*control_plane, *kubelets)),
         *([_static("kube-state-metrics", ADDRESS, {}, metrics_path="/metrics/kube-state")] if has_kube_state else []),

@@ -5,9 +5,10 @@ Upstream counterpart: kubelet's ``localStorageEviction``.
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping
+import shutil
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from sextant.api.podresources import pod_resources
 from sextant.apimachinery.quantity import Quantity
@@ -21,8 +22,20 @@ from sextant.node.volumes.manager import VolumeManager
 
 STORAGE = "ephemeral-storage"
 CRITICAL_PRIORITY = 2_000_000_000
+MAX_SKIPPED_CHECKS = 5
+"""Other files may shrink while a layer grows, so layers are also measured when free space seems unchanged."""
+DRIFT_OF_LIMIT = 0.01
 
 logger = logging.getLogger("sextant.node.housekeeping")
+
+
+class _Layers(NamedTuple):
+    """A measurement of the writable layers."""
+
+    pods: list[dict[str, Any]]
+    sizes: dict[str, dict[str, int]]
+    free_bytes: dict[str, int]
+    """By the mount point of each file system with layers; empty if one is out of reach."""
 
 
 class LocalStorageWatch:
@@ -41,12 +54,14 @@ class LocalStorageWatch:
         self._log_root = log_root
         self._pods = pods
         self._evict = evict
+        self._measured = _Layers([], {}, {})
+        self._skipped = 0
 
     async def check(self) -> None:
         """Measure the pods that have a storage limit, and evict those that exceed it."""
         limited = [pod for pod in self._pods() if _is_limited(pod)]
         if limited:
-            layers = await self._layers() if any(map(_total_limit, limited)) else {}
+            layers = await self._layers(limited) if any(map(_total_limit, limited)) else {}
             reasons = await asyncio.to_thread(lambda: [self._excess(pod, layers) for pod in limited])
             for pod, reason in zip(limited, reasons, strict=True):
                 if reason:
@@ -61,14 +76,38 @@ class LocalStorageWatch:
             logger.warning("the storage of pod %s was not measured: %s", pod["metadata"]["name"], error)
             return ""
 
-    async def _layers(self) -> dict[str, dict[str, int]]:
-        """Return the size in bytes of each container's writable layer, by pod UID and container name."""
+    async def _layers(self, pods: list[dict[str, Any]]) -> dict[str, dict[str, int]]:
+        """Return the size in bytes of each container's writable layer, by pod UID and container name.
+
+        The runtime is not asked while ``pods`` are the same and free space has changed little beside their limits.
+        """
+        self._skipped += 1
+        if self._skipped <= MAX_SKIPPED_CHECKS and pods == self._measured.pods and not _has_drifted(self._measured):
+            return self._measured.sizes
         found: dict[str, dict[str, int]] = {}
+        mountpoints = set()
         for entry in await self._cri.container_stats():
             labels = (entry.get("attributes") or {}).get("labels") or {}
-            used = ((entry.get("writableLayer") or {}).get("usedBytes") or {}).get("value") or 0
+            layer = entry.get("writableLayer") or {}
+            mountpoints.add((layer.get("fsId") or {}).get("mountpoint") or "")
+            used = (layer.get("usedBytes") or {}).get("value") or 0
             found.setdefault(labels.get(POD_UID) or "", {})[labels.get(CONTAINER_NAME) or ""] = int(used)
+        self._measured, self._skipped = _Layers(pods, found, _free_bytes(mountpoints)), 0
         return found
+
+
+def _free_bytes(mountpoints: Iterable[str]) -> dict[str, int]:
+    try:
+        return {path: shutil.disk_usage(path).free for path in mountpoints}
+    except OSError:  # the runtime has a mount namespace of its own
+        return {}
+
+
+def _has_drifted(layers: _Layers) -> bool:
+    limits = {limit for pod in layers.pods for limit in _storage_limits(pod).values()}
+    tolerance = DRIFT_OF_LIMIT * min((Quantity.parse(limit).value() for limit in limits), default=0)
+    free = _free_bytes(layers.free_bytes)
+    return not free or any(abs(free[path] - before) >= tolerance for path, before in layers.free_bytes.items())
 
 
 def _is_limited(pod: JSONMapping) -> bool:

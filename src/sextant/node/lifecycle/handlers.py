@@ -3,16 +3,21 @@
 Upstream counterpart: ``k8s.io/kubernetes/pkg/probe``.
 """
 
+import asyncio
 import contextlib
 import re
+import ssl
 from collections.abc import Awaitable, Callable, Mapping
+from functools import cache, lru_cache
 from urllib.parse import quote, urljoin, urlsplit
 
 from sextant.foundation.jsonio import JSONMapping
 from sextant.wire.dialer import open_stream
 from sextant.wire.grpc import GrpcChannel, GrpcError
-from sextant.wire.http.client import HttpClient
+from sextant.wire.http.client_connection import BrokenConnectionError, ClientConnection
+from sextant.wire.http.heads import request_head
 from sextant.wire.http.messages import ClientResponse, TransportError
+from sextant.wire.http.pool import Origin, dial
 from sextant.wire.limits import ClientLimits
 from sextant.wire.proto.codec import length_delimited
 from sextant.wire.tls import ClientTLS
@@ -26,6 +31,7 @@ GRPC_HEALTH_METHOD = "/grpc.health.v1.Health/Check"
 GRPC_SERVING = 1
 GRPC_STATES = {0: "UNKNOWN", 1: "SERVING", 2: "NOT_SERVING", 3: "SERVICE_UNKNOWN"}
 _LIKE_GO = ClientLimits(lenient_responses=True)
+_OWN_FIELDS = frozenset({"Host", "Content-Length", "Transfer-Encoding"})
 _STRAY_PERCENT = re.compile(r"%(?![0-9A-Fa-f]{2})")
 _URL_CHARACTERS = "/%:@!$&'()*+,;=[]"
 
@@ -158,19 +164,41 @@ async def _follow(url: str, headers: list[tuple[str, str]], named: str) -> Clien
 
 
 async def _get(url: str, headers: list[tuple[str, str]], named: str) -> ClientResponse:
-    parts = urlsplit(url)
-    tls = ClientTLS(insecure=True) if parts.scheme == "https" else None
-    client = HttpClient(f"{parts.scheme}://{parts.netloc}", tls=tls, limits=_LIKE_GO, host=named)
+    """GET ``url`` on a connection of its own, without the cost of a client and its pool."""
+    origin, request = _request(url, named, *headers)
+    connection = await _connect(origin)
+    head, body = None, b""
     try:
-        reply = await client.stream("GET", _target(url), headers=headers)
-        try:
-            body = b""
-            while len(body) < MAX_BODY_BYTES and (piece := await reply.read()):
-                body += piece
-        except TransportError as error:
-            raise InconclusiveError(str(error)) from error
-        finally:
-            await reply.close()
-        return ClientResponse(reply.status, reply.headers, body)
+        connection.send("GET", request, b"")
+        head = await connection.head()
+        while len(body) < MAX_BODY_BYTES and (piece := await connection.piece()):
+            body += piece
+    except BrokenConnectionError as error:
+        if head is None:
+            raise TransportError(f"GET {origin}{_target(url)}: {error}", sent=True) from error
+        raise InconclusiveError(str(error)) from error
     finally:
-        await client.close()
+        connection.abort()
+    return ClientResponse(head.status, head.headers, body)
+
+
+@lru_cache(maxsize=512)
+def _request(url: str, named: str, *headers: tuple[str, str]) -> tuple[Origin, bytes]:
+    origin = Origin.parse(url)
+    fields = [("host", named or origin.authority), *(field for field in headers if field[0] not in _OWN_FIELDS)]
+    return origin, request_head("GET", _target(url), fields)
+
+
+async def _connect(origin: Origin) -> ClientConnection:
+    context = _unverified_context() if origin.is_tls else None
+    try:
+        async with asyncio.timeout(_LIKE_GO.connect_seconds):
+            return await dial(origin, context, None, lambda: ClientConnection(_LIKE_GO, lambda _: None))
+    except OSError as error:
+        reason = "timed out" if isinstance(error, TimeoutError) else str(error) or type(error).__name__
+        raise TransportError(f"connect to {origin}: {reason}", sent=False) from error
+
+
+@cache
+def _unverified_context() -> ssl.SSLContext:
+    return ClientTLS(insecure=True).context()

@@ -44,6 +44,8 @@ from sextant.node.volumes.sources import VolumePendingError, VolumeSourceError
 from sextant.wire.http.messages import TransportError
 
 REFRESH_SECONDS = 60.0
+RELIST_SECONDS = 300.0
+"""How long a pod's runtime status is trusted without an event, as with the kubelet's evented PLEG."""
 RETRY_SECONDS = 5.0
 CLAIM_SECONDS = 0.1
 AT_ONCE_SECONDS = 0.05
@@ -88,6 +90,8 @@ class PodWorker:
         self._polling = polling(services.clock)
         self._claim_pause = CLAIM_SECONDS
         self._refreshed = -REFRESH_SECONDS
+        self._runtime_status: RuntimePodStatus | None = None
+        self._relist_at = 0.0
         pod_dir = services.volumes.pod_dir(self.uid)
         # By container, the last run that was stopped for a changed spec. On disk, as its exit status does not tell.
         self._outdated_dir = pod_dir / "outdated"
@@ -212,6 +216,8 @@ class PodWorker:
             if self._retry < REFRESH_SECONDS or self._held or not self._services.is_simulated:
                 waits.append(self._polling.sleep(self._retry))
             await (first_of(*waits) if len(waits) > 1 else waits[0])
+        if self._wake.is_set() or self._retry < REFRESH_SECONDS or self._deadline is not None:
+            self._runtime_status = None
         self._wake.clear()
         self._deadline = None
 
@@ -239,7 +245,7 @@ class PodWorker:
         if self.released.is_set():
             self._retry = REFRESH_SECONDS
             return
-        observed = await self._observe()
+        observed = await self._observe(may_reuse=self._services.clock.monotonic() < self._relist_at)
         if not self.is_admitted and not await self._admit(observed):
             return
         status = self._current().get("status") or {}
@@ -286,8 +292,10 @@ class PodWorker:
         is_only_starts = not plan.kill and not plan.create_sandbox
         return self._is_stuck or (is_only_starts and all(start.name in self._held for start in plan.start))
 
-    async def _observe(self) -> RuntimePodStatus:
-        observed = await self._services.cri.observe(self.uid)
+    async def _observe(self, *, may_reuse: bool = False) -> RuntimePodStatus:
+        if not may_reuse or (observed := self._runtime_status) is None:
+            observed = self._runtime_status = await self._services.cri.observe(self.uid)
+            self._relist_at = self._services.clock.monotonic() + RELIST_SECONDS
         await self._services.forward_loopback(self.pod, observed)
         observed = observed.with_unhealthy(self._unhealthy.values()).with_outdated(self._outdated.values())
         observed = with_rounds(self.pod, observed)

@@ -4,7 +4,7 @@ import { COLUMNS, dashboardOf } from "./model.js";
 
 const ofContainers = (/** @type {string} */ labels) => `{container!=""${labels && `,${labels}`}}`;
 /** The cores that containers use. @param {string} labels Label matchers, or "". */
-export const cpu = (labels, window = "1m") =>
+export const cpu = (labels, window = "90s") =>
   `rate(container_cpu_usage_seconds_total${ofContainers(labels)}[${window}])`;
 /** The bytes that containers use. @param {string} labels Label matchers, or "". */
 export const memory = (labels) => `container_memory_working_set_bytes${ofContainers(labels)}`;

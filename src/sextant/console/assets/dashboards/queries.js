@@ -4,6 +4,8 @@ import { number } from "../ui/format.js";
 import { parseInterval } from "./period.js";
 import { interpolate, requirePrometheus, SCRAPE_SECONDS, seriesName, withTimes } from "./variables.js";
 
+const CADVISOR_SCRAPE_SECONDS = 30;
+
 /**
  * @typedef {object} Series
  * @property {string} refId The ID of its query.
@@ -45,7 +47,8 @@ export async function runQueries(panel, scope, period, signal) {
   const times = { start: end - Math.ceil(length / step) * step, end, step };
 
   async function run({ expr, refId, instant, range, interval, legendFormat }) {
-    const timed = withTimes(scope, { start: end - length, end }, step, seconds(interval) || SCRAPE_SECONDS);
+    const scrape = /\bcontainer_/.test(expr) ? CADVISOR_SCRAPE_SECONDS : SCRAPE_SECONDS;
+    const timed = withTimes(scope, { start: end - length, end }, step, seconds(interval) || scrape);
     const query = interpolate(expr, timed, "promql");
     const { resultType, result } = await (instant && !range
       ? prometheus("query", { query, time: end }, signal)

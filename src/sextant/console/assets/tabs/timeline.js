@@ -58,7 +58,7 @@ export default async function timeline(tab) {
   const gridNow = () => grid(Number(query.end) || Math.ceil(Date.now() / 1000), seconds, 120);
   let [times, pods] = [gridNow(), await podsOf(object, signal)];
   let requests = Promise.resolve(/** @type {any} */ ({}));
-  const window = Math.max(60, 2 * times.step);
+  const window = Math.max(90, 2 * times.step);
   const pattern = () => podPattern(object, pods);
   const selector = () => `namespace=${JSON.stringify(namespace)},pod=~${JSON.stringify(pattern())}`;
   const period = (end = times.end, length = seconds) => ({

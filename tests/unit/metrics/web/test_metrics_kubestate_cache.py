@@ -1,0 +1,23 @@
+"""The kube-state exporter renders each version of an object once."""
+
+from unittest.mock import Mock
+
+from sextant.client.resources import NAMESPACES
+from sextant.metrics.kubestate import exporter
+
+
+def namespace(name, phase="Active"):
+    return {"metadata": {"name": name}, "status": {"phase": phase}}
+
+
+def test_only_new_versions_are_rendered_and_deleted_objects_are_forgotten(monkeypatch):
+    points = Mock(wraps=exporter.KINDS[NAMESPACES])
+    monkeypatch.setitem(exporter.KINDS, NAMESPACES, points)
+    renderer, kept, old, new = exporter._Renderer(), namespace("a"), namespace("b"), namespace("b", "Terminating")
+    pages = set()
+    for objects, renderings in (([kept, old], 2), ([kept, old], 0), ([kept, new], 1), ([kept], 0), ([kept, new], 1)):
+        pages.add(expected := exporter.exposition({NAMESPACES: objects}))
+        points.reset_mock()
+        assert renderer.render({NAMESPACES: objects}) == expected
+        assert points.call_count == renderings
+    assert len(pages) == 3
