@@ -124,7 +124,7 @@ class _Run:
         }
         if isinstance(frame, SparseFrame):
             return SparseResult(frame, **others)
-        return Result(labels=frame.labels.copy(), values=frame.values, present=frame.present, **others)
+        return Result(labels=frame.labels.copy(), values=frame.values, present=frame.present.copy(), **others)
 
     def text(self) -> Result:
         expr = unwrap(self._expr)

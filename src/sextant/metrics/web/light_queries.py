@@ -10,7 +10,7 @@ from sextant.metrics.tsdb.core.errors import NotCachedError
 from sextant.metrics.web.cpu_timer import CpuTimer
 
 LIGHT_SECONDS: Final = 0.005
-"""The CPU time of a light query. It is the interpreter's switch interval, for which a thread may block the loop too."""
+"""The CPU time of a light query. One on the loop is stopped at twice this, so that few are evaluated twice."""
 _REMEMBERED: Final = 1024
 
 _T = TypeVar("_T")
@@ -41,12 +41,15 @@ class LightQueries:
         timer = CpuTimer()
 
         def stop_if_heavy() -> bool:
-            if timer.has_used(LIGHT_SECONDS):
+            if timer.has_used(2 * LIGHT_SECONDS):
                 raise _TooHeavyError
             return False
 
         try:
-            return work(replace(limits, is_canceled=stop_if_heavy))
+            found = work(replace(limits, is_canceled=stop_if_heavy))
         except (_TooHeavyError, NotCachedError):
             self._is_light.put(key, False, 1)
             return None
+        if timer.has_used(LIGHT_SECONDS):
+            self._is_light.put(key, False, 1)
+        return found

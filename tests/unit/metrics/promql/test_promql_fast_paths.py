@@ -22,7 +22,7 @@ from sextant.metrics.promql import Options as QueryOptions
 from sextant.metrics.promql.evaluation import evaluator, tiles
 from sextant.metrics.promql.values import sparse
 from sextant.metrics.tsdb import Options, Storage
-from sextant.metrics.tsdb.core import scan, selection_cache
+from sextant.metrics.tsdb.core import narrow, scan, selection_cache
 from sextant.metrics.tsdb.core.merge import answer
 from sextant.metrics.tsdb.core.options import DAY, HOUR, MINUTE
 from sextant.metrics.web.result_json import render
@@ -215,6 +215,7 @@ async def test_fast_paths_equal_the_plain_ones(seed, storage, monkeypatch):
     monkeypatch.setattr(sparse, "SMALL_FRAME", rng.choice([16, 128]))
     monkeypatch.setattr(sparse, "MAX_CELLS_PER_SAMPLE", 1 + seed % 2)
     monkeypatch.setattr(selection_cache, "SEGMENT_SAMPLES_PER_COLUMN_BLOCK", 8 if seed % 3 == 1 else 8192)
+    monkeypatch.setattr(narrow, "MAX_SERIES", 1000 if seed % 4 < 2 else 0)
     monkeypatch.setattr(tiles, "_SHORT_SERIES", 4)
     monkeypatch.setattr(scan, "MIN_MATRIX", rng.choice([8, 2048]))
     monkeypatch.setattr(scan, "MAX_RAGGED", rng.choice([500, 1 << 20]))

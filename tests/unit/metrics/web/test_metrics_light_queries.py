@@ -27,8 +27,9 @@ async def test_a_repeated_query_runs_on_the_loop_until_there_are_new_series(clie
     assert [*answers, *later] == ["2", "2", "3", "3"]
 
 
-async def test_new_series_that_cannot_match_leave_a_query_on_the_loop(client, on_loop):
-    query, counts = 'count(up{job=~"a|c",zone=""})', []
+@pytest.mark.parametrize("matchers", ['job=~"a|c",zone=""', 'job!~"b|d",zone!="z"', 'job=~"a|c",zone!~"z.*"'])
+async def test_new_series_that_cannot_match_leave_a_query_on_the_loop(client, on_loop, matchers):
+    query, counts = f"count(up{{{matchers}}})", []
     await client.found(query)
     for name, labels in [("other", {}), ("up", {"job": "d"}), ("up", {"job": "a", "zone": "z"}), ("up", {"job": "c"})]:
         client.add(name, [1], **labels)

@@ -14,6 +14,8 @@ FEW_SAMPLES: Final = 512
 
 Rule unit tests compare results to the last bit, so the rounding must match.
 """
+_FEW_TERMS: Final = 32
+"""Up to this many samples are added faster one by one than as arrays."""
 _MAX_CANCELLATION: Final = 16
 """A range query's sum is compensated if the magnitudes of its terms add up to more than this many times the sum."""
 _TINY: Final = 2.0**-36
@@ -28,11 +30,22 @@ def _running_variance(values: list[float]) -> float:
     return squares / len(values)
 
 
+def _members(groups: Groups, values: Floats, present: Bools) -> list[list[float]]:
+    """Return the samples of each group at a single step."""
+    members: list[list[float]] = [[] for _ in range(groups.count)]
+    for group, (value,), (is_present,) in zip(groups.ids.tolist(), values.tolist(), present.tolist(), strict=True):
+        if is_present:
+            members[group].append(value)
+    return members
+
+
 def sums(groups: Groups, values: Floats, present: Bools) -> Floats:
     """Return the sum of each aggregation group at each step, compensated in instant queries and where terms cancel.
 
     ``values`` is a matrix of series by steps, and ``present`` masks the cells that have a sample.
     """
+    if values.shape[1] == 1 and 0 < len(values) <= _FEW_TERMS:
+        return np.array([[float_sum(terms)] for terms in _members(groups, values, present)])
     totals, rests = _compensated_sums(groups, values, present)
     return totals if rests is None else _recomputed(totals + rests, groups, values, present, float_sum)
 
@@ -100,10 +113,7 @@ def extremes(groups: Groups, values: Floats, present: Bools, *, is_max: bool) ->
 def group_variances(groups: Groups, values: Floats, present: Bools) -> Floats:
     """Return the variance of each aggregation group at each step. Equal values give exactly zero."""
     if values.shape[1] == 1 and values.size <= FEW_SAMPLES:
-        members: list[list[float]] = [[] for _ in range(groups.count)]
-        for group, value in zip(groups.ids[present[:, 0]].tolist(), values[present].tolist(), strict=True):
-            members[group].append(value)
-        return np.array([[_running_variance(found) if found else 0.0] for found in members])
+        return np.array([[_running_variance(found) if found else 0.0] for found in _members(groups, values, present)])
     counts = groups.counts(present)
     distances = values - extremes(groups, values, present, is_max=False)[groups.ids]
     averages = sums(groups, distances, present) / counts

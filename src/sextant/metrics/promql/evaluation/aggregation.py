@@ -25,6 +25,7 @@ from sextant.metrics.promql.values.frames import (
     Frame,
     Ints,
     empty_frame,
+    is_full,
 )
 from sextant.metrics.promql.values.grouping import RESERVED, Groups, group_by, grouping_keys, numbered
 from sextant.metrics.promql.values.histogram_cells import as_objects
@@ -70,7 +71,8 @@ def aggregate(node: Aggregation, frame: Frame, parameter: Floats | None, notes: 
 def _reduce(op: str, frame: Frame, groups: Groups, labels: list[Labels], parameter: Floats | None) -> Frame:
     reduce = _REDUCTIONS[op] if parameter is None else partial(quantiles, q=parameter)
     drops = None if frame.drops_name is None else groups.any(frame.drops_name)
-    return Frame(labels, reduce(groups, frame.values, frame.present), groups.any(frame.present), None, drops)
+    present = frame.present[: groups.count] if is_full(frame.present) else groups.any(frame.present)
+    return Frame(labels, reduce(groups, frame.values, frame.present), present, None, drops)
 
 
 def _check_quantile(node: Aggregation, parameter: Floats, notes: Annotations) -> None:

@@ -57,6 +57,7 @@ from sextant.metrics.promql.values.frames import (
     Frame,
     Grid,
     Ints,
+    all_present,
     empty_frame,
     merged,
     nameless,
@@ -143,7 +144,7 @@ class Evaluator:
             case Paren():
                 return self._evaluate(expr.expr)
             case NumberLiteral():
-                return np.array(expr.value, np.float64).repeat(self._grid.count)
+                return np.array([expr.value], np.float64).repeat(self._grid.count)
             case Unary(expr=inner):
                 return self._evaluate_operator([inner], partial(Evaluator._unary, expr=expr))
             case Aggregation(expr=inner, parameter=parameter):
@@ -321,7 +322,7 @@ class Evaluator:
         return self._constant_vector(np.asarray(function(self._grid.times / 1000), dtype=np.float64))
 
     def _constant_vector(self, values: Floats) -> Frame:
-        return Frame([()], values[np.newaxis, :], np.ones((1, len(values)), dtype=np.bool_))
+        return Frame([()], values[np.newaxis, :], all_present((1, len(values))))
 
     def _round(self, expr: Call) -> Frame:
         nearest = self.scalar(expr.arguments[1]) if len(expr.arguments) > 1 else np.ones(self._grid.count)
@@ -471,7 +472,7 @@ class Evaluator:
         moments = self._shifted_times(expr.selector.shift)
         windows = Range(moments, expr.range, self._grid.times, lookback, extension, expr.span, check)
         before, after = windows.reach
-        first, last, steps = int(moments[0]) - before + 1, int(moments[-1]) + after, len(moments) if is_dense else 0
+        first, last, steps = moments.item(0) - before + 1, moments.item(-1) + after, len(moments) if is_dense else 0
         selected = self._reader.select(expr.selector.matchers, first, last)
         return self._reader.batches_of(selected, steps, keeps_stale=False, span=expr.selector.span), windows
 

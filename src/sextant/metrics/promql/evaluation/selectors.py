@@ -9,11 +9,10 @@ import numpy as np
 from sextant.metrics.model.histogram_cells import cells_of
 from sextant.metrics.model.samples import STALE, RaggedGroup, SeriesGroup, is_stale
 from sextant.metrics.model.storage import ColumnarResult
-from sextant.metrics.promql.columns.windows import picked
 from sextant.metrics.promql.histograms.buckets import is_custom
 from sextant.metrics.promql.syntax.ast import Span
 from sextant.metrics.promql.values.annotations import Annotations, mixed_samples, mixed_schemas
-from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints, Objects, stacked
+from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints, Objects, all_present, stacked
 from sextant.metrics.promql.values.histogram_cells import as_columns
 from sextant.metrics.promql.values.samples import Block, MixedSeries, Samples, series_of
 from sextant.metrics.promql.values.source import Reader, Selected
@@ -60,7 +59,7 @@ def last_values_at(reader: Reader, selected: Selected, moment: Ints, span: Span 
     """
     if isinstance(selected, SeriesGroup):
         count = len(selected.labels)
-        return Frame(list(selected.labels), selected.values[:, -1:].copy().reshape(count, 1), np.ones((count, 1), bool))
+        return Frame(list(selected.labels), selected.values[:, -1:].copy().reshape(count, 1), all_present((count, 1)))
     frames: list[Frame] = []
     groups = selected.columns() if isinstance(selected, ColumnarResult) else iter(selected)
     for group in groups:
@@ -94,9 +93,13 @@ def _block_lookup(block: Block, moments: Ints, lookback: int) -> Lookup:
 
 def _block_frame(block: Block, moments: Ints, lookback: int) -> tuple[Frame, Ints]:
     """Return the latest samples of a block's series, and their timestamps: one row if those are shared."""
-    counts = block.positions(moments)
-    times, values = picked(block.times, counts - 1), picked(block.values, counts - 1)
-    present: Bools = (counts > 0) & (times > moments - lookback) & ~is_stale(values)
+    lasts = block.positions(moments) - 1
+    if block.counts is None:
+        times, values = block.times.take(lasts), block.values.take(lasts[0], axis=1)
+    else:
+        cells = lasts + np.arange(0, block.values.size, block.values.shape[1])[:, np.newaxis]
+        times, values = block.times.take(cells), block.values.take(cells)
+    present: Bools = (lasts >= 0) & (times > moments - lookback) & ~is_stale(values)
     return frame_of(block, values, present), times
 
 

@@ -8,7 +8,7 @@ import numpy as np
 
 from sextant.foundation.go.quoting import quote
 from sextant.metrics.model.arrays import ranges
-from sextant.metrics.promql.evaluation.operators import CHANGES_MEANING, Note, Operand, of_operands
+from sextant.metrics.promql.evaluation.operators import ARITHMETIC, CHANGES_MEANING, Note, Operand, of_operands
 from sextant.metrics.promql.syntax.ast import SET_OPERATORS, Binary, Cardinality, VectorMatching, label_text
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.values.annotations import Annotations
@@ -24,11 +24,14 @@ from sextant.metrics.promql.values.frames import (
     nameless,
     stacked,
     without_names,
+    without_reserved,
 )
 from sextant.metrics.promql.values.grouping import RESERVED, Groups, drop_labels, grouping_keys, keep_labels, numbered
 from sextant.metrics.promql.values.label_cache import per_series, reusable, stop_caching
 from sextant.prometheus.model.labels import NAME, Labels
 
+_DEFAULT_MATCHING = VectorMatching()
+_FEW_SERIES = 8
 _MANY_MATCHES = "multiple matches for labels: many-to-one matching must be explicit (group_left/group_right)"
 _SAME_RESULT = "multiple matches for labels: grouping labels must ensure unique matches"
 
@@ -45,6 +48,8 @@ class _Matches:
 
     def any(self, present: Bools, height: int) -> Bools:
         """Return where each of the other operand's ``height`` series has a match among the samples ``present``."""
+        if len(self.rows) == height:
+            return self.groups.any(present).take(self.ids, axis=0)
         found = np.zeros((height, present.shape[1]), np.bool_)
         found[self.rows] = self.groups.any(present).take(self.ids, axis=0)
         return found
@@ -112,6 +117,8 @@ def combine_sets(op: str, left: Frame, right: Frame, matching: VectorMatching) -
         return left.without_empty_rows() if op == "unless" else empty_frame(count)
     filtered, other = (right, left) if op == "or" else (left, right)
     matches = _match(_signatures(other, matching), _signatures(filtered, matching))
+    if op == "or" and not len(matches.rows):
+        return merged(stacked([left, right], count).without_empty_rows())
     has_match = matches.any(other.present, len(filtered.labels))
     is_kept = filtered.present & (has_match if op == "and" else ~has_match)
     kept = Frame(filtered.labels, filtered.values, is_kept, filtered.histograms, filtered.drops_name)
@@ -127,7 +134,21 @@ def combine(node: Binary, left: Frame, right: Frame, notes: Annotations, *, remo
         return combine_sets(node.op, left, right, matching)
     if not (left.labels and right.labels) and matching.fill_left is None and matching.fill_right is None:
         return empty_frame(left.values.shape[1])
+    if node.op in ARITHMETIC and (labels := _aligned_labels(matching, left, right)):
+        present = left.present if left.present is right.present else left.present & right.present
+        return Frame(labels, ARITHMETIC[node.op](left.values, right.values), present).without_empty_rows()
     return VectorOperation(node, notes, removes_names_late=removes_names_late).evaluate(left, right)
+
+
+def _aligned_labels(matching: VectorMatching, left: Frame, right: Frame) -> list[Labels] | None:
+    """Return the labels without names if a few float series match row by row, so that they need no join."""
+    if matching != _DEFAULT_MATCHING or left.histograms is not None or right.histograms is not None:
+        return None
+    if not len(left.labels) == len(right.labels) <= _FEW_SERIES:
+        return None
+    labels = list(map(without_reserved, left.labels))
+    is_aligned = labels == list(map(without_reserved, right.labels)) and len(set(labels)) == len(labels)
+    return labels if is_aligned else None
 
 
 class VectorOperation:
@@ -198,7 +219,8 @@ class VectorOperation:
     ) -> tuple[Frame, Bools]:
         """Return the results for pairs of a "many" and a "one" series, and a mask of where the operator is defined."""
         left, right = operands[::-1] if self._is_swapped else operands
-        outcome, present = of_operands(self._node.op, left, right), left.present & right.present
+        outcome = of_operands(self._node.op, left, right)
+        present = left.present if left.present is right.present else left.present & right.present
         if outcome.failed is not None:
             self._last_notes.update(outcome.notes)
             present = present & ~outcome.failed

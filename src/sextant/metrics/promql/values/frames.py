@@ -27,6 +27,8 @@ Objects: TypeAlias = NDArray[Any]
 
 SAME_LABELS: Final = "vector cannot contain metrics with the same labelset"
 SHARED_MASK_CELLS: Final = 1 << 16
+_SHORT_MASK: Final = 1024
+"""A mask of up to this many cells is searched faster as bytes."""
 _TRUE: Final = np.ones(SHARED_MASK_CELLS, np.bool_)
 _TRUE.flags.writeable = False
 
@@ -37,8 +39,15 @@ def full_mask(shape: tuple[int, ...]) -> Bools:
     return _TRUE[: shape[0] * shape[1]].reshape(shape)
 
 
+def all_present(shape: tuple[int, ...]) -> Bools:
+    """Return a mask without gaps, of any size, which must not be changed."""
+    return full_mask(shape) if shape[0] * shape[1] <= SHARED_MASK_CELLS else np.ones(shape, np.bool_)
+
+
 def is_full(mask: Bools) -> bool:
     """Whether a presence mask has no gaps."""
+    if mask.size <= _SHORT_MASK:
+        return False not in mask.tobytes()
     return mask.base is _TRUE or np.count_nonzero(mask) == mask.size
 
 
@@ -61,11 +70,7 @@ class Grid:
     @cached_property
     def times(self) -> Ints:
         """The timestamps. The array is shared, and must not be changed."""
-        return (
-            np.arange(self.count, dtype=np.int64) * self.step + self.start
-            if self.count != 1
-            else np.array([self.start], np.int64)
-        )
+        return np.arange(self.start, self.start + self.count * self.step, self.step, np.int64)
 
     @property
     def is_instant(self) -> bool:
@@ -150,7 +155,7 @@ def stacked(frames: Sequence[Frame], count: int) -> Frame:
         np.concatenate([frame.values for frame in used]),
         np.concatenate([frame.present for frame in used]),
         concatenated_cells([frame.histograms for frame in used], [frame.values.shape for frame in used]),
-        np.concatenate([drops_of(frame) for frame in used]),
+        np.concatenate(list(map(drops_of, used))) if any(frame.drops_name is not None for frame in used) else None,
     )
 
 

@@ -20,11 +20,13 @@ _FREE_PADDING: Final = 4096
 """The number of padding cells that cost less than evaluating one more block."""
 _HISTOGRAMS_AT_ONCE: Final = 512
 """About how many histogram objects share a table, which has a column for each bucket of any of them."""
+_FEW_ROWS: Final = 6
+"""Up to this many series are searched one by one."""
 NEVER: Final = np.iinfo(np.int64).max
 """The padding timestamp after the last sample of a row."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Block:
     """Float series as a left-aligned matrix: column n holds the n-th sample of each series.
 
@@ -64,6 +66,8 @@ class Block:
         """Count the samples at or before each ascending timestamp. The result has one row if timestamps are shared."""
         if self.counts is None:
             return np.asarray(self.times[0].searchsorted(moments, side="right"))[np.newaxis, :]
+        if len(self.times) <= _FEW_ROWS:
+            return np.array([row.searchsorted(moments, side="right") for row in self.times])
         if len(moments) == 1:
             return np.asarray(np.add.reduce(self.times <= moments[0], axis=1, dtype=np.int64, keepdims=True))
         # Count the samples by the first timestamp that is not before them. Padding is after the last.
@@ -264,7 +268,10 @@ def _by_length(labels: list[Labels], counts: Ints, times: Ints, values: Floats, 
     """Pack series into blocks of similar length, to limit the padding. Series without samples are left out."""
     if not len(times):
         return []
-    if counts.all() and len(counts) * int(counts.max()) <= 2 * len(times) + _FREE_PADDING:
+    if (
+        np.count_nonzero(counts) == len(counts)
+        and len(counts) * counts.item(counts.argmax()) <= 2 * len(times) + _FREE_PADDING
+    ):
         return [padded(labels, counts, times, values, drops)]
     classes = np.frexp(counts)[1]
     of_sample = classes.repeat(counts)
@@ -280,10 +287,10 @@ def _by_length(labels: list[Labels], counts: Ints, times: Ints, values: Floats, 
 
 def padded(labels: list[Labels], counts: Ints, times: Ints, values: Floats, drops_name: Bools | None) -> Block:
     """Build a block from series whose samples, ``counts`` for each, are given one series after another."""
-    shape = (len(labels), int(counts.max()))
+    shape = (len(labels), counts.item(counts.argmax()))
     if shape[0] * shape[1] == len(times):
         all_times = times.reshape(shape)
-        if (all_times == all_times[0]).all():
+        if len(labels) == 1 or not np.count_nonzero(all_times != all_times[0]):
             return Block(labels, all_times[:1], values.reshape(shape), None, drops_name)
         return Block(labels, all_times, values.reshape(shape), counts, drops_name)
     is_sample = np.arange(shape[1]) < counts[:, np.newaxis]

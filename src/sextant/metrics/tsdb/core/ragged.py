@@ -73,13 +73,19 @@ def assemble(parts: Sequence[Segments]) -> tuple[Ragged, list[int]]:
     starts = run_starts(series_ids)
     if len(starts) < len(series_ids):
         series_ids, counts = series_ids[starts], np.add.reduceat(counts, starts)
+    return _in_time_order(without_absent(Ragged(series_ids, counts, times, values)))
+
+
+def without_absent(ragged: Ragged) -> Ragged:
+    """Drop the floats that stand for no sample, and the series without any."""
+    series_ids, counts, times, values, _ = ragged
     is_missing = is_absent(values)
     if np.count_nonzero(is_missing):
         counts, is_present = counts_without(counts, is_missing), ~is_missing
         times, values = times[is_present], values[is_present]
     if np.count_nonzero(counts) < len(counts):
         series_ids, counts = series_ids[counts > 0], counts[counts > 0]
-    return _in_time_order(Ragged(series_ids, counts, times, values))
+    return Ragged(series_ids, counts, times, values)
 
 
 def _joined(parts: Sequence[Segments]) -> Segments:

@@ -1,6 +1,8 @@
 """Reads the samples of a selection for a query, with little work for each series and each column block.
 
-A few float series from each of many targets are read all at once, as segments. Other selections go cohort by cohort.
+A narrow selection is read series by series. A few float series from each of many targets are read all at once, as
+segments. Other selections go cohort by cohort.
+
 Large cohorts are read as matrices. Small ones, series with their own timestamps, and native histograms are gathered
 into ragged groups. The rare rest goes through ``MergedSeriesSet.read``: series with tombstones, with two samples for a
 timestamp, or with both floats and histograms.
@@ -18,6 +20,7 @@ from sextant.metrics.model.samples import RaggedGroup, SeriesGroup, is_absent, i
 from sextant.metrics.model.storage import ColumnarResult
 from sextant.metrics.tsdb.core.histogram_groups import Fragments, histogram_groups
 from sextant.metrics.tsdb.core.merge import MAX_SAMPLES
+from sextant.metrics.tsdb.core.narrow import read_narrow
 from sextant.metrics.tsdb.core.ragged import Ragged, RaggedBuilder, assemble
 from sextant.metrics.tsdb.core.selection_cache import Cohort, Selection
 from sextant.metrics.tsdb.core.series_set import ColumnReader, Segments, Times, Values
@@ -28,6 +31,8 @@ MAX_RAGGED: Final = 1 << 20
 """About how many numbers a ragged group has at most."""
 SMALL_MATRIX: Final = 1 << 15
 """The most samples that ``SelectedSeries.matrix`` returns."""
+_MIN_COHORT: Final = 5
+"""Fewer series of one target are read faster one by one than as a matrix."""
 _HISTOGRAMS_AT_ONCE: Final = 1 << 14
 _NO_SERIES: Final = SeriesGroup((), np.zeros(0, np.int64), np.zeros((0, 0)))
 
@@ -39,6 +44,8 @@ class SelectedSeries(ColumnarResult, Iterator[SeriesGroup]):
         self._select, self._start, self._end = select, start, end
         self._groups: Iterator[SeriesGroup] | None = None
         self._selection: Selection | None = None
+        self._narrow: SeriesGroup | RaggedGroup | None = None
+        """What ``matrix`` has read, which ``columns`` need not read again."""
 
     def __iter__(self) -> Self:
         return self
@@ -49,6 +56,10 @@ class SelectedSeries(ColumnarResult, Iterator[SeriesGroup]):
         return next(self._groups)
 
     def columns(self) -> Iterator[SeriesGroup | RaggedGroup]:
+        if self._narrow is not None:
+            if self._narrow.labels:
+                yield self._narrow
+            return
         selection = self._selection or self._select()
         segments = _segments(selection, self._start, self._end)
         if segments is None:
@@ -67,21 +78,25 @@ class SelectedSeries(ColumnarResult, Iterator[SeriesGroup]):
         if (newest := selection.merged.sources[0].last_buffered(selection.merged.refs[0])) is None:
             return None
         times, values = newest
-        if np.count_nonzero((times > self._end) | is_absent(values)):
+        if times.item(times.argmax()) > self._end:
             return None
-        series_ids = ((times >= self._start) & ~is_stale(values)).nonzero()[0]
-        return SeriesGroup(selection.labels(series_ids), np.array([self._end]), values[series_ids][:, np.newaxis])
+        if times.item(times.argmin()) >= self._start and not np.count_nonzero(np.isnan(values)):
+            series_ids = selection.merged.numbers[0]
+        elif np.count_nonzero(is_absent(values)):
+            return None
+        else:
+            series_ids = ((times >= self._start) & ~is_stale(values)).nonzero()[0]
+            values = values[series_ids]
+        return SeriesGroup(selection.labels(series_ids), np.array([self._end]), values[:, np.newaxis])
 
     def matrix(self) -> SeriesGroup | None:
         selection = self._selection = self._selection or self._select()
         if not selection.merged.count:
             return _NO_SERIES
-        if not selection.is_of_one_target or len(selection.cohorts) != 1 or not selection.is_intact:
-            return None
-        for source, refs in zip(selection.merged.sources, selection.merged.refs, strict=True):
-            if source.has_buffered(refs, self._start):
-                return None
-        return _small_matrix(selection, self._start, self._end)
+        if selection.merged.count >= _MIN_COHORT and (matrix := _small_matrix(selection, self._start, self._end)):
+            return matrix
+        group = self._narrow = read_narrow(selection, self._start, self._end)
+        return group if isinstance(group, SeriesGroup) and group.values.size <= SMALL_MATRIX else None
 
 
 def _segments(selection: Selection, start: int, end: int) -> list[Segments] | None:
@@ -107,6 +122,11 @@ def _segments(selection: Selection, start: int, end: int) -> list[Segments] | No
 
 def _small_matrix(selection: Selection, start: int, end: int) -> SeriesGroup | None:
     """Read the only cohort of a selection, if its column blocks follow each other and hold few, finite floats."""
+    if not selection.is_of_one_target or len(selection.cohorts) != 1 or not selection.is_intact:
+        return None
+    for source, refs in zip(selection.merged.sources, selection.merged.refs, strict=True):
+        if source.has_buffered(refs, start):
+            return None
     (cohort,) = selection.cohorts
     all_times: list[Times] = []
     all_values: list[Values] = []

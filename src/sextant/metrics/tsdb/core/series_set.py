@@ -17,6 +17,8 @@ Times = NDArray[np.int64]
 Values = NDArray[np.float64]
 Histograms = Mapping[int, Mapping[int, Histogram]]
 """Native histograms by series index, then by timestamp index."""
+SeriesSlice = tuple[int, memoryview, memoryview | bytes]
+"""A series' ID, some of its ascending timestamps, at least one, and the memory of their floats."""
 PageCache = GenerationalCache[Any]
 """Decoded pages of blocks, weighed in bytes."""
 
@@ -111,6 +113,10 @@ class SegmentReader(Protocol):
         """Return the samples from ``start`` to ``end`` inclusive, or None if there are too many, or histograms."""
         ...
 
+    def slices(self, start: int, end: int) -> list[SeriesSlice] | None:
+        """Return the same samples as ``read``, with work for each series but little else."""
+        ...
+
 
 class Deletion(Protocol):
     """The part of a tombstone that tells which series it affects."""
@@ -197,6 +203,12 @@ class Source(Protocol):
 
     def last_buffered(self, refs: Refs) -> tuple[Times, Values] | None:
         """Return the newest buffered sample of each series, whose value is ``ABSENT`` for a histogram, if known."""
+        ...
+
+    def buffered_slices(
+        self, refs: Refs, series_ids: NDArray[np.intp], start: int, end: int
+    ) -> list[SeriesSlice] | None:
+        """Return the same samples as ``buffered``, for a few series with these IDs, or None if one has histograms."""
         ...
 
     def has_buffered(self, refs: Refs, start: int) -> bool:

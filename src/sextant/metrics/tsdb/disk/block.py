@@ -18,7 +18,16 @@ from sextant.metrics.model.arrays import ranges
 from sextant.metrics.model.samples import ABSENT
 from sextant.metrics.tsdb.core.errors import Corruption, CorruptionError
 from sextant.metrics.tsdb.core.postings import MatcherCache, ShapeView, label_names, label_values, metric_name, select
-from sextant.metrics.tsdb.core.series_set import ColumnReader, Histograms, Locations, PageCache, Piece, Times, Values
+from sextant.metrics.tsdb.core.series_set import (
+    ColumnReader,
+    Histograms,
+    Locations,
+    PageCache,
+    Piece,
+    SeriesSlice,
+    Times,
+    Values,
+)
 from sextant.metrics.tsdb.core.shapes import Ids, Refs, label_sets
 from sextant.metrics.tsdb.core.symbols import hash_text
 from sextant.metrics.tsdb.core.tombstones import Tombstone, masked
@@ -267,6 +276,9 @@ class Block:
 
     def last_buffered(self, refs: Refs) -> None:  # noqa: ARG002 - the interface of a head
         return None
+
+    def buffered_slices(self, refs: Refs, series_ids: NDArray[np.intp], start: int, end: int) -> list[SeriesSlice]:  # noqa: ARG002 - the interface of a head
+        return []
 
     def has_buffered(self, refs: Refs, start: int) -> bool:  # noqa: ARG002 - the interface of a head
         return False

@@ -1,5 +1,6 @@
 """Reads some series of many column blocks on disk at once, with no work for each column block once they are decoded."""
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 from itertools import pairwise
@@ -9,7 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.model.arrays import run_starts
-from sextant.metrics.tsdb.core.series_set import PageCache, Segments, Times, Values
+from sextant.metrics.tsdb.core.series_set import PageCache, Segments, SeriesSlice, Times, Values
 from sextant.metrics.tsdb.disk.column_reader import DecodedPages
 
 
@@ -62,14 +63,36 @@ class BlockSegmentReader:
     cache: PageCache
     key: Hashable
 
-    def read(self, start: int, end: int) -> list[Segments]:
-        if start > self.last_time or end < self.first_time:
-            return []
+    def _columns(self) -> DecodedColumns:
         columns: DecodedColumns | None = self.cache.get(self.key)
         if columns is None:
             columns = self.decode()
             self.cache.put(self.key, columns, sum(array.nbytes + 256 for array in columns))
-        times, values, shifted_times, shifts, column_block_of, value_offsets = columns
+        return columns
+
+    def slices(self, start: int, end: int) -> list[SeriesSlice]:
+        start, end = max(start, self.first_time), min(end, self.last_time)
+        if start > end:
+            return []
+        columns = self._columns()
+        times, values, shifted = columns.times.data, columns.values.data, columns.shifted_times.data
+        windows = [
+            (bisect_left(shifted, start + shift), bisect_right(shifted, end + shift))
+            for shift in columns.shifts.tolist()
+        ]
+        slices: list[SeriesSlice] = []
+        for series_id, column_block, offset in zip(
+            self.series_ids.tolist(), columns.column_block_of.tolist(), columns.value_offsets.tolist(), strict=True
+        ):
+            first, last = windows[column_block]
+            if first < last:
+                slices.append((series_id, times[first:last], values[first + offset : last + offset]))
+        return slices
+
+    def read(self, start: int, end: int) -> list[Segments]:
+        if start > self.last_time or end < self.first_time:
+            return []
+        times, values, shifted_times, shifts, column_block_of, value_offsets = self._columns()
         firsts = shifted_times.searchsorted(shifts + max(start, self.first_time))[column_block_of]
         ends = shifted_times.searchsorted(shifts + (min(end, self.last_time) + 1))[column_block_of]
         return [Segments(self.series_ids, ends - firsts, firsts, firsts + value_offsets, times, values)]

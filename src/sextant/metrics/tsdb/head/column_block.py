@@ -11,7 +11,15 @@ from numpy.typing import NDArray
 
 from sextant.metrics.model.arrays import run_starts
 from sextant.metrics.model.samples import ABSENT, is_absent
-from sextant.metrics.tsdb.core.series_set import HistogramFragment, Histograms, Locations, Segments, Times, Values
+from sextant.metrics.tsdb.core.series_set import (
+    HistogramFragment,
+    Histograms,
+    Locations,
+    Segments,
+    SeriesSlice,
+    Times,
+    Values,
+)
 from sextant.metrics.tsdb.core.shapes import Refs, grown
 from sextant.metrics.tsdb.head.histogram_tables import HistogramTables, SeriesTable
 from sextant.prometheus.model.histogram import Histogram
@@ -118,6 +126,9 @@ class ColumnBlock:
         rows = self._values[first:last]
         return self._times[first:last], (rows[:, columns] if isinstance(columns, slice) else rows.take(columns, 1)).T
 
+    def slice_of(self, series_id: int, column: int, first: int, last: int) -> SeriesSlice:
+        return series_id, self._time_view[first:last], self._values[first:last, column].tobytes()
+
     def floats(self, columns: NDArray[np.intp], first: int, last: int) -> Values:
         """Read like ``read``, but without the native histograms."""
         return np.ascontiguousarray(self._values[first:last].take(columns, axis=1).T)
@@ -171,6 +182,19 @@ class HeadSegmentReader:
             all_times.append(times)
             all_values.append(values)
         return [Segments.of_matrices(self._series_ids, all_times, all_values)]
+
+    def slices(self, start: int, end: int) -> list[SeriesSlice] | None:
+        slices, series_ids, samples_left = [], iter(self._series_ids.tolist()), self._limit
+        for column_block, columns, _ in self._parts:
+            first, last = column_block.between(start, end)
+            samples_left -= (last - first) * len(columns)
+            if samples_left < 0 or column_block.has_histograms(columns):
+                return None
+            for column in columns.tolist():
+                series_id = next(series_ids)
+                if first < last:
+                    slices.append(column_block.slice_of(series_id, column, first, last))
+        return slices
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,16 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.tsdb.core.counter_resets import LastHistograms
-from sextant.metrics.tsdb.core.series_set import BufferedSamples, Histograms, Locations, PageCache, Piece, Times, Values
+from sextant.metrics.tsdb.core.series_set import (
+    BufferedSamples,
+    Histograms,
+    Locations,
+    PageCache,
+    Piece,
+    SeriesSlice,
+    Times,
+    Values,
+)
 from sextant.metrics.tsdb.core.shapes import Ids, Refs
 from sextant.metrics.tsdb.core.symbols import Symbols
 from sextant.metrics.tsdb.core.tombstones import Tombstone, masked
@@ -232,6 +241,13 @@ class Head:
             return None
         samples = self._last_buffered_times.take(refs), self._last_buffered_values.take(refs)
         return samples if sequence == self._sequence else None
+
+    def buffered_slices(
+        self, refs: Refs, series_ids: NDArray[np.intp], start: int, end: int
+    ) -> list[SeriesSlice] | None:
+        if not self.loose.count or max(self._last_buffered_times.take(refs, mode="clip").tolist()) < start:
+            return []
+        return self.loose.slices(refs.tolist(), series_ids.tolist(), start, end)
 
     def has_buffered(self, refs: Refs, start: int) -> bool:
         return bool(self.loose.count and np.count_nonzero(self._last_buffered_times.take(refs, mode="clip") >= start))

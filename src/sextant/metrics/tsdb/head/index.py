@@ -10,7 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.tsdb.core.postings import MatcherCache, ShapeView, label_names, label_values, metric_name, select
-from sextant.metrics.tsdb.core.regex_matcher import alternatives
+from sextant.metrics.tsdb.core.regex_matcher import alternatives, prefix
 from sextant.metrics.tsdb.core.shapes import Ids, Refs, Shape, grown, label_sets
 from sextant.metrics.tsdb.core.symbols import Symbols
 from sextant.prometheus.model.labels import NAME, Labels, Matcher, MatchOp
@@ -31,6 +31,13 @@ class NewSeries:
 
     Each group has the name symbols, the value symbols (a row per series), and the series references.
     """
+
+
+def _is_cheap(matcher: Matcher) -> bool:
+    """Whether a matcher amounts to literals or a prefix, so that it may run on the event loop."""
+    return matcher.op in (MatchOp.EQUAL, MatchOp.NOT_EQUAL) or bool(
+        alternatives(matcher.value) or prefix(matcher.value)
+    )
 
 
 class HeadIndex:
@@ -198,20 +205,19 @@ class HeadIndex:
         return len(self._changes.get(self.symbols.find(metric), ()))
 
     def is_unaffected(self, matchers: Sequence[Matcher], version: int) -> bool:
-        """Whether literal matchers rule out the few series that have changed since their metric had ``version``."""
+        """Whether the cheap matchers rule out the few series that have changed since their metric had ``version``."""
         changes = self._changes.get(self.symbols.find(metric_name(matchers)), ())
         if len(changes) - version > _FEW_CHANGES:
             return False
-        allowed = [
-            (matcher.name, (matcher.value,) if matcher.op is MatchOp.EQUAL else alternatives(matcher.value))
-            for matcher in matchers
-            if matcher.op in (MatchOp.EQUAL, MatchOp.REGEX)
-        ]
+        cheap = [matcher for matcher in matchers if matcher.name != NAME and _is_cheap(matcher)]
         for ref in set(changes[version:]):
             shape = self._shapes[self._shape_of.item(ref)]
-            texts = map(self.symbols.text, shape.row(self._row_of.item(ref)).tolist())
-            labels = dict(zip(shape.names, texts, strict=True))
-            if all(values is None or labels.get(name, "") in values for name, values in allowed):
+            names, row = shape.names, shape.row(self._row_of.item(ref))
+            for matcher in reversed(cheap):  # selectors usually end with their most specific label
+                value = self.symbols.text(row.item(names.index(matcher.name))) if matcher.name in names else ""
+                if not matcher.matches(value):
+                    break
+            else:
                 return False
         return True
 

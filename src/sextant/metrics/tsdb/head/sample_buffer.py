@@ -1,16 +1,17 @@
 """The head's buffer for individually appended samples: from rules, remote write and OTLP, or out of order."""
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.model.arrays import ranges
 from sextant.metrics.tsdb.core.counter_resets import rechecked
-from sextant.metrics.tsdb.core.series_set import HistogramFragment, Histograms, Piece, Times, Values
+from sextant.metrics.tsdb.core.series_set import HistogramFragment, Histograms, Piece, SeriesSlice, Times, Values
 from sextant.metrics.tsdb.core.shapes import Refs, mix
 from sextant.metrics.tsdb.head.histogram_tables import HistogramTables
 from sextant.prometheus.model.histogram import Histogram
@@ -38,6 +39,16 @@ class Run:
             indexes = np.flatnonzero(np.isin(self.refs, wanted))
         indexes = indexes[(self.times[indexes] >= start) & (self.times[indexes] <= end)]
         return Run(self.refs[indexes], self.times[indexes], self.values[indexes])
+
+
+class _Span(NamedTuple):
+    """A run with its first and last timestamp, and with views of its arrays, which are quicker to slice."""
+
+    first_time: int
+    last_time: int
+    run: Run
+    times: memoryview
+    values: memoryview
 
 
 _EMPTY: Final = Run(np.zeros(0, np.int32), np.zeros(0, np.int64), np.zeros(0))
@@ -136,13 +147,11 @@ class SampleBuffer:
 
     def __init__(self) -> None:
         self.count = 0
-        self._runs: tuple[Run, ...] = ()
+        self._spans: tuple[_Span, ...] = ()
         """The sorted runs of samples, oldest first.
 
         Each is full or at least twice as long as the next, so a sample is re-sorted only a few times.
         """
-        self._spans: tuple[tuple[int, int, Run], ...] = ()
-        """The same runs, each after its first and last timestamp."""
         self._histograms: dict[tuple[int, int], Histogram] = {}
         self._by_series: dict[int, dict[int, Histogram]] = {}
         """The same histograms, by series reference and then by timestamp."""
@@ -157,23 +166,37 @@ class SampleBuffer:
             self._histograms[int(refs[index]), int(times[index])] = histogram
             self._by_series.setdefault(int(refs[index]), {})[int(times[index])] = histogram
         self.count += len(refs)
-        new_run = Run(refs.copy(), times.copy(), values.copy())
-        runs = [*self._runs, new_run if (refs[1:] > refs[:-1]).all() else merged([new_run])]
+        new_run = Run(refs.copy(), times.astype(np.int64), values.astype(np.float64))
+        runs = [*(span.run for span in self._spans), new_run if (refs[1:] > refs[:-1]).all() else merged([new_run])]
         while len(runs) > 1 and len(runs[-2].refs) < min(2 * len(runs[-1].refs), FULL_RUN):
             runs[-2:] = [merged(runs[-2:])]
         newest = runs[-1]
-        self._runs = tuple(runs)
-        self._spans = (*self._spans[: len(runs) - 1], (int(newest.times.min()), int(newest.times.max()), newest))
+        span = _Span(int(newest.times.min()), int(newest.times.max()), newest, newest.times.data, newest.values.data)
+        self._spans = (*self._spans[: len(runs) - 1], span)
 
     def times(self) -> list[Times]:
-        return [run.times for run in self._runs]
+        return [span.run.times for span in self._spans]
 
     def of(self, wanted: Refs, start: int, end: int) -> Run:
         """Return the samples of the sorted series ``wanted`` within the time range."""
-        runs = [run for first, last, run in self._spans if first <= end and last >= start]
+        runs = [span.run for span in self._spans if span.first_time <= end and span.last_time >= start]
         if runs and 0 < len(wanted) <= _FEW_SERIES:
             return _looked_up(runs, wanted, start, end)
         return merged([_EMPTY, *(run.of(wanted, start, end) for run in runs)])
+
+    def slices(self, refs: list[int], series_ids: list[int], start: int, end: int) -> list[SeriesSlice] | None:
+        """Return the samples of a few series within the time range, run by run, or None if one has histograms."""
+        slices: list[SeriesSlice] = []
+        bounds = np.array([(ref, ref + 1) for ref in refs], np.int32)
+        for first_time, last_time, run, times, values in self._spans:
+            if first_time > end or last_time < start:
+                continue
+            for series_id, (low, high) in zip(series_ids, run.refs.searchsorted(bounds).tolist(), strict=True):
+                first = low if first_time >= start else bisect_left(times, start, low, high)
+                last = high if last_time <= end else bisect_right(times, end, first, high)
+                if first < last:
+                    slices.append((series_id, times[first:last], values[first:last]))
+        return slices if self._by_series.keys().isdisjoint(refs) else None
 
     def histograms(self, refs: Refs, start: int, end: int) -> Iterator[tuple[int, HistogramFragment]]:
         """Yield the native histograms of the series ``refs`` in the time range, as ``ColumnReader.histograms`` does."""
