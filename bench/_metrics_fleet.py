@@ -22,7 +22,7 @@ from bench._machine import CLOCK, scratch
 from bench._metrics_fleet_samples import END, INTERVAL, START, History, histories
 from bench._metrics_fleet_series import Pod
 from bench._metrics_fleet_server import write_blocks
-from bench._metrics_mixins import dashboard_queries, manifests, recording_rules, rule_groups
+from bench._metrics_mixins import dashboard_queries, first_level_records, manifests, recording_rules, rule_groups
 from bench._metrics_queries import Query, ask, later
 from bench._metrics_servers import OURS, PEER, PEERS, PROMETHEUS, Server, difference, result, scaled, serving
 from sextant.metrics.model.samples import ABSENT
@@ -31,8 +31,10 @@ from sextant.prometheus.model.labels import NAME, labels_of
 
 NOW = END // 1000 - 240
 """The time of the first queries, in seconds. Recorded series end here, and scraped ones go on."""
-MIN_REFRESHES, MAX_REFRESHES, ENOUGH_MILLISECONDS = 3, 15, 30
-"""A query is refreshed until it has used this much CPU time, within these bounds."""
+FULL_ROUNDS, ALL_ROUNDS = 3, 15
+"""How often all queries are refreshed, and how often those whose ratio is uncertain."""
+SHORT_MILLISECONDS, SUSPECT_RATIO = 3, 1.5
+"""A ratio is uncertain if either server takes less CPU time than this, or if it may be among the worst."""
 ROUND_SECONDS = 8
 """The evaluation interval of all rule groups, and how far a refresh moves a query."""
 _SEED_VERSION = b"1"
@@ -144,34 +146,49 @@ class Measured:
     refreshes: list[float]
 
 
-async def measure(server: Server, queries: Mapping[str, Query]) -> dict[str, Measured]:
-    """Send all queries in turn, then again for later times. Before each round, one pod appears and one ends."""
-    measured: dict[str, Measured] = {}
-    for refresh in range(MAX_REFRESHES + 1):
-        await server.write(await _new_pod(server, refresh))
-        for name, query in queries.items():
-            if refresh <= MIN_REFRESHES or sum(measured[name].refreshes) < ENOUGH_MILLISECONDS:
-                before = server.own_cpu
-                response = await ask(server, later(query, refresh * ROUND_SECONDS))
-                used = (server.own_cpu - before) * 1000
-                assert response, f"{name}: refused by {server.command}"
-                if refresh:
-                    measured[name].refreshes.append(used)
-                else:
-                    measured[name] = Measured([], used, [])
-                if refresh in (0, MIN_REFRESHES):
-                    measured[name].responses.append(response)
-    return measured
+async def _round(server: Server, queries: Mapping[str, Query], number: int, measured: dict[str, Measured]) -> None:
+    """Let one pod appear and one end, then send the queries. No CPU time between two of them goes uncounted."""
+    await server.write(await _new_pod(server, number))
+    await CLOCK.sleep(0.05)  # for the rest of the write's work
+    clock = server.own_cpu
+    for name, query in queries.items():
+        response = await ask(server, later(query, number * ROUND_SECONDS))
+        before, clock = clock, server.own_cpu
+        assert response, f"{name}: refused by {server.command}"
+        if number:
+            measured[name].refreshes.append((clock - before) * 1000)
+        else:
+            measured[name] = Measured([], (clock - before) * 1000, [])
+        if number in (0, FULL_ROUNDS):
+            measured[name].responses.append(response)
 
 
-async def _measure_queries(command: Sequence[str]) -> tuple[dict[str, Measured], float]:
-    async with serving_fleet(command) as (server, _):
-        queries = orjson.loads((await prepared() / "queries.json").read_bytes())
-        return await measure(server, queries), server.resident_mib
+def _is_uncertain(both: Iterable[Measured]) -> bool:
+    ours, peer = (median(one.refreshes) for one in both)
+    return min(ours, peer) < SHORT_MILLISECONDS or ours > SUSPECT_RATIO * peer
+
+
+async def _measure_queries() -> tuple[list[dict[str, Measured]], list[float]]:
+    """Give both servers the same rounds in turn, since a short query's cost depends on what has run before it."""
+    queries = orjson.loads((await prepared() / "queries.json").read_bytes())
+    both: list[dict[str, Measured]] = [{}, {}]
+    async with serving_fleet(OURS) as (ours, _), serving_fleet(PROMETHEUS) as (peer, _):
+        for number in range(ALL_ROUNDS + 1):
+            for server, measured in zip((ours, peer), both, strict=True):
+                await _round(server, queries, number, measured)
+            if number == FULL_ROUNDS:
+                queries = {name: query for name, query in queries.items() if _is_uncertain(one[name] for one in both)}
+        return both, [ours.resident_mib, peer.resident_mib]
+
+
+def _worst(both: Sequence[Mapping[str, Measured]], rounds: int) -> list[tuple[str, list[float]]]:
+    """Return each query with both servers' median over the first ``rounds`` refreshes, the highest ratio first."""
+    medians = {name: [median(one[name].refreshes[:rounds]) for one in both] for name in both[0]}
+    return sorted(medians.items(), key=lambda item: item[1][0] / max(item[1][1], 1e-6), reverse=True)
 
 
 def fleet_queries() -> Iterable[Result]:
-    both, sizes = zip(*(asyncio.run(_measure_queries(command)) for command in (OURS, PROMETHEUS)), strict=True)
+    both, sizes = asyncio.run(_measure_queries())
     ours, peer = both
     differences = {
         name: found for name in ours for found in map(difference, ours[name].responses, peer[name].responses) if found
@@ -185,9 +202,10 @@ def fleet_queries() -> Iterable[Result]:
         yield result(f"queries, {kind}", used, "CPU ms", f"a refresh of {len(names)} queries; {empty} have no result")
     used = [sum(query.first for query in one.values()) for one in both]
     yield result("queries, first run", used, "CPU ms", "all of them after a start, with empty caches")
-    medians = {name: [median(one[name].refreshes) for one in both] for name in ours if not name.startswith("small/")}
-    for rank, name in enumerate(sorted(medians, key=lambda name: medians[name][1] / medians[name][0])[:10], 1):
-        yield result(f"worst query {rank}", medians[name], "CPU ms", f"{name}; the median refresh")
+    for rank, (name, used) in enumerate(_worst(both, ALL_ROUNDS)[:10], 1):
+        yield result(f"worst query {rank}", used, "CPU ms", f"{name}; median of {len(ours[name].refreshes)} refreshes")
+    name, used = _worst(both, FULL_ROUNDS)[0]
+    yield result("worst query, full rounds", used, "CPU ms", f"{name}; median of {FULL_ROUNDS}, between heavy queries")
 
 
 async def _evaluations(server: Server) -> float:
@@ -196,7 +214,7 @@ async def _evaluations(server: Server) -> float:
     return sum(float(line.split()[-1]) for line in lines if line.startswith("prometheus_rule_evaluations_total"))
 
 
-async def evaluate_rules(command: Sequence[str], file: Path, groups: Sequence[Any]) -> tuple[list[float], bytes]:
+async def evaluate_rules(command: Sequence[str], file: Path, groups: Sequence[Any]) -> tuple[list[float], list[bytes]]:
     """Return a server's CPU milliseconds for the first and a later round of rules, its memory, and what they wrote.
 
     A query offset moves the rules to ``NOW``. It is a multiple of the interval, so all servers use the same times.
@@ -220,7 +238,10 @@ async def evaluate_rules(command: Sequence[str], file: Path, groups: Sequence[An
         spans = np.subtract([marks[1], marks[-1]], [marks[0], marks[2]]).tolist()
         figures = [*(seconds * 1000 * count / evaluations for seconds, evaluations in spans), server.resident_mib]
         written = f'count by (__name__) (last_over_time({{__name__=~".*:.*|ALERTS"}}[{ROUND_SECONDS}s]))'
-        return figures, await ask(server, {"query": written, "time": NOW + 5 * ROUND_SECONDS})
+        values = f'{{__name__=~"{"|".join(first_level_records())}"}}[{ROUND_SECONDS}s]'
+        return figures, [
+            await ask(server, {"query": text, "time": NOW + 5 * ROUND_SECONDS}) for text in (written, values)
+        ]
 
 
 def fleet_rules() -> Iterable[Result]:
@@ -228,9 +249,11 @@ def fleet_rules() -> Iterable[Result]:
     count = sum(len(group["rules"]) for group in groups)
     with scratch() as root:
         ours, peer = (asyncio.run(evaluate_rules(command, root / "rules", groups)) for command in (OURS, PROMETHEUS))
-    assert not (found := difference(ours[1], peer[1])), found
-    series = sum(int(one["value"][1]) for one in orjson.loads(peer[1])["data"]["result"])
+    assert not any(found := list(map(difference, ours[1], peer[1]))), found
+    series = sum(int(one["value"][1]) for one in orjson.loads(peer[1][0])["data"]["result"])
+    compared = len(orjson.loads(peer[1][1])["data"]["result"])
     first, usual, sizes = zip(ours[0], peer[0], strict=True)
-    yield result("rules", usual, "CPU ms", f"a round of {count} rules with a new pod; {series:,} series written")
+    how = f"a round of {count} rules with a new pod; {series:,} series written, {compared:,} compared by value"
+    yield result("rules", usual, "CPU ms", how)
     yield result("rules, first run", first, "CPU ms", "with empty caches")
     yield result("rules, memory", sizes, "MiB", "resident after six rounds")

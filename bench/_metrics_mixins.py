@@ -42,6 +42,13 @@ def recording_rules() -> list[Any]:
     return [rules[number] for number in order.static_order()]
 
 
+def first_level_records() -> list[str]:
+    """Return the metrics that are recorded from scraped series alone. Others depend on which group ends first."""
+    rules = recording_rules()
+    names = {rule["record"] for rule in rules}
+    return sorted(names - {rule["record"] for rule in rules if names & set(re.findall(r"[\w:]+", rule["expr"]))})
+
+
 def _interpolated(text: str, variables: Mapping[str, str]) -> str:
     return re.sub(r"\$\{(\w+)\}|\$(\w+)", lambda match: variables.get(match[1] or match[2], match[0]), text)
 
