@@ -70,7 +70,7 @@ class Grid:
     @cached_property
     def times(self) -> Ints:
         """The timestamps. The array is shared, and must not be changed."""
-        return np.arange(self.start, self.start + self.count * self.step, self.step, np.int64)
+        return np.arange(self.start, self.start + self.count * self.step, self.step, dtype=np.int64)
 
     @property
     def is_instant(self) -> bool:
