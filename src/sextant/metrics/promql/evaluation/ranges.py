@@ -56,7 +56,7 @@ _BATCH_VALUES: Final = 1 << 17
 """Number of values processed per batch."""
 
 
-@dataclass(slots=True)
+@dataclass(frozen=True, slots=True)
 class Range:
     """The time windows of a range vector, one per step.
 

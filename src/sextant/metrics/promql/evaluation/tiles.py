@@ -23,7 +23,7 @@ _SHORT_SERIES: Final = 64
 """Series with at most this many samples are given to a tile whole."""
 
 
-@dataclass(slots=True)
+@dataclass(frozen=True, slots=True)
 class Windows:
     """The samples that each step can see: those in ``(moment - before, moment + after]``, in milliseconds."""
 

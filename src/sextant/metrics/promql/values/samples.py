@@ -26,7 +26,7 @@ NEVER: Final = np.iinfo(np.int64).max
 """The padding timestamp after the last sample of a row."""
 
 
-@dataclass(slots=True)
+@dataclass(frozen=True, slots=True)
 class Block:
     """Float series as a left-aligned matrix: column n holds the n-th sample of each series.
 
