@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
+from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.lifecycle import running
 from sextant.mesh.ca.authority import Authority
 from sextant.mesh.ca.identity import Authenticator, Identity
@@ -100,6 +100,21 @@ def test_a_client_is_dropped_when_it_reads_nothing_and_not_while_it_reads_slowly
         stream.client.tick(turn * STALL_SECONDS, has_ttl=False)
     assert "has read nothing" in stream.reason
     assert (len(stream.responses), discovery.clients) == (1, [])
+
+
+async def test_timers_run_only_for_clients_with_unread_responses():
+    discovery, clock = Discovery(), VirtualClock()
+    discovery.set([listener("a")])
+    async with running({"discovery": discovery}, clock=clock):
+        reading, stalled = Stream(discovery), Stream(discovery)
+        for stream in (reading, stalled):
+            discovery.move(stream.client, "")
+            stream.client.on_message(request(LISTENER))
+        stalled.pending = 100
+        await clock.advance(STALL_SECONDS / 2)
+        assert list(discovery.timed) == [stalled.client]
+        await clock.advance(STALL_SECONDS)
+        assert (discovery.clients, discovery.timed) == ([reading.client], {})
 
 
 async def test_nobody_is_served_before_all_is_read_and_a_failure_keeps_the_last_state(control):

@@ -162,6 +162,8 @@ class Discovery:
         self.named: dict[str, list[Client]] = {}
         self.rejecting: dict[Client, None] = {}
         """The clients that have NACKed a resource which is still being served."""
+        self.timed: dict[Client, None] = {}
+        """The clients whose timers may be running. Only sending a response starts one."""
         self._name_of = name_of
         self._group_of = group_of
         self._refused = refused or log_refusal
@@ -253,10 +255,16 @@ class Discovery:
         while True:
             await clock.sleep(TICK_SECONDS)
             now = clock.monotonic()
-            for group, clients in list(self.members.items()):
-                has_ttl = any(collection.expiring for collection in self.groups[group].served.values())
-                for client in list(clients):
-                    client.tick(now, has_ttl=has_ttl)
+            with_ttl = {
+                client: None
+                for group, clients in self.members.items()
+                if any(collection.expiring for collection in self.groups[group].served.values())
+                for client in clients
+            }
+            timed, self.timed = self.timed, {}
+            for client in timed | with_ttl:
+                if client.is_open:
+                    client.tick(now, has_ttl=client in with_ttl)
 
     def admit(self, client: "Client", caller: Caller) -> None:
         """Add a client to its group, or end its stream with the reason for rejecting it."""
@@ -463,6 +471,8 @@ class Client:
         if self.exchange.due is not None and self.exchange.due <= now:
             self.catch_up()
         pending = self._call.pending
+        if pending or self.exchange.due is not None:
+            self._discovery.timed[self] = None
         if not pending:
             self._stall = None
             if has_ttl:
@@ -488,6 +498,7 @@ class Client:
 
     def _send(self, responses: Iterable[bytes]) -> None:
         for response in responses:
+            self._discovery.timed[self] = None
             self._call.send_framed(response)
 
     def on_half_close(self) -> None:
@@ -499,6 +510,7 @@ class Client:
     def on_end(self, error: GrpcError | None) -> None:
         del error
         self._backlog.clear()
+        self._discovery.timed.pop(self, None)
         self._discovery.leave(self)
 
 

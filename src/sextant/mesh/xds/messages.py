@@ -1,5 +1,7 @@
 """Discovery requests and responses on the wire, delta and state of the world."""
 
+import hashlib
+import marshal
 import struct
 import sys
 from collections.abc import Iterable, Mapping, Sequence
@@ -45,9 +47,11 @@ _LISTS: Final = messages(
 
 Where the version map is declared as one message, protobuf merges its entries into a list of keys and one of values.
 """
-_MAX_RECENT: Final = 64
-_recent: Final = WeakValueDictionary[frozenset[bytes], Mapping[str, str]]()
-"""Interned version maps by their encoded entries. Replicas send the same entries, each in an order of its own."""
+_MAX_RECENT: Final = 1 << 15
+_recent: Final = WeakValueDictionary[bytes, Mapping[str, str]]()
+"""Interned version maps by a digest of their sorted entries. Replicas send the same entries in different orders."""
+_MARSHAL_VERSION: Final = 2
+"""The last version whose output depends on values alone, and not on reference counts."""
 _PREFIX: Final = struct.Struct("!BI")
 
 
@@ -118,7 +122,7 @@ def _short_request(data: bytes) -> Request:
 
 def _delta_request(data: bytes) -> Request:
     lists = _lists("DeltaDiscoveryRequest", data)
-    versions = _versions(data, frozenset(lists.initial[:])) if lists.initial else {}
+    versions = _versions(data, lists.initial[:]) if lists.initial else {}
     found = {"resource_names_subscribe": lists.names[:]} | _other_fields(lists)
     return Request(
         type_url=sys.intern(found.get("type_url", "")),
@@ -131,9 +135,10 @@ def _delta_request(data: bytes) -> Request:
     )
 
 
-def _versions(data: bytes, entries: frozenset[bytes]) -> Mapping[str, str]:
+def _versions(data: bytes, entries: Sequence[bytes]) -> Mapping[str, str]:
     """Return the interned version map of the request ``data``, whose encoded entries are ``entries``."""
-    if (found := _recent.get(entries)) is not None:
+    digest = hashlib.sha256(marshal.dumps(sorted(entries), _MARSHAL_VERSION)).digest()
+    if (found := _recent.get(digest)) is not None:
         return found
     merged = _lists("MergedDeltaRequest", data).initial
     names, versions = merged.names[:], merged.versions[:]
@@ -144,7 +149,7 @@ def _versions(data: bytes, entries: frozenset[bytes]) -> Mapping[str, str]:
     if len(found) == len(entries):  # otherwise a name is repeated, and the order counts
         if len(_recent) >= _MAX_RECENT:
             _recent.clear()
-        _recent[entries] = found
+        _recent[digest] = found
     return found
 
 
