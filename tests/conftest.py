@@ -58,7 +58,13 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed an object")
 
 
+def pytest_collection() -> None:
+    gc.disable()  # nearly all that importing the tests allocates stays alive
+
+
 def pytest_collection_finish() -> None:
     """Keep modules and tests out of later collections, each of which would stall the servers under test."""
     gc.collect()
     gc.freeze()
+    gc.set_threshold(50_000, 20, 20)  # as in the `sextant` command
+    gc.enable()
