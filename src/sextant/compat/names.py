@@ -232,12 +232,14 @@ RENAMED: dict[str, str] = {
     "sextant.metrics.config.sections:SentMetadata": "MetadataConfig",
     "sextant.metrics.config_loader:Loaded": "LoadedConfig",
     "sextant.metrics.model.storage:Incomplete": "PartialResult",
+    "sextant.metrics.promql.columns.reductions:column_quantiles": "sextant.compat.promql_operators:column_quantiles",
     "sextant.metrics.promql.columns.reductions:compensated_columns": (
         "sextant.compat.promql_operators:compensated_columns"
     ),
     "sextant.metrics.promql.columns.reductions:groups_of": "Groups",
     "sextant.metrics.promql.columns.reductions:means": "sextant.compat.promql_operators:means",
     "sextant.metrics.promql.columns.reductions:variances": "sextant.compat.promql_operators:variances",
+    "sextant.metrics.promql.columns.windows:picked": "sextant.compat.promql_windows:picked",
     "sextant.metrics.promql.evaluation.histogram_quantile:Classic": "ClassicHistograms",
     "sextant.metrics.promql.evaluation.histogram_quantile:Parts": "SplitHistograms",
     "sextant.metrics.promql.evaluation.histogram_quantile:TOLERANCE": "sextant.metrics.promql.columns.classic_histograms:TOLERANCE",

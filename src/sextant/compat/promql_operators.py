@@ -6,6 +6,7 @@ from typing import TypeAlias
 import numpy as np
 
 from sextant.metrics.promql.columns.reductions import group_means, group_variances
+from sextant.metrics.promql.columns.slices import row_quantiles
 from sextant.metrics.promql.evaluation.operators import Operand, Outcome, of_operands
 from sextant.metrics.promql.syntax.ast import VectorMatching
 from sextant.metrics.promql.values.frames import Bools, Floats, Ints
@@ -51,6 +52,12 @@ def means(groups: Groups, values: Floats, present: Bools, counts: Ints) -> Float
 def variances(groups: Groups, values: Floats, present: Bools, counts: Ints) -> Floats:
     with np.errstate(all="ignore"):
         return np.where(counts > 0, group_variances(groups, values, present), np.nan)
+
+
+@np.errstate(all="ignore")
+def column_quantiles(values: Floats, present: Bools, q: Floats) -> Floats:
+    counts = present.sum(axis=0)
+    return np.where(counts > 0, row_quantiles(np.where(present, values, np.inf).T, counts, q), np.nan)
 
 
 def compensated_columns(increment: Floats, total: Floats, rest: Floats) -> tuple[Floats, Floats]:

@@ -1,9 +1,10 @@
 """Earlier releases' special cases of PromQL's range functions, in terms of the general ones."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Final, NamedTuple, cast
+from typing import Any, Final, NamedTuple, cast
 
 import numpy as np
+from numpy.typing import NDArray
 
 from sextant.metrics.model.histogram_cells import HistogramCells, cells_of
 from sextant.metrics.model.histogram_table import HistogramTable
@@ -34,6 +35,10 @@ def last_values(matrix: SeriesGroup, moments: Ints, lookback: int) -> Frame | No
 def rates(name: str, matrix: SeriesGroup, moments: Ints, length: int) -> Frame | None:
     windows = ranges.Range(moments, length, moments, 0, "", (0, 0), lambda: None)
     return ranges.apply(name, read([matrix], keeps_stale=False), windows, Annotations())
+
+
+def picked(source: NDArray[Any], positions: Ints) -> NDArray[Any]:
+    return np.take_along_axis(source, positions.clip(0, source.shape[1] - 1), axis=1)
 
 
 def walk(self: ColumnWindows) -> Iterator[tuple[Bools, Floats, Floats]]:

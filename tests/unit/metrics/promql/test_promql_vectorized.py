@@ -142,6 +142,17 @@ def test_outliers_leave_the_sums_of_other_windows_accurate(outlier):
         compare(f"{name}(m[1m])", memory)
 
 
+@pytest.mark.parametrize(
+    "values",
+    [[1.2857142857142856, 1e17, 8.428571428571429], [0.1, -1e15, 3.7, -1e15, 9.2]],
+)
+def test_an_ill_conditioned_regression_is_rounded_as_in_prometheus(values):
+    memory = MemoryStorage()
+    memory.append([Sample((("__name__", "m"),), 1000 + at * 3000, value) for at, value in enumerate(values)])
+    compare("deriv(m[1m])", memory)
+    compare("predict_linear(m[1m], 60)", memory)
+
+
 @pytest.mark.parametrize("seed", SEEDS)
 def test_range_functions_of_histograms(seed):
     rng = random.Random(seed)

@@ -5,6 +5,7 @@ from typing import Final
 
 import numpy as np
 
+from sextant.metrics.promql.columns.slices import row_quantiles
 from sextant.metrics.promql.values.frames import Bools, Floats, Ints, is_full
 from sextant.metrics.promql.values.grouping import Groups
 from sextant.metrics.promql.windows.overtime import float_mean, float_sum
@@ -125,11 +126,11 @@ def quantiles(groups: Groups, values: Floats, present: Bools, q: Floats) -> Floa
 
     ``values`` is a matrix of series by steps, and ``present`` masks the cells that have a sample.
     """
-    result = np.empty((groups.count, values.shape[1]))
+    result, counts = np.empty((groups.count, values.shape[1])), groups.counts(present)
     for batch, rows in groups.by_size:
-        shape = (rows.shape[1], -1)  # a column for each group and step
-        is_sample = present[rows.T] & (rows.T >= 0)[:, :, np.newaxis]
-        found = column_quantiles(values[rows.T].reshape(shape), is_sample.reshape(shape), np.tile(q, len(batch)))
+        members = np.where(present[rows] & (rows >= 0)[:, :, np.newaxis], values[rows], np.inf)
+        by_step = members.swapaxes(1, 2).reshape(-1, rows.shape[1])
+        found = row_quantiles(by_step, counts[batch].ravel(), np.tile(q, len(batch)))
         result[batch] = found.reshape(len(batch), -1)
     return result
 
@@ -157,21 +158,3 @@ def smallest(groups: Groups, keys: Floats, present: Bools, k: Ints) -> Bools:
             is_tied &= is_tied.cumsum(axis=1) <= places_left
         is_selected[rows[is_member]] = (is_better | is_tied)[is_member]
     return is_selected
-
-
-def column_quantiles(values: Floats, present: Bools, q: Floats) -> Floats:
-    """Return the ``q``-quantile across series at each step (column), using only the samples that are present."""
-    is_nan = np.isnan(values) & present
-    ordered = np.sort(np.where(present, np.where(is_nan, -np.inf, values), np.inf), axis=0)
-    counts, nans = present.sum(axis=0), is_nan.sum(axis=0)
-    with np.errstate(all="ignore"):
-        rank = np.where((q >= 0) & (q <= 1), q, 0.0) * (counts - 1)
-        lower = np.clip(np.floor(rank), 0, None).astype(np.int64)
-        upper = np.minimum(lower + 1, np.maximum(counts - 1, 0))
-        weight = rank - lower
-        columns = np.arange(values.shape[1])
-        low = np.where(lower < nans, np.nan, ordered[lower, columns])
-        high = np.where(upper < nans, np.nan, ordered[upper, columns])
-        found = np.where(weight == 0, low, low * (1 - weight) + high * weight)
-    found = np.where(q < 0, -np.inf, np.where(q > 1, np.inf, found))
-    return np.where(np.isnan(q) | (counts == 0), np.nan, found)

@@ -1,4 +1,4 @@
-"""Slices of an array, which may overlap and differ in length, as the rows of matrices, and compensated sums."""
+"""Slices of an array, which may overlap and differ in length, as the rows of matrices, and their sums and quantiles."""
 
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
@@ -75,3 +75,21 @@ def kahan_quotients(rows: Floats, divisors: NDArray[Any]) -> Floats:
         totals, rests = kahan_sums(rows / divisors[:, np.newaxis])
         return np.where(is_finite, quotients, totals + rests)
     return quotients
+
+
+def row_quantiles(rows: Floats, counts: Ints, q: Floats | float) -> Floats:
+    """Sort ``rows`` in place, and return the interpolated ``q``-quantile of each. NaN ranks lowest.
+
+    A row has ``counts`` samples and is padded with +Inf. A ``q`` outside [0, 1] gives the infinity of its sign.
+    """
+    rows.sort(axis=1)
+    is_valid = (q >= 0) & (q <= 1)
+    rank = np.where(is_valid, q, 0.0) * (counts - 1)
+    lower = rank.astype(np.int64)
+    weight = rank - lower
+    # numpy sorts NaN last, which is where negative indexes lead.
+    if len(with_nan := np.isnan(rows[:, -1]).nonzero()[0]):
+        lower[with_nan] -= np.count_nonzero(np.isnan(rows[with_nan]), axis=1)
+    each = np.arange(len(rows))
+    low, high = rows[each, lower], rows[each, lower + (weight > 0)]
+    return np.where(is_valid, np.where(weight == 0, low, low * (1 - weight) + high * weight), q * np.inf)

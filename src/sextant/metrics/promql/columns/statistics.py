@@ -4,7 +4,7 @@ from typing import Final
 
 import numpy as np
 
-from sextant.metrics.promql.columns.slices import Slices, kahan_sums
+from sextant.metrics.promql.columns.slices import Slices, kahan_sums, row_quantiles
 from sextant.metrics.promql.columns.windows import ColumnWindows
 from sextant.metrics.promql.values.frames import Bools, Floats, Ints
 from sextant.metrics.promql.windows.overtime import smoothed_level
@@ -13,6 +13,9 @@ _FEW_WINDOWS: Final = 48
 """The most windows for which a recurrence is faster in Python than in lockstep with numpy."""
 _EXACT_SAMPLES: Final = 2048
 """The most samples whose regression repeats Prometheus' rounding, as rule unit tests compare to the last bit."""
+_ILL_CONDITIONED: Final = 2.0**-30
+_LARGE_SWING: Final = 2.0**20
+"""A trend below that share of a swing above this is visibly rounded, so its window repeats Prometheus' rounding."""
 
 
 def stdvar_over_time(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, Bools]:
@@ -43,10 +46,9 @@ def _dot(left: Floats, right: Floats) -> Floats:
 def quantile_over_time(windows: ColumnWindows, parameters: tuple[Floats, ...]) -> tuple[Floats, Bools]:
     (q,) = parameters
     result, values = np.zeros(windows.shape), windows.block.values.ravel()
-    is_valid = (q >= 0) & (q <= 1)
-    for batch in windows.batches(is_valid):
+    for batch in windows.batches():
         result.put(batch.places, _quantiles(batch, batch.rows(values), q[batch.places % len(q)]))
-    return np.where(is_valid, result, q * np.inf), windows.has(1)  # -Inf below 0, +Inf above 1, or NaN
+    return result, windows.has(1)
 
 
 def mad_over_time(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, Bools]:
@@ -59,17 +61,7 @@ def mad_over_time(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats
 
 
 def _quantiles(batch: Slices, rows: Floats, q: Floats | float) -> Floats:
-    """Sort ``rows`` in place, and return the interpolated ``q``-quantile of each. NaN ranks lowest."""
-    batch.pad(rows, np.inf).sort(axis=1)
-    rank = q * (batch.counts - 1)
-    lower = rank.astype(np.int64)
-    weight = rank - lower
-    # numpy sorts NaN last, which is where negative indexes lead.
-    if len(with_nan := np.isnan(rows[:, -1]).nonzero()[0]):
-        lower[with_nan] -= np.count_nonzero(np.isnan(rows[with_nan]), axis=1)
-    each = np.arange(len(rows))
-    low, high = rows[each, lower], rows[each, lower + (weight > 0)]
-    return np.where(weight == 0, low, low * (1 - weight) + high * weight)
+    return row_quantiles(batch.pad(rows, np.inf), batch.counts, q)
 
 
 def deriv(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, Bools]:
@@ -82,27 +74,32 @@ def predict_linear(windows: ColumnWindows, parameters: tuple[Floats, ...]) -> tu
 
 
 def _regression(windows: ColumnWindows, at: Ints | None) -> tuple[Floats, Floats]:
-    """Return each window's least-squares slope per second, and the intercept ``at`` a time or at the first sample."""
+    """Return each window's least-squares slope per second, and the intercept ``at`` a time, if given."""
     slopes, intercepts = np.zeros(windows.shape), np.zeros(windows.shape)
     values, times = windows.block.values.ravel(), np.empty(windows.block.values.size)
     times.reshape(windows.block.values.shape)[:] = windows.block.times
-    is_exact = windows.shape[1] == 1 and len(values) <= _EXACT_SAMPLES
-    for batch in windows.batches():
+    is_small = windows.shape[1] == 1 and len(values) <= _EXACT_SAMPLES
+    is_exact = np.full(windows.shape, is_small)
+    for batch in () if is_small else windows.batches():  # relative to the first sample, sums need no compensation
         first_times, first_values = times[batch.firsts], values[batch.firsts]
-        origins = first_times if at is None else at[batch.places % len(at)].astype(np.float64)
-        y = _relative(batch, values, first_values)
-        if is_exact:
-            varies = y.any(axis=1)
-            x, y = _relative(batch, times, origins) / 1000, batch.pad(batch.rows(values))
-            sums = np.add(*kahan_sums(np.concatenate((x, y, x * y, x * x))))
-            slope, intercept = _line(batch.counts, *sums.reshape(4, -1))
-            slope, intercept = np.where(varies, slope, 0.0), np.where(varies, intercept, first_values)
-        else:  # relative to the first sample, sums need no compensation
-            x = _relative(batch, times, first_times)
-            slope, intercept = _line(batch.counts, np.einsum("ij->i", x), np.einsum("ij->i", y), _dot(x, y), _dot(x, x))
-            slope, intercept = slope * 1000, first_values + (intercept + slope * (origins - first_times))
-        slopes.put(batch.places, slope)
-        intercepts.put(batch.places, intercept)
+        x, y = _relative(batch, times, first_times), _relative(batch, values, first_values)
+        sum_x, swing = np.einsum("ij->i", x), np.sqrt(_dot(y, y))
+        slope, intercept = _line(batch.counts, sum_x, np.einsum("ij->i", y), _dot(x, y), _dot(x, x))
+        is_flat = np.abs(slope) * sum_x / batch.counts < _ILL_CONDITIONED * swing
+        is_exact.put(batch.places, is_flat & (swing > _LARGE_SWING))
+        slopes.put(batch.places, slope * 1000)
+        if at is not None:
+            intercepts.put(
+                batch.places, first_values + (intercept + slope * (at[batch.places % len(at)] - first_times))
+            )
+    for batch in windows.batches(is_exact) if is_exact.any() else ():
+        origins = times[batch.firsts] if at is None else at[batch.places % len(at)].astype(np.float64)
+        x, y = _relative(batch, times, origins) / 1000, batch.pad(batch.rows(values))
+        sums = np.add(*kahan_sums(np.concatenate((x, y, x * y, x * x))))
+        slope, intercept = _line(batch.counts, *sums.reshape(4, -1))
+        varies = _relative(batch, values, y[:, 0]).any(axis=1)
+        slopes.put(batch.places, np.where(varies, slope, 0.0))
+        intercepts.put(batch.places, np.where(varies, intercept, y[:, 0]))
     return slopes, intercepts
 
 

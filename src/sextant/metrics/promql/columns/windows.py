@@ -12,21 +12,6 @@ from sextant.metrics.promql.values.frames import Bools, Floats, Ints
 from sextant.metrics.promql.values.samples import Block, rows_of
 
 
-def picked(source: NDArray[Any], positions: Ints) -> NDArray[Any]:
-    """Pick from each row (series) of the matrix ``source`` the values at the column indexes ``positions``.
-
-    Indexes are clipped to the valid range. An argument with a single row applies to all series.
-    """
-    if positions.shape[0] == 1:
-        return np.asarray(source.take(positions[0], axis=1, mode="clip"))
-    if source.shape[0] == 1:
-        return source.take(positions, mode="clip")
-    places = np.minimum(positions, source.shape[1] - 1)
-    np.maximum(places, 0, out=places)
-    places += np.arange(0, source.size, source.shape[1])[:, np.newaxis]
-    return np.asarray(source.take(places))
-
-
 @dataclass(slots=True)
 class ColumnWindows:
     """The range vector windows of many series at every step, for vectorized range functions.
