@@ -15,6 +15,13 @@ def ranges(firsts: NDArray[np.intp], counts: NDArray[np.intp]) -> NDArray[np.int
     return numbers
 
 
+def marked_cells(mask: NDArray[np.bool_]) -> tuple[NDArray[np.intp], NDArray[np.intp]]:
+    """Return the rows and columns where a matrix is true. ``nonzero`` skips false cells quickly only in a vector."""
+    cells = mask.ravel().nonzero()[0]
+    rows = cells // mask.shape[1]
+    return rows, cells - rows * mask.shape[1]
+
+
 def run_starts(keys: NDArray[Any]) -> NDArray[np.intp]:
     """Return the index at which each run of equal ``keys`` starts."""
     is_start = np.empty(len(keys), np.bool_)

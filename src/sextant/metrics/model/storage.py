@@ -40,6 +40,10 @@ class ColumnarResult(ABC):
         If no series matches, the matrix has no rows.
         """
 
+    def parts(self) -> "Sequence[ColumnarResult]":
+        """Return the result in parts, if its series are of kinds that are read faster separately."""
+        return ()
+
     def latest(self) -> SeriesGroup | None:
         """Return each series' last float as a matrix of one column, or None if that takes reading all samples.
 

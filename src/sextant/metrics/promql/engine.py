@@ -4,6 +4,7 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
+from sextant.metrics.model.arrays import marked_cells
 from sextant.metrics.model.storage import Queryable
 from sextant.metrics.promql.evaluation.evaluator import Evaluator
 from sextant.metrics.promql.evaluation.plan import StepInvariance, Times, depends_on_times, resolved
@@ -188,7 +189,7 @@ def _by_row(frame: Vector) -> dict[int, dict[int, Histogram]]:
         return found
     if isinstance(frame, Frame):
         cells = frame.is_histogram
-        rows, columns = cells.nonzero()
+        rows, columns = marked_cells(cells)
     else:
         cells = has_histogram(frame.histograms)
         rows, columns = np.arange(len(frame.labels)).repeat(frame.sample_counts)[cells], frame.columns[cells]

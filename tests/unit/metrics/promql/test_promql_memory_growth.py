@@ -8,9 +8,9 @@ import numpy as np
 import pytest
 
 from sextant.metrics.model.histogram_cells import HistogramCells
-from sextant.metrics.model.samples import ABSENT, SeriesGroup
+from sextant.metrics.model.samples import ABSENT, STALE, SeriesGroup
 from sextant.metrics.model.storage import PartialResult
-from sextant.metrics.promql import Engine, QueryError
+from sextant.metrics.promql import Engine, Limits, QueryError, TooManySamplesError
 from sextant.metrics.promql.histograms.vectors import are_same
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import labels_of
@@ -36,6 +36,23 @@ def allocating_at_most(mebibytes):
 def test_a_many_to_many_match_is_refused_before_series_are_paired():
     with allocating_at_most(8), pytest.raises(QueryError, match="many-to-many"):
         Engine().instant("a * on (job) group_left (pod) a", storage_of([FLOATS]), 0)
+
+
+def test_a_join_with_changing_partners_keeps_to_the_sample_limit():
+    times = np.arange(1000) * 1000
+    versions = [labels_of({"__name__": "b", "job": "j", "version": f"{number:02}"}) for number in range(20)]
+    is_current = np.eye(20, dtype=np.bool_).repeat(50, axis=1)
+    groups = {
+        "a": SeriesGroup(PODS[:100], times, np.ones((100, 1000))),
+        "b": SeriesGroup(versions, times, np.where(is_current, 2.0, STALE)),
+    }
+    storage = SimpleNamespace(select=lambda matchers, *_: [groups[matchers[0].value]])
+    query = "sum by (version) (a * on (job) group_left (version) b)"
+    with allocating_at_most(12):  # all pairs at all steps take over 50 MiB
+        result = Engine().range(query, storage, 0, 999_000, 1000, Limits(max_samples=150_000))
+    np.testing.assert_equal(np.where(result.present, result.values, 0), 200 * is_current)
+    with pytest.raises(TooManySamplesError):
+        Engine().range(query, storage, 0, 100_000, 50_000, Limits(max_samples=400))
 
 
 def test_histograms_with_unlike_buckets_are_summed_without_one_wide_table():

@@ -9,6 +9,7 @@ import pytest
 
 from sextant.metrics.model.samples import STALE, SeriesGroup
 from sextant.metrics.promql import EVERYTHING, Engine, QueryError, parse
+from sextant.metrics.promql.evaluation import vector_matching
 from sextant.metrics.promql.values import label_cache
 from sextant.prometheus.model.labels import labels_of, matches_all
 from tests.unit.metrics.promql.reference import DuplicateError, Reference
@@ -73,8 +74,9 @@ def column_of(result, column):
 
 
 @pytest.mark.parametrize("form", [aggregation, join, set_operation, relabeling])
-def test_operators_equal_the_plain_interpreter(form):
+def test_operators_equal_the_plain_interpreter(form, monkeypatch):
     for seed in range(150 if form in (aggregation, join) else 40):
+        monkeypatch.setattr(vector_matching, "_SMALL_JOIN", -1000 if seed % 2 else 1000)  # in intervals, or at once
         rng, engine = random.Random(seed), Engine()
         samples, query = random_samples(rng), parse(form(rng), EVERYTHING)
         storage, expected = Stored(samples), []

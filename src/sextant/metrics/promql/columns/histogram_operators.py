@@ -6,25 +6,24 @@ import numpy as np
 
 from sextant.metrics.model.histogram_cells import HistogramCells
 from sextant.metrics.promql.histograms.vectors import combined, scaled
-from sextant.metrics.promql.values.frames import Bools, Floats
-from sextant.metrics.promql.values.histogram_cells import Cells
+from sextant.metrics.promql.values.frames import Floats
+from sextant.metrics.promql.values.histogram_cells import Cells, has_histogram
 from sextant.prometheus.model.histogram import CounterResetHint
 
 _Operand: TypeAlias = tuple[Floats, Cells | None]
 _OPERATIONS: Final[dict[str, np.ufunc]] = {"+": np.add, "-": np.subtract, "*": np.multiply, "/": np.divide}
 
 
-def of_tables(op: str, left: _Operand, right: _Operand, present: Bools) -> HistogramCells:
-    """Apply an operator to the histograms in tables. Other cells, and those that need an annotation, stay empty."""
-    (_, histograms), (numbers, others) = (right, left) if op == "*" and left[1] is None else (left, right)
-    if isinstance(histograms, HistogramCells):
-        wanted = present & (histograms.index >= 0)
-        if op in ("*", "/") and others is None:
-            factors = np.broadcast_to(numbers, wanted.shape)[wanted]
-            return scaled(_OPERATIONS[op], histograms[wanted], factors).spread(wanted)
-        if op in ("+", "-") and isinstance(others, HistogramCells):
-            return _sums(op, histograms[wanted], others[wanted]).spread(wanted)
-    return HistogramCells(np.full(present.shape, -1), ())
+def of_tables(op: str, left: _Operand, right: _Operand) -> HistogramCells:
+    """Apply an operator to two vectors' histograms in tables. Other cells, and those with an annotation, stay empty."""
+    if op in ("+", "-") and isinstance(left[1], HistogramCells) and isinstance(right[1], HistogramCells):
+        return _sums(op, left[1], right[1])
+    result = HistogramCells(np.full(len(left[0]), -1), ())
+    for (_, histograms), (numbers, others) in {"*": [(left, right), (right, left)], "/": [(left, right)]}.get(op, ()):
+        if isinstance(histograms, HistogramCells):
+            cells = np.flatnonzero(has_histogram(histograms) & (others is None or ~has_histogram(others)))
+            result = result.replaced(cells, scaled(_OPERATIONS[op], histograms[cells], numbers[cells]))
+    return result
 
 
 def _sums(op: str, left: HistogramCells, right: HistogramCells) -> HistogramCells:

@@ -68,7 +68,7 @@ from sextant.metrics.promql.values.histogram_cells import as_columns
 from sextant.metrics.promql.values.label_cache import reusable
 from sextant.metrics.promql.values.samples import Samples, from_frame
 from sextant.metrics.promql.values.source import Reader
-from sextant.metrics.promql.values.sparse import SparseFrame, Vector, compact
+from sextant.metrics.promql.values.sparse import MIN_DIVIDED_STEPS, SparseFrame, Vector, compact
 from sextant.prometheus.model.labels import Labels, Matcher
 
 Value: TypeAlias = Frame | SparseFrame | Floats
@@ -256,16 +256,27 @@ class Evaluator:
         value = self.evaluate(first)
         for operation in operations:
             self._reader.guard.check()
-            value = self._apply_dense(
-                [value, self.evaluate(operation.right)], partial(self._binary_operation, operation)
-            )
+            value = self._apply_binary(operation, [value, self.evaluate(operation.right)])
         return value
+
+    def _apply_binary(self, node: Binary, operands: list[Value]) -> Value:
+        """Apply a binary operator, in ever shorter intervals while a join has too many pairs of series."""
+        max_steps = 0
+        while True:
+            try:
+                return self._apply_dense(operands, partial(self._binary_operation, node), max_steps)
+            except vector_matching.TooManyPairsError as error:
+                if not (max_steps := error.steps // MIN_DIVIDED_STEPS):
+                    raise
 
     def _binary_operation(self, node: Binary, operands: Sequence[DenseValue], _grid: Grid) -> DenseValue:
         left, right = operands
         removes_names_late = self._options.removes_names_late
         if isinstance(left, Frame) and isinstance(right, Frame):
-            return vector_matching.combine(node, left, right, self._notes, removes_names_late=removes_names_late)
+            max_samples = self._reader.guard.limits.max_samples
+            return vector_matching.combine(
+                node, left, right, self._notes, removes_names_late=removes_names_late, max_samples=max_samples
+            )
         if isinstance(left, Frame):
             assert isinstance(right, np.ndarray)
             return vector_matching.operate_with_scalar(

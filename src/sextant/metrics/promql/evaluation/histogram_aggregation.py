@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from sextant.metrics.model.arrays import run_lengths, run_starts
+from sextant.metrics.model.arrays import marked_cells, run_lengths, run_starts
 from sextant.metrics.promql.columns.histogram_sums import histogram_sums
 from sextant.metrics.promql.evaluation.vector_matching import metric_name
 from sextant.metrics.promql.histograms.vectors import schemas_of
@@ -19,18 +19,19 @@ def aggregate_histograms(node: Aggregation, frame: Frame, groups: Groups, floats
 
     ``floats`` and the result have one row per group. A group with both kinds of sample at a step gives no result.
     """
-    is_histogram = frame.is_histogram
-    has_histograms = groups.counts(is_histogram) > 0
+    rows, columns = marked_cells(frame.is_histogram)
+    targets, has_histograms = groups.ids[rows] * floats.present.shape[1] + columns, np.zeros_like(floats.present)
+    has_histograms.flat[targets] = True
     if (floats.present & has_histograms).any():
         notes.warn(f"{MIXED_KINDS} aggregation", node.expr.span)
     is_summed, present = has_histograms & ~floats.present, floats.present & ~has_histograms
     if frame.histograms is None or not np.count_nonzero(is_summed):
         return Frame(floats.labels, floats.values, present, None, floats.drops_name)
-    rows, columns = (is_histogram & is_summed[groups.ids]).nonzero()
+    is_term = is_summed.take(targets)
+    rows, columns, targets = rows[is_term], columns[is_term], targets[is_term]
     terms = as_columns(frame.histograms[rows, columns])
     if len(terms.tables) > len({table.schema for table in terms.tables}):
         terms = terms.compacted()
-    targets = groups.ids[rows] * present.shape[1] + columns
     order = (targets * len(terms.tables) + terms.locations()[0]).argsort(kind="stable")
     starts = run_starts(targets[order])
     sizes = run_lengths(starts, len(order))

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
+from itertools import product
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
@@ -23,7 +24,7 @@ from sextant.metrics.promql.histograms.trimming import trimmed
 from sextant.metrics.promql.syntax.ast import COMPARISONS
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.values.annotations import reconciled_bounds, reset_conflict
-from sextant.metrics.promql.values.frames import Bools, Floats
+from sextant.metrics.promql.values.frames import Bools, Floats, Ints
 from sextant.metrics.promql.values.histogram_cells import Cells, as_objects, has_histogram
 from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 
@@ -54,6 +55,8 @@ _COMPARISONS: Final[dict[str, Callable[..., Any]]] = {
     "<=": np.less_equal,
     ">=": np.greater_equal,
 }
+_EXAMPLES: Final = list(product(list[float | Histogram]((1.0, Histogram())), repeat=2))
+"""A pair of samples for each combination of types."""
 
 
 class Note(NamedTuple):
@@ -112,27 +115,35 @@ def of_operands(op: str, left: "Operand", right: "Operand") -> Outcome:
     outcome = _of_floats(op, left.values, right.values, present)
     if left.histograms is None and right.histograms is None:
         return outcome
-    values, is_kept = np.broadcast_to(outcome.values, present.shape).copy(), outcome.kept.copy()
-    histograms = of_tables(op, (left.values, left.histograms), (right.values, right.histograms), present)
-    others: dict[int, Histogram] = {}
-    last_notes: dict[int, Note] = {}
-    failed = np.zeros(is_kept.shape, dtype=np.bool_)
-    cells = present if op in TRIMS else present & (left.is_histogram | right.is_histogram) & (histograms.index < 0)
-    for (row, column), *samples in zip(
-        np.argwhere(cells).tolist(), left.samples(cells), right.samples(cells), strict=True
-    ):
-        result, note = of_samples(op, *samples)
-        if note is not None:
-            last_notes[column] = note
-            failed[row, column] = result is None
-        is_kept[row, column] = result is not None
-        if isinstance(result, Histogram):
-            others[row * values.shape[1] + column] = result
-        elif result is not None:
-            values[row, column] = result
-    if others:
-        histograms = histograms.replaced(np.array(list(others)), HistogramCells.of(list(others.values())))
-    return Outcome(values, is_kept, histograms, last_notes, failed)
+    cells = present if op in TRIMS else present & (left.is_histogram | right.is_histogram)
+    steps = np.flatnonzero(cells) % cells.shape[1]
+    histograms, has_failed, notes = _of_pairs(op, left.at(cells), right.at(cells), steps)
+    is_kept, failed, has_result = outcome.kept.copy(), np.zeros(cells.shape, np.bool_), histograms.index >= 0
+    is_kept[cells], failed[cells] = has_result, has_failed
+    return Outcome(outcome.values, is_kept, histograms.spread(cells) if has_result.any() else None, notes, failed)
+
+
+def _of_pairs(op: str, left: "Operand", right: "Operand", steps: Ints) -> tuple[HistogramCells, Bools, dict[int, Note]]:
+    """Do as ``of_samples`` does for two vectors. Return the results, the failures, and each step's last annotation."""
+    histograms = of_tables(op, (left.values, left.histograms), (right.values, right.histograms))
+    has_failed, notes = np.zeros(len(steps), np.bool_), dict[int, Note]()
+    types = 2 * left.is_histogram + right.is_histogram
+    for number in np.bincount(types).nonzero()[0].tolist():
+        # Whether an operator is defined depends only on the sample types, so an example stands for all such pairs.
+        if note := of_samples(op, *_EXAMPLES[number])[1]:
+            pairs, lasts = (types == number).nonzero()[0], np.full(steps.max() + 1, -1)
+            np.maximum.at(lasts, steps[pairs], pairs)
+            has_failed[pairs] = True
+            notes |= dict.fromkeys(lasts[lasts >= 0].tolist(), note)
+    if len(pending := (is_pending := ~has_failed & (histograms.index < 0)).nonzero()[0]):
+        results: list[Histogram | None] = []
+        for pair, *samples in zip(pending.tolist(), left.samples(is_pending), right.samples(is_pending), strict=True):
+            result, note = of_samples(op, *samples)
+            results.append(result)
+            if note is not None:
+                notes[pair], has_failed[pair] = note, result is None
+        histograms = histograms.replaced(pending, HistogramCells.of(results))
+    return histograms, has_failed, {steps.item(pair): notes[pair] for pair in sorted(notes)}
 
 
 @dataclass(slots=True)
@@ -147,6 +158,11 @@ class Operand:
     def is_histogram(self) -> Bools:
         return np.zeros_like(self.present) if self.histograms is None else has_histogram(self.histograms)
 
+    def at(self, cells: Bools) -> "Operand":
+        """Return some cells as a vector."""
+        histograms = None if self.histograms is None else self.histograms[cells]
+        return Operand(np.broadcast_to(self.values, cells.shape)[cells], self.present[cells], histograms)
+
     def samples(self, cells: Bools) -> list[float | Histogram]:
         floats: list[float | Histogram] = np.broadcast_to(self.values, cells.shape)[cells].tolist()
         if self.histograms is None:
@@ -154,9 +170,7 @@ class Operand:
         return [histogram or value for histogram, value in zip(as_objects(self.histograms[cells]), floats, strict=True)]
 
 
-def of_samples(
-    op: str, left: float | Histogram, right: float | Histogram
-) -> tuple[float | Histogram | None, Note | None]:
+def of_samples(op: str, left: float | Histogram, right: float | Histogram) -> tuple[Histogram | None, Note | None]:
     """Apply a binary operator to two samples, at least one of them a histogram.
 
     Return the result and a query annotation, each None if there is none.

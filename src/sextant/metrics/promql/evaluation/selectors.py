@@ -60,6 +60,9 @@ def last_values_at(reader: Reader, selected: Selected, moment: Ints, span: Span 
     if isinstance(selected, SeriesGroup):
         count = len(selected.labels)
         return Frame(list(selected.labels), selected.values[:, -1:].copy().reshape(count, 1), all_present((count, 1)))
+    if isinstance(selected, ColumnarResult) and (parts := selected.parts()):
+        read = (reader.as_matrix(part, needs_only_last=True) for part in parts)
+        return stacked([last_values_at(reader, part, moment, span) for part in read], 1)
     frames: list[Frame] = []
     groups = selected.columns() if isinstance(selected, ColumnarResult) else iter(selected)
     for group in groups:
@@ -134,7 +137,7 @@ def _mixed_lookup(series: list[MixedSeries], moments: Ints, lookback: int) -> Lo
             present[row, column] = True
             times[row, column] = timeseries.times[index]
             starts[row, column] = timeseries.start_times[index] if timeseries.start_times else 0
-    cells = as_columns(histograms) if series else None  # objects would slow all series that these are stacked with
+    cells = as_columns(histograms) if series else None
     return Lookup(Frame([timeseries.labels for timeseries in series], values, present, cells), times, starts)
 
 

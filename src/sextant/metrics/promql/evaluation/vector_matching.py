@@ -1,5 +1,6 @@
 """Vector matching for binary operations between two vectors."""
 
+import sys
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import NamedTuple
@@ -10,7 +11,8 @@ from sextant.foundation.go.quoting import quote
 from sextant.metrics.model.arrays import ranges
 from sextant.metrics.promql.evaluation.operators import ARITHMETIC, CHANGES_MEANING, Note, Operand, of_operands
 from sextant.metrics.promql.syntax.ast import SET_OPERATORS, Binary, Cardinality, VectorMatching, label_text
-from sextant.metrics.promql.syntax.errors import QueryError
+from sextant.metrics.promql.syntax.errors import QueryError, TooManySamplesError
+from sextant.metrics.promql.values import sparse
 from sextant.metrics.promql.values.annotations import Annotations
 from sextant.metrics.promql.values.frames import (
     Bools,
@@ -28,12 +30,23 @@ from sextant.metrics.promql.values.frames import (
 )
 from sextant.metrics.promql.values.grouping import RESERVED, Groups, drop_labels, grouping_keys, keep_labels, numbered
 from sextant.metrics.promql.values.label_cache import per_series, reusable, stop_caching
+from sextant.metrics.promql.values.source import TOO_MANY_SAMPLES
 from sextant.prometheus.model.labels import NAME, Labels
 
 _DEFAULT_MATCHING = VectorMatching()
 _FEW_SERIES = 8
 _MANY_MATCHES = "multiple matches for labels: many-to-one matching must be explicit (group_left/group_right)"
 _SAME_RESULT = "multiple matches for labels: grouping labels must ensure unique matches"
+_SMALL_JOIN = 1 << 20
+"""A join may have this many cells (pairs times steps) however few of them have samples."""
+
+
+class TooManyPairsError(TooManySamplesError):
+    """A join is too large to evaluate at ``steps`` steps at once, because its series change their partners."""
+
+    def __init__(self, steps: int) -> None:
+        super().__init__(TOO_MANY_SAMPLES)
+        self.steps = steps
 
 
 @dataclass(eq=False, slots=True)  # the label cache compares it by identity
@@ -85,14 +98,16 @@ def _match(signatures: list[Labels], others: list[Labels]) -> _Matches:
 
 
 @reusable
-def _join(many_labels: list[Labels], matches: _Matches, included: list[Labels]) -> _Join:
-    """Pair the series that match. ``included`` has the labels that each series of the "one" side passes on."""
+def _join(many_labels: list[Labels], matches: _Matches, included: list[Labels], max_pairs: int) -> _Join | None:
+    """Pair the series that match, unless there are too many. ``included`` has the labels that the "one" side adds."""
     partners, rows, ids = matches.groups, matches.rows, matches.ids
     one_rows = partner_ids = ids
     if not partners.is_distinct:
         partners = Groups.of(zip(matches.groups.ids.tolist(), included, strict=True))
         candidates = Groups(matches.groups.ids[partners.firsts], matches.groups.count)
         counts = candidates.sizes[ids]
+        if counts.sum() > max_pairs:
+            return None
         partner_ids = candidates.order[ranges(candidates.starts[ids], counts)]
         rows, ids, one_rows = rows.repeat(counts), ids.repeat(counts), partners.firsts[partner_ids]
         if len(rows) > 2 * len(many_labels):  # the cache weighs only the arguments
@@ -102,6 +117,13 @@ def _join(many_labels: list[Labels], matches: _Matches, included: list[Labels]) 
     labels, included = [many_labels[row] for row in rows.tolist()], [included[row] for row in one_rows.tolist()]
     sides = _unless_all(rows, len(many_labels)), _unless_all(partner_ids, partners.count)
     return _Join(partners, *sides, labels, included, by_match_group)
+
+
+def _max_pairs(many: Frame, max_cells: int) -> int:
+    height, steps = map(int, many.values.shape)
+    if steps >= sparse.MIN_DIVIDED_STEPS:
+        max_cells = min(max_cells, _SMALL_JOIN + sparse.MAX_CELLS_PER_SAMPLE * height * steps)
+    return max(max_cells // steps, height)
 
 
 def _unless_all(rows: Ints, count: int) -> Ints | None:
@@ -126,7 +148,15 @@ def combine_sets(op: str, left: Frame, right: Frame, matching: VectorMatching) -
     return merged(stacked([left.without_empty_rows(), kept], count)) if op == "or" else kept
 
 
-def combine(node: Binary, left: Frame, right: Frame, notes: Annotations, *, removes_names_late: bool) -> Frame:
+def combine(
+    node: Binary,
+    left: Frame,
+    right: Frame,
+    notes: Annotations,
+    *,
+    removes_names_late: bool,
+    max_samples: int = sys.maxsize,
+) -> Frame:
     """Evaluate any binary operator between two instant vectors."""
     matching = node.matching
     assert matching is not None
@@ -137,7 +167,7 @@ def combine(node: Binary, left: Frame, right: Frame, notes: Annotations, *, remo
     if node.op in ARITHMETIC and (labels := _aligned_labels(matching, left, right)):
         present = left.present if left.present is right.present else left.present & right.present
         return Frame(labels, ARITHMETIC[node.op](left.values, right.values), present).without_empty_rows()
-    return VectorOperation(node, notes, removes_names_late=removes_names_late).evaluate(left, right)
+    return VectorOperation(node, notes, removes_names_late=removes_names_late).evaluate(left, right, max_samples)
 
 
 def _aligned_labels(matching: VectorMatching, left: Frame, right: Frame) -> list[Labels] | None:
@@ -167,11 +197,12 @@ class VectorOperation:
         self._fill_many, self._fill_one = fills[::-1] if self._is_swapped else fills
         self._last_notes: dict[int, Note] = {}
 
-    def evaluate(self, left: Frame, right: Frame) -> Frame:
+    def evaluate(self, left: Frame, right: Frame, max_samples: int = sys.maxsize) -> Frame:
         """Evaluate the operation.
 
         Raises:
             QueryError: a match is ambiguous, or the result has duplicates.
+            TooManyPairsError: the pairs would take more than ``max_samples`` cells, or mostly empty ones.
 
         """
         many, one = (right, left) if self._is_swapped else (left, right)
@@ -181,7 +212,9 @@ class VectorOperation:
             if not self._has_fill:  # a step without samples on the other side has neither matches nor errors
                 one = replace(one, present=one.present & many.present.any(axis=0))
             self._check_one_side(one, matches.groups, one_keys)  # first, as duplicates multiply the pairs
-        join = _join(many.labels, matches, self._included(one.labels))
+        join = _join(many.labels, matches, self._included(one.labels), _max_pairs(many, max_samples))
+        if join is None:
+            raise TooManyPairsError(many.values.shape[1])
         partners = one if join.partners.is_distinct else coalesced(one, join.partners)
         result, is_defined = self._apply_operator(
             (_operand(many, join.many_rows), _operand(partners, join.partner_ids)),

@@ -1,6 +1,7 @@
 """The native histograms of a frame, kept in columnar form until single ones are needed."""
 
 from collections.abc import Sequence
+from itertools import accumulate
 from typing import Any, TypeAlias
 
 import numpy as np
@@ -34,26 +35,21 @@ def concatenated_cells(parts: Sequence[Cells | None], shapes: Sequence[tuple[int
     """Concatenate arrays of histograms that have the given shapes. None stands for an array without histograms."""
     if all(part is None for part in parts):
         return None
-    if not any(isinstance(part, HistogramCells) for part in parts):
-        return np.concatenate(
-            [
-                np.full(shape, None, dtype=object) if part is None else as_objects(part)
-                for part, shape in zip(parts, shapes, strict=True)
-            ]
-        )
+    filled = [part for part, shape in zip(parts, shapes, strict=True) if shape[0]]
+    objects = [part for part in filled if isinstance(part, np.ndarray)]
+    if objects and len(objects) == len(filled):  # beside other series, objects would slow those too
+        return np.concatenate(objects)
     tables: list[HistogramTable] = []
     offsets: dict[int, int] = {}  # parts that were cut from one array have the same tables
-    indexes, total = [], 0
-    for part, shape in zip([None if part is None else as_columns(part) for part in parts], shapes, strict=True):
-        if part is None:
-            indexes.append(np.full(shape, -1))
-            continue
+    ends = list(accumulate(shape[0] for shape in shapes))
+    index, total = np.full((ends[-1], *shapes[0][1:]), -1), 0
+    for part, end in [(as_columns(part), end) for part, end in zip(parts, ends, strict=True) if part is not None]:
         if id(part.tables) not in offsets:
             offsets[id(part.tables)] = total
             tables += part.tables
             total += sum(map(len, part.tables))
-        indexes.append(np.where(part.index >= 0, part.index + offsets[id(part.tables)], -1))
-    return HistogramCells(np.concatenate(indexes), tuple(tables))
+        np.add(part.index, offsets[id(part.tables)], out=index[end - len(part) : end], where=part.index >= 0)
+    return HistogramCells(index, tuple(tables))
 
 
 def scattered_cells(cells: Cells | None, places: NDArray[np.intp], shape: tuple[int, int]) -> Cells | None:

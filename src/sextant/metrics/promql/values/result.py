@@ -52,9 +52,10 @@ class Result:
         if not self.histograms and is_full(self.present):
             yield from zip(repeat(np.arange(len(self.times))), np.ascontiguousarray(self.values))
             return
-        for row, present in enumerate(self.present):
-            columns = present.nonzero()[0]
-            yield self._without_histograms(row, columns, self.values[row, columns])
+        all_columns, is_gapless = np.arange(len(self.times)), np.logical_and.reduce(self.present, axis=1).tolist()
+        for row, values in enumerate(np.ascontiguousarray(self.values)):
+            columns = all_columns if is_gapless[row] else self.present[row].nonzero()[0]
+            yield self._without_histograms(row, columns, values if is_gapless[row] else values[columns])
 
     def _without_histograms(
         self, row: int, columns: NDArray[np.intp], values: NDArray[np.float64]

@@ -24,6 +24,7 @@ from sextant.prometheus.model.labels import Matcher
 
 BATCH: Final = 1 << 22
 """Approximate number of samples processed per batch."""
+TOO_MANY_SAMPLES: Final = "query processing would load too many samples into memory in query execution"
 _DURING: Final = "expression evaluation"
 
 Selected: TypeAlias = SeriesGroup | Iterable[SeriesGroup | RaggedGroup]
@@ -92,7 +93,7 @@ class Guard:
 
         """
         if samples > self.limits.max_samples:
-            raise TooManySamplesError("query processing would load too many samples into memory in query execution")
+            raise TooManySamplesError(TOO_MANY_SAMPLES)
 
     def charge(self, series: int, samples: int) -> None:
         self.series += series
@@ -130,9 +131,13 @@ class Reader:
         if isinstance(groups, PartialResult):
             self.warnings.update(groups.warnings)
             stop_caching()  # nothing else holds labels from remote read, and the cache does not weigh them
-        elif isinstance(groups, ColumnarResult) and (
-            matrix := (needs_only_last and groups.latest()) or groups.matrix()
-        ):
+        elif isinstance(groups, ColumnarResult):
+            return self.as_matrix(groups, needs_only_last=needs_only_last)
+        return groups
+
+    def as_matrix(self, groups: ColumnarResult, *, needs_only_last: bool) -> Selected:
+        """Read a result as one matrix if the storage can, or else return it unread."""
+        if matrix := (needs_only_last and groups.latest()) or groups.matrix():
             self.guard.charge(len(matrix.labels), matrix.values.size)
             return matrix
         return groups

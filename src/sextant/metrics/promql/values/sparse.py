@@ -16,6 +16,8 @@ SMALL_FRAME: Final = 1 << 14
 """The number of cells (series times steps) that cost about as much to evaluate as a frame's fixed overhead."""
 MAX_CELLS_PER_SAMPLE: Final = 3
 """A frame that would have more cells than this for each of its samples is kept sparse, unless it is small."""
+MIN_DIVIDED_STEPS: Final = 4
+"""A shorter interval is not halved, as a single step would be evaluated as an instant query."""
 
 
 class Runs(NamedTuple):
@@ -172,8 +174,7 @@ def partition(runs: Runs, first: int, end: int, max_cells: int, max_steps: int =
     """Divide the steps from ``first`` up to ``end`` into intervals in each of which a dense frame wastes little.
 
     ``runs`` are sorted by series. Yield each interval's first step, its end, and the indexes of the runs that overlap
-    it. An interval is also divided while it has more than ``max_cells`` cells or, if given, ``max_steps`` steps; but
-    never into single steps, which would be evaluated as instant queries.
+    it. An interval is also divided while it has more than ``max_cells`` cells or, if given, ``max_steps`` steps.
     """
     waiting = [(first, end, np.arange(len(runs.rows)))]
     while waiting:
@@ -182,7 +183,7 @@ def partition(runs: Runs, first: int, end: int, max_cells: int, max_steps: int =
         cells = len(run_starts(rows)) * (end - first)
         samples = int((np.minimum(ends, end) - np.maximum(firsts, first)).sum())
         is_dense = cells <= min(max(SMALL_FRAME, MAX_CELLS_PER_SAMPLE * samples), max_cells)
-        if end - first < 4 or (is_dense and not (cells and 0 < max_steps < end - first)):
+        if end - first < MIN_DIVIDED_STEPS or (is_dense and not (cells and 0 < max_steps < end - first)):
             yield first, end, chosen
         else:
             middle = (first + end) // 2

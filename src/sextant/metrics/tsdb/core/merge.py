@@ -40,7 +40,16 @@ class MergedSeriesSet:
     """
 
     def __init__(self, sources: Sequence[Source], matcher_sets: Sequence[Sequence[Matcher]] = ((),)) -> None:
-        selected = [(source, _select_any(source, matcher_sets)) for source in sources]
+        self._merge([(source, _select_any(source, matcher_sets)) for source in sources])
+
+    @classmethod
+    def of(cls, selected: Sequence[tuple[Source, Refs]]) -> "MergedSeriesSet":
+        """Merge series that are already selected."""
+        merged = cls(())
+        merged._merge(selected)
+        return merged
+
+    def _merge(self, selected: Sequence[tuple[Source, Refs]]) -> None:
         self.sources = [source for source, refs in selected if len(refs)]
         self.refs = [refs for _, refs in selected if len(refs)]
         self.count = 0

@@ -7,7 +7,7 @@ from typing import Final
 
 import numpy as np
 
-from sextant.metrics.model.samples import RaggedGroup, SeriesGroup
+from sextant.metrics.model.samples import RaggedGroup, SeriesGroup, is_absent
 from sextant.metrics.tsdb.core.ragged import Ragged, without_absent
 from sextant.metrics.tsdb.core.selection_cache import Selection
 from sextant.metrics.tsdb.core.series_set import SeriesSlice
@@ -18,21 +18,30 @@ MAX_SERIES: Final = 24
 def read_narrow(selection: Selection, start: int, end: int) -> SeriesGroup | RaggedGroup | None:
     """Return a selection's samples, as a matrix if they are finite and share their timestamps.
 
-    The result is None for too many series or samples, histograms, tombstones, and samples out of order.
+    The result is None for too many series or samples, histograms, tombstones, and two samples for a timestamp.
     """
     count = selection.merged.count
     if count > MAX_SERIES or (slices := _slices(selection, start, end)) is None:
         return None
     times: list[list[memoryview]] = [[] for _ in range(count)]
     values: list[list[memoryview | bytes]] = [[] for _ in range(count)]
+    late_ids: set[int] = set()
     for series_id, own_times, own_values in slices:
         earlier = times[series_id]
         if earlier and earlier[-1][-1] >= own_times[0]:
-            return None
+            late_ids.add(series_id)
         earlier.append(own_times)
         values[series_id].append(own_values)
     series_ids = np.array([series_id for series_id in range(count) if times[series_id]], np.intp)
     join = bytearray().join
+    for series_id in late_ids:
+        unsorted, floats = np.frombuffer(join(times[series_id]), np.int64), np.frombuffer(join(values[series_id]))
+        order = unsorted.argsort(kind="stable")
+        order = order[~is_absent(floats)[order]]  # a late sample may fill a gap in a column block
+        ascending = unsorted[order]
+        if not len(order) or np.count_nonzero(ascending[1:] == ascending[:-1]):
+            return None
+        times[series_id], values[series_id] = [ascending.data], [floats[order].data]
     time_rows = list(map(join, filter(None, times)))
     all_values = np.frombuffer(join(map(join, values)))
     is_finite = np.count_nonzero(np.isfinite(all_values)) == len(all_values)

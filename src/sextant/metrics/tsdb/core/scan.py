@@ -1,14 +1,14 @@
 """Reads the samples of a selection for a query, with little work for each series and each column block.
 
 A narrow selection is read series by series. A few float series from each of many targets are read all at once, as
-segments. Other selections go cohort by cohort.
+segments. Other selections go cohort by cohort. Series with histograms or tombstones are selections of their own.
 
 Large cohorts are read as matrices. Small ones, series with their own timestamps, and native histograms are gathered
 into ragged groups. The rare rest goes through ``MergedSeriesSet.read``: series with tombstones, with two samples for a
 timestamp, or with both floats and histograms.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from itertools import pairwise
 from typing import Final, Self
 
@@ -55,14 +55,24 @@ class SelectedSeries(ColumnarResult, Iterator[SeriesGroup]):
             self._groups = _merged_groups(self._select(), self._start, self._end, None)
         return next(self._groups)
 
+    def parts(self) -> Sequence[ColumnarResult]:
+        selection = self._selection = self._selection or self._select()
+        return list(map(self._of_part, selection.parts))
+
+    def _of_part(self, part: Selection) -> "SelectedSeries":
+        return SelectedSeries(lambda: part, self._start, self._end)
+
     def columns(self) -> Iterator[SeriesGroup | RaggedGroup]:
         if self._narrow is not None:
             if self._narrow.labels:
                 yield self._narrow
             return
         selection = self._selection or self._select()
-        segments = _segments(selection, self._start, self._end)
-        if segments is None:
+        if selection.parts:
+            for part in map(self._of_part, selection.parts):
+                matrix = part.matrix()
+                yield from part.columns() if matrix is None else [matrix] if matrix.labels else ()
+        elif (segments := _segments(selection, self._start, self._end)) is None:
             yield from _Scan(selection, self._start, self._end).groups()
         elif segments:
             (series_ids, counts, times, values, _), irregular = assemble(segments)
@@ -73,7 +83,7 @@ class SelectedSeries(ColumnarResult, Iterator[SeriesGroup]):
 
     def latest(self) -> SeriesGroup | None:
         selection = self._selection = self._selection or self._select()
-        if not selection.is_in_one_buffer or not selection.is_intact:
+        if not selection.is_in_one_buffer or not selection.is_intact or selection.parts:
             return None
         if (newest := selection.merged.sources[0].last_buffered(selection.merged.refs[0])) is None:
             return None
@@ -91,6 +101,8 @@ class SelectedSeries(ColumnarResult, Iterator[SeriesGroup]):
 
     def matrix(self) -> SeriesGroup | None:
         selection = self._selection = self._selection or self._select()
+        if selection.parts:
+            return None
         if not selection.merged.count:
             return _NO_SERIES
         if selection.merged.count >= _MIN_COHORT and (matrix := _small_matrix(selection, self._start, self._end)):

@@ -57,23 +57,27 @@ class Selection:
         end: int,
         pages: PageCache,
         columns: PageCache | None = None,
+        merged: MergedSeriesSet | None = None,
     ) -> None:
+        """``merged``, if given, are the series to use in place of all that match."""
         self.sources = sources
         self._matchers, self._start, self._end = matchers, start, end
         self._metric, self._pages = metric_name(matchers), pages
         self._versions = self._current_versions()
-        self.merged = merged = MergedSeriesSet(sources, [matchers])
-        self._extents: dict[int, tuple[int, int, int]] = {}
+        self.merged = merged = merged or MergedSeriesSet(sources, [matchers])
+        self._extents: dict[int, tuple[int, ...]] = {}
+        has_histograms = np.zeros(merged.count, np.bool_)
         self.has_tombstone = np.zeros(merged.count, np.bool_)
         """A mask of the series that have deleted samples."""
         self._locations: list[Locations] = []
         """For each source, sorted by column block and column, and with series IDs as ``members``."""
         for source, refs, series_ids in zip(merged.sources, merged.refs, merged.numbers, strict=True):
-            deletions = source.deletions
+            deletions, histograms = source.deletions, source.histogram_members(refs)
+            has_histograms[series_ids[histograms]] = True
             members, column_blocks, positions = source.locate(refs, start, end)
             order = ((column_blocks << 32) + positions).argsort(kind="stable")
             self._locations.append(Locations(series_ids[members[order]], column_blocks[order], positions[order]))
-            self._extents[id(source)] = len(refs), len(members), len(deletions)
+            self._extents[id(source)] = len(refs), len(members), len(deletions), len(histograms)
             for deletion in deletions:
                 self.has_tombstone[series_ids[np.isin(refs, deletion.refs)]] = True
         self.is_intact = not self.has_tombstone.any()
@@ -84,7 +88,14 @@ class Selection:
         self.segment_readers = self._segment_readers(spreads, pages if columns is None else columns)
         """The readers of all column blocks, newest first, or None if the selection must be read by cohorts."""
         self._cohorts: list[Cohort] | None = None
-        self._labels = merged.labels(np.arange(merged.count)) if 0 < merged.count <= MAX_LABELS else None
+        self.parts = [
+            Selection(sources, matchers, start, end, pages, columns, part)
+            for part in _divided(merged, self.has_tombstone) or _divided(merged, has_histograms)
+        ]
+        """If only some series have tombstones or histograms, the others and these, so that each is read its own way."""
+        self.weight += sum(part.weight for part in self.parts)
+        keeps_labels = 0 < merged.count <= MAX_LABELS and not self.parts
+        self._labels = merged.labels(np.arange(merged.count)) if keeps_labels else None
         self._last_subset: tuple[bytes, list[Labels]] = b"", []
 
     def _segment_readers(self, spreads: Sequence[int], cache: PageCache) -> list[SegmentReader] | None:
@@ -130,18 +141,29 @@ class Selection:
         return True
 
     def is_current(self) -> bool:
-        """Whether no matching series, column or tombstone was added since the selection was made."""
+        """Whether no matching series, first histogram, column or tombstone was added since the selection was made."""
         if self.is_unchanged():
             return True
         versions = self._current_versions()
         for source, old_version, new_version in zip(self.sources, self._versions, versions, strict=True):
             if old_version != new_version and len(refs := source.select(self._matchers)):
-                # All three only grow, so equal sizes mean equal contents.
+                # All four only grow, so equal sizes mean equal contents.
                 extent = len(refs), len(source.locate(refs, self._start, self._end).members), len(source.deletions)
-                if extent != self._extents.get(id(source)):
+                if (*extent, len(source.histogram_members(refs))) != self._extents.get(id(source)):
                     return False
         self._versions = versions
         return True
+
+
+def _divided(merged: MergedSeriesSet, is_marked: NDArray[np.bool_]) -> list[MergedSeriesSet]:
+    """Return the unmarked and the marked series, or nothing unless there are both."""
+    if np.count_nonzero(is_marked) in (0, merged.count):
+        return []
+    selected = list(zip(merged.sources, merged.refs, merged.numbers, strict=True))
+    return [
+        MergedSeriesSet.of([(source, refs[mask[series_ids]]) for source, refs, series_ids in selected])
+        for mask in (~is_marked, is_marked)
+    ]
 
 
 def _cohorts(merged: MergedSeriesSet, locations: Sequence[Locations], pages: PageCache) -> list[Cohort]:

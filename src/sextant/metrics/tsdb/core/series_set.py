@@ -142,7 +142,7 @@ class Source(Protocol):
 
     @property
     def version(self) -> int:
-        """A number that grows after a series, a column or a tombstone has been added."""
+        """A number that grows after a series, its first histogram, a column or a tombstone has been added."""
         ...
 
     def version_of(self, metric: str) -> int:
@@ -176,6 +176,10 @@ class Source(Protocol):
 
         The range from ``start`` to ``end`` is inclusive.
         """
+        ...
+
+    def histogram_members(self, refs: Refs) -> NDArray[np.intp]:
+        """Return the indexes in ``refs`` of the series that have native histograms."""
         ...
 
     def locate(self, refs: Refs, start: int, end: int) -> Locations:

@@ -215,6 +215,12 @@ class Block:
         column_blocks = self._column_block_firsts.searchsorted(columns, side="right") - 1
         return Locations(np.arange(len(refs)).repeat(counts), column_blocks, columns.astype(np.intp))
 
+    def histogram_members(self, refs: Refs) -> NDArray[np.intp]:
+        if not len(self._histograms):
+            return np.zeros(0, np.intp)
+        members, _, columns = self._locations(refs)
+        return members[list(self._histogram_pages(columns))]
+
     def locate(self, refs: Refs, start: int, end: int) -> Locations:
         locations = self._locations(refs)
         if start <= self.first_time and self.last_time <= end:

@@ -59,6 +59,7 @@ class Head:
         self.last_time = NEVER
         self.sample_count = 0
         self._column_count = 0
+        self._histogram_refs: set[int] = set()
         # By series reference: its first column block, and its column there.
         self._column_block_of: Refs = np.zeros(0, np.int32)
         self._column_of: Refs = np.zeros(0, np.int32)
@@ -102,6 +103,7 @@ class Head:
         self, column_block: ColumnBlock, time: int, values: Values, histograms: Mapping[int, Histogram]
     ) -> None:
         column_block.append(time, values, histograms)
+        self._note_histograms(column_block.refs, histograms)
         self.sample_count += len(values)
         self._extend_time_range(time, time)
 
@@ -117,11 +119,17 @@ class Head:
         self._last_buffered_values[refs[is_newest]] = values[is_newest]
         self._sequence += 1
         self.loose.add(refs, times, values, histograms)
+        self._note_histograms(refs, histograms)
         self.sample_count += len(refs)
         self._extend_time_range(int(times.min()), int(times.max()))
 
     def delete(self, refs: Refs, start: int, end: int) -> None:
         self.deletions = (*self.deletions, Tombstone(refs, start, end))
+
+    def _note_histograms(self, refs: Refs, histograms: Mapping[int, Histogram]) -> None:
+        if histograms and (new := set(map(refs.item, histograms)) - self._histogram_refs):
+            self._histogram_refs |= new
+            self.index.touch(np.fromiter(new, np.int32))
 
     def _extend_time_range(self, first: int, last: int) -> None:
         self.first_time = min(self.first_time, first)
@@ -195,13 +203,16 @@ class Head:
 
     @property
     def version(self) -> int:
-        return self.index.count + self._column_count + len(self.deletions)
+        return self.index.count + self._column_count + len(self._histogram_refs) + len(self.deletions)
 
     def version_of(self, metric: str) -> int:
         return self.index.version_of(metric) + len(self.deletions)
 
     def is_unaffected(self, matchers: Sequence[Matcher], version: int) -> bool:
         return not self.deletions and self.index.is_unaffected(matchers, version)
+
+    def histogram_members(self, refs: Refs) -> NDArray[np.intp]:
+        return refs.searchsorted(np.fromiter(self._histogram_refs.intersection(refs.tolist()), np.int32))
 
     def locate(self, refs: Refs, start: int, end: int) -> Locations:  # noqa: ARG002 - any column block may yet get samples
         column_block_of = self._column_block_of
