@@ -256,3 +256,8 @@ def test_flags_as_kubectl_spells_them(kube, manifest):
     path = manifest("{apiVersion: v1, kind: ConfigMap, metadata: {name: spelled}}")
     flags = ["-n=kube-public", "-o=jsonpath={.metadata.namespace}", "--validate=false", "--dry-run=server"]
     assert kube("apply", f"-f={path}", *flags).out == "kube-public"
+
+
+def test_printed_crds_can_be_applied(kube, manifest):
+    applied = kube("apply", "-f", manifest(kube("crds", "metrics").out), "--dry-run=server")
+    assert (applied.code, applied.err) == (0, "")
