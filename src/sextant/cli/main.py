@@ -148,8 +148,6 @@ def main(arguments: list[str] | None = None) -> None:
         defer_dataclass_methods()
         arguments = [*_program(Path(sys.argv[0]).name), *sys.argv[1:]]
         atexit.register(_shorten_exit, quick_exit)  # first, so that it runs last
-    # starting makes many objects that stay: at Python's own pace the collector would look at them again and again
-    gc.set_threshold(50_000, 20, 20)
     try:
         if "SEXTANT_CONFINE_AS" in os.environ:  # set by the supervisor; other commands do not load the table of systems
             from sextant.cluster.confinement.process import confine_as_told

@@ -5,14 +5,20 @@ Upstream counterpart: client-go ``discovery`` and ``restmapper``.
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 import orjson
 
-from sextant.apimachinery.status import StatusError
 from sextant.client.resources import ResourceType
 from sextant.client.rest import RestClient
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
+
+if TYPE_CHECKING:
+    from sextant.apimachinery import status
+else:
+    status = DeferredModule("sextant.apimachinery.status")
 
 _AGGREGATED = (
     "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,"
@@ -148,7 +154,7 @@ class Discovery:
             path = f"{root}/{group}/{version}" if group else f"{root}/{version}"
             try:
                 listed = await self._client.call("GET", path)
-            except StatusError as exc:
+            except status.StatusError as exc:
                 mapper.failed_groups[f"{group}/{version}"] = str(exc)
             else:
                 mapper.resources += _legacy_resources(group, version, listed["resources"])
@@ -222,7 +228,7 @@ async def is_served(client: RestClient, resource: ResourceType) -> bool:
     """Whether a resource is served. For a disabled one, kube-apiserver may respond Forbidden."""
     try:
         await client.list(resource, limit=1)
-    except StatusError as error:
+    except status.StatusError as error:
         if error.code not in (403, 404):
             raise
         return False

@@ -15,10 +15,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
-from sextant.foundation import yamlio
+from sextant.foundation import yamlsubset
 from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.errors import SextantError
-from sextant.foundation.files import write_atomic
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.basic_auth import basic_header
 
@@ -26,9 +25,12 @@ if TYPE_CHECKING:
     import msgspec
 
     from sextant.client import exec_plugin as plugins
+    from sextant.foundation import files, yamlio
 else:
     msgspec = DeferredModule("msgspec")
     plugins = DeferredModule("sextant.client.exec_plugin")
+    files = DeferredModule("sextant.foundation.files")
+    yamlio = DeferredModule("sextant.foundation.yamlio")
 
 SERVICE_ACCOUNT_DIR = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _SECTIONS = {"clusters": "cluster", "users": "user", "contexts": "context"}
@@ -197,10 +199,10 @@ def default_paths(environ: Mapping[str, str] | None = None) -> list[Path]:
 def load(paths: Iterable[Path] | None = None) -> Kubeconfig:
     """Read and merge files from left to right; missing ones are skipped, as kubectl does."""
     merged = Kubeconfig()
-    files = [path for path in (default_paths() if paths is None else paths) if path.is_file()]
-    for path in files:
+    existing = [path for path in (default_paths() if paths is None else paths) if path.is_file()]
+    for path in existing:
         merged.merge(load_file(path))
-    merged.file = files[0].absolute() if len(files) == 1 else None
+    merged.file = existing[0].absolute() if len(existing) == 1 else None
     return merged
 
 
@@ -211,8 +213,9 @@ def load_file(path: Path) -> Kubeconfig:
         KubeconfigError: it is not a kubeconfig; the message names the file.
 
     """
+    data = path.read_bytes()
     try:
-        document = yamlio.load(path.read_bytes())
+        document = yamlsubset.try_load(data) or yamlio.load(data)
     except yamlio.YAMLError as exc:
         raise KubeconfigError(f'error loading config file "{path}": {exc}') from exc
     if document is None:
@@ -265,7 +268,7 @@ def load_client_config(
 def write(path: Path, config: Kubeconfig) -> None:
     """Write a kubeconfig file atomically, readable only by its owner."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    write_atomic(path, yamlio.dump(config.document()).encode(), mode=0o600)
+    files.write_atomic(path, yamlio.dump(config.document()).encode(), mode=0o600)
 
 
 def merge_into(path: Path, config: Kubeconfig, *, switch: bool = True) -> None:

@@ -6,18 +6,23 @@ counterpart: client-go ``rest`` and ``dynamic``.
 
 from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import quote, urlencode
 
 import orjson
 
 from sextant.client.instruments import REQUEST_SECONDS, REQUESTS
 from sextant.client.resources import ResourceType
-from sextant.client.response_status import error_from_response
 from sextant.client.watch import Watch, WatchEvent
 from sextant.foundation.clock import Clock, SystemClock, real_time
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import ClientResponse, ClientStream, Transport, WebSocket
+
+if TYPE_CHECKING:
+    from sextant.client import response_status
+else:
+    response_status = DeferredModule("sextant.client.response_status")
 
 Documents = list[JSONObject]
 Pairs = list[tuple[str, str]]
@@ -324,7 +329,7 @@ class RestClient:
             if delay is None or attempt == MAX_RETRIES:
                 break
             await self.clock.sleep(delay)
-        raise error_from_response(response.status, response.headers, response.body)
+        raise response_status.error_from_response(response.status, response.headers, response.body)
 
     async def stream(self, method: str, path: str, query: Query = (), *, accept: str = JSON) -> ClientStream:
         """Send a request to any path and return the response as a stream, as for watches and logs.
@@ -342,7 +347,7 @@ class RestClient:
             body = b"".join([piece async for piece in _pieces(stream)])
         finally:
             await stream.close()
-        raise error_from_response(stream.status, stream.headers, body)
+        raise response_status.error_from_response(stream.status, stream.headers, body)
 
     async def websocket(self, path: str, query: Query = (), *, subprotocols: Iterable[str] = ()) -> WebSocket:
         """Open an upgraded connection: ``exec``, ``attach`` and ``portforward``."""

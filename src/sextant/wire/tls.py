@@ -12,7 +12,7 @@ from functools import lru_cache
 from pathlib import Path
 
 from sextant.foundation.errors import SextantError
-from sextant.foundation.scratch import scratch_directory
+from sextant.foundation.scratch import private_file
 from sextant.wire.identity import TLSIdentity
 from sextant.wire.trust import client_context
 
@@ -178,10 +178,8 @@ def _lowest(*, only_tls13: bool) -> ssl.TLSVersion:
 
 
 def _load_pair(context: ssl.SSLContext, cert: bytes, key: bytes | None) -> None:
-    """Load a certificate and key from memory. They go through a temporary 0600 file, since ``ssl`` reads only files."""
-    with scratch_directory("sextant-tls-") as directory:
-        path = Path(directory, "pair.pem")
-        path.touch(mode=0o600)
+    """Load a certificate and key from memory. They go through a private file, since ``ssl`` reads only files."""
+    with private_file("sextant-tls-") as path:
         path.write_bytes(cert + b"\n" + (key or b""))
         context.load_cert_chain(path)
 

@@ -8,12 +8,19 @@ import atexit
 import os
 import re
 import ssl
-import tempfile
 from base64 import b64decode
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import cache, lru_cache
 from pathlib import Path
+from typing import TYPE_CHECKING
+
+from sextant.foundation.deferred import DeferredModule
+
+if TYPE_CHECKING:
+    import tempfile
+else:
+    tempfile = DeferredModule("tempfile")
 
 FILE_VARIABLE, DIRECTORIES_VARIABLE = "SSL_CERT_FILE", "SSL_CERT_DIR"
 BUNDLE_VARIABLES = (

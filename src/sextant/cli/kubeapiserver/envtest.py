@@ -1,6 +1,5 @@
 """The ``kube-apiserver`` of ``sextant test --envtest``. It takes the session's directory and envtest's flags."""
 
-import gc
 import os
 import sys
 from pathlib import Path
@@ -10,7 +9,6 @@ def main(directory: Path, arguments: list[str]) -> None:
     """Run a control plane, and leave its summary or its error for ``sextant test``: envtest discards our output."""
     summary = directory / "summaries" / str(os.getpid())
     summary.write_text("A control plane was killed before it could be examined.")
-    gc.set_threshold(50_000, 20, 20)  # as in cli.main, before the imports
     from sextant.cli.kubeapiserver.flags import Flags
     from sextant.cli.kubeapiserver.settings import systems
     from sextant.cluster.serve import run_loop

@@ -2,21 +2,27 @@
 
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 import click
 
-from sextant.apimachinery.status import StatusError
-from sextant.cli.errors import report
 from sextant.cli.kubectl.printing.formats import Printer, items_of, printer_for, without_managed_fields
 from sextant.cli.kubectl.printing.server_table import ACCEPT_TABLE, TableOptions, TableWriter, table_of
 from sextant.cli.kubectl.printing.sorting import sort_key
 from sextant.cli.kubectl.session import Session
 from sextant.cli.kubectl.targets import Target, resolve, scope
-from sextant.client.response_status import error_from_status
 from sextant.client.rest import JSON
 from sextant.client.watch import Watch, WatchEvent
 from sextant.foundation import exit_codes
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.jsonio import JSONObject
+
+if TYPE_CHECKING:
+    from sextant.apimachinery import status
+    from sextant.client import response_status
+else:
+    status = DeferredModule("sextant.apimachinery.status")
+    response_status = DeferredModule("sextant.client.response_status")
 
 Query = list[tuple[str, str]]
 
@@ -67,7 +73,7 @@ class Getter:
     # ------------------------------------------------------------------------------------------------------- for people
     async def _print_tables(self, session: Session, targets: list[Target]) -> None:
         printed = 0
-        errors: list[StatusError] = []
+        errors: list[Exception] = []
         for target in targets:
             table: JSONObject = {}
             async for page in self._answers(session, target, ACCEPT_TABLE, errors):
@@ -106,7 +112,7 @@ class Getter:
 
     # ----------------------------------------------------------------------------------------------------- for programs
     async def _print_objects(self, session: Session, targets: list[Target], printer: Printer) -> None:
-        errors: list[StatusError] = []
+        errors: list[Exception] = []
         found: list[JSONObject] = []
         for target in targets:
             async for page in self._answers(session, target, JSON, errors):
@@ -127,7 +133,7 @@ class Getter:
 
     # ---------------------------------------------------------------------------------------------------------- asking
     async def _answers(
-        self, session: Session, target: Target, accept: str, errors: list[StatusError]
+        self, session: Session, target: Target, accept: str, errors: list[Exception]
     ) -> AsyncIterator[JSONObject]:
         """Yield the server's responses for a resource argument: each page of a list, or one response per name.
 
@@ -144,7 +150,7 @@ class Getter:
             path = target.type.path(namespace, name)
             try:
                 yield await session.client.call("GET", path, extra, accept=accept)
-            except StatusError as error:
+            except status.StatusError as error:
                 if error.code != 404 or not self._options.ignore_not_found:
                     errors.append(error)
 
@@ -162,8 +168,10 @@ class Getter:
             if not token:
                 return
 
-    def _report(self, errors: list[StatusError]) -> None:
+    def _report(self, errors: list[Exception]) -> None:
         for error in errors:
+            from sextant.cli.errors import report
+
             self._failed = True
             report(error)
 
@@ -203,7 +211,7 @@ class Getter:
         async with Watch(stream, session.clock) as watch:
             async for event in watch:
                 if event.type == "ERROR":
-                    raise error_from_status(event.object)
+                    raise response_status.error_from_status(event.object)
                 version = _version(event) or version
                 if event.type != "BOOKMARK":
                     document = event.object if self._printer else table_of(event.object, session.clock.now())

@@ -10,7 +10,6 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from sextant.cli.durations import parse_duration
 from sextant.cli.kubectl.server_warnings import WarningTransport
 from sextant.cli.options import Connection
 from sextant.client.discovery import Discovery
@@ -96,6 +95,8 @@ def open_session(connection: Connection, *, shows_warnings: bool = True) -> Sess
 
 
 def _timeout(text: str) -> float:
+    from sextant.cli.durations import parse_duration
+
     try:
         return parse_duration(text)
     except ValueError as error:

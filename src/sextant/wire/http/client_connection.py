@@ -2,14 +2,19 @@
 
 import asyncio
 from collections.abc import Callable
-from typing import cast
+from typing import TYPE_CHECKING, cast
 
+from sextant.foundation.deferred import DeferredModule
 from sextant.wire.http.h1 import END, End, ProtocolError, ResponseHead, ResponseParser
-from sextant.wire.http.h1_lenient import LenientResponseParser
 from sextant.wire.http.outbound import WriteBuffer
-from sextant.wire.http.raw import RawConnection
 from sextant.wire.http.sockets import keep_alive
 from sextant.wire.limits import ClientLimits
+
+if TYPE_CHECKING:
+    from sextant.wire.http import h1_lenient, raw
+else:
+    h1_lenient = DeferredModule("sextant.wire.http.h1_lenient")
+    raw = DeferredModule("sextant.wire.http.raw")
 
 
 class BrokenConnectionError(Exception):
@@ -23,8 +28,8 @@ class ClientConnection(asyncio.Protocol):
         self._limits = limits
         self._on_lost = on_lost
         self._loop = asyncio.get_running_loop()
-        self._parser: ResponseParser | LenientResponseParser = (
-            LenientResponseParser(limits.head) if limits.lenient_responses else ResponseParser(limits.head)
+        self._parser: ResponseParser | h1_lenient.LenientResponseParser = (
+            h1_lenient.LenientResponseParser(limits.head) if limits.lenient_responses else ResponseParser(limits.head)
         )
         self._waiter: asyncio.Future[None] | None = None
         self._error: Exception | None = None
@@ -100,9 +105,9 @@ class ClientConnection(asyncio.Protocol):
         self._is_at_end = True
         return b""
 
-    def take_over(self) -> RawConnection:
+    def take_over(self) -> "raw.RawConnection":
         """Detach the raw connection after a 101 Switching Protocols."""
-        return RawConnection(self._transport, self._outbound, self._parser.take_rest(), self.connection_lost)
+        return raw.RawConnection(self._transport, self._outbound, self._parser.take_rest(), self.connection_lost)
 
     def close(self) -> None:
         # A second close disables abort on asyncio's TLS transport; on Python 3.11.2, abort then raises.

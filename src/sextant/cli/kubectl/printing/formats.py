@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from sextant.cli.kubectl.printing.custom_columns import custom_columns
-from sextant.foundation import yamlio
 from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.terminal import escape_terminal
@@ -82,6 +81,8 @@ def _json(document: Any) -> str:
 
 
 def _yaml(document: JSONObject) -> str:
+    from sextant.foundation import yamlio
+
     return yamlio.dump(document)
 
 

@@ -3,8 +3,6 @@
 from dataclasses import dataclass, field
 from typing import Any
 
-from sextant.apimachinery.meta import parse_rfc3339
-from sextant.apimachinery.table import human_duration
 from sextant.cli.kubectl.targets import qualified
 from sextant.cli.tables import Columns
 from sextant.client.resources import ResourceType
@@ -90,5 +88,8 @@ def table_of(document: JSONObject, now: float) -> JSONObject:
 
 
 def _age(obj: JSONObject, now: float) -> str:
+    from sextant.apimachinery.meta import parse_rfc3339
+    from sextant.apimachinery.table import human_duration
+
     created = obj["metadata"].get("creationTimestamp")
     return human_duration(now - parse_rfc3339(created)) if created else "<unknown>"

@@ -1,0 +1,24 @@
+"""A private file holds its content while it is in use, and leaves nothing behind."""
+
+import os
+
+import pytest
+
+from sextant.foundation.scratch import private_file
+
+
+def forbidden(_name):
+    raise PermissionError
+
+
+@pytest.mark.parametrize("memfd", ["usual", "missing", "forbidden"])
+def test_a_private_file_lasts_as_long_as_its_block(monkeypatch, memfd):
+    if memfd == "missing":
+        monkeypatch.delattr(os, "memfd_create", raising=False)
+    elif memfd == "forbidden":
+        monkeypatch.setattr(os, "memfd_create", forbidden, raising=False)
+    with private_file("test-") as path:
+        path.write_bytes(b"key")
+        assert path.read_bytes() == b"key"
+        assert path.parent.stat().st_mode & 0o077 == 0
+    assert not path.exists()
