@@ -1,6 +1,7 @@
 """What the write path leaves out or reorders changes no result."""
 
 import asyncio
+import functools
 import uuid
 
 import orjson
@@ -8,7 +9,8 @@ import pytest
 
 from sextant.apimachinery.names import new_uid
 from sextant.apimachinery.schema import NestingError, compile_schema
-from sextant.apiserver.admission.chain import BasePlugin
+from sextant.apiserver.admission.chain import BasePlugin, only_for
+from sextant.apiserver.admission.plugins.nodes import TaintNodesByCondition
 from sextant.wire.http.inprocess import InProcessTransport
 from sextant.wire.http.messages import Peer
 
@@ -16,17 +18,17 @@ CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 
 
 class Recorder(BasePlugin):
-    only_for = ("configmaps",)
-
     def __init__(self):
         self.phases = []
         self.release = asyncio.Event()
 
+    @only_for("configmaps")
     async def mutate(self, request):
         self.phases.append("mutate")
         if request.name == "slow":
             await self.release.wait()
 
+    @only_for("configmaps")
     async def validate(self, request):
         self.phases.append("validate")
 
@@ -41,6 +43,40 @@ async def test_a_plugin_added_later_runs_for_its_resources_only(api):
     assert await create(api.transport, "after") == 201
     assert await create(api.transport, "other", "/api/v1/namespaces/default/secrets") == 201
     assert recorder.phases == ["mutate", "validate"]
+
+
+@pytest.mark.parametrize("decorate", [lambda phase: phase, functools.wraps(TaintNodesByCondition.mutate)])
+async def test_a_subclass_sees_more_resources_than_the_phase_that_it_extends(api, decorate):
+    seen = []
+
+    class Wider(TaintNodesByCondition):
+        handles = only_for = ("its", "own")
+
+        @decorate
+        async def mutate(self, request):
+            await super().mutate(request)
+            if request.concerns("", "configmaps"):
+                seen.append(request.new.get("spec"))
+
+        async def validate(self, request):
+            if request.concerns("", "configmaps"):
+                seen.append(request.name)
+
+    api.server.admission.add(Wider())
+    assert await create(api.transport, "a") == 201
+    assert seen == [None, "a"]
+
+
+@pytest.mark.parametrize(
+    "declared", [only_for("configmaps.apps"), only_for("configmaps/status"), only_for("configmaps", on=["UPDATE"])]
+)
+async def test_a_phase_is_not_for_another_group_subresource_or_operation(api, declared):
+    class Narrow(Recorder):
+        mutate = declared(Recorder.mutate)
+
+    api.server.admission.add(recorder := Narrow())
+    assert await create(api.transport, "a") == 201
+    assert recorder.phases == ["validate"]
 
 
 async def test_concurrent_creates_share_stages_and_wait_for_no_slow_one(api):

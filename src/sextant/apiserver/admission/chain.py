@@ -1,8 +1,9 @@
 """The admission plug-in interface, and the chain that runs the plug-ins."""
 
-from collections.abc import Callable, Sequence
+import functools
+from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, TypeVar, cast
 
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.gvk import GroupResource
@@ -112,23 +113,57 @@ class AdmissionPlugin(Protocol):
     async def validate(self, request: AdmissionRequest) -> None: ...
 
 
+_Phase = TypeVar("_Phase", bound=Callable[[Any, AdmissionRequest], Coroutine[Any, Any, None]])
+_Guard = Callable[[Any, AdmissionRequest], bool]
+# By function, so that neither an override nor a wrapper of a phase inherits its guard.
+_GUARDS: dict[object, _Guard] = {}
+
+
+def guarded_by(guard: _Guard) -> Callable[[_Phase], _Phase]:
+    """Restrict a ``mutate`` or ``validate`` method to the requests for which ``guard(plugin, request)`` holds.
+
+    The chain keeps the answer, so it may depend only on the resource, subresource and operation.
+    """
+
+    def decorate(phase: _Phase) -> _Phase:
+        @functools.wraps(phase)
+        async def guarded(self: Any, request: AdmissionRequest) -> None:
+            if guard(self, request):
+                await phase(self, request)
+
+        _GUARDS[guarded] = guard
+        return cast("_Phase", guarded)
+
+    return decorate
+
+
+def only_for(*resources: str, on: Sequence[str] = (CREATE, UPDATE, DELETE, CONNECT)) -> Callable[[_Phase], _Phase]:
+    """Restrict a phase to the operations ``on`` of ``resources``, such as ``pods/resize`` or ``jobs.batch``."""
+    targets = {resource.partition("/")[::2] for resource in resources}
+
+    def matches(_plugin: object, request: AdmissionRequest) -> bool:
+        return request.operation in on and (request.registered.group_resource, request.subresource) in targets
+
+    return guarded_by(matches)
+
+
 class BasePlugin:
     """Base class of admission plug-ins; both phases do nothing by default."""
 
     name = "Passive"
-    only_for: tuple[str, ...] = ()
-    """The resources, such as ``pods`` or ``pods/resize``, in any group, that the plug-in looks at. Empty means all."""
-
-    def handles(self, request: AdmissionRequest) -> bool:
-        """Whether to run for requests with this resource, subresource and operation. The chain keeps the answer."""
-        target = f"{request.registered.resource.plural}/{request.subresource}".rstrip("/")
-        return not self.only_for or target in self.only_for
 
     async def mutate(self, request: AdmissionRequest) -> None:
         pass
 
     async def validate(self, request: AdmissionRequest) -> None:
         pass
+
+
+def _runs_for(phase: Any, request: AdmissionRequest) -> bool:
+    function = getattr(phase, "__func__", None)
+    if function in _GUARDS:
+        return _GUARDS[function](phase.__self__, request)
+    return function not in (BasePlugin.mutate, BasePlugin.validate)
 
 
 class _Phases(NamedTuple):
@@ -171,10 +206,9 @@ class AdmissionChain:
         key = (resource.group, resource.plural, request.subresource, request.operation)
         phases = self._selected.get(key)
         if phases is None:
-            plugins = [one for one in self.plugins if not isinstance(one, BasePlugin) or one.handles(request)]
             phases = self._selected[key] = _Phases(
-                [one for one in plugins if getattr(one.mutate, "__func__", None) is not BasePlugin.mutate],
-                [one for one in plugins if getattr(one.validate, "__func__", None) is not BasePlugin.validate],
+                [one for one in self.plugins if _runs_for(one.mutate, request)],
+                [one for one in self.plugins if _runs_for(one.validate, request)],
             )
         return phases
 

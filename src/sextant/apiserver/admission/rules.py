@@ -9,7 +9,7 @@ import msgspec
 from sextant.apimachinery import status
 from sextant.apimachinery.admission import AdmissionRule, DeniedError, Review
 from sextant.apimachinery.status import StatusError
-from sextant.apiserver.admission.chain import AdmissionRequest, BasePlugin
+from sextant.apiserver.admission.chain import AdmissionRequest, guarded_by
 from sextant.apiserver.admission.listers import ObjectLister
 from sextant.apiserver.admission.normalization import prune_and_default
 from sextant.apiserver.configfiles import read_section
@@ -22,7 +22,7 @@ from sextant.foundation.registry import Factory
 _log = logging.getLogger("sextant.apiserver.admission")
 
 
-class RulePlugin(BasePlugin):
+class RulePlugin:
     """Runs one admission rule on a copy of the object, so that a validating rule cannot mutate it."""
 
     def __init__(
@@ -38,19 +38,27 @@ class RulePlugin(BasePlugin):
         self._clock = clock
         self._state: dict[str, Any] = {}
 
+    def _mutates(self, request: AdmissionRequest) -> bool:
+        return self._rule.mutating and self._matches(request)
+
+    def _validates(self, request: AdmissionRequest) -> bool:
+        return not self._rule.mutating and self._matches(request)
+
+    @guarded_by(_mutates)
     async def mutate(self, request: AdmissionRequest) -> None:
-        if not self._rule.mutating or not self.handles(request) or not await self._is_needed(request):
+        if not await self._is_needed(request):
             return
         changed = await self._ask(request)
         if request.new is not None and changed != request.new:
             request.put(prune_and_default(changed, request.registered))
             request.wants_repetition = True
 
+    @guarded_by(_validates)
     async def validate(self, request: AdmissionRequest) -> None:
-        if not self._rule.mutating and self.handles(request) and await self._is_needed(request):
+        if await self._is_needed(request):
             await self._ask(request)
 
-    def handles(self, request: AdmissionRequest) -> bool:
+    def _matches(self, request: AdmissionRequest) -> bool:
         parts = self._parts.get(request.registered.group_resource) or self._parts["*"]
         return request.operation in self._rule.operations and ("*" in parts or request.subresource in parts)
 

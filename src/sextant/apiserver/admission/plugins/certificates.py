@@ -6,7 +6,7 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from sextant.apimachinery import status
-from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, BasePlugin
+from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, BasePlugin, only_for
 from sextant.apiserver.request.authorization import Attributes, Authorizer
 from sextant.foundation.jsonio import JSONObject
 
@@ -21,11 +21,9 @@ class CertificateRequester(BasePlugin):
     """Records the requesting user in a certificate request. Upstream does this in the kind's strategy."""
 
     name = "CertificateRequester"
-    only_for = (PLURAL,)
 
+    @only_for(f"{PLURAL}.{GROUP}", on=[CREATE])
     async def mutate(self, request: AdmissionRequest) -> None:
-        if request.operation != CREATE or not request.concerns(GROUP, PLURAL):
-            return
         spec, user = request.spec(), request.user
         for key in _FILLED:
             spec.pop(key, None)

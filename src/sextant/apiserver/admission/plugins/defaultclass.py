@@ -2,7 +2,7 @@
 
 from sextant.api.defaultclass import STORAGE_DEFAULTS, default_of, names_storage_class
 from sextant.apimachinery import meta
-from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, BasePlugin
+from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, BasePlugin, only_for
 from sextant.apiserver.admission.listers import ObjectLister
 
 _INGRESS_DEFAULTS = ("ingressclass.kubernetes.io/is-default-class",)
@@ -11,15 +11,13 @@ _INGRESS_ANNOTATION = "kubernetes.io/ingress.class"
 
 class DefaultStorageClass(BasePlugin):
     name = "DefaultStorageClass"
-    only_for = ("persistentvolumeclaims",)
 
     def __init__(self, live: ObjectLister) -> None:
         self._live = live
 
+    @only_for("persistentvolumeclaims", on=[CREATE])
     async def mutate(self, request: AdmissionRequest) -> None:
-        if request.operation != CREATE or not request.concerns("", "persistentvolumeclaims") or request.new is None:
-            return
-        if names_storage_class(request.new):
+        if names_storage_class(request.subject):
             return
         chosen = default_of(await self._live.list("storage.k8s.io", "storageclasses"), STORAGE_DEFAULTS)
         if chosen:
@@ -28,15 +26,15 @@ class DefaultStorageClass(BasePlugin):
 
 class DefaultIngressClass(BasePlugin):
     name = "DefaultIngressClass"
-    only_for = ("ingresses",)
 
     def __init__(self, live: ObjectLister) -> None:
         self._live = live
 
+    @only_for("ingresses.networking.k8s.io", on=[CREATE])
     async def mutate(self, request: AdmissionRequest) -> None:
-        if request.operation != CREATE or not request.concerns("networking.k8s.io", "ingresses") or request.new is None:
-            return
-        if request.spec().get("ingressClassName") is not None or _INGRESS_ANNOTATION in meta.annotations(request.new):
+        if request.spec().get("ingressClassName") is not None or _INGRESS_ANNOTATION in meta.annotations(
+            request.subject
+        ):
             return
         chosen = default_of(await self._live.list("networking.k8s.io", "ingressclasses"), _INGRESS_DEFAULTS)
         if chosen:

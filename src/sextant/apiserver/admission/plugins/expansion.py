@@ -3,7 +3,7 @@
 from sextant.api.podresources import parse_list
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.quantity import Quantity
-from sextant.apiserver.admission.chain import UPDATE, AdmissionRequest, BasePlugin
+from sextant.apiserver.admission.chain import UPDATE, AdmissionRequest, BasePlugin, only_for
 from sextant.apiserver.admission.listers import ObjectLister
 from sextant.foundation.jsonio import JSONObject
 
@@ -12,14 +12,12 @@ _CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 
 class PersistentVolumeClaimResize(BasePlugin):
     name = "PersistentVolumeClaimResize"
-    only_for = ("persistentvolumeclaims",)
 
     def __init__(self, live: ObjectLister) -> None:
         self._live = live
 
+    @only_for("persistentvolumeclaims", on=[UPDATE])
     async def validate(self, request: AdmissionRequest) -> None:
-        if request.operation != UPDATE or not request.concerns("", "persistentvolumeclaims"):
-            return
         assert request.new is not None
         assert request.old is not None
         if not _size(request.old) < _size(request.new):

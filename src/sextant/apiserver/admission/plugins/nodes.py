@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, BasePlugin
+from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, BasePlugin, only_for
 
 NOT_READY = "node.kubernetes.io/not-ready"
 UNREACHABLE = "node.kubernetes.io/unreachable"
@@ -13,11 +13,9 @@ class TaintNodesByCondition(BasePlugin):
     """Taints a new node as not ready until the node lifecycle controller sees it ready."""
 
     name = "TaintNodesByCondition"
-    only_for = ("nodes",)
 
+    @only_for("nodes", on=[CREATE])
     async def mutate(self, request: AdmissionRequest) -> None:
-        if request.operation != CREATE or not request.concerns("", "nodes"):
-            return
         taints: list[dict[str, Any]] = request.spec().setdefault("taints", [])
         if not any(taint.get("key") == NOT_READY and taint.get("effect") == "NoSchedule" for taint in taints):
             taints.append({"key": NOT_READY, "effect": "NoSchedule"})
@@ -27,11 +25,9 @@ class DefaultTolerationSeconds(BasePlugin):
     """Adds five-minute tolerations of the not-ready and unreachable taints to pods that have none."""
 
     name = "DefaultTolerationSeconds"
-    only_for = ("pods",)
 
+    @only_for("pods", on=[CREATE, UPDATE])
     async def mutate(self, request: AdmissionRequest) -> None:
-        if request.operation not in {CREATE, UPDATE} or not request.concerns("", "pods"):
-            return
         tolerations: list[dict[str, Any]] = request.spec().get("tolerations") or []
         missing = [key for key in (NOT_READY, UNREACHABLE) if not any(_covers(item, key) for item in tolerations)]
         if missing:

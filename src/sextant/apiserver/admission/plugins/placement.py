@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from sextant.api.podresources import parse_list, pod_resources
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.quantity import ZERO, Quantity
-from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, BasePlugin
+from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, BasePlugin, only_for
 from sextant.apiserver.admission.listers import ObjectLister
 from sextant.apiserver.configfiles import Section, read_section
 from sextant.foundation.jsonio import JSONObject
@@ -18,18 +18,16 @@ class PodTopologyLabels(BasePlugin):
     """Copies the node's zone and region labels to a pod when it is bound."""
 
     name = "PodTopologyLabels"
-    only_for = ("pods", "pods/binding")
 
     def __init__(self, live: ObjectLister) -> None:
         self._live = live
 
+    @only_for("pods", "pods/binding", on=[CREATE])
     async def mutate(self, request: AdmissionRequest) -> None:
-        if request.concerns("", "pods", subresource="binding"):
+        if request.subresource:
             node = (request.subject.get("target") or {}).get("name", "")
-        elif request.operation == CREATE and request.concerns("", "pods"):
-            node = request.spec().get("nodeName", "")
         else:
-            return
+            node = request.spec().get("nodeName", "")
         labels = meta.labels(await self._live.find("", "nodes", "", node) or {})
         if copied := {key: labels[key] for key in _TOPOLOGY if key in labels}:
             request.subject.setdefault("metadata", {})["labels"] = meta.labels(request.subject) | copied
@@ -39,13 +37,13 @@ class PodResizeValidator(BasePlugin):
     """Rejects an in-place pod resize whose requests would not fit on the pod's node even if it ran no other pods."""
 
     name = "PodResizeValidator"
-    only_for = ("pods/resize",)
 
     def __init__(self, live: ObjectLister) -> None:
         self._live = live
 
+    @only_for("pods/resize")
     async def validate(self, request: AdmissionRequest) -> None:
-        if not request.concerns("", "pods", subresource="resize") or request.old is None:
+        if request.old is None:
             return
         spec = request.spec()
         if not spec.get("nodeName") or spec == request.old["spec"]:
@@ -67,13 +65,13 @@ class NodeDeclaredFeatureValidator(BasePlugin):
     """Rejects a resize that needs a feature which the pod's node does not declare."""
 
     name = "NodeDeclaredFeatureValidator"
-    only_for = ("pods/resize",)
 
     def __init__(self, live: ObjectLister) -> None:
         self._live = live
 
+    @only_for("pods/resize")
     async def validate(self, request: AdmissionRequest) -> None:
-        if not request.concerns("", "pods", subresource="resize") or request.old is None:
+        if request.old is None:
             return
         needed = set(_needed_features(request.spec(), request.old["spec"]))
         if not needed or not request.spec().get("nodeName"):
@@ -118,13 +116,13 @@ class PodNodeSelector(BasePlugin):
         self._live = live
         self._selectors = read.pod_node_selector_plugin_config or {}
 
+    @only_for("pods", on=[CREATE])
     async def mutate(self, request: AdmissionRequest) -> None:
-        if request.operation == CREATE and request.concerns("", "pods") and (fixed := await self._fixed(request)):
+        if fixed := await self._fixed(request):
             request.spec()["nodeSelector"] = fixed | (request.spec().get("nodeSelector") or {})
 
+    @only_for("pods", on=[CREATE])
     async def validate(self, request: AdmissionRequest) -> None:
-        if request.operation != CREATE or not request.concerns("", "pods"):
-            return
         own, allowed = request.spec().get("nodeSelector") or {}, _labels(self._selectors.get(request.namespace, ""))
         if not (await self._fixed(request)).items() <= own.items():
             text = "pod node label selector conflicts with its namespace node label selector"

@@ -4,7 +4,7 @@ from typing import Any
 
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.gvk import GroupResource
-from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, BasePlugin
+from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, BasePlugin, only_for
 from sextant.apiserver.admission.listers import ObjectLister
 
 _GROUP, _PLURAL = "scheduling.k8s.io", "priorityclasses"
@@ -15,22 +15,21 @@ _PODS = GroupResource("", "pods")
 
 class Priority(BasePlugin):
     name = "Priority"
-    only_for = ("pods", _PLURAL)
 
     def __init__(self, live: ObjectLister) -> None:
         self._live = live
 
+    @only_for("pods")
     async def mutate(self, request: AdmissionRequest) -> None:
-        if not request.concerns("", "pods"):
-            return
         if request.operation == UPDATE:
             self._keep(request)
         elif request.operation == CREATE:
             await self._assign(request)
 
+    @only_for(f"{_PLURAL}.{_GROUP}")
     async def validate(self, request: AdmissionRequest) -> None:
         """Reject a PriorityClass with ``globalDefault`` if another one already has it."""
-        if not request.concerns(_GROUP, _PLURAL) or request.new is None or not request.new.get("globalDefault"):
+        if request.new is None or not request.new.get("globalDefault"):
             return
         others = await self._live.list(_GROUP, _PLURAL)
         for other in others:

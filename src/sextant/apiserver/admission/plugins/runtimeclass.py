@@ -4,7 +4,7 @@ from typing import Any
 
 from sextant.api.podresources import parse_list
 from sextant.apimachinery import status
-from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, BasePlugin
+from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, BasePlugin, only_for
 from sextant.apiserver.admission.listers import ObjectLister
 from sextant.foundation.jsonio import JSONObject
 
@@ -14,14 +14,12 @@ _UNFOUNDED = "pod rejected: Pod Overhead set without corresponding RuntimeClass 
 
 class RuntimeClass(BasePlugin):
     name = "RuntimeClass"
-    only_for = ("pods",)
 
     def __init__(self, live: ObjectLister) -> None:
         self._live = live
 
+    @only_for("pods", on=[CREATE])
     async def mutate(self, request: AdmissionRequest) -> None:
-        if request.operation != CREATE or not request.concerns("", "pods"):
-            return
         found = await self._class_of(request)
         overhead = _overhead(found)
         spec = request.spec()
@@ -31,10 +29,9 @@ class RuntimeClass(BasePlugin):
             spec["overhead"] = overhead
         _schedule(request, spec, found.get("scheduling") or {})
 
+    @only_for("pods", on=[CREATE])
     async def validate(self, request: AdmissionRequest) -> None:
         """Check the pod against its class again, since other plug-ins may have mutated it."""
-        if request.operation != CREATE or not request.concerns("", "pods"):
-            return
         wanted, own = _overhead(await self._class_of(request)), request.spec().get("overhead")
         if wanted and parse_list(own) != parse_list(wanted):
             raise _refusal(request, _UNLIKE)
