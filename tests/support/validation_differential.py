@@ -25,6 +25,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from sextant.api.kinds import catalog
+from sextant.apimachinery import fieldset
 from sextant.apimachinery.gvk import parse_api_version
 from sextant.foundation import yamlio
 from sextant.testing.kube_apiserver import SEXTANT, Commands, started
@@ -40,6 +41,7 @@ _WITH_SUBRESOURCES = ("pod", "pod-sized", "namespace", "csr", "csr-pending")
 _SUBRESOURCE_KINDS = {"Scale": "scale", "Binding": "binding", "Eviction": "eviction", "TokenRequest": "token"}
 # Kinds whose status decides which changes of the spec are allowed.
 _STATUS_MATTERS = ("Job", "PersistentVolumeClaim", "Service")
+_MANAGER = "differential"
 _AFTER_STATUS = ("transition", "change")
 _VOLATILE = re.compile(
     rb'"20(?:2[3-9]|[3-9]\d)-[-\dT:.]+Z"|"[0-9a-f]{8}-[0-9a-f]{4}-4[-0-9a-f]{21}"|"10\.0\.0\.\d+"|"X509SHA256=\w+"|(?<=odePort":)\d+'
@@ -122,17 +124,24 @@ def all_cases(objects):
             yield from (Case(title, verb, mutation) for verb in verbs)
 
 
-def sample(objects, slices, seed=1):
+def sample(objects, slices, seed=1, *, with_unchanged=False):
     """Return the cases of some ``slices``, in the order in which they can be sent.
 
     The seed deals all cases into 100 disjoint slices. A case keeps its slice when other cases are added.
+    ``with_unchanged`` adds the cases that send a valid object as it is.
     """
-    chosen = [case for case in all_cases(objects) if zlib.crc32(f"{seed} {case}".encode()) % 100 in slices]
+    chosen = [
+        case
+        for case in all_cases(objects)
+        if zlib.crc32(f"{seed} {case}".encode()) % 100 in slices or (with_unchanged and not case.mutation.path)
+    ]
     return sorted(chosen, key=lambda case: (case.title, case.verb in _AFTER_STATUS, case.verb != "create"))
 
 
 async def _send(client, method, path, body=None):
     data = b"" if body is None else orjson.dumps(body)
+    if body is not None:
+        path += f"{'&' if '?' in path else '?'}fieldManager={_MANAGER}"
     try:
         response = await client.transport.request(
             method, path, headers=[("content-type", "application/json")], body=data
@@ -141,6 +150,16 @@ async def _send(client, method, path, body=None):
         return 599, {"message": str(error)}, []
     warnings = [text for text in response.headers.get_all("warning") if not _UNSUPPORTED.search(text)]
     return response.status, orjson.loads(response.body), sorted(warnings)
+
+
+def _owners(entries):
+    """Return the test's own managedFields as sorted lines. The servers' controllers write at their own pace."""
+    return sorted(
+        f"{entry['operation']} {entry['apiVersion']} {entry.get('subresource', '-')} {fieldset.path_text(path)}"
+        for entry in entries
+        if entry.get("manager") == _MANAGER
+        for path in fieldset.iterate(entry.get("fieldsV1") or {})
+    )
 
 
 async def _answer(client, collection, obj, case, stored):
@@ -174,14 +193,15 @@ async def _answer(client, collection, obj, case, stored):
             "fields": sorted({cause.get("field", "") for cause in causes}),
             "message": reply["message"][:300],
         }
-    for name in ("managedFields", "resourceVersion"):
-        reply.get("metadata", {}).pop(name, None)
+    reply.get("metadata", {}).pop("resourceVersion", None)
+    owners = _owners(reply.get("metadata", {}).pop("managedFields", None) or ())
     if case.verb == "update" and obj["kind"] in _SELF_MANAGED:
         del reply["status"]
     return {
         "code": code,
         "reply": orjson.loads(_VOLATILE.sub(b'"*"', orjson.dumps(_without_nulls(reply)))),
         "warnings": warnings,
+        "owners": owners,
     }
 
 
@@ -220,7 +240,7 @@ async def answers(command, directory, objects, cases):
 
 async def cached_answers(program, directory, objects, cases):
     """Return the answers of the kube-apiserver ``program``, starting it only for those that are not cached."""
-    file = CACHE / f"{Path(program).stat().st_size}.json"
+    file = CACHE / f"{Path(program).stat().st_size}-with-owners.json"
 
     def cached():
         return orjson.loads(file.read_bytes()) if file.exists() else {}
@@ -244,6 +264,11 @@ def _first_difference(ours, theirs, path=""):
     return _first_difference(ours.get(key, "absent"), theirs.get(key, "absent"), f"{path}.{key}")
 
 
+def _owner_differences(ours, theirs):
+    lines = [f"{'+' if line in ours else '-'}{line}" for line in sorted({*ours} ^ {*theirs})]
+    return ["; ".join(lines)] if lines else []
+
+
 def compare(cases, ours, theirs):
     """Return how many cases were compared in each respect, and the differences as (respect, case, description)."""
     totals, differences = Counter(), []
@@ -258,9 +283,11 @@ def compare(cases, ours, theirs):
             own["reply"]["status"] = other["reply"].get("status")
         if case.verb == "token" and "reply" in own:
             own, other = (orjson.loads(_ISSUER.sub(b"*", orjson.dumps(one))) for one in (own, other))  # noqa: PLW2901
-        for respect in ("reply", "warnings") if "reply" in own else ("code", "fields"):
+        for respect in ("reply", "warnings", "owners") if "reply" in own else ("code", "fields"):
             totals[respect] += 1
-            if own[respect] != other[respect]:
+            if respect == "owners":
+                differences += [(respect, case, text) for text in _owner_differences(own[respect], other[respect])]
+            elif own[respect] != other[respect]:
                 differences.append((respect, case, _first_difference(own[respect], other[respect])))
     return totals, differences
 

@@ -41,6 +41,7 @@ class _Struct:
         self.omitted: set[str] = set()  # dropped when zero or empty
         self.disabled: list[str] = []  # always dropped
         self.written: dict[str, Any] = {}  # set to this zero when absent
+        self.nil: list[str] = []  # lists and maps that Go writes as null when absent
         self.nested: dict[str, _Struct] = {}  # a struct, or a list of them
         self.rewritten: dict[str, Callable[[Any], Any]] = {}  # replaced by the function's result
 
@@ -67,6 +68,13 @@ class _Struct:
         for name in zeros:
             del value[name]
 
+    def zero(self) -> JSONObject:
+        value: JSONObject = {}
+        self.normalize(value)
+        for name in value.keys() & self.nested.keys():
+            value[name] = self.nested[name].zero()
+        return value | dict.fromkeys(self.nil)
+
     def normalize_each(self, value: Any) -> None:
         if isinstance(value, list):
             for item in value:
@@ -86,6 +94,12 @@ def normalize(api_version: str, kind: str, obj: JSONObject) -> None:
     ``obj`` must have passed `Schema.decode`.
     """
     _struct_of(message_of(api_version, kind)).normalize(obj)
+
+
+@cache
+def zero_object(api_version: str, kind: str) -> JSONObject:
+    """Return the JSON of a kind's Go type with nothing set. It is shared: do not modify it."""
+    return {"apiVersion": api_version, "kind": kind, **_struct_of(message_of(api_version, kind)).zero()}
 
 
 @cache
@@ -116,6 +130,8 @@ def _add_fields(struct: _Struct, message: str) -> None:
         zero = {} if is_struct else _SCALAR_ZEROS.get(type_, _CUSTOM_ZEROS.get(type_))
         if "p" in member.marks:
             continue
+        if is_collection and "z" in member.marks:
+            struct.nil.append(name)
         if is_collection or (type_ in _SCALAR_ZEROS and "z" not in member.marks):
             struct.omitted.add(name)
         elif zero is not None:

@@ -142,12 +142,14 @@ def track_update(
     schema: Schema | None,
     now: str,
     subresource: str = "",
+    reset_fields: Sequence[tuple[str, ...]] = (),
 ) -> None:
     """Update the ``managedFields`` of ``new`` for a create, update or patch that is not an apply.
 
     ``manager`` takes ownership of the fields that differ from ``old``. Its timestamp changes only if the operation
     changed something. An object stored without managers stays so until its first apply. If the documents cannot be
-    compared, the old entries are kept.
+    compared, the old entries are kept. On create, ``old`` is None or the kind's zero object. ``reset_fields`` are as
+    for `apply`.
     """
     managers = _managers_for_update(new, old, subresource)
     if not managers and old is not None and meta.uid(old):
@@ -155,7 +157,8 @@ def track_update(
         return
     writer = _writer(manager, UPDATE, api_version, subresource)
     try:
-        managers = _updated(_body(new), _body(old or {}), managers, writer, api_version, schema, now)
+        change = _without(typed.compare(_body(old or {}), _body(new), schema), reset_fields)
+        managers = _updated(change, managers, writer, now)
     except TypedError:
         managers = _decoded_or_none(meta.metadata(old or {}).get("managedFields")) or {}
     _set_entries(new, _capped(managers))
@@ -182,16 +185,18 @@ def _decoded_or_none(entries: Any) -> Managers | None:
         return None
 
 
-def _updated(
-    new: JSONObject,
-    old: JSONObject,
-    managers: Managers,
-    writer: ManagerKey,
-    api_version: str,
-    schema: Schema | None,
-    now: str,
-) -> Managers:
-    change = typed.compare(old, new, schema)
+def _ownable(fields: FieldSet, reset_fields: Sequence[tuple[str, ...]]) -> FieldSet:
+    for path in reset_fields:
+        if f"f:{path[0]}" in fields:
+            fields = fieldset.without_trees(fields, tuple(f"f:{name}" for name in path))
+    return fields
+
+
+def _without(change: typed.Comparison, reset_fields: Sequence[tuple[str, ...]]) -> typed.Comparison:
+    return typed.Comparison(*[side and _ownable(side, reset_fields) for side in change])
+
+
+def _updated(change: typed.Comparison, managers: Managers, writer: ManagerKey, now: str) -> Managers:
     if change.is_same:
         return managers
     taken = fieldset.union(change.modified, change.added)
@@ -200,7 +205,7 @@ def _updated(
     if own:
         before = managers.get(writer)
         fields = fieldset.union(before.fields, own) if before is not None else own
-        managers[writer] = VersionedSet(fields, api_version, now)
+        managers[writer] = VersionedSet(fields, writer.api_version, now)
     return managers
 
 
@@ -262,11 +267,13 @@ def apply(
     now: str,
     subresource: str = "",
     reset_fields: Sequence[tuple[str, ...]] = (),
+    zero_object: JSONObject | None = None,
 ) -> JSONObject:
     """Perform a server-side apply of ``applied`` to ``live``; return the result with updated managedFields.
 
     Fields that only this manager owned and no longer applies are removed. ``reset_fields`` are paths (such as
-    ``("status",)``) that this endpoint ignores, so they get no owner.
+    ``("status",)``) that this endpoint ignores, so they get no owner. If ``live`` has no managers, what it has beyond
+    its kind's ``zero_object`` goes to "before-first-apply".
 
     Raises:
         StatusError: 409 with a cause per conflicting field, unless ``force``; 400 for a wrong apiVersion; 500 with
@@ -275,7 +282,7 @@ def apply(
     """
     _check_applied(applied, api_version)
     current = live if live is not None else {"apiVersion": api_version, "kind": applied.get("kind", "")}
-    request = _Apply(manager, api_version, schema, now, subresource, reset_fields)
+    request = _Apply(manager, api_version, schema, now, subresource, reset_fields, zero_object or {})
     try:
         try:
             return request.run(current, applied, force=force)
@@ -317,6 +324,7 @@ class _Apply(NamedTuple):
     now: str
     subresource: str
     reset_fields: Sequence[tuple[str, ...]]
+    zero_object: JSONObject
 
     def run(self, current: JSONObject, applied: JSONObject, *, force: bool) -> JSONObject:
         live, managers = _body(current), decode_managers(meta.metadata(current).get("managedFields"))
@@ -328,14 +336,12 @@ class _Apply(NamedTuple):
         writer = _writer(self.manager, APPLY, self.api_version, self.subresource)
         last = managers.get(writer)
         own = typed.field_set(applied, self.schema, strict=True)
-        ignored = [tuple(f"f:{name}" for name in path) for path in self.reset_fields]
-        named = fieldset.without_trees(own, *ignored)
+        named = _ownable(own, self.reset_fields)
         own = fieldset.difference(named, _STRIPPED)
         managers[writer] = VersionedSet(own, self.api_version, last.time if last is not None else None)
-        merged = self._pruned(
-            typed.merge(live, applied, self.schema), managers, last.fields if last is not None else {}, named
-        )
-        managers = self._resolved(typed.compare(live, merged, self.schema), managers, writer, ignored, force=force)
+        prunable = _ownable(last.fields, self.reset_fields) if last is not None else {}
+        merged = self._pruned(typed.merge(live, applied, self.schema), managers, prunable, named)
+        managers = self._resolved(typed.compare(live, merged, self.schema), managers, writer, force=force)
         result: JSONObject = clone(merged)
         self._sync_last_applied(result, applied)
         if own:
@@ -347,8 +353,8 @@ class _Apply(NamedTuple):
     def _before_first_apply(self, live: JSONObject) -> Managers:
         """Assign the fields of an object that has no managers to the "before-first-apply" manager."""
         writer = _writer(BEFORE_FIRST_APPLY, UPDATE, self.api_version, self.subresource)
-        empty: JSONObject = {key: live[key] for key in ("apiVersion", "kind") if key in live}
-        return _updated(live, empty, {}, writer, self.api_version, self.schema, self.now)
+        change = _without(typed.compare(self.zero_object, live, self.schema), self.reset_fields)
+        return _updated(change, {}, writer, self.now)
 
     def _pruned(self, merged: JSONObject, managers: Managers, last: FieldSet, applied: FieldSet) -> JSONObject:
         """Remove from ``merged`` the fields that this manager no longer applies, unless another manager owns them.
@@ -379,27 +385,19 @@ class _Apply(NamedTuple):
     def _named(self, doc: JSONObject) -> FieldSet:
         return typed.with_named_fields(typed.field_set(doc, self.schema), self.schema)
 
-    def _resolved(
-        self,
-        change: typed.Comparison,
-        managers: Managers,
-        writer: ManagerKey,
-        ignored: list[tuple[str, ...]],
-        *,
-        force: bool,
-    ) -> Managers:
+    def _resolved(self, change: typed.Comparison, managers: Managers, writer: ManagerKey, *, force: bool) -> Managers:
         """Return the managers other than ``writer``, without the fields that its apply added, modified or removed.
 
-        ``change`` lists those fields; paths below ``ignored`` do not count. Unless ``force`` is set, raise
+        ``change`` lists those fields; reset fields do not count. Unless ``force`` is set, raise
         ApplyConflict if another manager owns an added or modified field.
         """
         others = {other: owned for other, owned in managers.items() if other != writer}
-        taken = fieldset.without_trees(fieldset.union(change.modified, change.added), *ignored)
+        taken = _ownable(fieldset.union(change.modified, change.added), self.reset_fields)
         conflicts = {other: fieldset.intersection(owned.fields, taken) for other, owned in others.items()}
         conflicts = {other: found for other, found in conflicts.items() if found}
         if conflicts and not force:
             raise ApplyConflict(conflicts)
-        return _taken_from(others, taken, fieldset.without_trees(change.removed, *ignored))
+        return _taken_from(others, taken, _ownable(change.removed, self.reset_fields))
 
     def _sync_last_applied(self, result: JSONObject, applied: JSONObject) -> None:
         """Update kubectl's last-applied-configuration annotation, if present.

@@ -241,8 +241,6 @@ def _there(value: Any, key: str, schema: Schema | None, parent: Schema | None) -
         return value
     if key == "template" and parent is not None and parent.type_name == "ReplicationControllerSpec":
         return value  # a pointer, unlike other pod templates
-    if key == "containers" and schema.items is not None and schema.items.type_name:
-        return []  # Go writes it even in an empty PodSpec
     return {} if key in _ALWAYS_THERE and schema.type_name else value
 
 

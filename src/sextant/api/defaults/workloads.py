@@ -9,6 +9,8 @@ from sextant.api.defaults.pod import fill_template
 if TYPE_CHECKING:
     from sextant.foundation.jsonio import JSONObject
 
+TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
+
 
 def _spec_with_template(obj: JSONObject) -> JSONObject:
     spec: JSONObject = obj.setdefault("spec", {})
@@ -62,6 +64,8 @@ def _fill_claim_template(claim: JSONObject) -> None:
 
 
 def _fill_daemon_set(obj: JSONObject) -> None:
+    # Upstream's conversion adds this before field management, so the writer owns it. The strategy sets the number.
+    obj.setdefault("metadata", {}).setdefault("annotations", {}).setdefault(TEMPLATE_GENERATION, "0")
     spec = _spec_with_template(obj)
     spec.setdefault("revisionHistoryLimit", 10)
     strategy = spec.setdefault("updateStrategy", {})

@@ -61,6 +61,8 @@ class Strategy:
     new_status: ClassVar[JSONObject] = {}
     # Whether an object may bring its status along when it is created.
     creates_status: ClassVar[bool] = False
+    # Whether an update's spec is ignored, so that it has no field manager.
+    resets_spec: ClassVar[bool] = False
     # Why objects of this kind do nothing here; whoever writes one is warned.
     stored_only: ClassVar[str] = ""
 

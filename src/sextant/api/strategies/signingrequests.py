@@ -25,6 +25,7 @@ class CertificateSigningRequestStrategy(Strategy):
 
     name_check = staticmethod(path_segment)
     selectable_paths = ("spec.signerName",)
+    resets_spec = True
 
     def check(self, obj: JSONObject) -> list[FieldError]:
         spec = obj.get("spec") or {}

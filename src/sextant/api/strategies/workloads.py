@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, ClassVar
 
+from sextant.api.defaults.workloads import TEMPLATE_GENERATION
 from sextant.api.strategies import checks
 from sextant.api.strategies.claims import check_claim_spec, claim_warnings
 from sextant.api.strategies.generic import SPEC, Strategy, changed, unchanged
@@ -21,7 +22,6 @@ if TYPE_CHECKING:
     from sextant.foundation.jsonio import JSONObject
 
 MISMATCH = "`selector` does not match template `labels`"
-TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
 _NEGATIVE_HISTORY = (
     "spec.revisionHistoryLimit: a negative value retains all historical revisions; a value >= 0 is recommended"
 )

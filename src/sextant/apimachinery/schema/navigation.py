@@ -156,8 +156,10 @@ class SchemaNode:
 
     @cached_property
     def map_type(self) -> str:
-        """Return the x-kubernetes-map-type: ``granular`` or ``atomic``."""
-        return str(self.node.get("x-kubernetes-map-type") or "granular")
+        """Return the x-kubernetes-map-type: ``granular`` or ``atomic``. A RawExtension is atomic."""
+        return str(
+            self.node.get("x-kubernetes-map-type") or ("atomic" if self.type_name == "RawExtension" else "granular")
+        )
 
     @cached_property
     def patch_strategy(self) -> frozenset[str]:

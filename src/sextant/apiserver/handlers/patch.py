@@ -171,6 +171,8 @@ def _apply(
             force=is_true(ctx.param("force")),
             now=meta.rfc3339(ctx.clock.now()),
             subresource=ctx.info.subresource,
+            reset_fields=registered.store.rules.reset_fields(ctx.info.subresource),
+            zero_object=registered.store.rules.zero_object(),
         )
         if version and old is not None:
             new["metadata"]["resourceVersion"] = version

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache, partial
 from typing import Any
 
-from sextant.api import conversion, defaults, printers, schemas, strategies
+from sextant.api import conversion, defaults, printers, schemas, strategies, zerovalues
 from sextant.api.kinds import Resource, catalog
 from sextant.api.strategies import Strategy
 from sextant.apimachinery.gvk import GroupVersionKind
@@ -94,7 +94,8 @@ class ResourceBuilder:
         hooks = self.hooks.get((resource.group, resource.plural), NO_HOOKS)
         gvk = GroupVersionKind(resource.group, resource.version, resource.kind)
         canonicalize = partial(defaults.canonicalize, gvk)
-        rules = KindRules(resource, schema, strategy, hooks=hooks, canonicalize=canonicalize)
+        zero_object = partial(zerovalues.zero_object, resource.api_version, resource.kind)
+        rules = KindRules(resource, schema, strategy, hooks=hooks, canonicalize=canonicalize, zero_object=zero_object)
         return RegisteredResource(
             resource=resource,
             store=GenericStore(rules, kind, view, self._clock, self._rng, self.commit_observers),

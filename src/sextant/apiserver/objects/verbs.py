@@ -96,7 +96,8 @@ class KindRules:
 
     ``validate_schema`` enforces the schema on writes, for custom resources. ``expressions`` evaluates the schema's CEL
     rules: it takes the errors found so far and returns the final list. ``canonicalize`` applies today's zero values and
-    defaults to an object that an older version stored, so that they do not count as changes.
+    defaults to an object that an older version stored, so that they do not count as changes. ``zero_object`` returns
+    what every object of a built-in kind holds, which a creator therefore does not own.
     """
 
     resource: "Resource"
@@ -106,6 +107,14 @@ class KindRules:
     hooks: WriteHooks = NO_HOOKS
     expressions: "Expressions | None" = None
     canonicalize: Callable[[JSONObject], None] | None = None
+    zero_object: Callable[[], JSONObject] = dict
+
+    def reset_fields(self, subresource: str) -> list[tuple[str, ...]]:
+        """Return the paths that an update at this endpoint cannot change. No write there makes a manager own them."""
+        if subresource == "status":
+            return [("spec",), *(("metadata", name) for name in self.strategy.status_keeps)]
+        paths: list[tuple[str, ...]] = [("spec",)] if self.strategy.resets_spec else []
+        return [*paths, ("status",)] if self.resource.has_status and not subresource else paths
 
     @property
     def group_kind(self) -> GroupKind:
@@ -438,12 +447,13 @@ class GenericStore:
             return
         track_update(
             new,
-            old,
+            self.rules.zero_object() if old is None else old,
             manager=options.field_manager,
             api_version=self.view.api_version,
             schema=schema,
             now=meta.rfc3339(self._clock.now()),
             subresource=subresource,
+            reset_fields=self.rules.reset_fields(subresource),
         )
 
     async def _validate(self, new: JSONObject, old: JSONObject | None, subresource: str) -> None:
