@@ -64,7 +64,6 @@ def pytest_collection() -> None:
 
 def pytest_collection_finish() -> None:
     """Keep modules and tests out of later collections, each of which would stall the servers under test."""
-    gc.collect()
     gc.freeze()
     gc.set_threshold(50_000, 20, 20)  # as in the `sextant` command
     gc.enable()

@@ -32,9 +32,8 @@ class DefaultIngressClass(BasePlugin):
 
     @only_for("ingresses.networking.k8s.io", on=[CREATE])
     async def mutate(self, request: AdmissionRequest) -> None:
-        if request.spec().get("ingressClassName") is not None or _INGRESS_ANNOTATION in meta.annotations(
-            request.subject
-        ):
+        is_annotated = _INGRESS_ANNOTATION in meta.annotations(request.subject)
+        if is_annotated or request.spec().get("ingressClassName") is not None:
             return
         chosen = default_of(await self._live.list("networking.k8s.io", "ingressclasses"), _INGRESS_DEFAULTS)
         if chosen:
