@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
-from sextant.foundation import yamlsubset
+from sextant.foundation import yamlio
 from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
@@ -25,12 +25,11 @@ if TYPE_CHECKING:
     import msgspec
 
     from sextant.client import exec_plugin as plugins
-    from sextant.foundation import files, yamlio
+    from sextant.foundation import files
 else:
     msgspec = DeferredModule("msgspec")
     plugins = DeferredModule("sextant.client.exec_plugin")
     files = DeferredModule("sextant.foundation.files")
-    yamlio = DeferredModule("sextant.foundation.yamlio")
 
 SERVICE_ACCOUNT_DIR = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _SECTIONS = {"clusters": "cluster", "users": "user", "contexts": "context"}
@@ -213,9 +212,8 @@ def load_file(path: Path) -> Kubeconfig:
         KubeconfigError: it is not a kubeconfig; the message names the file.
 
     """
-    data = path.read_bytes()
     try:
-        document = yamlsubset.try_load(data) or yamlio.load(data)
+        document = yamlio.load(path.read_bytes())
     except yamlio.YAMLError as exc:
         raise KubeconfigError(f'error loading config file "{path}": {exc}') from exc
     if document is None:

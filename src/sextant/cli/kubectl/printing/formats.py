@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from sextant.cli.kubectl.printing.custom_columns import custom_columns
+from sextant.foundation import yamlio
 from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.terminal import escape_terminal
@@ -81,8 +82,6 @@ def _json(document: Any) -> str:
 
 
 def _yaml(document: JSONObject) -> str:
-    from sextant.foundation import yamlio
-
     return yamlio.dump(document)
 
 
