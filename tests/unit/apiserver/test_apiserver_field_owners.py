@@ -83,3 +83,10 @@ async def test_labels_that_the_status_endpoint_ignores_keep_their_owner(api):
     created = await create(api, obj)
     after = await patch(api, obj, {"metadata": {"labels": {"app": None, "b": "c"}}}, "merge-patch+json", "/status")
     assert owned(after) == owned(created)
+
+
+async def test_the_status_endpoint_keeps_the_template_generation(api):
+    obj = OBJECTS["daemonset"]
+    created = await create(api, obj)
+    after = await patch(api, obj, {"metadata": {"annotations": None}}, "merge-patch+json", "/status")
+    assert after["metadata"]["annotations"] == created["metadata"]["annotations"]

@@ -265,6 +265,11 @@ class DaemonSetStrategy(WorkloadStrategy):
         generation = _template_generation(old) + (_template(new) != _template(old))
         new["metadata"]["annotations"] = {**meta.annotations(new), TEMPLATE_GENERATION: str(generation)}
 
+    def prepare_status_update(self, new: JSONObject, old: JSONObject) -> None:
+        """Preserve the template generation, which upstream holds in the spec."""
+        super().prepare_status_update(new, old)
+        new["metadata"]["annotations"] = {**meta.annotations(new), TEMPLATE_GENERATION: str(_template_generation(old))}
+
     def warnings(self, obj: JSONObject) -> list[str]:
         return _template_warnings(obj)
 
