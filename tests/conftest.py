@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
 
 from tests.support.browsers import page
 from tests.support.clusters import api_cluster, kubectl, node_cluster, pods
@@ -56,6 +57,10 @@ settings.load_profile("fixed")
 def pytest_configure(config: pytest.Config) -> None:
     # Hypothesis says this of its own generator on Python 3.14, when the collector shows it no referrer.
     config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed an object")
+    if config.getoption("hypothesis_profile") != "explore":
+        # Hypothesis parses every imported source file for constants to draw, and has no setting against it. That is
+        # slow, and makes the examples depend on the tests that ran before.
+        pytest.MonkeyPatch().setattr(providers, "is_local_module_file", lambda _path: False)
 
 
 def pytest_collection() -> None:

@@ -65,6 +65,16 @@ def test_a_folder_of_scenarios_is_left_to_ci(tmp_path):
     assert tiers == {"quick": "ci", "ci": "ci", "long": "long", "promoted": "ci", "kept": "quick"}
 
 
+def test_a_file_without_tests_of_the_tier_is_not_imported(tmp_path):
+    (tmp_path / "test_b.py").write_text("raise RuntimeError")
+    assert len(run_pytest(tmp_path, TESTS, "--tier=ci")[1]) == 2
+
+
+def test_a_marker_that_is_not_spelled_out_is_refused(tmp_path):
+    with pytest.raises(AssertionError, match="in the test's own file"):
+        run_pytest(tmp_path, "from pytest import mark as alias\n@alias.ci\ndef test_hidden(): ...", "--tier=quick")
+
+
 def test_an_expensive_quick_test_is_reported_with_its_children_and_passes(tmp_path):
     source = """
 import subprocess, sys, pytest, tests.support.cpu_times

@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.clusters import IMAGE, Kubectl, Lines, needs_kubectl, needs_node, until
 
-pytestmark = [*needs_kubectl, *needs_node, pytest.mark.quick, pytest.mark.xdist_group("node-cluster")]
+pytestmark = [*needs_kubectl, *needs_node, pytest.mark.xdist_group("node-cluster")]
 
 WEB = f"""
 apiVersion: v1
@@ -78,6 +78,7 @@ def answering(pages: str) -> set[str]:
     return {line.split()[-1] for line in pages.splitlines() if line.startswith("Hello from ")}
 
 
+@pytest.mark.quick
 def test_all_pods_answer_on_the_service_from_outside_and_inside(web: Kubectl) -> None:
     address = web.path("service web", "{.spec.clusterIP}")
     expected = pod_names(web)
@@ -98,6 +99,7 @@ def test_pods_are_real_containers_with_networks_of_their_own(web: Kubectl) -> No
     assert "/hello" in web.ok("exec deployment/web -- cat /proc/1/cmdline").replace("\0", " ")
 
 
+@pytest.mark.quick
 def test_cluster_dns(web: Kubectl) -> None:
     address = web.path("service web", "{.spec.clusterIP}")
     until(lambda: answering(fetch(web, f"http://{address}/")), what="the node's rules for the service")
@@ -207,6 +209,7 @@ def test_a_change_of_a_config_map_reaches_its_volume(web: Kubectl) -> None:
     assert web.ok("exec deployment/web -- ls /etc/conf").split() == ["greeting", "more"]
 
 
+@pytest.mark.quick
 def test_environment_secrets_and_the_downward_api(pods: Kubectl) -> None:
     pods.ok("create secret generic pw --from-literal=PASSWORD=geheim --from-literal=other=x")
     pods.apply(
@@ -324,6 +327,7 @@ spec:
     assert 2.5 < took < 25, "killed when its own grace period is over: not before, nor after the default of 30 s"
 
 
+@pytest.mark.quick
 def test_a_job_runs_to_its_completions(pods: Kubectl) -> None:
     pods.apply(
         f"""

@@ -7,9 +7,13 @@ quick tests, or all of them with ``SEXTANT_LONG=1``.
 
 A test marked ``uncompiled`` is left out on the compiled form. ``--of-compiled-modules`` selects it, and the other tests
 that ``.ci/run`` repeats on the sources.
+
+Each worker imports the tests anew. To save that time, a file is left out if its text has no marker that selects it.
 """
 
+from functools import cache
 from importlib.util import find_spec
+from pathlib import Path
 
 import pytest
 
@@ -21,15 +25,41 @@ IS_COMPILED = find_spec("sextant__mypyc") is not None
 OF_COMPILED_MODULES = ("tests/unit/store/", "tests/unit/telemetry/", "tests/unit/wire/", "tests/property/")
 
 
+def default_tier(path: str) -> str:
+    return "ci" if path.startswith(CI_FOLDERS) else "quick"
+
+
+@cache
+def names_marker(file: Path, marker: str) -> bool:
+    return f"mark.{marker}".encode() in file.read_bytes()
+
+
 def tier_of(item: pytest.Item) -> str:
     """The marker closest to the test decides, so one test of a ``long`` file can be ``ci``."""
-    default = "ci" if item.nodeid.startswith(CI_FOLDERS) else "quick"
-    return next((marker.name for marker in item.iter_markers() if marker.name in TIERS), default)
+    return next((marker.name for marker in item.iter_markers() if marker.name in TIERS), default_tier(item.nodeid))
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--tier", action="append", choices=[*TIERS, "all"], help="run only this tier; may be repeated")
     parser.addoption("--of-compiled-modules", action="store_true", help="run only the tests of what mypyc compiles")
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    if not collection_path.match("test_*.py") or not collection_path.is_relative_to(config.rootpath):
+        return None
+    path, tiers = collection_path.relative_to(config.rootpath).as_posix(), config.getoption("tier")
+    if config.getoption("of_compiled_modules") and not path.startswith(OF_COMPILED_MODULES):
+        return None if names_marker(collection_path, "uncompiled") else True
+    if tiers in (["quick"], ["ci"]) and tiers != [default_tier(path)]:
+        return None if names_marker(collection_path, tiers[0]) else True
+    return None
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Refuse a marker that ``pytest_ignore_collect`` would not see, since its test would silently never run."""
+    for marker in item.iter_markers():
+        if marker.name in ("quick", "ci", "uncompiled") and not names_marker(item.path, marker.name):
+            raise pytest.UsageError(f"{item.nodeid}: write pytest.mark.{marker.name} in the test's own file")
 
 
 def is_selected(item: pytest.Item) -> bool:

@@ -32,7 +32,7 @@ from tests.support.plans import (
     without,
 )
 
-pytestmark = needs_peer("kubectl")
+pytestmark = [needs_peer("kubectl"), pytest.mark.ci]
 NEW = {"image": "app:2"}
 
 

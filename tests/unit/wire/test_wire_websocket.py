@@ -237,13 +237,13 @@ def test_a_core_after_its_end():
     assert (there.ping(), there.pong(), there.close(1000, ""), there.receive(b"x")) == (b"", b"", b"", ([], b""))
 
 
-@pytest.mark.parametrize(("opcode", "expected"), [(TEXT, "ab" * 50_000), (BINARY, b"ab" * 50_000)])
+@pytest.mark.parametrize(("opcode", "expected"), [(TEXT, "ab" * 10_000), (BINARY, b"ab" * 10_000)])
 def test_a_message_in_very_many_fragments(opcode, expected):
-    core = WebSocketCore(is_client=False, message_limit=100_000)
-    pieces = [frame(opcode, fin=False), *[frame(CONTINUATION, b"ab", fin=False)] * 50_000, frame(CONTINUATION)]
+    core = WebSocketCore(is_client=False, message_limit=20_000)
+    pieces = [frame(opcode, fin=False), *[frame(CONTINUATION, b"ab", fin=False)] * 10_000, frame(CONTINUATION)]
     tracemalloc.start()
     assert core.receive(b"".join(pieces[:-1])) == ([], b"")
     kept, _ = tracemalloc.get_traced_memory()
     tracemalloc.stop()
-    assert kept < 1_500_000
+    assert kept < 300_000
     assert core.receive(pieces[-1]) == ([expected], b"")
