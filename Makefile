@@ -10,7 +10,7 @@ TEST_TOOLS = $(VENV)/.stamp $(if $(shell command -v npm),node_modules/.stamp)
 # tests start hundreds of processes, each of which would compile its sources anew
 unexport PYTHONDONTWRITEBYTECODE
 .DEFAULT_GOAL := help
-.PHONY: help up down peers test test-all coverage check native bench docs site
+.PHONY: help up down peers test test-all coverage check native bench docs site dist
 
 help:            ## this list
 	@grep -E '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*##/\t/'
@@ -55,6 +55,11 @@ docs: $(VENV)/.stamp ## regenerate the reference pages and the table of declared
 site: $(VENV)/.site ## the manual as a web site, in build/site; search needs a web server
 	$(BIN)/python -m mkdocs build
 
+dist: $(VENV)/.dist ## the source archive and the compiled wheel built from it, in dist; needs a C compiler and npm
+	rm -rf dist
+	SEXTANT_NATIVE=1 SEXTANT_WEB_LIBRARIES=1 $(BIN)/python -m build
+	$(BIN)/python -m twine check --strict dist/*
+
 # the checkers of the pages' JavaScript, and axe-core; only developers need Node
 node_modules/.stamp: package-lock.json
 	npm ci --ignore-scripts --no-audit --no-fund
@@ -69,7 +74,7 @@ $(VENV)/.stamp: pyproject.toml requirements.lock package-lock.json
 	  if LC_ALL=C grep -q '[^ -~]' $$file; then echo ../../../../src >$$file; fi; done
 	touch $@
 
-$(VENV)/.bench $(VENV)/.site: $(VENV)/.%: $(VENV)/.stamp
+$(VENV)/.bench $(VENV)/.dist $(VENV)/.site: $(VENV)/.%: $(VENV)/.stamp
 	SEXTANT_NATIVE=0 $(PY) -m pip --python $(BIN)/python install -q -e '.[$*]' -c requirements.lock
 	touch $@
 
