@@ -21,7 +21,8 @@ expect.set_options(timeout=60_000)
 
 
 async def test_the_timeline_marks_changes_and_an_unexamined_workload_is_not_healthy(page, tmp_path, monkeypatch):
-    monkeypatch.setattr("sextant.testing.cluster.ServerConfig", partial(ServerConfig, history=HistoryConfig(tmp_path)))
+    with_history = partial(ServerConfig, history=HistoryConfig(tmp_path))
+    monkeypatch.setattr("sextant.simulation.cluster.ServerConfig", with_history)
     async with (
         Cluster(ClusterOptions((), scheduler=False, listen=True)) as cluster,
         running({"console": (console := ConsoleServer(ConsoleConfig(0)))}),
