@@ -14,18 +14,18 @@ from hypothesis.internal.conjecture import providers
 
 from tests.support.browsers import page
 from tests.support.clusters import api_cluster, kubectl, node_cluster, pods
-from tests.support.releases import each_release, first_release, last_release, second_release
+from tests.support.releases import each_release, last_release, release_tree, second_release
 from tests.support.stalls import steady_time
 
 __all__ = [
     "api_cluster",
     "each_release",
-    "first_release",
     "kubectl",
     "last_release",
     "node_cluster",
     "page",
     "pods",
+    "release_tree",
     "second_release",
     "steady_time",
 ]

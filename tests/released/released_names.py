@@ -101,12 +101,16 @@ def missing_members(path, body, owner, renamed):
             yield from missing_arguments(f"{path}.{name}", node, value, renamed)
 
 
+def module_name(file, source):
+    return ".".join(file.relative_to(source).with_suffix("").parts).removesuffix(".__init__")
+
+
 def main(sources, packages):
     warnings.filterwarnings("ignore", r"sextant\.\S+ is deprecated", DeprecationWarning)
     rows = import_module("sextant.compat.members").RENAMED_MEMBERS
     renamed = {(row.partition(":")[0], row.partition("(")[2][:-1]) for row in rows}
     modules = {
-        (".".join(file.relative_to(source).with_suffix("").parts).removesuffix(".__init__"), file.read_text())
+        (module_name(file, source), file.read_text())
         for source in sources
         for file in source.rglob("*.py")
         if file.stem != "__main__"

@@ -9,7 +9,8 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.released.released_names import missing_protocol
+from tests.released.released_names import missing_protocol, module_name
+from tests.support.releases import RELEASES
 
 HERE = Path(__file__).parent
 REQUIRED = " required"
@@ -41,15 +42,41 @@ def test_what_counts_as_a_break(present, is_broken):
     assert bool(breaks({"f", "f a 0 required"}, present)) is is_broken
 
 
+def missing_names(*sources_and_modules: Path | str) -> list[str]:
+    """Return what ``released_names.py`` finds missing in today's package."""
+    done = subprocess.run(
+        [sys.executable, HERE / "released_names.py", *sources_and_modules], capture_output=True, text=True, check=False
+    )
+    assert (done.returncode, done.stderr) == (0, "")
+    return done.stdout.split()
+
+
+def remedy(fact: str) -> str:
+    """Say how to mend one line of ``released_names.py``."""
+    path, _, field = fact.partition(":+")
+    if field:
+        return (
+            f"{path} is a released named tuple, and its new field {field} breaks callers that unpack it: "
+            "remove the field, and carry the value in a new class, an argument or a property"
+        )
+    return f"{fact} was released and is gone: restore it, or add its new name to a table in src/sextant/compat"
+
+
 @pytest.mark.ci
 @pytest.mark.uncompiled
-def test_every_module_and_name_of_each_release_is_there(first_release, second_release, last_release):
-    sources = [release / "src" for release in (first_release, second_release, last_release)]
-    done = subprocess.run(
-        [sys.executable, HERE / "released_names.py", *sources], capture_output=True, text=True, check=False
-    )
+def test_every_module_and_name_of_each_release_is_there(release_tree):
+    missing = missing_names(*(release_tree(role) / "src" for role in RELEASES))
     superseded = [line for line in (HERE / "superseded.txt").read_text().splitlines() if not line.startswith("#")]
-    assert (done.returncode, done.stdout.split(), done.stderr) == (0, superseded, "")
+    assert missing == superseded, "\n".join(remedy(fact) for fact in missing if fact not in superseded)
+
+
+@pytest.mark.uncompiled
+def test_the_named_tuples_of_the_last_release_keep_their_fields(last_release):
+    """Only their modules are imported, which is quick enough for ``make test``."""
+    source = last_release / "src"
+    modules = [module_name(file, source) for file in source.rglob("*.py") if "NamedTuple)" in file.read_text()]
+    missing = missing_names(source, *modules)
+    assert not missing, "\n".join(map(remedy, missing))
 
 
 def test_a_new_field_in_a_released_named_tuple_is_refused():
@@ -66,6 +93,7 @@ def test_a_new_field_in_a_released_named_tuple_is_refused():
 
     assert list(missing_protocol("Point", released, Same)) == []
     assert list(missing_protocol("Point", released, Grown)) == ["Point:+z"]
+    assert "new field z breaks callers" in remedy("Point:+z")
 
 
 def logger_names(source: Path) -> set[str]:
@@ -74,11 +102,11 @@ def logger_names(source: Path) -> set[str]:
         text = file.read_text()
         names.update(re.findall(r'getLogger\("([^"]+)"\)', text))
         if "getLogger(__name__)" in text:
-            names.add(".".join(file.relative_to(source).with_suffix("").parts).removesuffix(".__init__"))
+            names.add(module_name(file, source))
     return names
 
 
-def test_loggers_keep_their_released_names(second_release, last_release):
+@pytest.mark.parametrize("role", [*RELEASES][1:])  # the second release renamed loggers of the first
+def test_loggers_keep_their_released_names(role, release_tree):
     """Log filters and logging configurations name loggers, so a logger does not follow its module when that moves."""
-    released = logger_names(second_release / "src") | logger_names(last_release / "src")
-    assert released - logger_names(HERE.parents[1] / "src") == set()
+    assert logger_names(release_tree(role) / "src") - logger_names(HERE.parents[1] / "src") == set()

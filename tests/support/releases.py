@@ -2,33 +2,36 @@
 
 import shutil
 import subprocess
+from collections.abc import Callable
+from functools import cache
 from pathlib import Path
 
 import pytest
 
 RELEASES = {"first": "a68e1eb", "second": "0e09729", "last": "2acaf782"}
-"""Role to commit. At a release, the last one gets its ordinal and a fixture, and the new one becomes the last."""
+"""Role to commit, oldest first. At a release, the last one gets its ordinal, and the new one becomes the last."""
 
 
 @pytest.fixture(scope="session")
-def first_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return extract(RELEASES["first"], tmp_path_factory)
+def release_tree(tmp_path_factory: pytest.TempPathFactory) -> Callable[[str], Path]:
+    """A function from a release's role to its tree, which is extracted once."""
+    return cache(lambda role: extract(RELEASES[role], tmp_path_factory))
 
 
 @pytest.fixture(scope="session")
-def second_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return extract(RELEASES["second"], tmp_path_factory)
+def second_release(release_tree: Callable[[str], Path]) -> Path:
+    return release_tree("second")
 
 
 @pytest.fixture(scope="session")
-def last_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return extract(RELEASES["last"], tmp_path_factory)
+def last_release(release_tree: Callable[[str], Path]) -> Path:
+    return release_tree("last")
 
 
 @pytest.fixture(scope="session", params=RELEASES)
-def each_release(request: pytest.FixtureRequest) -> Path:
+def each_release(request: pytest.FixtureRequest, release_tree: Callable[[str], Path]) -> Path:
     """The tree of every release in turn."""
-    return request.getfixturevalue(f"{request.param}_release")
+    return release_tree(request.param)
 
 
 def extract(commit: str, tmp_path_factory: pytest.TempPathFactory) -> Path:
