@@ -221,7 +221,7 @@ class NodeAgent:
             events,
             config.name,
             port_guard.is_honoured,
-            lambda: self._network is not None and not self._network.problem,
+            lambda: self._network is not None and self._network.is_proxy_healthy,
         )
         return NodeNetwork(
             self._config.network,

@@ -81,6 +81,26 @@ async def test_services(machine: Machine, is_busy: bool) -> None:
     services._forget_flows.assert_awaited_once()
 
 
+async def test_the_proxy_is_unhealthy_only_when_its_rules_are_a_minute_late(machine: Machine) -> None:
+    services: Any = network.NodeNetwork(network.NodeNetworkConfig(), informer(), informer(), "n")
+    services._listen, services._apply = AsyncMock(), AsyncMock()
+    await services.start(machine)
+    services._monitor = Mock(problem="cluster DNS does not answer")
+    await machine.clock.advance(100)
+    assert services.problem
+    assert services.is_proxy_healthy
+
+    services._apply.side_effect = OSError("nft failed")
+    services._updated({}, {})
+    await machine.clock.advance(55)
+    assert (services.problem, services.is_proxy_healthy) == ("nft failed", True)
+    await machine.clock.advance(10)
+    assert not services.is_proxy_healthy
+    services._apply.side_effect = None
+    await machine.clock.advance(network.RETRY_SECONDS)
+    assert services.is_proxy_healthy
+
+
 async def test_policies(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(policies, "_filter_bridged", Mock())
     monkeypatch.setattr(policies, "ruleset", lambda *_: f"table {policyrules.TABLE} {{}}")

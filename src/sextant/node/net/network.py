@@ -45,6 +45,8 @@ SETTLE_SECONDS = 0.05
 SETTLE_FACTOR = 4
 MAX_SETTLE_SECONDS = 1.0
 RETRY_SECONDS = 10.0
+UNHEALTHY_SECONDS = 60.0
+"""How long syncs may fail before the proxy counts as unhealthy: twice kube-proxy's ``syncPeriod``."""
 TEST_SECONDS, RETEST_SECONDS = 30.0, 5.0
 """The pause between self-tests, and that after a failed one."""
 LISTENERS_SECONDS, LISTENERS_POLL_SECONDS = 20.0, 0.05
@@ -138,6 +140,7 @@ class NodeNetwork:
         self._changed = asyncio.Event()
         self._host: Host | None = None
         self._problem: str | None = None if config.is_enabled else "switched off by the node's configuration"
+        self._failing_since: float | None = None
         self._is_listening = False
         self._table: Table | None = None
         self._flows = ServedFlows(())
@@ -168,6 +171,13 @@ class NodeNetwork:
     def problem(self) -> str | None:
         """Why Services do not work on this node: "" if they do, None before the first sync."""
         return self._monitor.problem if self._monitor and self._problem == "" else self._problem
+
+    @property
+    def is_proxy_healthy(self) -> bool:
+        """Whether the rules are reasonably current. As in kube-proxy, neither DNS nor one failed sync counts."""
+        if self._host is None or self._failing_since is None:
+            return True
+        return self._host.clock.monotonic() - self._failing_since < UNHEALTHY_SECONDS
 
     @property
     def untested(self) -> str:
@@ -244,6 +254,7 @@ class NodeNetwork:
         await self._route_services()
 
     async def _try(self) -> bool:
+        assert self._host is not None
         try:
             async with self._writing:
                 await self._listen()
@@ -253,9 +264,11 @@ class NodeNetwork:
             problem = one_sentence(error)
             if problem != self._problem:
                 logger.warning("services do not work on this node: %s", problem)
+            if self._failing_since is None:
+                self._failing_since = self._host.clock.monotonic()
             self._problem = problem
             return False
-        self._problem = ""
+        self._problem, self._failing_since = "", None
         return True
 
     def _announce(self) -> None:
