@@ -61,6 +61,10 @@ async def test_only_an_allowed_pod_reaches_the_port_and_only_while_it_is_allowed
             assert await read(allowed, port) == b""
             policies.pop()
             assert await read(allowed, port) == b"hello"
+            await forwarding.sync(pod(""), Sandbox("allowed", 0, is_ready=True))
+            assert await read(allowed, port) == b""
+            await forwarding.sync(pod(port), Sandbox("allowed", 0, is_ready=True))
+            assert await read(allowed, port) == b"hello"
             await forwarding.sync(pod(port), Sandbox("allowed", 0, is_ready=False))
             assert await read(allowed, port) == b""
 

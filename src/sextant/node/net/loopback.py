@@ -41,7 +41,7 @@ class LoopbackForwarding:
         self._pods: dict[str, _Listeners] = {}
 
     async def sync(self, pod: JSONObject, sandbox: Sandbox | None) -> None:
-        """Listen in a ready ``sandbox`` on the ports that the pod asks for and may have; close what a former one had.
+        """Listen in a ready ``sandbox`` on the ports that the pod asks for and may have, and on no others.
 
         Raises:
             ValueError: the pod's annotation is malformed.
@@ -52,7 +52,10 @@ class LoopbackForwarding:
         sandbox_id = sandbox.id if sandbox and sandbox.is_ready else ""
         if uid in self._pods and self._pods[uid].sandbox_id != sandbox_id:
             await self.forget(uid)
-        for port in loopback_ports(pod) if sandbox_id else ():
+        ports = loopback_ports(pod) if sandbox_id else []
+        for port in self._pods[uid].by_port.keys() - ports if uid in self._pods else ():
+            await self._pods[uid].by_port.pop(port).stop()
+        for port in ports:
             listeners = self._pods.setdefault(uid, _Listeners(sandbox_id)).by_port
             if port not in listeners and not self._policy().loopback_refusal(namespace, port):
                 listeners[port] = await self._listen(sandbox_id, namespace, port)
