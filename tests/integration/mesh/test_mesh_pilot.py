@@ -29,7 +29,7 @@ from tests.support.effort import LONG
 from tests.support.meshes import obj
 from tests.support.peers import find_peer
 
-pytestmark = [*needs_kubectl, pytest.mark.timeout(300), pytest.mark.xdist_group("mesh-pilot")]
+pytestmark = [*needs_kubectl, pytest.mark.ci, pytest.mark.timeout(300), pytest.mark.xdist_group("mesh-pilot")]
 APISERVER = find_peer("kube-apiserver") if LONG else None
 DISCOVERY = "envoy.service.discovery.v3"
 BROKEN = obj("VirtualService", "hosts: [web], http: [{route: [{destination: {host: web, subset: v9}}]}]")
@@ -230,7 +230,6 @@ async def test_a_nack_shows_in_proxy_status_and_as_an_event_on_the_pod(pilot):
     until(lambda: wanted in pilot.kubectl.ok("describe pod picky"))
 
 
-@pytest.mark.ci
 async def test_the_page_explains_and_keeps_text_as_text(pilot, page):
     await page.goto(f"http://{pilot.addresses['monitoring']}/")
     assert "web.default.svc.cluster.local" in await page.inner_text("#services")
