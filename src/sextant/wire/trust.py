@@ -49,7 +49,7 @@ def client_context(*, ca_file: str | None = None, ca_data: bytes | None = None, 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
     context.minimum_version = ssl.TLSVersion.TLSv1_2
-    if not verify:  # loading the roots costs more than a handshake, and every HTTPS probe makes a context
+    if not verify:  # loading the roots costs more than a handshake
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     elif ca_file or ca_data:
         context.load_verify_locations(ca_file or None, cadata=ca_data.decode("ascii", "ignore") if ca_data else None)
