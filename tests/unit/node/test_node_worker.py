@@ -320,6 +320,20 @@ async def test_what_the_node_cannot_hold_is_rejected(world: World) -> None:
     assert len(world.runtime.sandboxes) == 1
 
 
+async def test_a_force_deleted_pod_that_still_stops_leaves_its_port_and_resources_to_the_next(world: World) -> None:
+    await world.start()
+    allocatable = (await world.client.get(r.NODES, "node-1"))["status"]["allocatable"]
+    wants = {"ports": [{"containerPort": 80, "hostPort": 8080}], "resources": {"requests": {"cpu": allocatable["cpu"]}}}
+    await world.create(world.pod_of("first", world.container("old", **wants)))
+    await world.until_ready("first")
+    world.runtime.hang = {"StopContainer"}
+    await world.delete("first", grace=0)
+    await world.create(world.pod_of("second", world.container("new", **wants)))
+    await world.until_ready("second")
+    assert world.running("old")
+    world.runtime.hang.clear()
+
+
 async def test_a_deadline_ends_the_pod(world: World) -> None:
     await world.start()
     await world.create(world.pod_of("late", activeDeadlineSeconds=30))

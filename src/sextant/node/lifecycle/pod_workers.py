@@ -77,8 +77,12 @@ class PodWorkers(UserDict[str, PodWorker]):
             self[uid].wake()
 
     def neighbours(self, pod: JSONObject) -> list[JSONObject]:
-        """Return the other pods that use the node's resources."""
-        return [worker.reserved for uid, worker in self.items() if uid != pod["metadata"]["uid"] and worker.is_counted]
+        """Return the other pods that use the node's resources.
+
+        As in the kubelet, a force-deleted pod does not count while it stops: the scheduler no longer sees it.
+        """
+        others = (worker for uid, worker in self.items() if uid != pod["metadata"]["uid"])
+        return [worker.reserved for worker in others if worker.is_counted and not worker.is_removed]
 
     def _begin(self, worker: PodWorker) -> None:
         self[worker.uid] = worker
