@@ -6,13 +6,14 @@ import sys
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
+import click
 import pytest
 
 from sextant.cluster.defaults import config_files
 from sextant.cluster.ha.membership import Peer
 from sextant.cluster.ha.report import Report
 from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings
+from sextant.cluster.settings import ClusterSettings, save_settings
 from sextant.cluster.supervision import backups
 from sextant.cluster.upgrade import checks, procedure
 from sextant.cluster.upgrade.checks import endangers_quorum
@@ -75,15 +76,25 @@ def test_the_first_member_waits_while_etcd_cannot_spare_it(members, must_wait):
     assert endangers_quorum(report, "0") == must_wait
 
 
-def test_a_hangup_after_the_stop_does_not_prevent_the_start(tmp_path, monkeypatch):
-    monkeypatch.setattr(procedure, "_stop_systems", lambda _layout: signal.raise_signal(signal.SIGHUP))
+@pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGTERM])
+def test_a_signal_after_the_stop_does_not_prevent_the_start(tmp_path, monkeypatch, number):
+    monkeypatch.setattr(procedure, "_stop_systems", lambda _layout: signal.raise_signal(number))
     monkeypatch.setattr(checks, "require_upgraded", AsyncMock())
-    previous = signal.signal(signal.SIGHUP, lambda *_: pytest.fail("the command would have ended"))
+    previous = signal.signal(number, lambda *_: pytest.fail("the command would have ended"))
     try:
         procedure._restart(Layout(tmp_path).create(), ClusterSettings(node=False), launcher := Mock(), force=False)
     finally:
-        signal.signal(signal.SIGHUP, previous)
+        signal.signal(number, previous)
     launcher.start.assert_called_once()
+
+
+def test_a_surplus_node_that_would_prevent_the_start_prevents_the_stop(tmp_path):
+    """A release without ``--nodes`` forgets the flag, and leaves the nodes' directories."""
+    layout, further = Layout(tmp_path).create(), Layout(tmp_path / "nodes/2").create()
+    save_settings(further, ClusterSettings(node_number=2, node_name="second"))
+    (further.node / "volumes/pvc").mkdir(parents=True)
+    with pytest.raises(click.ClickException, match="second cannot be removed"):
+        checks.require_startable(layout, ClusterSettings(node=False))
 
 
 def test_a_cluster_that_lost_its_supervisor_is_not_taken_for_stopped(tmp_path, monkeypatch):

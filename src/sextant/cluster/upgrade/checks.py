@@ -11,6 +11,7 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.cluster.supervision import preflight
 from sextant.cluster.supervision.health import examine
+from sextant.cluster.supervision.node_setup import require_nodes
 from sextant.cluster.supervision.process_status import Phase, load_states, missing_systems
 from sextant.cluster.supervision.running_code import runs_other_code
 from sextant.foundation.clock import SystemClock
@@ -37,6 +38,7 @@ def require_startable(layout: Layout, settings: ClusterSettings) -> None:
     preflight.require_confinement_file(layout)
     preflight.require_extras(settings)
     preflight.require_node(settings, layout)
+    require_nodes(layout, settings, is_asked=False)
     if settings.node and not preflight.can_run_node():
         raise SextantError("the cluster would start again without its node")
     if settings.ha:

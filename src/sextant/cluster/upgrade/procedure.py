@@ -99,13 +99,12 @@ def _safeguard(*, force: bool) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def _surviving_hangup() -> Iterator[None]:
-    """Ignore SIGHUP during the block, so that a lost terminal does not leave the systems stopped."""
-    previous = signal.signal(signal.SIGHUP, lambda *_: None)  # children would inherit SIG_IGN
+def _ignoring(number: signal.Signals) -> Iterator[None]:
+    previous = signal.signal(number, lambda *_: None)  # children would inherit SIG_IGN
     try:
         yield
     finally:
-        signal.signal(signal.SIGHUP, previous)
+        signal.signal(number, previous)
 
 
 def _require_shut_down(layout: Layout, launcher: Launcher) -> None:
@@ -135,7 +134,8 @@ def _restart(layout: Layout, settings: ClusterSettings, launcher: Launcher, *, f
         if not force:  # another machine's upgrade may have begun since the first check
             checks.require_other_members(layout, settings)
         _tell("restarting the systems; pods keep running")
-        stack.enter_context(_surviving_hangup())
+        for number in (signal.SIGHUP, signal.SIGTERM):  # a lost terminal or a time limit would leave them stopped
+            stack.enter_context(_ignoring(number))
         _stop_systems(layout)
         if not launcher.start():
             raise SextantError("the cluster did not become ready")
