@@ -24,12 +24,12 @@ from sextant.cluster import sparse_tar
 from sextant.cluster.layout import Layout
 from sextant.cluster.sdnotify import Notifier
 from sextant.cluster.settings import ClusterSettings, SupervisorLock, load_settings, save_settings
-from sextant.cluster.snapshots import copying, revisions
+from sextant.cluster.snapshots import copying, restoring, revisions
 from sextant.cluster.snapshots.catalog import SnapshotError, delete_snapshot, read_manifest, snapshot_names
 from sextant.cluster.snapshots.restoring import finish_restore, restore_snapshot
 from sextant.cluster.snapshots.saving import Contents, save_snapshot
 from sextant.cluster.snapshots.transfer import export_snapshot, import_snapshot
-from sextant.cluster.supervision import backups, pausing
+from sextant.cluster.supervision import backups, orphans, pausing
 from sextant.cluster.supervision.snapshot_lock import locked
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
@@ -390,6 +390,62 @@ def test_a_snapshot_stays_above_the_eviction_threshold(tmp_path, monkeypatch, la
     with pytest.raises(SnapshotError, match="eviction threshold"):
         import_snapshot(layout, "more", archive)
     assert [path.name for path in layout.snapshots.iterdir() if path.is_dir()] == ["fits"]
+
+
+def with_room(monkeypatch, layout, mib):
+    """Make the disk seem to have ``mib`` MiB above the node's eviction threshold and its margin."""
+    free_mib = 1024 + 512 + mib
+    disk = os.statvfs_result((1 << 20, 1 << 20, 100_000, free_mib, free_mib, 0, 0, 0, 0, 255))
+    monkeypatch.setattr(os, "statvfs", lambda _place: disk)
+    monkeypatch.setattr(copying, "_FICLONE", 0)
+    (layout.root / "kubelet.yaml").write_text("evictionHard: {nodefs.available: 1024Mi}")
+
+
+def test_an_import_counts_the_unpacked_data_but_not_its_holes(tmp_path, monkeypatch):
+    with ((layout := cluster(tmp_path / "data")).node / "volumes/pvc/large").open("wb") as file:
+        file.write(b"x" * (8 << 20))
+        file.truncate(1 << 30)
+    backups.save(layout, archive := tmp_path / "backup.tar.gz")
+    with_room(monkeypatch, layout, 100)
+    import_snapshot(layout, "fits", archive)
+    with_room(monkeypatch, layout, 7)
+    with pytest.raises(SnapshotError, match="eviction threshold"):
+        import_snapshot(layout, "more", archive)
+
+
+def test_only_a_stopped_cluster_is_restored_past_the_eviction_threshold(tmp_path, monkeypatch):
+    ((layout := cluster(tmp_path)).node / "volumes/pvc/large").write_bytes(b"x" * (8 << 20))
+    saved = state(layout)
+    save_snapshot(layout, "good")
+    with_room(monkeypatch, fill(layout, "damaged"), 7)
+    now = state(layout)
+    with monkeypatch.context() as running:
+        running.setattr(restoring, "supervisor_pid", lambda _layout: 1)
+        with pytest.raises(SnapshotError, match=r"eviction threshold.* down.* lifts that threshold"):
+            restore_snapshot(layout, "good", no_containers)
+    assert state(layout) == now
+    restore_snapshot(layout, "good", no_containers)
+    assert state(layout) == saved
+
+
+@pytest.mark.parametrize("flags", [(), ("--state-only",)])
+def test_a_store_that_an_orphaned_control_plane_writes_is_not_copied(tmp_path, monkeypatch, flags):
+    layout = cluster(tmp_path)
+    for module in (backups, orphans):
+        monkeypatch.setattr(module, "leftovers", lambda _layout: ["control-plane"])
+    monkeypatch.setattr(backups, "done_as_root", lambda *_: True)  # a rootless node's namespaces hide the orphans
+    result = CliRunner().invoke(command, ["save", "torn", *flags, "--data-dir", str(tmp_path)])
+    assert "stop it with" in str(result.exception)
+    assert snapshot_names(layout) == []
+
+
+def test_further_nodes_are_not_restored_into_a_rootless_cluster(tmp_path, monkeypatch):
+    save_snapshot(layout := cluster(tmp_path, nodes=2), "good")
+    save_settings(layout, ClusterSettings())
+    monkeypatch.setattr(os, "geteuid", lambda: 0)  # as in the namespaces, whose keeper holds this lock
+    assert SupervisorLock(layout.keeper_lock).acquire()
+    with pytest.raises(SnapshotError, match="has 2 nodes: further nodes need root"):
+        restore_snapshot(layout, "good", no_containers)
 
 
 def is_killed(work, step):

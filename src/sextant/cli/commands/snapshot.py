@@ -37,12 +37,14 @@ def save(name: str, state_only: bool, data_dir: Path) -> int:
     """
     from sextant.cluster.snapshots.catalog import directory_of
     from sextant.cluster.snapshots.saving import Contents, save_snapshot
-    from sextant.cluster.supervision import backups
+    from sextant.cluster.supervision import backups, orphans
 
     layout = Layout(data_dir.absolute())
     directory_of(layout, name)
     finish_interrupted(layout)
     backups.require_cluster(layout)
+    if orphans.leftovers(layout):  # they write the store; a rootless node's PID namespace would hide them
+        backups.require_stopped(layout)
     if state_only or not backups.done_as_root(layout, "snapshot", "save", name):
         signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))  # so that pods are thawed at once
         _progress(f"saving {name}")

@@ -80,8 +80,8 @@ def eviction_floor(layout: Layout, directory: Path) -> int:
 
 
 @contextlib.contextmanager
-def explaining_full_disk(layout: Layout, outcome: str) -> Iterator[None]:
-    """Turn ENOSPC and EDQUOT into a ``SnapshotError`` that begins with ``outcome``."""
+def explaining_full_disk(layout: Layout, outcome: str, remedy: str = "") -> Iterator[None]:
+    """Turn ENOSPC and EDQUOT into a ``SnapshotError`` that begins with ``outcome``, and names ``remedy`` too."""
     try:
         yield
     except (OSError, DiskFullError) as error:
@@ -90,7 +90,7 @@ def explaining_full_disk(layout: Layout, outcome: str) -> Iterator[None]:
         delete = to_type("snapshot", "delete", "NAME", layout=layout)
         raise SnapshotError(
             f"{outcome}: the disk has no room for it, or would come near the node's eviction threshold; "
-            f"'{delete}' frees some"
+            f"'{delete}' frees some{f', and {remedy}' if remedy else ''}"
         ) from error
 
 

@@ -4,7 +4,7 @@ from contextlib import closing
 
 import click
 
-from sextant.api.changes import Gap
+from sextant.api.changes import RESTORED, Gap
 from sextant.apimachinery.meta import rfc3339_micro
 from sextant.apiserver.history.archive import Archive, ArchiveError
 from sextant.apiserver.history.config import read_history_config
@@ -17,8 +17,7 @@ def record_restore(layout: Layout, saved_at: float) -> None:
     """Add a gap from the Unix time ``saved_at`` until now, if a history is kept. A failure is only a warning."""
     clock = SystemClock()
     now = clock.now()
-    reason = "a snapshot was restored, which undid the changes of that period"
-    gap = Gap(rfc3339_micro(min(max(saved_at, 0), now)), rfc3339_micro(now), reason)
+    gap = Gap(rfc3339_micro(min(max(saved_at, 0), now)), rfc3339_micro(now), RESTORED)
     try:
         if (config := read_history_config(layout.root / "history.yaml")) and config.directory.is_dir():
             with closing(Archive(config, clock.now)) as archive:

@@ -69,8 +69,10 @@ def restore_snapshot(layout: Layout, name: str, stop_containers: Callable[[Layou
         manifest = catalog.read_manifest(source.root)
         settings = _restored_settings(layout, source, manifest)
         pausing.require_pausable(layout)
+        outcome = f"{name!r} is not restored, and the cluster is as it was"
+        remedy = f"'{to_type('down', layout=layout)}' lifts that threshold"
         try:
-            with catalog.explaining_full_disk(layout, f"{name!r} is not restored, and the cluster is as it was"):
+            with catalog.explaining_full_disk(layout, outcome, remedy if supervisor_pid(layout) is not None else ""):
                 plan, saved, store = _prepare(layout, source, manifest, settings)
                 journal = _Journal(2, name, manifest, plan.places, _changes_identity(layout, source, settings))
                 with pausing.paused(layout), _without_backup(layout):
@@ -109,7 +111,7 @@ def _restored_settings(layout: Layout, source: Layout, manifest: Manifest) -> Cl
         return present or saved
     taken = {field: getattr(saved, field) for field in _OF_THE_OBJECTS}
     settings = msgspec.structs.replace(present, **taken | {"node_name": saved.node_name or present.node_name})
-    if settings.node and settings.nodes > 1 and (cause := node_setup.obstacle(settings)):
+    if settings.node and settings.nodes > 1 and (cause := node_setup.obstacle(layout, settings)):
         raise SnapshotError(f"the snapshot {source.root.name!r} has {settings.nodes} nodes: {cause}")
     if not manifest.has_volumes:  # it must not delete a node with its volumes
         node_setup.require_nodes(layout, settings, is_asked=False)
@@ -156,19 +158,25 @@ def _prepare(
         if name in _USER_FOLDERS and plan.is_elsewhere(name):
             click.echo(f"warning: {path} is a link or a mount point, so it stays as it is, and in effect", err=True)
         elif saved.exists():
-            copy_tree(saved, plan.add(name), is_volume=bool(archives.IN_VOLUMES.match(name)))
+            _copy(layout, saved, plan.add(name), is_volume=bool(archives.IN_VOLUMES.match(name)))
         elif path.exists() and not name.endswith(archives.SETTINGS):  # by which a surplus node is found and removed
             plan.add(name)
     if settings is not None:
         write_atomic(plan.add(archives.SETTINGS), msgspec.json.encode(settings))
     (store := plan.add("store")).mkdir(mode=0o700)
-    copy_tree(source.store, plan.scratch / "saved")  # opening a store writes to it
+    _copy(layout, source.store, plan.scratch / "saved")  # opening a store writes to it
     try:
         contents = revisions.read_store(plan.scratch / "saved")
     except CorruptLogError as error:
         raise SnapshotError(f"the snapshot {source.root.name!r} is damaged: {error}") from error
     plan.make_durable()
     return plan, contents, store
+
+
+def _copy(layout: Layout, source: Path, target: Path, *, is_volume: bool = False) -> None:
+    """Copy without causing evictions. A stopped cluster may fill its disk, until what is replaced has been deleted."""
+    floor = 0 if supervisor_pid(layout) is None else catalog.eviction_floor(layout, target.parent)
+    copy_tree(source, target, is_volume=is_volume, floor=floor)
 
 
 def _renumber(layout: Layout, saved: Booted, store: Path) -> None:

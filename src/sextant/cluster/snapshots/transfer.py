@@ -1,6 +1,8 @@
 """Moving a snapshot as one file, in the archive format of backups."""
 
+import tarfile
 from pathlib import Path
+from typing import cast
 
 from sextant.cluster.layout import Layout
 from sextant.cluster.offsite.encryption import is_encrypted
@@ -9,6 +11,8 @@ from sextant.cluster.snapshots.copying import require_room
 from sextant.cluster.supervision import archives
 from sextant.cluster.supervision.snapshot_lock import locked
 from sextant.foundation.trees import remove_tree
+
+_BLOCK_BYTES = 4096
 
 
 def export_snapshot(layout: Layout, name: str, archive: Path) -> None:
@@ -32,9 +36,17 @@ def import_snapshot(layout: Layout, name: str, archive: Path) -> None:
     if is_encrypted(archive):
         raise catalog.SnapshotError(f"{archive} is encrypted: 'age --decrypt' it first, or use 'sextant restore'")
     with locked(layout), catalog.creating(layout, name) as target, archives.reading(archive) as (tar, manifest):
-        require_room(target, archive.stat().st_size, floor := catalog.eviction_floor(layout, target))
+        require_room(target, _unpacked_bytes(tar), catalog.eviction_floor(layout, target))
         archives.extract(tar, target, archive)
         if (target / "metrics").is_dir():  # a restore in place leaves the metrics as they are
             remove_tree(target / "metrics")
-        require_room(target, 0, floor)  # the size of a compressed archive's contents is known only now
         catalog.write_manifest(target, manifest)
+
+
+def _unpacked_bytes(tar: tarfile.TarFile) -> int:
+    """Return the disk usage of an archive's members, in whole blocks and without their holes."""
+    blocks = 0
+    for member in tar.getmembers():
+        extents = cast("list[tuple[int, int]] | None", member.sparse) or [(0, member.size)]
+        blocks += sum(length // _BLOCK_BYTES + 1 for _, length in extents)
+    return blocks * _BLOCK_BYTES

@@ -11,7 +11,7 @@ from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.nodes import link
 from sextant.cluster.nodes.members import FurtherNode, plan_nodes, stored_nodes, surplus_nodes, write_node
-from sextant.cluster.settings import ClusterSettings
+from sextant.cluster.settings import ClusterSettings, lock_holder
 from sextant.cluster.supervision.node_resources import has_running_pods
 from sextant.cluster.systems import CONTROL_PLANE
 from sextant.foundation.programs import find_program
@@ -28,14 +28,14 @@ def require_nodes(layout: Layout, settings: ClusterSettings, *, is_asked: bool) 
         _require_no_volumes(layout, node)
     if settings.nodes == 1 or not (settings.node or is_asked):
         return
-    if cause := obstacle(settings) or _plan_problem(layout, settings):
+    if cause := obstacle(layout, settings) or _plan_problem(layout, settings):
         remedy = "" if is_asked else "; --nodes 1 removes the further nodes"
         raise click.ClickException(f"--nodes {settings.nodes}: {cause}{remedy}")
 
 
-def obstacle(settings: ClusterSettings) -> str:
+def obstacle(layout: Layout, settings: ClusterSettings) -> str:
     """Return why a cluster of this kind cannot have further nodes on its machine, or ""."""
-    if os.geteuid() != 0:
+    if os.geteuid() != 0 or lock_holder(layout.keeper_lock) is not None:  # root only of a rootless node's namespaces
         return "further nodes need root, to link their network namespaces to the machine's"
     if settings.ha or settings.joined or settings.advertise_address:
         return (
