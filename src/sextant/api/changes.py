@@ -11,6 +11,8 @@ from sextant.apimachinery.meta import parse_rfc3339
 PATH: Final = "/apis/history.sextant.dev/v1/changes"
 MAX_LIMIT: Final = 5000
 """The most records that one request returns."""
+RESTORED: Final = "a snapshot was restored, which undid the changes of that period"
+"""The reason of a gap whose records are there, but no longer in effect."""
 
 Operation = Literal["create", "update", "delete", "remove", "event"]
 _SIGNS: Final = {"add": "+", "remove": "-", "replace": "~"}
@@ -94,6 +96,24 @@ class ChangeList(msgspec.Struct, frozen=True):
     items: list[Change] = []
     gaps: list[Gap] = []
     truncated: bool = False
+
+    def in_effect(self) -> list[Change]:
+        """Return the records that no restore of a snapshot has undone. A later restore may undo an earlier one."""
+        restores = ((parse_rfc3339(gap.end), parse_rfc3339(gap.start)) for gap in self.gaps if gap.reason == RESTORED)
+        undone: list[tuple[float, float]] = []
+
+        def is_undone(time: float) -> bool:
+            return any(start < time <= end for start, end in undone)
+
+        for end, start in sorted(restores, reverse=True):
+            if not is_undone(end):
+                undone.append((start, end))
+        return [change for change in self.items if not is_undone(change.unix_time)]
+
+    def complete_since(self, asked_since: float) -> float:
+        """Return the Unix time from which no record is missing, in the answer to a query from ``asked_since`` on."""
+        first = [change.unix_time for change in self.items[:1] if self.truncated]
+        return max([asked_since, *first, *(parse_rfc3339(gap.end) for gap in self.gaps)])
 
 
 def diff_lines(change: Change) -> Iterator[str]:

@@ -59,7 +59,7 @@ def _archived(snapshot: Snapshot, finding: Finding) -> Iterator[Evidence]:
         )
         lines = list(diff_lines(change)) if change.operation == "update" else []
         more = [f"and {len(lines) - _MAX_DIFF_LINES} more lines"] if len(lines) > _MAX_DIFF_LINES else []
-        ref = ObjectRef(change.kind, change.namespace, change.name, change.group)
+        ref = subject_of(change)
         text = [f"{when}, {shorten(change.summary, 400)}", *(line[:240] for line in lines[:_MAX_DIFF_LINES]), *more]
         rollouts = list(filter(_is_rollout, by_object[ref]))
         is_suspect = rollouts[-1:] == [change] and _may_undo(finding, ref)
@@ -85,6 +85,10 @@ def _without_predecessors(obj: JSONObject | None, changes: list[Change], install
     return changes[max(ends, default=0) :]
 
 
+def subject_of(change: Change) -> ObjectRef:
+    return ObjectRef(change.kind, change.namespace, change.name, change.group)
+
+
 def deletions(snapshot: Snapshot, namespace: str, *kinds: str) -> dict[ObjectRef, Change]:
     """Return the objects of ``kinds`` that were deleted and have not come back, each with its deletion."""
     return {
@@ -100,7 +104,8 @@ def leaves_alone(snapshot: Snapshot, ref: ObjectRef, keys: set[str], since: floa
     edits = [change for change in snapshot.derived(_changes_by_object).get(ref, ()) if change.unix_time >= since]
     paths = [field.path for edit in edits for field in edit.fields if not field.path.startswith("metadata.")]
     is_known = bool(edits) and all(edit.operation == "update" and edit.fields and not edit.truncated for edit in edits)
-    return is_known and not any(key in path or path == "data" for path in paths for key in keys)
+    is_touched = any(key in path or path == "data" for path in paths for key in keys)
+    return is_known and since >= snapshot.changes_complete_since and not is_touched
 
 
 def _may_undo(finding: Finding, workload: ObjectRef) -> bool:
@@ -138,7 +143,7 @@ def _is_restart(change: Change) -> bool:
 
 def _changes_by_object(snapshot: Snapshot) -> dict[ObjectRef, list[Change]]:
     changes = (change for change in snapshot.changes or () if change.operation != "remove")
-    return group((ObjectRef(change.kind, change.namespace, change.name), change) for change in changes)
+    return group((subject_of(change), change) for change in changes)
 
 
 def _related(snapshot: Snapshot, finding: Finding) -> set[ObjectRef]:

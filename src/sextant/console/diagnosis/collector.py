@@ -24,7 +24,15 @@ from sextant.console.diagnosis.monitoring import (
     read_throttling,
     spans_of_operations,
 )
-from sextant.console.diagnosis.pods import Container, containers, failed_exit, references, replica_groups, troubled_pods
+from sextant.console.diagnosis.pods import (
+    Container,
+    containers,
+    failed_exit,
+    is_on_lost_node,
+    references,
+    replica_groups,
+    troubled_pods,
+)
 from sextant.console.diagnosis.portcheck import check_port, ports_to_check
 from sextant.console.diagnosis.services import ingress_controllers, routes
 from sextant.console.diagnosis.signatures import REJECTED_LOGIN
@@ -195,8 +203,10 @@ class _Reader:
         self._base = replace(self._base, sockets=sockets)
 
     async def read_changes(self) -> None:
-        history = await list_changes(self._client, self._base.now - _CHANGE_SECONDS, namespace=self._namespace)
-        self._base = replace(self._base, changes=history.items if history else None)
+        since = self._base.now - _CHANGE_SECONDS
+        if history := await list_changes(self._client, since, namespace=self._namespace):
+            changes, complete = history.in_effect(), history.complete_since(since)
+            self._base = replace(self._base, changes=changes, changes_complete_since=complete)
 
     async def read_logs(self, snapshot: Snapshot, cache: LogCache | None) -> None:
         """Read one pod of each workload, and as far as the limit leaves room, further replicas."""
@@ -207,7 +217,8 @@ class _Reader:
         sampled = set(map(meta.key_of, pods))
         groups = (group for group in snapshot.derived(replica_groups) if meta.key_of(group[0]) in sampled)
         pods += [pod for group in groups for pod in group[1:_MAX_REPLICAS]][: max(MAX_WORKLOADS - len(pods), 0)]
-        started = [one for pod in pods for one in containers(pod) if one.running or one.last_exit]
+        reachable = (pod for pod in pods if not is_on_lost_node(snapshot, pod))
+        started = [one for pod in reachable for one in containers(pod) if one.running or one.last_exit]
         wanted = [one for one in started if not one.terminated or failed_exit(snapshot, one)]
         cache = cache or LogCache(len(wanted))
         await asyncio.gather(*(self._read_log(snapshot, one, cache) for one in cache.due(wanted, snapshot.now)))

@@ -128,6 +128,12 @@ def is_superseded(snapshot: Snapshot, job: JSONObject) -> bool:
     return bool(status_of(parent).get("lastSuccessfulTime", "") > (meta.creation_timestamp(job) or ""))
 
 
+def is_on_lost_node(snapshot: Snapshot, pod: JSONObject) -> bool:
+    """Whether the pod's node has stopped reporting, so that a request to its kubelet would only wait for a timeout."""
+    node = snapshot.get("Node", "", pod["spec"].get("nodeName", ""))
+    return bool(node and condition(node, "Ready", "Unknown"))
+
+
 def current_pods(snapshot: Snapshot) -> list[JSONObject]:
     """Return the pods whose failure matters now: not those that succeeded, are being deleted or were replaced."""
     return [pod for pod in snapshot.all("Pod") if _matters(snapshot, pod)]

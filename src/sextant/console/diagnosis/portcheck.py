@@ -9,7 +9,7 @@ from sextant.client.rest import RestClient
 from sextant.console.diagnosis.calls import command_line, environment, failing_callers, mounted_files
 from sextant.console.diagnosis.findings import ObjectRef
 from sextant.console.diagnosis.listening import listeners
-from sextant.console.diagnosis.pods import containers, is_ready, phase, port_number, replica_groups
+from sextant.console.diagnosis.pods import containers, is_on_lost_node, is_ready, phase, port_number, replica_groups
 from sextant.console.diagnosis.services import backend_samples, backends, target_port
 from sextant.console.diagnosis.snapshot import PortState, Snapshot
 from sextant.foundation.clock import timeout
@@ -36,7 +36,8 @@ def ports_to_check(snapshot: Snapshot) -> list[tuple[JSONObject, int]]:
         ports = [port for port in service["spec"].get("ports") or () if port.get("protocol", "TCP") == "TCP"]
         wanted += [(pod, target_port(pod, port)) for pod in backend_samples(snapshot, service) for port in ports]
     distinct = {(meta.key_of(pod), port): (pod, port) for pod, port in wanted if port and phase(pod) == "Running"}
-    return [(pod, port) for pod, port in distinct.values() if snapshot.namespace in ("", meta.namespace(pod))]
+    own = ((pod, port) for pod, port in distinct.values() if snapshot.namespace in ("", meta.namespace(pod)))
+    return [(pod, port) for pod, port in own if not is_on_lost_node(snapshot, pod)]
 
 
 async def check_port(client: RestClient, snapshot: Snapshot, pod: JSONObject, port: int) -> PortState | None:

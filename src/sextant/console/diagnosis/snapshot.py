@@ -158,7 +158,8 @@ class Snapshot:
     ``objects`` has a key for each kind that was read, events included, and every object has ``kind`` and
     ``apiVersion``. Secrets have their keys but no values. ``namespace`` is the one asked about, or empty for all.
     ``partial`` maps each kind that was not read cluster-wide to the namespaces in which it was read.
-    ``changes`` are the last day's, oldest first; None if the API server keeps no history.
+    ``changes`` are the last day's that are in effect, oldest first; None if the API server keeps no history. None of
+    them is missing from the Unix time ``changes_complete_since`` on.
     ``sockets`` are the addresses on which pods listen. ``throttled`` has the share of CPU periods in which a pod's
     container has recently hit its limit.
     """
@@ -176,6 +177,7 @@ class Snapshot:
     changes: Sequence[Change] | None = None
     sockets: Mapping[ObjectRef, Sequence[tuple[str, int]]] = field(default_factory=dict)
     throttled: Mapping[tuple[ObjectRef, str], float] = field(default_factory=dict)
+    changes_complete_since: float = 0
     _derived: dict[Any, Any] = field(default_factory=dict, init=False, repr=False, compare=False)
 
     def all(self, kind: str) -> Objects:

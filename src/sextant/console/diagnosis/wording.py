@@ -1,5 +1,6 @@
 """Phrases that several rules share."""
 
+import shlex
 from collections.abc import Iterable, Mapping
 from difflib import get_close_matches
 from itertools import islice
@@ -40,8 +41,8 @@ def ago(seconds: float) -> str:
 
 
 def kubectl(verb: str, ref: ObjectRef, flags: str = "") -> str:
-    """Return the command that applies ``verb`` to the object."""
-    words = ["kubectl", f"-n {ref.namespace}" if ref.namespace else "", verb, str(ref), flags]
+    """Return the command that applies ``verb`` to the object. Names are quoted: a Role's may be any text."""
+    words = ["kubectl", f"-n {shlex.quote(ref.namespace)}" if ref.namespace else "", verb, shlex.quote(str(ref)), flags]
     return " ".join(filter(None, words))
 
 

@@ -13,6 +13,8 @@ _SIMULATED = "switched off by the node's configuration"  # as on the nodes of te
 
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
+    works_elsewhere = any(condition(node, "ServiceNetworkReady", "True") for node in snapshot.all("Node"))
+    services = () if works_elsewhere else snapshot.all("Service")
     for node in snapshot.all("Node"):
         if not (failed := condition(node, "ServiceNetworkReady", "False")):
             continue
@@ -23,6 +25,6 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
             f"On that machine, as root: {remedy}" if remedy else "See logs/node.log in that machine's data directory."
         )
         pods = (pod for pod in snapshot.derived(current_pods) if pod["spec"].get("nodeName") == meta.name(node))
-        affected = tuple(map(ObjectRef.of, (*pods, *snapshot.all("Service"))))
+        affected = tuple(map(ObjectRef.of, (*pods, *services)))
         evidence = (from_condition(node, failed | {"message": "the node's self-test has failed"}),)
         yield Finding(ObjectRef.of(node), f"Services do not work on the node: {cause}", step, evidence, affected)

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from sextant.apimachinery import meta
 from sextant.console.diagnosis.calls import Resolver, called_services, failing_callers, is_working
-from sextant.console.diagnosis.changes import deletions
+from sextant.console.diagnosis.changes import deletions, subject_of
 from sextant.console.diagnosis.findings import Evidence, Finding, ObjectRef, Severity
 from sextant.console.diagnosis.pods import replica_groups, workload
 from sextant.console.diagnosis.services import (
@@ -51,7 +51,7 @@ def _callers(snapshot: Snapshot) -> dict[ObjectRef, list[ObjectRef]]:
 def _was_scaled(snapshot: Snapshot, finding: Finding) -> bool:
     """Whether the recent changes have one to the replicas of the workload that the finding cites."""
     cited = {evidence.object for evidence in finding.evidence}
-    edits = (one for one in snapshot.changes or () if ObjectRef(one.kind, one.namespace, one.name) in cited)
+    edits = (one for one in snapshot.changes or () if subject_of(one) in cited)
     return any(field.path == "spec.replicas" and field.old for one in edits for field in one.fields)
 
 
