@@ -2,6 +2,7 @@ PY ?= python3
 VENV ?= .venv
 BIN := $(VENV)/bin
 NAME ?=
+RECORD ?= 1
 WORKERS ?= 4
 TIER ?= quick
 PYTEST_FLAGS ?=
@@ -45,11 +46,12 @@ check: $(VENV)/.stamp node_modules/.stamp ## format, lint, types, layers, budget
 
 native: build/native/.stamp ## the hot modules compiled, as in releases: PYTHONPATH=build/native uses them
 
-bench: $(if $(NAME),build/native/.stamp,$(VENV)/.stamp) $(if $(filter inference%,$(NAME)),$(VENV)/.bench) ## measured scenarios, compiled: make bench NAME=store
-	PYTHONPATH=build/native $(BIN)/python -m bench $(NAME)
+bench: $(if $(NAME),build/native/.stamp,$(VENV)/.stamp) $(if $(filter inference% all,$(NAME)),$(VENV)/.bench) ## measure the compiled form and record it: NAME=store or NAME=all; RECORD=0 only measures
+	PYTHONPATH=build/native $(BIN)/python -m bench $(NAME) $(if $(filter 0,$(RECORD)),,--record)
 
-docs: $(VENV)/.stamp ## regenerate the reference pages and the table of declared paths
+docs: $(VENV)/.stamp ## regenerate the reference pages, the measured figures and the table of declared paths
 	$(BIN)/python scripts/generate_docs.py
+	$(BIN)/python -m bench._pages
 	$(BIN)/python scripts/build_path_declarations.py
 
 site: $(VENV)/.site ## the manual as a web site, in build/site; search needs a web server

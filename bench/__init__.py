@@ -5,11 +5,17 @@ A scenario yields results; each says how it was measured. Rates of this machine 
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from pathlib import Path
+
+CHECKOUT = Path(__file__).resolve().parents[1]
 
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """One figure of ours and, where a peer could be run, of the peer; CPU seconds belong to the whole run."""
+    """One figure of ours and, where a peer could be run, of the peer; CPU seconds belong to the whole run.
+
+    ``label`` names its row in the manual. A detail has none: it is printed and recorded, and not published.
+    """
 
     scenario: str
     ours: float
@@ -19,16 +25,36 @@ class Result:
     cpu_seconds_ours: float | None = None
     cpu_seconds_peer: float | None = None
     second_peer: float | None = None
+    label: str = ""
 
     @property
     def ratio(self) -> float | None:
         return self.ours / self.peer if self.peer else None
 
+    @property
+    def is_more_better(self) -> bool:
+        """Whether it is a rate or a count of passed tests. Everything else is a cost."""
+        return self.unit.endswith(("/s", "/CPU s", "passed"))
+
+
+@dataclass(frozen=True, slots=True)
+class Peer:
+    """What a scenario compares with. ``version`` asks it, and gives None if it is not installed."""
+
+    name: str
+    version: Callable[[], str | None]
+
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """Something to measure, by a name that is unique in its group."""
+    """Something to measure, by a name that is unique in its group. Its first labelled result is its headline."""
 
     name: str
     summary: str
     run: Callable[[], Iterable[Result]]
+    peers: tuple[Peer, ...] = ()
+    second_peer: Peer | None = None
+
+
+class NotRecordedError(Exception):
+    """Figures would not be fit to publish. The message says why."""

@@ -1,13 +1,22 @@
-"""``python -m bench [NAME ...] [--json]``: without a name, the list; NAME is a group, or ``group.scenario``."""
+"""``python -m bench [NAME ...] [--json]``: without a name, the list; NAME is a group, or ``group.scenario``.
+
+``all`` is every scenario that the manual publishes.
+"""
 
 import argparse
 import json
+import os
 import sys
 from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
 
-from bench import Result, Scenario
+import tests.support  # noqa: F401 - puts the programs of `make peers` first on PATH
+from bench import CHECKOUT, NotRecordedError, Result, Scenario
+from bench._conditions import Host, measured_commit
+from bench._pages import published
+from bench._recorder import Recorder, run_all
+from bench._results import RESULTS
 from sextant.foundation.native import code_form
 
 
@@ -37,6 +46,7 @@ def rounded(value: float | None) -> float | None:
 def as_document(result: Result) -> dict[str, object]:
     return {
         "scenario": result.scenario,
+        "label": result.label,
         "ours": rounded(result.ours),
         "peer": rounded(result.peer),
         "ratio": rounded(result.ratio),
@@ -54,28 +64,49 @@ def as_row(result: Result) -> str:
     ratio = "-" if result.ratio is None else f"{result.ratio:.2f}"
     second = "-" if result.second_peer is None else f"{result.second_peer:,.4g}"
     figures = f"{result.ours:>12,.4g} {peer:>12} {ratio:>7} {second:>12}"
-    return f"{result.scenario:<28} {figures} {result.unit:<10} {cpu:>12}  {result.how}"
+    described = "; ".join(filter(None, (result.label, result.how)))
+    return f"{result.scenario:<28} {figures} {result.unit:<10} {cpu:>12}  {described}"
+
+
+def recorder() -> Recorder:
+    """Return the recorder of this run, or exit before anything is measured."""
+    try:
+        commit = measured_commit(CHECKOUT, code_form(), os.environ)
+        Host().settle()
+    except NotRecordedError as error:
+        sys.exit(f"error: cannot record: {error}\nTo measure without recording: make bench NAME=... RECORD=0")
+    return Recorder(RESULTS, commit, code_form(), Host())
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
-    parser.add_argument("name", nargs="*", help="a group or group.scenario")
+    parser.add_argument("name", nargs="*", help="a group, group.scenario, or all")
     parser.add_argument("--json", action="store_true", help="print one JSON object per result")
+    parser.add_argument("--record", action="store_true", help="keep the results in bench/results.json")
     arguments = parser.parse_args()
-    known = groups(arguments.name)
+    wanted = [name for text in arguments.name for name in (published() if text == "all" else [text])]
+    known = groups(wanted)
     if not arguments.name:
         for group, members in known.items():
             for scenario in members:
                 print(f"{group}.{scenario.name:<24} {scenario.summary}")
         return
-    chosen = list(select(known, arguments.name))
+    chosen = dict(select(known, wanted))
+    recording = recorder() if arguments.record else None
     if not arguments.json:
         print(f"ours: {code_form()} (`make bench` measures the compiled form, as releases have it)")
         figures = f"{'OURS':>12} {'PEER':>12} {'RATIO':>7} {'SECOND PEER':>12}"
         print(f"{'SCENARIO':<28} {figures} {'UNIT':<10} {'CPU S':>12}  HOW")
-    for _, scenario in chosen:
-        for result in scenario.run():
-            print(json.dumps(as_document(result)) if arguments.json else as_row(result), flush=True)
+
+    def show(result: Result) -> None:
+        print(json.dumps(as_document(result)) if arguments.json else as_row(result), flush=True)
+
+    failures = run_all(chosen, show, recording)
+    if recording:
+        print(f"recorded {len(chosen) - len(failures)} scenarios; `make docs` publishes them", file=sys.stderr)
+    if failures:
+        lines = [f"  {name}: {reason}" for name, reason in failures.items()]
+        sys.exit("\n".join([f"error: {len(failures)} of {len(chosen)} scenarios failed:", *lines]))
 
 
 if __name__ == "__main__":

@@ -49,6 +49,10 @@ def scratch() -> Iterator[Path]:
         shutil.rmtree(path)
 
 
+def peak_megabytes(pid: int) -> float:
+    return int(Path(f"/proc/{pid}/status").read_text().partition("VmHWM:")[2].split()[0]) * 1024 / 1e6
+
+
 def cpu_of(pid: int) -> float:
     """Return the processor seconds of a process so far."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()

@@ -41,6 +41,12 @@ _SEED_VERSION = b"1"
 """Part of the name of the cached data. Change it along with the samples or with how they are stored."""
 _ONE_HEAD = "--storage.tsdb.min-block-duration=4h"
 """Lets Prometheus accept one whole series after another. It keeps 80 minutes in its head with or without this."""
+_KINDS = {
+    "dashboards": "queries of a fleet's dashboards",
+    "rules": "expressions of a fleet's rules, as queries",
+    "small": "small queries across a few targets",
+    "irregular": "queries of series with NaN, late samples or a new schema",
+}
 _IRREGULAR = {
     "late histograms": 'histogram_quantile(0.9, sum(rate(app_latency_seconds{job="late"}[5m])))',
     "schema change": 'histogram_quantile(0.9, sum(rate(app_latency_seconds{job="rescaled"}[5m])))',
@@ -194,18 +200,28 @@ def fleet_queries() -> Iterable[Result]:
         name: found for name in ours for found in map(difference, ours[name].responses, peer[name].responses) if found
     }
     assert not differences, differences
-    yield result("queries, memory", sizes, "MiB", "resident after all of them")
-    for kind in ("rules", "dashboards", "small", "irregular"):
+    for kind, what in _KINDS.items():
         names = [name for name in ours if name.startswith(f"{kind}/")]
         empty = sum(b'"result":[]' in peer[name].responses[0] for name in names)
         used = [sum(mean(one[name].refreshes) for name in names) for one in both]
-        yield result(f"queries, {kind}", used, "CPU ms", f"a refresh of {len(names)} queries; {empty} have no result")
+        yield result(
+            f"queries, {kind}", used, "CPU ms", f"a refresh; {empty} have no result", f"CPU time of {len(names)} {what}"
+        )
     used = [sum(query.first for query in one.values()) for one in both]
-    yield result("queries, first run", used, "CPU ms", "all of them after a start, with empty caches")
+    yield result(
+        "queries, first run",
+        used,
+        "CPU ms",
+        "all of them after a start, with empty caches",
+        "The first run of all of a fleet's queries",
+    )
     for rank, (name, used) in enumerate(_worst(both, ALL_ROUNDS)[:10], 1):
-        yield result(f"worst query {rank}", used, "CPU ms", f"{name}; median of {len(ours[name].refreshes)} refreshes")
+        how = f"{name}; median of {len(ours[name].refreshes)} refreshes"
+        yield result(f"worst query {rank}", used, "CPU ms", how, "A fleet's worst single query" if rank == 1 else "")
     name, used = _worst(both, FULL_ROUNDS)[0]
-    yield result("worst query, full rounds", used, "CPU ms", f"{name}; median of {FULL_ROUNDS}, between heavy queries")
+    label = "A fleet's worst single query, between heavy ones"
+    yield result("worst query, full rounds", used, "CPU ms", f"{name}; median of {FULL_ROUNDS}", label)
+    yield result("queries, memory", sizes, "MiB", "resident", "Memory after a fleet's queries")
 
 
 async def _evaluations(server: Server) -> float:
@@ -254,6 +270,6 @@ def fleet_rules() -> Iterable[Result]:
     compared = len(orjson.loads(peer[1][1])["data"]["result"])
     first, usual, sizes = zip(ours[0], peer[0], strict=True)
     how = f"a round of {count} rules with a new pod; {series:,} series written, {compared:,} compared by value"
-    yield result("rules", usual, "CPU ms", how)
-    yield result("rules, first run", first, "CPU ms", "with empty caches")
-    yield result("rules, memory", sizes, "MiB", "resident after six rounds")
+    yield result("rules", usual, "CPU ms", how, f"CPU time of a round of a fleet's {count} rules")
+    yield result("rules, first run", first, "CPU ms", "with empty caches", "The first round of a fleet's rules")
+    yield result("rules, memory", sizes, "MiB", "resident after six rounds", "Memory after a fleet's rules")

@@ -122,7 +122,8 @@ def timestamps() -> Iterable[Result]:
     pages = _pages(exporters(), start, scrapes)
     used = _checked([asyncio.run(_scrape(command, pages, targets, start)) for command in ALL_COMMANDS])
     series = pages[0].count(b"\n")
-    yield result("timestamps", used, "CPU µs", f"a sample; {scrapes} scrapes of {targets} targets of {series:,} series")
+    how = f"{scrapes} scrapes of {targets} targets of {series:,} series"
+    yield result("timestamps", used, "CPU µs", how, "Scraping a sample with its own timestamp")
 
 
 def _changing_page(series: int, scrape: int, replaced: int, absent: int) -> bytes:
@@ -169,7 +170,8 @@ def scrape_churn() -> Iterable[Result]:
     for name, replaced, absent in (("stable", 0, 0), ("1 % replaced", 1, 0), ("5 % absent", 0, 5)):
         pages = [_changing_page(series, scrape, replaced, absent) for scrape in range(WARM_UP_SCRAPES + scrapes)]
         runs = [asyncio.run(_scrape_changing(command, pages)) for command in (OURS, PROMETHEUS)]
-        yield result(name, _checked([figures for _, figures in runs]), "CPU ms", f"a scrape of {series:,} series")
+        label = f"A scrape of {series:,} series, {name}"
+        yield result(name, _checked([figures for _, figures in runs]), "CPU ms", f"mean of {scrapes}", label)
         yield result(f"{name}, memory", [memory for memory, _ in runs], "MiB", f"resident after {len(pages)} scrapes")
 
 
@@ -192,7 +194,8 @@ def remote_write() -> Iterable[Result]:
     requests = list(write_requests(fleet(sources, hosts, start, scrapes)))
     used = _checked([asyncio.run(_receive(command, requests, start, scrapes)) for command in ALL_COMMANDS])
     series = hosts * sum(len(exporter.series) for exporter in sources)
-    yield result("remote write", used, "CPU µs", f"a sample; {scrapes} samples of {series:,} series, protocol 1.0")
+    how = f"{scrapes} samples of {series:,} series"
+    yield result("remote write", used, "CPU µs", how, "Receiving a sample by remote write 1.0")
 
 
 async def _fill(data: Path, requests: Iterable[bytes]) -> None:
@@ -218,5 +221,9 @@ def adoption() -> Iterable[Result]:
         peer = asyncio.run(_adopt(PROMETHEUS, root / "peer", start, scrapes))
     samples = scrapes * hosts * sum(len(exporter.series) for exporter in sources)
     how = f"until ready, on {samples:,} samples in a WAL of {size / 1e6:.0f} MB"
-    yield result("adoption, memory", _checked([ours[1], peer[1]]), "MiB", f"the peak {how}")
-    yield result("adoption, time", [ours[0], peer[0]], "CPU s", how)
+    memory, start_on = (
+        _checked([ours[1], peer[1]]),
+        f"first start on Prometheus' WAL of {samples / 1e6:.1f} million samples",
+    )
+    yield result("adoption, time", [ours[0], peer[0]], "CPU s", how, f"CPU time of the {start_on}")
+    yield result("adoption, memory", memory, "MiB", how, f"Peak memory of the {start_on}")

@@ -152,7 +152,8 @@ def dashboard() -> Iterable[Result]:
     workload = Workload(lambda: fleet(sources, hosts, start, 320), queries)
     series = hosts * sum(len(exporter.series) for exporter in sources)
     for name, used in asyncio.run(_measure(workload, ALL_COMMANDS)).items():
-        yield result(name, used, "CPU ms", f"a refresh of {len(queries[name])} queries over 1 h; {series:,} series")
+        label = f"{len(queries[name])} queries of the dashboard `{name}`, 1 h"
+        yield result(name, used, "CPU ms", f"a refresh; {series:,} series", label)
 
 
 def churn() -> Iterable[Result]:
@@ -169,7 +170,8 @@ def churn() -> Iterable[Result]:
     texts = {"churn, rate": "sum(rate(job_cpu_seconds_total[5m]))", "churn, count": "count(job_cpu_seconds_total)"}
     queries = {name: [_graph(text, end, 7 * DAY, MINUTE)] for name, text in texts.items()}
     for name, used in asyncio.run(_measure(Workload(scrapes, queries, is_old=True), ALL_COMMANDS)).items():
-        yield result(name, used, "CPU ms", f"{texts[name]} over 7 d at 1 m; {pods:,} series of 10 samples")
+        label = f"`{texts[name]}` over 7 days of {pods:,} short-lived series"
+        yield result(name, used, "CPU ms", "in steps of 1 m; each series has 10 samples", label)
 
 
 def native_histograms() -> Iterable[Result]:
@@ -198,4 +200,4 @@ def native_histograms() -> Iterable[Result]:
     }
     queries = {name: [_graph(text, start + 68 * MINUTE, HOUR, INTERVAL)] for name, text in texts.items()}
     for name, used in asyncio.run(_measure(Workload(scrapes, queries), COMMANDS)).items():
-        yield result(name, used, "CPU ms", f"{texts[name]} over 1 h; {count} native histograms")
+        yield result(name, used, "CPU ms", "over 1 h", f"`{texts[name]}` of {count} native histograms")

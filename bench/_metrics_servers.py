@@ -17,6 +17,7 @@ from numpy.typing import NDArray
 
 from bench import Result
 from bench._machine import CLOCK
+from bench._peers import program
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.testing.ports import free_port
@@ -41,6 +42,8 @@ PROMETHEUS = (PEER or "",)
 VICTORIA_METRICS = (SECOND_PEER or "",)
 COMMANDS = [OURS, *([PROMETHEUS] if PEER else [])]
 ALL_COMMANDS = [*COMMANDS, *([VICTORIA_METRICS] if PEER and SECOND_PEER else [])]
+BESIDE = (program("Prometheus", PEER),)
+ALSO_BESIDE = program("VictoriaMetrics", SECOND_PEER)
 SCALE = float(os.environ.get("SEXTANT_BENCH_SCALE", "1"))
 
 
@@ -48,10 +51,10 @@ def scaled(count: int) -> int:
     return max(1, round(count * SCALE))
 
 
-def result(name: str, figures: Sequence[float], unit: str, how: str) -> Result:
+def result(name: str, figures: Sequence[float], unit: str, how: str, label: str = "") -> Result:
     """Return the result for figures in the order of ``ALL_COMMANDS``."""
     ours, peer, second_peer = [*figures, None, None][:3]
-    return Result(name, ours or 0.0, unit, how, peer, second_peer=second_peer)
+    return Result(name, ours or 0.0, unit, how, peer, second_peer=second_peer, label=label)
 
 
 def _cpu_clock(pid: int) -> float:

@@ -20,6 +20,7 @@ from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 
 from bench import Result, Scenario
 from bench._machine import CLOCK, cpu_of, scratch
+from bench._peers import program
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.foundation.programs import find_program
 from sextant.telemetry.exporters.otlp.exporter import METHODS
@@ -33,6 +34,7 @@ ROUNDS = 2
 RECORDS = 30_000
 PATIENCE = 300
 PEER = find_program("otelcol")
+BESIDE = (program("otelcol", PEER),)
 POD = "shop_cart-7d9c_0f3a9c1e-5b7d-4e2a-9c1f-2b8d7e6a5c4f/cart"
 CONFIG = """
 receivers:
@@ -202,6 +204,19 @@ WORKLOADS = {
     "syslog": Workload(syslog_line, "\n    operators: [{type: syslog_parser, protocol: rfc5424}]"),
     "plain": Workload(text_line, ""),
 }
+SUMMARIES = {
+    "regex": "an access log: `regex_parser` with a timestamp",
+    "json": "JSON: `json_parser` with a timestamp and a severity",
+    "container": "containerd's format, some of them partial",
+    "docker": "Docker's format",
+    "chain": "CRI-O's format through ten operators",
+    "multiline": "stack traces: `multiline`, then `regex_parser`",
+    "recombine": "stack traces: `recombine`, then `regex_parser`",
+    "sparse": "a log whose local times are minutes apart, so that each is parsed in full",
+    "csv": "CSV: `csv_parser` with a Go time layout",
+    "syslog": "RFC 5424: `syslog_parser`",
+    "plain": "text, without an operator",
+}
 
 
 def records_of(workload: Workload, count: int, seed: int) -> Iterator[str]:
@@ -296,12 +311,14 @@ def measure(name: str) -> Iterable[Result]:
                     outputs.append(digests(requests))
     assert outputs[0] == outputs[-1], f"{name}: {(outputs[0] - outputs[-1]).total()} records differ from otelcol's"
     rates = [ROUNDS * text.count("\n") / max(seconds, 0.01) for seconds in used]
-    how = "file_log, batch, OTLP over gRPC with gzip; lines per CPU second" + ("; equal output" if PEER else "")
+    how = "file_log, batch, OTLP over gRPC with gzip" + ("; equal output" if PEER else "")
     peers = (rates[1], used[1], memory[1]) if PEER else (None, None, None)
-    yield Result(f"logs {name}", rates[0], "lines/s", how, peers[0], used[0], peers[1])
-    yield Result(f"logs {name} memory", memory[0], "MiB", "the most that was resident", peers[2])
+    yield Result(
+        f"logs {name}", rates[0], "lines/CPU s", how, peers[0], used[0], peers[1], label=f"Lines of {SUMMARIES[name]}"
+    )
+    yield Result(f"logs {name} memory", memory[0], "MiB", "resident", peers[2], label=f"Peak memory of `logs-{name}`")
 
 
 def log_scenarios() -> Iterable[Scenario]:
     for name in WORKLOADS:
-        yield Scenario(f"logs-{name}", f"file_log: {name}", partial(measure, name))
+        yield Scenario(f"logs-{name}", f"file_log on {SUMMARIES[name]}", partial(measure, name), BESIDE)

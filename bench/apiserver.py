@@ -17,6 +17,7 @@ import orjson
 
 from bench import Result, Scenario
 from bench._machine import CLOCK, cpu_of, scratch
+from bench._peers import program
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS
 from sextant.foundation.jsonio import JSONObject
 from sextant.testing.kube_apiserver import SEXTANT, Commands, RunningApiServer, started
@@ -25,6 +26,8 @@ from sextant.wire.http.messages import ClientStream
 PODS = "/api/v1/namespaces/bench/pods"
 WIDGETS = "/apis/bench.example/v1/namespaces/bench/widgets"
 OBJECTS = int(os.environ.get("SEXTANT_BENCH_OBJECTS", "5000"))
+APISERVER = os.environ.get("SEXTANT_KUBE_APISERVER") or shutil.which("kube-apiserver")
+ETCD = os.environ.get("SEXTANT_ETCD") or shutil.which("etcd")
 CLIENTS, WATCHERS, EVENTS, ROUNDS = 20, 200, 50, 10
 RULES = (
     "self.min <= self.max",
@@ -42,11 +45,12 @@ Measure = Callable[[RunningApiServer], AsyncIterator[Result]]
 
 
 def scenarios() -> list[Scenario]:
+    peers = (program("kube-apiserver", APISERVER), program("etcd", ETCD))
     return [
-        Scenario("start", "process start to /readyz with an empty store", partial(compared, start)),
-        Scenario("create", "pods, and custom resources with ten rules", compared_creates),
-        Scenario("list", f"lists of {OBJECTS:,} pods: whole objects, pages, tables", partial(compared, lists)),
-        Scenario("watch", f"changes told to {WATCHERS} watchers", partial(compared, watch)),
+        Scenario("start", "process start to /readyz with an empty store", partial(compared, start), peers),
+        Scenario("create", "pods, and custom resources with ten rules", compared_creates, peers),
+        Scenario("list", f"lists of {OBJECTS:,} pods: whole objects, pages, tables", partial(compared, lists), peers),
+        Scenario("watch", f"changes told to {WATCHERS} watchers", partial(compared, watch), peers),
     ]
 
 
@@ -57,13 +61,11 @@ def compared(measure: Measure) -> Iterator[Result]:
                 await server.client.call("POST", "/api/v1/namespaces", body={"metadata": {"name": "bench"}})
                 return [result async for result in measure(server)]
 
-    apiserver = os.environ.get("SEXTANT_KUBE_APISERVER") or shutil.which("kube-apiserver")
-    etcd = os.environ.get("SEXTANT_ETCD") or shutil.which("etcd")
     ours = asyncio.run(on(SEXTANT))
-    if not (apiserver and etcd):
+    if not (APISERVER and ETCD):
         yield from ours
         return
-    for one, other in zip(ours, asyncio.run(on(Commands([apiserver], [etcd]))), strict=True):
+    for one, other in zip(ours, asyncio.run(on(Commands([APISERVER], [ETCD]))), strict=True):
         yield replace(one, peer=other.ours, cpu_seconds_peer=other.cpu_seconds_ours)
 
 
@@ -158,10 +160,9 @@ def widget_definition() -> JSONObject:
 
 async def start(server: RunningApiServer) -> AsyncIterator[Result]:
     how = "etcd, then the API server until /readyz answers 200"
-    yield Result("apiserver.start", server.ready_seconds, "s", how, cpu_seconds_ours=cpu(server))
-    yield Result(
-        "apiserver.idle-memory", sum(map(resident_bytes, server.pids)) / 2**20, "MiB", "resident, after the start"
-    )
+    label, memory = "Start of the API server and an empty store", sum(map(resident_bytes, server.pids)) / 2**20
+    yield Result("apiserver.start", server.ready_seconds, "s", how, cpu_seconds_ours=cpu(server), label=label)
+    yield Result("apiserver.idle-memory", memory, "MiB", "resident", label="Memory of both after the start")
 
 
 def resident_bytes(pid: int) -> int:
@@ -195,15 +196,16 @@ async def create(stored: dict[str, list[str]], server: RunningApiServer) -> Asyn
     """Time the creates. The first server's objects are left in ``stored``, and the second one's must equal them."""
     await server.client.create(CUSTOMRESOURCEDEFINITIONS, widget_definition())
     await CLOCK.sleep(6)  # kube-apiserver delays creates in the first five seconds of a definition
-    for name, path, make, unit in (
-        ("create", PODS, replica, "pods/s"),
-        ("create-minimal", PODS, pod, "pods/s"),
-        ("create-ten-rules", WIDGETS, widget, "objects/s"),
+    for name, what, path, make, unit in (
+        ("create", "Pods of a usual chart", PODS, replica, "pods/s"),
+        ("create-minimal", "Minimal pods", PODS, pod, "pods/s"),
+        ("create-ten-rules", "Custom resources with ten rules", WIDGETS, widget, "objects/s"),
     ):
         await server.client.call("POST", path, body=make("warm-up"))
         seconds, used = await timed(server, fill(server, path, make, OBJECTS))
         how = f"{OBJECTS:,} by {CLIENTS} clients; admission, validation, managedFields, fsync"
-        yield Result(f"apiserver.{name}", OBJECTS / seconds, unit, how, cpu_seconds_ours=used)
+        label = f"{what}, created by {CLIENTS} clients"
+        yield Result(f"apiserver.{name}", OBJECTS / seconds, unit, how, cpu_seconds_ours=used, label=label)
     for path in (PODS, WIDGETS):
         found = [comparable(obj) async for obj in listed(server, path)]
         for first, second in zip(stored.setdefault(path, found), found, strict=True):
@@ -214,15 +216,17 @@ async def create(stored: dict[str, list[str]], server: RunningApiServer) -> Asyn
 async def lists(server: RunningApiServer) -> AsyncIterator[Result]:
     await fill(server, PODS, pod, OBJECTS)
     table = "application/json;as=Table;v=v1;g=meta.k8s.io"
-    for name, limit, accept in (
-        ("list", 0, "application/json"),
-        ("list-page", 500, "application/json"),
-        ("list-table", 500, table),
+    for name, label, limit, accept in (
+        ("list", f"A list of {OBJECTS:,} pods", 0, "application/json"),
+        ("list-page", "A page of 500 pods", 500, "application/json"),
+        ("list-table", "A table of 500 pods", 500, table),
     ):
         ask = partial(server.client.request, "GET", PODS, [("limit", str(limit))], accept=accept)
         how = f"{len((await ask()).body) / 2**20:.1f} MiB of JSON per reply"
         seconds, used = map(sum, zip(*[await timed(server, ask()) for _ in range(ROUNDS)], strict=True))
-        yield Result(f"apiserver.{name}", seconds * 1000 / ROUNDS, "ms", how, cpu_seconds_ours=used / ROUNDS)
+        yield Result(
+            f"apiserver.{name}", seconds * 1000 / ROUNDS, "ms", how, cpu_seconds_ours=used / ROUNDS, label=label
+        )
 
 
 async def watch(server: RunningApiServer) -> AsyncIterator[Result]:
@@ -230,7 +234,8 @@ async def watch(server: RunningApiServer) -> AsyncIterator[Result]:
     following = asyncio.gather(*(follow(server, stream) for stream in streams))
     seconds, used = await timed(server, asyncio.gather(fill(server, PODS, pod, EVENTS), following))
     how = f"{EVENTS} creates told to {WATCHERS} watchers, until the last one has the last event"
-    yield Result("apiserver.watch", WATCHERS * EVENTS / seconds, "events/s", how, cpu_seconds_ours=used)
+    rate, label = WATCHERS * EVENTS / seconds, f"Events to {WATCHERS} watchers"
+    yield Result("apiserver.watch", rate, "events/s", how, cpu_seconds_ours=used, label=label)
     yield Result(
         "apiserver.watch-opened", WATCHERS + sum(following.result()), "watches", "more if the server ends some"
     )

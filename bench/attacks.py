@@ -119,6 +119,8 @@ def run(name: str) -> Iterator[Result]:
     counts = ", ".join(f"{what} {count}" for what, count in rounds[-1].seen.items())
     how = f"median of {ROUNDS} rounds; memory +{grown:.0f} MB; in the last one: {counts or 'nothing counted'}"
     yield Result(f"attacks.{name}", during, "ms p99", how, before, used_during, used_before)
+    label = (ATTACKS[name].__doc__ or name).removesuffix(".")
+    yield Result(f"attacks.{name}.ratio", during / before, "times", "the p99 during the attack to before", label=label)
 
 
 def scenarios() -> list[Scenario]:

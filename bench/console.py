@@ -84,7 +84,8 @@ def unopened() -> Iterator[Result]:
         asyncio.run(CLOCK.sleep(2))
         seconds, switches = cpu_of(pid), wakeups(pid)
         asyncio.run(CLOCK.sleep(IDLE_SECONDS))
-        yield Result("console.unopened.cpu", cpu_of(pid) - seconds, "s", f"over {IDLE_SECONDS:g} s")
+        label = f"CPU time of an unopened console in {IDLE_SECONDS:g} s"
+        yield Result("console.unopened.cpu", cpu_of(pid) - seconds, "s", "the console's process", label=label)
         yield Result("console.unopened.wakeups", wakeups(pid) - switches, "switches", f"over {IDLE_SECONDS:g} s")
 
 
@@ -122,9 +123,9 @@ async def browse(layout: Layout) -> list[Result]:
         await client.close()
 
 
-def median(name: str, milliseconds: list[float], how: str) -> Result:
+def median(name: str, milliseconds: list[float], label: str) -> Result:
     spread = f"median of {len(milliseconds)}, at most {max(milliseconds):.0f}"
-    return Result(f"console.list.{name}", statistics.median(milliseconds), "ms", f"{how}; {spread}")
+    return Result(f"console.list.{name}", statistics.median(milliseconds), "ms", spread, label=label)
 
 
 async def measure(page: Page, client: RestClient) -> list[Result]:
@@ -144,9 +145,15 @@ async def measure(page: Page, client: RestClient) -> list[Result]:
     searches = [await page.evaluate(_SEARCH, f"web-{number}") for number in range(1, ROUNDS + 1)]
     slow_frame = statistics.quantiles(frames, n=20)[-1]
     return [
-        median("first", [load["first"] for load in loads], "from loading the page to its first rows"),
-        median("whole", [load["whole"] for load in loads], f"from loading the page to all {PODS} rows"),
-        Result("console.list.frame", slow_frame, "ms", "95th percentile of 300 frames, scrolling 100 pixels in each"),
-        median("change", delays, "from creating a pod to its row"),
-        median("search", searches, "from typing to the next frame"),
+        median("first", [load["first"] for load in loads], "From loading the page to its first rows"),
+        median("whole", [load["whole"] for load in loads], f"From loading the page to all {PODS:,} rows"),
+        Result(
+            "console.list.frame",
+            slow_frame,
+            "ms",
+            "300 frames, 100 pixels in each",
+            label="A frame while scrolling, 95th percentile",
+        ),
+        median("change", delays, "From creating a pod to its row"),
+        median("search", searches, "From typing a search to the next frame"),
     ]

@@ -15,6 +15,7 @@ import orjson
 
 from bench import Result, Scenario
 from bench._machine import scratch
+from bench._peers import program
 from bench._runtimes import OURS, PEER, Images, machine
 from sextant.images.oci.layout import FileEntry
 from sextant.images.oci.platform import host_platform
@@ -76,10 +77,9 @@ def passed(command: list[str], images: Images) -> int:
 
 def measure() -> Iterable[Result]:
     images = suite_images()
-    yield Result(
-        "critest", passed(OURS, images), "passed", "the validation suite", passed([PEER], images) if PEER else None
-    )
+    ours, peer = passed(OURS, images), passed([PEER], images) if PEER else None
+    yield Result("critest", ours, "passed", "the others fail or are skipped", peer, label="Tests of critest")
 
 
 def scenarios() -> Iterable[Scenario]:
-    yield Scenario("validation", "how many of critest's tests pass", measure)
+    yield Scenario("validation", "how many of critest's tests pass", measure, (program("containerd", PEER),))

@@ -19,6 +19,7 @@ from bench import Result, Scenario
 from bench._dev_projects import BASE, GREETING, PROJECTS
 from bench._machine import CLOCK, scratch
 from bench._metrics_servers import find_program
+from bench._peers import program
 
 EDITS = 7
 PAUSE_SECONDS = 1.0
@@ -31,6 +32,13 @@ SUMMARIES = {
     "node-watch": "a Node service under 'node --watch', synced (Tilt needs a step that overwrites the file in place)",
     "go": "a Go service, compiled by its Dockerfile (for Tilt, on the host), synced and restarted",
     "rebuild": "the Python service with --no-sync: buildah rebuilds the last layer, then a rolling update",
+}
+LABELS = {
+    "python": "Python, restarted",
+    "node": "Node, restarted",
+    "node-watch": "Node under `node --watch`",
+    "go": "Go, compiled by its Dockerfile (for Tilt, on the host)",
+    "rebuild": "Python, with a new image and a rolling update",
 }
 
 
@@ -97,7 +105,7 @@ def measure(root: Path, name: str) -> dict[str, list[float]]:
 
 
 def run(name: str) -> Iterator[Result]:
-    programs = ["buildah", "busybox", *(program for program in ("node", "go") if name.startswith(program))]
+    programs = ["buildah", "busybox", *(tool for tool in ("node", "go") if name.startswith(tool))]
     if os.geteuid() != 0 or not all(map(shutil.which, programs)):
         sys.exit(f"error: dev.{name} needs root, {', '.join(programs)}")
     with scratch() as root:
@@ -115,13 +123,20 @@ def run(name: str) -> Iterator[Result]:
         else "no tilt on the PATH (conda-forge has it)"
     )
     how = f"median of {EDITS} edits; {SUMMARIES[name]}; {peer}"
-    yield Result(f"dev.{name}", statistics.median(ours), "s", how, statistics.median(tilt) if tilt else None)
+    label = f"From saving a file to the new answer: {LABELS[name]}"
+    yield Result(
+        f"dev.{name}", statistics.median(ours), "s", how, statistics.median(tilt) if tilt else None, label=label
+    )
     yield Result(f"dev.{name}.best", min(ours), "s", "the quickest of them", min(tilt) if tilt else None)
     yield Result(f"dev.{name}.worst", max(ours), "s", "the slowest of them", max(tilt) if tilt else None)
 
 
 def scenarios() -> list[Scenario]:
-    return [Scenario(name, f"from save to answer: {text}", partial(run, name)) for name, text in SUMMARIES.items()]
+    tilt = (program("Tilt", find_program("tilt"), "version"),)
+    return [
+        Scenario(name, f"from save to answer: {text}", partial(run, name), () if name == "rebuild" else tilt)
+        for name, text in SUMMARIES.items()
+    ]
 
 
 if __name__ == "__main__":

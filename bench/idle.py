@@ -16,7 +16,7 @@ from pathlib import Path
 from bench import Result, Scenario
 from bench._machine import CLOCK, cpu_of, scratch
 from bench.scale import SCALE, SETTLING_SECONDS, sextant
-from bench.startup import originals
+from bench.startup import ORIGINALS, originals
 from sextant.client import resources as r
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
@@ -34,7 +34,7 @@ _BUILD = Path(__file__).parents[1] / "examples/01-hello/build"
 
 def scenarios() -> list[Scenario]:
     return [
-        Scenario("rest", "memory and processor time of the default cluster without pods", rest),
+        Scenario("rest", "memory and processor time of the default cluster without pods", rest, ORIGINALS),
         Scenario("churn", "memory, descriptors and disk after 2,000 pods have come and gone", churn),
     ]
 
@@ -101,11 +101,12 @@ def rest() -> Iterator[Result]:
         asyncio.run(CLOCK.sleep(IDLE_SECONDS))
         share = 100 * (processes.cpu_seconds() - before) / IDLE_SECONDS
         how = f"PSS of {len(processes.pids)} processes; the peer is etcd and kube-apiserver alone"
-        yield Result("idle.memory", processes.mebibytes(), "MiB", how, peer.mebibytes() if peer else None)
+        label = "Memory (PSS) of all systems without pods, beside the two originals alone"
+        yield Result("idle.memory", processes.mebibytes(), "MiB", how, peer.mebibytes() if peer else None, label=label)
         how = "the part of it that no other program can share"
         yield Result("idle.memory.anonymous", processes.mebibytes("Pss_Anon"), "MiB", how)
         yield memory_by_system(layout, "systems")
-        yield Result("idle.cpu", share, "% of a core", f"over {IDLE_SECONDS:g} s")
+        yield Result("idle.cpu", share, "% of a core", f"over {IDLE_SECONDS:g} s", label="CPU time without pods")
 
 
 def churn() -> Iterator[Result]:
@@ -118,23 +119,23 @@ def churn() -> Iterator[Result]:
             asyncio.run(run_pods(layout, PODS // ROUNDS))
             yield memory_by_system(layout, f"round-{done}")
         asyncio.run(CLOCK.sleep(SETTLING_SECONDS))
-        yield from footprint(layout, "after", f"{SETTLING_SECONDS:g} s after {PODS} pods")
+        yield from footprint(layout, "after", f"{SETTLING_SECONDS:g} s after {PODS:,} pods")
 
 
-def memory_by_system(layout: Layout, name: str) -> Result:
+def memory_by_system(layout: Layout, name: str, label: str = "") -> Result:
     """A leak adds the same in every round; caches and freed memory that is reused do not."""
     parts = json.loads(layout.parts_file.read_text())
     each = ", ".join(f"{part['name']} {Processes([part['pid']]).mebibytes():.0f}" for part in parts)
-    return Result(f"idle.memory.{name}", Processes.of(layout).mebibytes(), "MiB", f"PSS: {each}")
+    return Result(f"idle.memory.{name}", Processes.of(layout).mebibytes(), "MiB", f"PSS: {each}", label=label)
 
 
 def footprint(layout: Layout, name: str, how: str) -> Iterator[Result]:
     processes = Processes.of(layout)
-    yield memory_by_system(layout, name)
-    yield Result(f"idle.descriptors.{name}", processes.descriptors(), "open", how)
+    yield memory_by_system(layout, name, f"Memory (PSS) {how}")
+    yield Result(f"idle.descriptors.{name}", processes.descriptors(), "open", how, label=f"Descriptors {how}")
     of_node = sum(map(disk_usage, (layout.node, layout.runtime, layout.logs / "pods")))
     yield Result(f"idle.disk.node.{name}", of_node / (1 << 20), "MiB", f"node, runtime and pods' logs, {how}")
-    yield Result(f"idle.disk.{name}", disk_usage(layout.root) / (1 << 20), "MiB", f"the data directory, {how}")
+    yield Result(f"idle.disk.{name}", disk_usage(layout.root) / (1 << 20), "MiB", how, label=f"Data directory {how}")
 
 
 async def run_pods(layout: Layout, count: int) -> None:

@@ -99,13 +99,15 @@ def measure(layout: Layout, seconds: float) -> Iterator[Result]:
         raise RuntimeError(f"restarted: {', '.join(failed)}")
     rates, charts = _probes_per_minute(pods), len({pod["metadata"]["namespace"] for pod in pods})
     probes = ", ".join(f"{rate} {kind}" for kind, rate in rates.items())
-    how = f"{charts} charts, {len(pods)} pods, over {seconds:g} s; probes a minute: {probes}"
-    yield Result("idle_charts.cpu", sum(shares.values()), "% of a core", how)
+    how = f"over {seconds:g} s; probes a minute: {probes}"
+    label = f"CPU time with {charts} charts and {len(pods)} pods"
+    yield Result("idle_charts.cpu", sum(shares.values()), "% of a core", how, label=label)
     runc, execs = shares.pop(RUNC), rates["exec"]
     each = ", ".join(f"{name} {share:.2f}" for name, share in shares.items())
     yield Result("idle_charts.cpu.own", sum(shares.values()), "% of a core", f"all but {RUNC}: {each}")
     if execs:
-        yield Result("idle_charts.cpu.runc", runc, "% of a core", f"{runc * 600 / execs:.0f} ms for each exec probe")
+        how, label = f"{runc * 600 / execs:.0f} ms for each", f"Of that, runc for {execs} exec probes a minute"
+        yield Result("idle_charts.cpu.runc", runc, "% of a core", how, label=label)
 
 
 def cpu_seconds(layout: Layout) -> dict[str, float]:

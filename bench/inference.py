@@ -14,7 +14,7 @@ import subprocess
 import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import cycle, islice
 from pathlib import Path
 from typing import Any
@@ -25,6 +25,7 @@ import uvloop
 from bench import Result, Scenario
 from bench._machine import CLOCK, cpu_of, scratch
 from bench._models import MINILM, download, pictures, resnet, sentences
+from bench._peers import library
 from sextant.addons.inference.messages import message
 from sextant.addons.inference.protocol.grpc import SERVICE
 from sextant.addons.inference.protocol.http import JSON_LENGTH
@@ -39,6 +40,7 @@ from sextant.wire.http.messages import TransportError
 CLIENTS, BATCH, ROUNDS = 32, 8, 3
 ROUND_SECONDS = 0.6
 """The CPU time of each side in one round. The sides take turns, so that both meet the same neighbours."""
+WAYS = {"http": f"{CLIENTS} HTTP clients", "grpc": f"{CLIENTS} gRPC clients", "alone": "one HTTP client"}
 FRAMES, FRAME_RATE, CORES = 96, 300, 2
 CAMERA, CROPS = (320, 240), 24
 CAMERA_MODELS = ((224, "INT8"), (96, "INT8"), (64, "FP32"), (64, "INT8"))
@@ -136,10 +138,10 @@ class Bare:
     """onnxruntime on the calling thread. ``expected`` holds its first output for each request."""
 
     def __init__(self, model: Path, requests: Sequence[Inputs]) -> None:
-        library = load_library()
-        options = library.SessionOptions()
+        runtime = load_library()
+        options = runtime.SessionOptions()
         options.intra_op_num_threads = options.inter_op_num_threads = 1
-        self._session = library.InferenceSession(model, options, providers=["CPUExecutionProvider"])
+        self._session = runtime.InferenceSession(model, options, providers=["CPUExecutionProvider"])
         self.requests = requests
         self.expected: list[Tensor] = [self._session.run(None, inputs)[0] for inputs in requests]
 
@@ -173,7 +175,7 @@ async def load(infer: Infer, numbers: Sequence[int], clients: int, bare: Bare) -
     return worst
 
 
-async def compare(name: str, server: Server, infer: Infer, clients: int, bare: Bare) -> Result:
+async def compare(name: str, label: str, server: Server, infer: Infer, clients: int, bare: Bare) -> Result:
     each = bare.seconds(bare.requests[:4]) / 4
     numbers = list(islice(cycle(range(len(bare.requests))), max(round(ROUND_SECONDS / each), 2 * clients)))
     await load(infer, numbers[: 2 * clients], clients, bare)
@@ -187,17 +189,21 @@ async def compare(name: str, server: Server, infer: Infer, clients: int, bare: B
     outputs = f"outputs within {worst:.0e}" if worst else "outputs identical"
     how, total = f"{clients} at once, batches of {inferences / executions:.1f}, {outputs}", ROUNDS * len(numbers)
     second = bare.batched_rate() if clients > 1 else None
-    return Result(name, total / ours, "req/CPU s", how, total / peer, ours, peer, second)
+    return Result(name, total / ours, "req/CPU s", how, total / peer, ours, peer, second, label)
 
 
-async def served(name: str, model: Path, requests: Sequence[Inputs], batch: int, ways: Sequence[str]) -> list[Result]:
+async def served(
+    name: str, label: str, model: Path, requests: Sequence[Inputs], batch: int, ways: Sequence[str]
+) -> list[Result]:
     bare = Bare(model, requests)
     with scratch() as root:
         async with serving(root, model, f"max_batch_size: {batch} dynamic_batching {{}}") as server:
             channel = GrpcChannel(server.url)
             http, grpc = over_http(server, requests), over_grpc(channel, requests)
             known = {"http": (http, CLIENTS), "grpc": (grpc, CLIENTS), "alone": (http, 1)}
-            results = [await compare(f"{name}.{way}", server, *known[way], bare) for way in ways]
+            results = [
+                await compare(f"{name}.{way}", f"{label}, {WAYS[way]}", server, *known[way], bare) for way in ways
+            ]
             await channel.close()
     return results
 
@@ -209,13 +215,16 @@ def images() -> Iterator[Result]:
         (96, "INT8", ["http", "grpc", "alone"]),
     ):
         requests = [{"image": picture} for picture in pictures(side, side, BATCH)]
-        yield from uvloop.run(served(f"resnet18.{side}.{precision}", resnet(side, precision), requests, BATCH, ways))
+        name, label = f"resnet18.{side}.{precision}", f"ResNet-18, {side} px, {precision}"
+        yield from uvloop.run(served(name, label, resnet(side, precision), requests, BATCH, ways))
 
 
 def texts() -> Iterator[Result]:
     model = download(MINILM, "onnx/model.onnx")
-    yield from uvloop.run(served("minilm.17-tokens", model, sentences(17), 2 * BATCH, ["http", "grpc", "alone"]))
-    yield from uvloop.run(served("minilm.any-length", model, sentences(), 2 * BATCH, ["http"]))
+    yield from uvloop.run(
+        served("minilm.17-tokens", "MiniLM, 17 tokens", model, sentences(17), 2 * BATCH, ["http", "grpc", "alone"])
+    )
+    yield from uvloop.run(served("minilm.any-length", "MiniLM, mixed lengths", model, sentences(), 2 * BATCH, ["http"]))
 
 
 async def cpu_per_frame(model: Path, frames: Sequence[Tensor], stage: JSONObject | None) -> list[float]:
@@ -244,12 +253,14 @@ async def cpu_per_frame(model: Path, frames: Sequence[Tensor], stage: JSONObject
     return used[1:]
 
 
-def camera_result(name: str, rounds: list[float], how: str) -> Result:
+def camera_result(name: str, label: str, rounds: list[float], how: str) -> Result:
     """Report the rate of two cores in the median round. A model holds the frame rate only if its worst round does."""
     verdict = "holds" if FRAME_RATE * max(rounds) <= CORES else "misses"
     times = ", ".join(f"{seconds * 1e3:.1f}" for seconds in sorted(rounds))
     how = f"{times} ms of CPU a frame: {verdict} {FRAME_RATE} a second; {how}"
-    return Result(name, CORES / float(np.median(rounds)), "frames/s", how, cpu_seconds_ours=sum(rounds) * FRAMES)
+    return Result(
+        name, CORES / float(np.median(rounds)), "frames/s", how, cpu_seconds_ours=sum(rounds) * FRAMES, label=label
+    )
 
 
 def classes(side: int, precision: str) -> Any:
@@ -261,9 +272,11 @@ def camera() -> Iterator[Result]:
     reference = classes(224, "FP32")
     for side, precision in CAMERA_MODELS:
         rounds = uvloop.run(cpu_per_frame(resnet(side, precision), pictures(side, side, BATCH), None))
-        same = (classes(side, precision) == reference).sum()
-        how = f"the top class of 224 px in FP32 on {same} of {CROPS} crops"
-        yield camera_result(f"camera.{side}.{precision}", rounds, how)
+        name, same = f"camera.{side}.{precision}", int((classes(side, precision) == reference).sum())
+        yield camera_result(name, f"ResNet-18, {side} px, {precision}", rounds, "frames of the model's size")
+        yield Result(
+            f"{name}.same", same, f"of {CROPS}", "as 224 px in FP32", label="Its crops with the same top class"
+        )
 
 
 def staged() -> Iterator[Result]:
@@ -276,13 +289,18 @@ def staged() -> Iterator[Result]:
             stage = {"module": str(root / "stage.wasm"), "args": arguments, "instances": CORES * BATCH}
             frames = pictures(*CAMERA, BATCH)
             rounds = uvloop.run(cpu_per_frame(resnet(side, precision), frames, stage | {"timeout_seconds": 600}))
-            yield camera_result(f"wasm.{side}.{precision}", rounds, "a Go module scales 320 x 240 and picks the class")
+            label = f"ResNet-18, {side} px, {precision}, with the WebAssembly stage"
+            yield camera_result(
+                f"wasm.{side}.{precision}", label, rounds, "a Go module scales 320 x 240 and picks the class"
+            )
 
 
 def scenarios() -> list[Scenario]:
+    bare = library("onnxruntime")
+    batched = replace(bare, name=f"batches of {BATCH} in onnxruntime")
     return [
-        Scenario("images", "ResNet-18 over HTTP and gRPC, beside bare onnxruntime", images),
-        Scenario("texts", "all-MiniLM-L6-v2 over HTTP and gRPC, beside bare onnxruntime", texts),
+        Scenario("images", "ResNet-18 over HTTP and gRPC, beside bare onnxruntime", images, (bare,), batched),
+        Scenario("texts", "all-MiniLM-L6-v2 over HTTP and gRPC, beside bare onnxruntime", texts, (bare,), batched),
         Scenario("camera", "the frames a second that two cores take through ResNet-18", camera),
         Scenario("wasm", "the same with a WebAssembly stage", staged),
     ]

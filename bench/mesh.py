@@ -11,12 +11,13 @@ import sys
 import time
 import urllib.request
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import orjson
 
 from bench import Result, Scenario
-from bench._machine import CLOCK, cpu_of, scratch
+from bench._machine import CLOCK, cpu_of, peak_megabytes, scratch
 from bench._mesh_objects import NAMESPACES, STRICT, Pod, objects_of
 from sextant.foundation.files import write_atomic
 from sextant.mesh.ca.authority import Authority
@@ -63,13 +64,10 @@ def computing(world: World, *changes: Config) -> float:
 def generation() -> Iterator[Result]:
     computing(world_of(1))
     world, how = world_of(1000), "processor time; 1,000 services of 10 endpoints, all visible to one sidecar"
-    yield Result("everything anew", computing(world), "ms", how)
+    yield Result("everything anew", computing(world), "CPU ms", how, label="Generating one sidecar's configuration")
     for name, change in (("one service", service), ("one endpoint", endpoints)):
-        yield Result(name, statistics.median(computing(world, change(7, turn)) for turn in range(1, 8)), "ms", how)
-
-
-def peak_megabytes(pid: int) -> float:
-    return int(Path(f"/proc/{pid}/status").read_text().partition("VmHWM:")[2].split()[0]) * 1024 / 1e6
+        used = statistics.median(computing(world, change(7, turn)) for turn in range(1, 8))
+        yield Result(name, used, "CPU ms", how, label=f"Generating it again after {name} has changed")
 
 
 def write_workloads(directory: Path, workloads: Sequence[int], pods: int, *, is_first_ready: bool = True) -> None:
@@ -167,7 +165,13 @@ def sidecars() -> Iterator[Result]:
             process("bench._mesh_proxies", directory, port, pods, SERVICES) as proxies,
         ):
             yield from exercise(Fleet(server, proxies), directory, pods)
-            yield Result("peak memory", peak_megabytes(server.pid), "MB", "the server's, over all of the above")
+            yield Result(
+                "peak memory",
+                peak_megabytes(server.pid),
+                "MB",
+                "the server's, over all of the above",
+                label="Peak memory",
+            )
 
 
 def reconnect() -> Iterator[Result]:
@@ -184,8 +188,14 @@ def reconnect() -> Iterator[Result]:
                 if not received[0].startswith("0 resources"):
                     raise RuntimeError(f"versions changed with the restart: {received[0]}")
                 how = f"{pods} proxies, with generating their configuration; {received[0]}; {wall:.0f} s elapsed"
-                yield Result("all reconnect after restart", cpu, "CPU s", how)
-                yield from storm(fleet, directory, pods)
+                yield Result(
+                    "all reconnect after restart",
+                    cpu,
+                    "CPU s",
+                    how,
+                    label=f"{pods:,} sidecars reconnect after the server's restart",
+                )
+                yield from (replace(one, label="") for one in storm(fleet, directory, pods))  # `proxies` publishes it
                 proxies.kill()
 
 
@@ -206,11 +216,15 @@ def exercise(fleet: Fleet, directory: Path, pods: int) -> Iterator[Result]:
         "CPU s",
         f"{pods} delta proxies with mutual TLS, {SERVICES} services and workloads in {NAMESPACES} namespaces, STRICT, "
         f"no Sidecar resources; {received[0].strip()}; {wall:.0f} s elapsed",
+        label=f"{pods:,} sidecars connect",
     )
     rounds = [(fleet.tell("expect"), change_endpoint(fleet, directory, pods, one))[1] for one in range(CHANGING - 1)]
     cpu, wall = sorted(rounds)[2]
-    yield Result("one endpoint to all", cpu, "CPU s", f"median of 5, worst {max(rounds)[0]:.2f}; {wall:.1f} s elapsed")
-    yield Result("idle", fleet.measure(lambda: time.sleep(29.5))[0] / 0.3, "% CPU", "30 s, with keepalive pings")
+    how = f"median of 5, worst {max(rounds)[0]:.2f}"
+    yield Result("one endpoint to all", cpu, "CPU s", how, label="One endpoint's change reaches all")
+    yield Result("its delay", wall, "s", "elapsed in that round", label="Its delay")
+    share = fleet.measure(lambda: time.sleep(29.5))[0] / 0.3
+    yield Result("idle", share, "% of a core", "over 30 s", label="Idle, with keepalive pings")
     yield from storm(fleet, directory, pods)
 
 
@@ -218,9 +232,19 @@ def storm(fleet: Fleet, directory: Path, pods: int) -> Iterator[Result]:
     fleet.tell("storm")
     cpu, wall = change_endpoint(fleet, directory, pods, CHANGING - 1)
     yield Result(
-        "one endpoint in a storm", wall, "s", "elapsed until half of the proxies have it; the others reconnect"
+        "one endpoint in a storm",
+        wall,
+        "s",
+        "elapsed until half of the proxies have it; the others reconnect",
+        label="Delay of an endpoint's change while half of the sidecars reconnect",
     )
-    yield Result("half reconnect", cpu + fleet.measure(fleet.hear)[0], "CPU s", f"of {pods}, with their resources")
+    yield Result(
+        "half reconnect",
+        cpu + fleet.measure(fleet.hear)[0],
+        "CPU s",
+        f"of {pods}, with their resources",
+        label="Half of the sidecars reconnect",
+    )
 
 
 def scenarios() -> list[Scenario]:

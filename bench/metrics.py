@@ -6,6 +6,7 @@
 
 import asyncio
 from collections.abc import Iterable, Sequence
+from functools import partial
 from pathlib import Path
 
 import numpy as np
@@ -15,7 +16,7 @@ from bench._machine import CLOCK, scratch
 from bench._metrics_fleet import fleet_queries, fleet_rules
 from bench._metrics_ingestion import adoption, remote_write, scrape_churn, timestamps
 from bench._metrics_queries import churn, dashboard, native_histograms
-from bench._metrics_servers import COMMANDS, OURS, PEER, Server, Targets, result, scaled, serving
+from bench._metrics_servers import ALSO_BESIDE, BESIDE, COMMANDS, OURS, PEER, Server, Targets, result, scaled, serving
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.promtool.tsdb_blocks import create_blocks_from_storage
@@ -58,13 +59,19 @@ async def ingest(command: Sequence[str], count: int, series: int, interval: str,
 def scrape() -> Iterable[Result]:
     rounds = scaled(240)
     rates, starts = zip(*(asyncio.run(ingest(command, 1, 50_000, "1s", rounds)) for command in COMMANDS), strict=True)
-    yield result("scrape", rates, "samples/s", "one target of 50,000 series; per CPU second")
-    yield result("restart", starts, "CPU s", f"after a kill, with {rounds} of those scrapes in the log")
+    yield result("scrape", rates, "samples/CPU s", f"{rounds} scrapes", "Scraping one target of 50,000 series")
+    yield result(
+        "restart",
+        starts,
+        "CPU s",
+        "the scrapes are in the log",
+        f"A restart after {rounds} scrapes of 50,000 series and a kill",
+    )
 
 
 def small_targets() -> Iterable[Result]:
     rates = [asyncio.run(ingest(command, 1000, 50, "15s", scaled(8)))[0] for command in COMMANDS]
-    yield result("targets", rates, "samples/s", "1,000 targets of 50 series every 15 s; per CPU second")
+    yield result("targets", rates, "samples/CPU s", "every 15 s", "Scraping 1,000 targets of 50 series")
 
 
 async def resident(command: Sequence[str], count: int) -> float:
@@ -78,7 +85,13 @@ async def resident(command: Sequence[str], count: int) -> float:
 def memory() -> Iterable[Result]:
     count = scaled(100)
     sizes = [asyncio.run(resident(command, count)) for command in COMMANDS]
-    yield result("memory", sizes, "MiB", f"resident after four scrapes of {count} targets of 10,000 series")
+    yield result(
+        "memory",
+        sizes,
+        "MiB",
+        f"resident after four scrapes of {count} targets of 10,000 series",
+        f"Memory with {count * 10_000:,} series",
+    )
 
 
 async def write_day(data: Path, start: int, targets: int) -> int:
@@ -132,23 +145,38 @@ def queries() -> Iterable[Result]:
             for place in places
         ]
     for number, (name, query) in enumerate(QUERIES.items()):
-        yield result(name, [1 / one[number] for one in used], "queries/s", query)
-    how = f"all five, {targets * 100} series over a day in steps of 1m, with JSON; per CPU second"
-    yield result("queries", [len(one) / sum(one) for one in used], "queries/s", how)
-    yield result("disk", sizes, "B/sample", "blocks with their index; the peer's are exported in its format")
+        yield result(name, [1 / one[number] for one in used], "queries/CPU s", query)
+    how = f"all five, {targets * 100} series over a day in steps of 1m, with JSON"
+    yield result(
+        "queries",
+        [len(one) / sum(one) for one in used],
+        "queries/CPU s",
+        how,
+        f"Five range queries over a day of {targets * 100:,} series",
+    )
+    yield result(
+        "disk",
+        sizes,
+        "B/sample",
+        "blocks with their index; the peer's are exported in its format",
+        "Size on disk of synthetic integer counters",
+    )
 
 
 def scenarios() -> Iterable[Scenario]:
-    yield Scenario("dashboard", "the first 30 queries of Grafana dashboards for node_exporter", dashboard)
-    yield Scenario("fleet-rules", "the mixins' rules on 100 hosts and 1,000 pods, with appending", fleet_rules)
-    yield Scenario("fleet-queries", "their expressions and dashboards, small queries, and the worst", fleet_queries)
-    yield Scenario("churn", "a 7-day query over 6,000 short-lived series", churn)
-    yield Scenario("histograms", "quantiles of native histograms", native_histograms)
-    yield Scenario("timestamps", "scrapes of samples with their own timestamps", timestamps)
-    yield Scenario("scrape-churn", "a target whose series change in every scrape", scrape_churn)
-    yield Scenario("remote-write", "receiving remote write", remote_write)
-    yield Scenario("adoption", "the first start on a data directory of Prometheus", adoption)
-    yield Scenario("scrape", "one large target, then a restart", scrape)
-    yield Scenario("targets", "many small targets", small_targets)
-    yield Scenario("queries", "range queries over a day, and its size on disk", queries)
-    yield Scenario("memory", "a million series", memory)
+    compared = partial(Scenario, peers=BESIDE)
+    yield compared(
+        "dashboard", "the first 30 queries of Grafana dashboards for node_exporter", dashboard, second_peer=ALSO_BESIDE
+    )
+    yield compared("fleet-rules", "the mixins' rules on 100 hosts and 1,000 pods, with appending", fleet_rules)
+    yield compared("fleet-queries", "their expressions and dashboards, small queries, and the worst", fleet_queries)
+    yield compared("churn", "a 7-day query over 6,000 short-lived series", churn, second_peer=ALSO_BESIDE)
+    yield compared("histograms", "quantiles of native histograms", native_histograms)
+    yield compared("timestamps", "scrapes of samples with their own timestamps", timestamps, second_peer=ALSO_BESIDE)
+    yield compared("scrape-churn", "a target whose series change in every scrape", scrape_churn)
+    yield compared("remote-write", "receiving remote write", remote_write, second_peer=ALSO_BESIDE)
+    yield compared("adoption", "the first start on a data directory of Prometheus", adoption)
+    yield compared("scrape", "one large target, then a restart", scrape)
+    yield compared("targets", "many small targets", small_targets)
+    yield compared("queries", "range queries over a day, and its size on disk", queries)
+    yield compared("memory", "a million series", memory)

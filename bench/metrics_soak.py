@@ -27,6 +27,7 @@ from bench import Result, Scenario
 from bench._machine import CLOCK, scratch
 from bench._metrics_data import write_requests
 from bench._metrics_servers import (
+    BESIDE,
     OURS,
     PROMETHEUS,
     Server,
@@ -294,12 +295,16 @@ def soak_test() -> Iterable[Result]:
         f"{TARGETS * PODS * POD_SERIES:,} series; {surroundings.round} rounds with {len(soak.answers)} equal results"
         f" and {len(surroundings.alerts['sextant'])} equal alerts"
     )
-    yield result("soak, memory", later.tolist(), "MiB", how)
+    yield result("soak, memory", later.tolist(), "MiB", how, "Peak memory late in the soak test")
     yield result(
-        "soak, growth", (later / earlier).tolist(), "times", "the second half after the last kill to the first"
+        "soak, growth",
+        (later / earlier).tolist(),
+        "times",
+        "the second half after the last kill to the first",
+        "Its growth since the first half after the last kill",
     )
     assert later[0] / earlier[0] < MAX_GROWTH, "memory grows"
 
 
 def scenarios() -> Iterable[Scenario]:
-    yield Scenario("run", "30 minutes beside Prometheus, with churn, rules, reloads and kills", soak_test)
+    yield Scenario("run", "30 minutes beside Prometheus, with churn, rules, reloads and kills", soak_test, BESIDE)

@@ -22,7 +22,7 @@ from bench import Result, Scenario
 from bench import _telemetry_inputs as inputs
 from bench._machine import CLOCK, scratch
 from bench._telemetry_confined import Confined
-from bench._telemetry_logs import PATIENCE, PEER, Workload, records_of, unordered, value_of
+from bench._telemetry_logs import BESIDE, PATIENCE, PEER, Workload, records_of, unordered, value_of
 from bench.telemetry import until
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.telemetry.exporters.otlp.exporter import METHODS
@@ -219,7 +219,10 @@ def measure(name: str, peer: str) -> Result:
         f"only otelcol's, of {(expected - found).total()}: {next(iter(expected - found), None)}"
     )
     how = f"{ours.signal}: {ours.count:,} equal items; left out: {', '.join(sorted(left_out)) or 'nothing'}"
-    return Result(name, ours.seconds * 1000, "CPU ms", how, theirs.seconds * 1000, ours.seconds, theirs.seconds)
+    label = f"CPU time for {ours.signal} through the public `{name}.yaml`"
+    return Result(
+        name, ours.seconds * 1000, "CPU ms", how, theirs.seconds * 1000, ours.seconds, theirs.seconds, label=label
+    )
 
 
 def measure_all() -> Iterable[Result]:
@@ -237,4 +240,4 @@ def measure_all() -> Iterable[Result]:
 
 
 def scenarios() -> Iterable[Scenario]:
-    yield Scenario("public", "ten public Collector configurations for logs, traces and metrics", measure_all)
+    yield Scenario("public", "ten public Collector configurations for logs, traces and metrics", measure_all, BESIDE)

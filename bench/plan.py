@@ -25,6 +25,12 @@ from tests.support.plans import deployment, manifest, service, snapshot_of
 
 # The rounds for each change, by how many pods it moves.
 _FEW_PODS, _MANY_PODS = {"rollout": 3, "drain": 3}, {"daemonset": 1, "lose-zone": 1}
+_CHANGES = {
+    "rollout": "A Deployment's rollout",
+    "drain": "A drain",
+    "daemonset": "A DaemonSet's rollout",
+    "lose-zone": "The loss of one zone of three",
+}
 _APPS_PER_NODE, _APPS_PER_NAMESPACE = 3, 10
 _UID_START = re.compile(r'(?<=")[0-9a-f]{8}(?=-[0-9a-f]{4}-)')
 # A child's peak memory starts at its parent's, so a small process stands between the source and the command.
@@ -146,8 +152,9 @@ async def _measure(nodes: int, rounds: dict[str, int]) -> list[Result]:
             runs = [await asyncio.to_thread(_plan, cluster.kubeconfig, *arguments[change]) for _ in range(count)]
             seconds, cpu, memory = map(statistics.median, zip(*runs, strict=True))
             name, how = f"plan.{change}-{nodes}", f"the whole command, all namespaces; median of {count}"
-            results.append(Result(name, seconds, "s", how, cpu_seconds_ours=cpu))
-            results.append(Result(f"{name}-memory", memory, "MiB", "peak resident memory"))
+            label = f"{_CHANGES[change]}, {nodes:,} nodes"
+            results.append(Result(name, seconds, "s", how, cpu_seconds_ours=cpu, label=label))
+            results.append(Result(f"{name}-memory", memory, "MiB", "peak resident memory", label="Its peak memory"))
     return results
 
 

@@ -46,6 +46,7 @@ SEARCHES = {
     "patterns": (log_queries.patterns, "level>=error"),
 }
 """The searches for records match nothing, so they read every line."""
+_ANSWERS = {log_queries.logs: "Lines with", log_queries.histogram: "Histogram of", log_queries.patterns: "Patterns of"}
 
 
 def cri_lines(chance: random.Random, count: int, time: float) -> list[bytes]:
@@ -89,7 +90,8 @@ def search() -> Iterator[Result]:
                 began = CLOCK.monotonic()
                 answer(Search(round(now * 1e9), query=query), sources)
                 times.append(CLOCK.monotonic() - began)
-            yield Result(f"pod_logs.search.{name}", min(times), "s", f"{query}; {how}")
+            label = f"{_ANSWERS[answer]} `{query}`"
+            yield Result(f"pod_logs.search.{name}", min(times), "s", how, label=label)
         sources.store.close()
         output.close()
 
@@ -143,7 +145,8 @@ async def write(files: list[Path], chance: random.Random, seconds: int) -> None:
 def store() -> Iterator[Result]:
     with scratch() as directory:
         share = asyncio.run(storing(directory))
-    yield Result("pod_logs.store", 100 * share, "% of a core", f"the collector, while {PODS} pods write {RATE} lines/s")
+    label = f"Storing {RATE:,} lines a second from {PODS} pods"
+    yield Result("pod_logs.store", 100 * share, "% of a core", f"the collector, over {SECONDS} s", label=label)
 
 
 def scenarios() -> list[Scenario]:

@@ -15,6 +15,7 @@ import orjson
 
 from bench import Result, Scenario
 from bench._machine import CLOCK
+from bench._peers import program
 from bench._runtimes import APART, OURS, PEER, Images, Machine, machine
 from sextant.foundation.cgroups import CgroupTree
 from sextant.images.oci.layout import FileEntry
@@ -24,11 +25,19 @@ PODS = int(os.environ.get("SEXTANT_BENCH_PODS", "50"))
 GROUP = f"/sextant-bench-{os.getpid()}"
 SMALL, LARGE = "registry.k8s.io/sandbox:1", "registry.k8s.io/large:1"
 FIGURES = {
-    "idle memory": ("MiB", "proportional set size after the start"),
-    "pull and unpack": ("images/s", "Python's library in two layers, from loopback into memory"),
-    "pod start": ("pods/s", "sandbox and one container, ten in turn"),
-    "pods at once": ("pods/s", f"{PODS} of them together"),
-    "memory with pods": ("MiB", "everything, with all those pods running"),
+    "idle memory": ("Memory of the idle runtime", "MiB", "proportional set size after the start"),
+    "pull and unpack": (
+        "Pulling and unpacking an image of Python's library",
+        "images/s",
+        "Python's library in two layers, from loopback into memory",
+    ),
+    "pod start": ("Pods started in turn", "pods/s", "sandbox and one container, ten in turn"),
+    "pods at once": (f"{PODS} pods started at once", "pods/s", "sandbox and one container"),
+    "memory with pods": (
+        f"Memory with {PODS + 11} pods, theirs included",
+        "MiB",
+        "everything, with all those pods running",
+    ),
 }
 _HELLO = Path(__file__).parents[1] / "examples/01-hello/build"
 # Prints the node's memory when idle and after each round of the pods on standard input.
@@ -94,9 +103,9 @@ def measure() -> Iterable[Result]:
     for command in (OURS, *([[PEER]] if PEER else [])):
         with machine(command, images) as where:
             runs.append(asyncio.run(figures(where)))
-    for (name, (unit, how)), (ours, cpu), *peers in zip(FIGURES.items(), *runs, strict=True):
+    for (name, (label, unit, how)), (ours, cpu), *peers in zip(FIGURES.items(), *runs, strict=True):
         peer, peer_cpu = peers[0] if peers else (None, None)
-        yield Result(name, ours, unit, how, peer, cpu, peer_cpu)
+        yield Result(name, ours, unit, how, peer, cpu, peer_cpu, label=label)
 
 
 def measure_node() -> Iterable[Result]:
@@ -105,12 +114,12 @@ def measure_node() -> Iterable[Result]:
     pod = orjson.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"generateName": "churn-"}, "spec": spec})
     printed = subprocess.check_output([*APART, "bash", "-ec", _CHURN, sys.executable, _HELLO], input=pod * 20)
     idle, warm, *later = map(float, printed.split())
-    yield Result("idle node", idle, "MiB", "resident set of runtime and agent, which are one process")
-    yield Result("after 20 pods", warm, "MiB", "they have come and gone")
-    yield Result("after 120 pods", later[4], "MiB", "20 at a time")
-    yield Result("after 220 pods", later[9], "MiB", "20 at a time")
+    how = "resident set of runtime and agent, which are one process"
+    yield Result("idle node", idle, "MiB", how, label="Memory of runtime and agent, idle")
+    for pods, memory in ((20, warm), (120, later[4]), (220, later[9])):
+        yield Result(f"after {pods} pods", memory, "MiB", "20 at a time", label=f"After {pods} pods have come and gone")
 
 
 def scenarios() -> Iterable[Scenario]:
-    yield Scenario("cri", "pulling, starting pods, and memory", measure)
+    yield Scenario("cri", "pulling, starting pods, and memory", measure, (program("containerd", PEER),))
     yield Scenario("node", "memory of runtime and agent while pods come and go; needs kubectl", measure_node)

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from bench import Result, Scenario
-from bench._machine import CLOCK, cpu_of, scratch
+from bench._machine import CLOCK, cpu_of, peak_megabytes, scratch
 from sextant.apimachinery.status import StatusError
 from sextant.client import resources as r
 from sextant.client.endpoint import connect
@@ -38,6 +38,22 @@ CLIENTS = 8
 NAMESPACE = "many"
 # Watch caches keep deleted objects for five minutes, the store for up to ten.
 SETTLING_SECONDS = float(os.environ.get("SEXTANT_SETTLING_SECONDS", "660"))
+_LABELS = {
+    "definitions.quarter-1": "Creating a definition, first quarter",
+    "definitions.quarter-4": "Creating a definition, last quarter",
+    "nodes.quarter-1": "Creating a node with its daemon's pod, first quarter",
+    "nodes.quarter-4": "Creating a node with its daemon's pod, last quarter",
+    "pods.quarter-1": "Creating and scheduling a pod, first quarter",
+    "pods.quarter-4": "Creating and scheduling a pod, last quarter",
+    "pods.delete": "Deleting a pod",
+    "nodes.delete": "Deleting a node",
+    "definitions.delete": "Deleting a definition",
+}
+_MEMORY_AFTER = {
+    "definitions.quarter-4": "Memory with the definitions",
+    "nodes.quarter-4": "Memory with the nodes too",
+    "pods.quarter-4": "Memory with all pods too",
+}
 
 
 def scenarios() -> list[Scenario]:
@@ -62,13 +78,17 @@ def control_plane() -> Iterator["Plane"]:
 
 def cluster() -> Iterator[Result]:
     with control_plane() as plane, asyncio.Runner() as loop:
-        yield Result("scale.memory.before", plane.megabytes(), "MB", "resident")
+        yield Result("scale.memory.before", plane.megabytes(), "MB", "resident", label="Memory at the start")
         loop.run(plane.add_namespace())
         for name, objects, work in plane.steps():
             yield loop.run(plane.measure(name, objects, work))
+            if label := _MEMORY_AFTER.get(name):
+                yield Result(f"scale.memory.{name}", plane.megabytes(), "MB", "resident", label=label)
+        yield Result("scale.memory.peak", peak_megabytes(plane.pid), "MB", "VmHWM", label="Peak memory")
         loop.run(plane.client.close())
         loop.run(CLOCK.sleep(SETTLING_SECONDS))
-        yield Result("scale.memory.after", plane.megabytes(), "MB", f"resident, {SETTLING_SECONDS:g} s later")
+        label = f"Memory {SETTLING_SECONDS:g} s after all is deleted"
+        yield Result("scale.memory.after", plane.megabytes(), "MB", "resident", label=label)
 
 
 def quota() -> Iterator[Result]:
@@ -96,7 +116,9 @@ def quota() -> Iterator[Result]:
         spent = asyncio.run(measure({"free": free, "limited": limited}))
     for name, seconds in spent.items():
         each_pod = seconds * 1000 / (rounds * sets * REPLICAS)
-        yield Result(f"scale.quota.{name}", each_pod, "CPU ms each", "pods of ReplicaSets with Services, 40 nodes")
+        how = "pods of ReplicaSets with Services"
+        label = f"Creating and scheduling a pod on 40 nodes, {'without' if name == 'free' else 'under'} a quota"
+        yield Result(f"scale.quota.{name}", each_pod, "CPU ms", how, label=label)
     yield Result("scale.quota.added", (spent["limited"] / spent["free"] - 1) * 100, "%", "of a pod's CPU time")
 
 
@@ -138,7 +160,9 @@ class Plane:
         working.result()
         spent = cpu_of(self.pid) - began
         how = f"slowest GET {slowest:.2f} s ({busiest:.2f} s of CPU), then {self.megabytes():.0f} MB"
-        return Result(f"scale.{name}", spent / objects * 1000, "CPU ms each", how, cpu_seconds_ours=spent)
+        return Result(
+            f"scale.{name}", spent / objects * 1000, "CPU ms", how, cpu_seconds_ours=spent, label=_LABELS.get(name, "")
+        )
 
     async def add_namespace(self) -> None:
         await self.client.create(r.NAMESPACES, {"metadata": {"name": NAMESPACE}})

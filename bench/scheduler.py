@@ -20,6 +20,7 @@ from functools import partial
 from bench import Result, Scenario
 from bench import _scheduler_shapes as shapes
 from bench._machine import CLOCK, cpu_of
+from bench._peers import program
 from sextant.apimachinery.labels import NOTHING, selector_from_set
 from sextant.apimachinery.meta import key_of
 from sextant.client.cache.informer import SharedInformer
@@ -45,9 +46,10 @@ PATIENCE_SECONDS = 1800
 
 
 def scenarios() -> list[Scenario]:
+    peers = (program("kube-scheduler", ORIGINAL),)
     return [
         Scenario("cycle", "decisions in process, every node scored", cycle),
-        Scenario("api", "pods created and bound through the API, beside kube-scheduler", through_api),
+        Scenario("api", "pods created and bound through the API, beside kube-scheduler", through_api, peers),
     ]
 
 
@@ -60,7 +62,8 @@ def cycle() -> Iterator[Result]:
                 f"{shape.name}, {len(nodes):,} nodes, processor time; p99 "
                 f"{seconds[len(seconds) * 99 // 100] * 1e3:.2f} ms"
             )
-            yield Result("scheduler.cycle", len(seconds) / sum(seconds), "pods/s", how, cpu_seconds_ours=sum(seconds))
+            cpu, label = sum(seconds), f"Decisions on {len(nodes):,} nodes: {shape.name}"
+            yield Result("scheduler.cycle", len(seconds) / cpu, "pods/CPU s", how, cpu_seconds_ours=cpu, label=label)
 
 
 def _decide(shape: shapes.Shape, nodes: Sequence[JSONObject]) -> Iterator[float]:
@@ -98,17 +101,21 @@ async def _compare(nodes: Sequence[JSONObject]) -> list[Result]:
     results = []
     for name, (rate, cpu) in ours.items():
         peer, peer_cpu = peers.get(name, (None, None))
-        results.append(Result("scheduler.api", rate, "pods/s", f"{name}, {len(nodes):,} nodes", peer, cpu, peer_cpu))
+        how, is_shown = f"{name}, {len(nodes):,} nodes", len(nodes) == max(SIZES)
+        label = f"Pods bound on {len(nodes):,} nodes: {name}" * is_shown
+        results.append(Result("scheduler.api", rate, "pods/s", how, peer, cpu, peer_cpu, label=label))
+        label = f"The scheduler's CPU time for {min(POD_COUNT, len(nodes)):,} pods: {name}" * is_shown
+        results.append(Result("scheduler.api.cpu", cpu, "s", how, peer_cpu, label=label))
     return results
 
 
 async def _measure(
-    program: Sequence[str], cluster: Cluster, nodes: Sequence[JSONObject], chosen: Sequence[shapes.Shape]
+    command: Sequence[str], cluster: Cluster, nodes: Sequence[JSONObject], chosen: Sequence[shapes.Shape]
 ) -> dict[str, tuple[float, float]]:
     """Pods a second and processor seconds, by shape."""
     client, found = cluster.client(), {}
     process = await asyncio.create_subprocess_exec(
-        *program, f"--kubeconfig={cluster.kubeconfig}", *FLAGS, stderr=subprocess.DEVNULL
+        *command, f"--kubeconfig={cluster.kubeconfig}", *FLAGS, stderr=subprocess.DEVNULL
     )
     try:
         for shape in chosen:

@@ -156,7 +156,8 @@ def restore() -> Iterator[Result]:
         size = int(site.sql("select pg_database_size('postgres')")) / 1e6
         began = CLOCK.monotonic()
         site.run("snapshot", "save", "good")
-        yield Result("snapshot.save", CLOCK.monotonic() - began, "s", f"the command; a database of {size:.0f} MB")
+        label = f"Saving, with a database of {size:.0f} MB"
+        yield Result("snapshot.save", CLOCK.monotonic() - began, "s", "the command", label=label)
         commands, totals = [], []
         for _ in range(ROUNDS):
             site.damage()
@@ -168,5 +169,6 @@ def restore() -> Iterator[Result]:
             if (site.sql(CHECKSUM), site.objects()) != (rows, objects):
                 raise RuntimeError("the rows or the objects are not as they were saved")
         yield Result("snapshot.restore-command", statistics.median(commands), "s", f"median of {ROUNDS}")
-        how = f"until all pods are ready and SQL is answered; median of {', '.join(f'{total:.1f}' for total in totals)}"
-        yield Result("snapshot.restore", statistics.median(totals), "s", how)
+        label = "Restoring, until all pods are ready and SQL is answered"
+        how = f"median of {', '.join(f'{total:.1f}' for total in totals)}"
+        yield Result("snapshot.restore", statistics.median(totals), "s", how, label=label)

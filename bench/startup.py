@@ -15,6 +15,7 @@ from statistics import median
 
 from bench import Result, Scenario
 from bench._machine import CLOCK, scratch
+from bench._peers import program
 from bench.scale import SCALE, sextant
 from sextant.cluster.layout import Layout
 from sextant.cluster.supervision.process_status import Phase, load_states
@@ -22,12 +23,16 @@ from sextant.cluster.systems import SYSTEMS
 from sextant.testing.kube_apiserver import Commands, started
 
 STARTS, GETS, PODS = max(1, int(5 * SCALE)), max(3, int(30 * SCALE)), 20
+ORIGINALS = tuple(program(name, name) for name in ("kube-apiserver", "etcd"))
 
 
 def scenarios() -> list[Scenario]:
+    kubectl = program("kubectl", "kubectl", "version", "--client")
     return [
-        Scenario("up", "'sextant up --detach' on an existing directory, beside etcd and kube-apiserver alone", up),
-        Scenario("get", "'sextant get pods' beside kubectl, on the same cluster", get),
+        Scenario(
+            "up", "'sextant up --detach' on an existing directory, beside etcd and kube-apiserver alone", up, ORIGINALS
+        ),
+        Scenario("get", "'sextant get pods' beside kubectl, on the same cluster", get, (kubectl,)),
     ]
 
 
@@ -44,8 +49,10 @@ def up() -> Iterator[Result]:
             if commands:
                 peer.append(asyncio.run(start_originals(commands, theirs)))
     how = f"all default systems and the self-test; the peer's /readyz; {STARTS} restarts"
-    yield Result("startup.up", median(ours[1:]), "s", how, median(peer[1:]) if peer else None)
-    yield Result("startup.up.new", ours[0], "s", "one start on an empty directory", peer[0] if peer else None)
+    label = "`sextant up` of all systems, beside the two originals alone, on"
+    again, first = (median(peer[1:]), peer[0]) if peer else (None, None)
+    yield Result("startup.up", median(ours[1:]), "s", how, again, label=f"{label} an existing directory")
+    yield Result("startup.up.new", ours[0], "s", "one start", first, label=f"{label} a new directory")
 
 
 def start_cluster(directory: Path) -> float:
@@ -83,7 +90,8 @@ def get() -> Iterator[Result]:
     assert len(tables[0]) == 1 + PODS
     assert all(table == tables[0] for table in tables), "the tables differ"
     ours, *peer = (median(seconds for seconds, _ in turns) * 1000 for turns in zip(*rounds[1:], strict=True))
-    yield Result("startup.get", ours, "ms", f"{PODS} pods, {GETS} times; kubectl has its discovery cached", *peer)
+    how, label = f"{GETS} times; kubectl has its discovery cached", f"`sextant get pods`, with {PODS} pods"
+    yield Result("startup.get", ours, "ms", how, peer[0] if peer else None, label=label)
 
 
 def pods() -> bytes:

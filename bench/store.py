@@ -11,7 +11,8 @@ from statistics import median
 from bench import Result, Scenario
 from bench import _store_jobs as jobs
 from bench._machine import CLOCK, scratch
-from bench._store_servers import LOADED_BY, MAX_CONNECTIONS, Load, Server, both, ours
+from bench._peers import program
+from bench._store_servers import ETCD, LOADED_BY, MAX_CONNECTIONS, Load, Server, both, ours
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.store.engine import PutRequest
 from sextant.store.etcd_proto.messages import SCHEMA
@@ -37,22 +38,28 @@ PUTS = [
 Job = Callable[[GrpcChannel], Awaitable[int]]
 # name, what is counted, summary
 JOBS: list[tuple[str, str, str, Job]] = [
-    ("txn", "key", f"{jobs.KEYS:,} keys, {jobs.KEYS_IN_TRANSACTION} in a transaction", jobs.write_in_transactions),
-    ("pages", "key", f"{jobs.KEYS:,} keys of an old revision in pages of {jobs.KEYS_IN_PAGE}", jobs.read_old_pages),
+    (
+        "txn",
+        "key",
+        f"writing {jobs.KEYS:,} keys, {jobs.KEYS_IN_TRANSACTION} in a transaction",
+        jobs.write_in_transactions,
+    ),
+    ("pages", "key", f"reading an old revision in pages of {jobs.KEYS_IN_PAGE}", jobs.read_old_pages),
     ("renew", "renewal", f"renewals of a lease with {jobs.LEASED_KEYS} keys, one by one", jobs.renew_lease),
     ("lock", "turn", f"{jobs.CONTENDERS} clients take turns at one lock", jobs.contend_for_lock),
 ]
 
 
 def scenarios() -> list[Scenario]:
+    compared = partial(Scenario, peers=(program("etcd", ETCD),))
     return [
         *(
-            Scenario(name, f"durable puts of {size} bytes, {clients} at once", partial(put, name, clients, size, count))
+            compared(name, f"durable puts of {size} bytes, {clients} at once", partial(put, name, clients, size, count))
             for name, clients, size, count in PUTS
         ),
-        Scenario("range", f"one range of {LISTED_KEYS:,} keys", range_),
-        *(Scenario(name, summary, partial(job, name, unit, summary, work)) for name, unit, summary, work in JOBS),
-        Scenario("watch", f"processor time to tell {WATCHERS:,} watchers of an event", watch),
+        compared("range", f"one range of {LISTED_KEYS:,} keys", range_),
+        *(compared(name, summary, partial(job, name, unit, summary, work)) for name, unit, summary, work in JOBS),
+        compared("watch", f"processor time to tell {WATCHERS:,} watchers of an event", watch),
         Scenario("boot", f"start on {BOOTED_KEYS:,} keys", boot),
     ]
 
@@ -73,7 +80,8 @@ def put(name: str, clients: int, size: int, count: int) -> Iterator[Result]:
         f"they answer"
     )
     with both() as servers:
-        yield _compared(name, "puts/s", how, servers, measure)
+        label = f"Durable puts of {size:,} bytes, {clients} at once"
+        yield _compared(name, label, "puts/s", how, servers, measure)
 
 
 def range_() -> Iterator[Result]:
@@ -88,9 +96,8 @@ def range_() -> Iterator[Result]:
     with both() as servers:
         for server in servers:
             asyncio.run(_fill_server(server, LISTED_KEYS))
-        yield _compared(
-            "range", "ranges/s", f"2 KiB each, one reply of 20 MB, by {LOADED_BY} one by one", servers, measure
-        )
+        how = f"2 KiB each, by {LOADED_BY} one by one"
+        yield _compared("range", f"Ranges of {LISTED_KEYS:,} keys, 20 MB", "ranges/s", how, servers, measure)
 
 
 def job(name: str, unit: str, summary: str, work: Job) -> Iterator[Result]:
@@ -102,11 +109,19 @@ def job(name: str, unit: str, summary: str, work: Job) -> Iterator[Result]:
             done = await work(channel)
             return (server.cpu_seconds - before) / done * 1e6
 
-    how = f"the server's processor time; {summary}; less is better"
+    how = "the server's processor time; less is better"
     with both() as servers:
         for server in servers:
             asyncio.run(cost(server, jobs.write_in_transactions))
-        yield _compared(name, f"us/{unit}", how, servers, lambda server: asyncio.run(cost(server, work)), rounds=3)
+        yield _compared(
+            name,
+            f"CPU time: {summary}",
+            f"µs/{unit}",
+            how,
+            servers,
+            lambda server: asyncio.run(cost(server, work)),
+            rounds=3,
+        )
 
 
 def watch() -> Iterator[Result]:
@@ -115,7 +130,8 @@ def watch() -> Iterator[Result]:
 
     how = f"the server's, put by put of 2 KiB, {MAX_CONNECTIONS} connections; less is better"
     with both() as servers:
-        yield _compared("watch", "us/event", how, servers, measure, rounds=3)
+        label = f"CPU time for each event and watcher, with {WATCHERS:,} watchers"
+        yield _compared("watch", label, "µs/event", how, servers, measure, rounds=3)
 
 
 def boot() -> Iterator[Result]:
@@ -124,11 +140,18 @@ def boot() -> Iterator[Result]:
         asyncio.run(_fill_directory(directory / "full", BOOTED_KEYS))
         full, cpu = _start_seconds(directory / "full")
     how = f"2 KiB each: what the command needs until it answers beyond the {empty:.2f} s it needs on an empty store"
-    yield Result("store.boot", full - empty, "s", how, cpu_seconds_ours=cpu)
+    label = f"What {BOOTED_KEYS:,} keys of 2 KiB add to the start"
+    yield Result("store.boot", full - empty, "s", how, cpu_seconds_ours=cpu, label=label)
 
 
 def _compared(
-    name: str, unit: str, how: str, servers: list[Server], measure: Callable[[Server], float], rounds: int = ROUNDS
+    name: str,
+    label: str,
+    unit: str,
+    how: str,
+    servers: list[Server],
+    measure: Callable[[Server], float],
+    rounds: int = ROUNDS,
 ) -> Result:
     """Measure the servers in turns; a first round, not counted, warms them up."""
     for server in servers:
@@ -140,7 +163,7 @@ def _compared(
     own, peer = (*found, None)[:2]
     cpu_own, cpu_peer = (*cpu, None)[:2]
     assert own is not None
-    return Result(f"store.{name}", own, unit, how, peer, cpu_own, cpu_peer)
+    return Result(f"store.{name}", own, unit, how, peer, cpu_own, cpu_peer, label=label)
 
 
 def _put_request(number: int, size: int = VALUE_BYTES) -> bytes:

@@ -18,10 +18,9 @@ from typing import Any
 
 from bench import Result, Scenario
 from bench._machine import CLOCK, cpu_of, scratch
-from bench._telemetry_logs import log_scenarios
+from bench._telemetry_logs import BESIDE, PEER, log_scenarios
 from bench._telemetry_pipelines import ITEMS, PIPELINES, UNNUMBERED, Pipeline, request
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.foundation.programs import find_program
 from sextant.telemetry.exporters.otlp.exporter import METHODS
 from sextant.telemetry.ottl.walk import contexts
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES
@@ -41,7 +40,7 @@ BODIES = 20
 """How many different requests there are. Each is sent once before the measurement, for the comparison of output."""
 LANES = 16
 PATIENCE = 300
-PEER = find_program("otelcol")
+_ITEM_NAMES = {Signal.TRACES: "Spans", Signal.LOGS: "Log records", Signal.METRICS: "Data points"}
 _LEAVES = {Signal.TRACES: ("span", "span"), Signal.LOGS: ("log", "log"), Signal.METRICS: ("datapoint", "point")}
 
 
@@ -219,11 +218,13 @@ def measure(name: str) -> Iterable[Result]:
     rates: list[Any] = [ROUNDS * REQUESTS * ITEMS / max(seconds, 0.01) for seconds in used]
     for figures in (used, memory, rates):
         figures.append(None)  # the peer's, if there is none
-    yield Result(name, rates[0], "items/s", f"{pipeline.summary}; per CPU second", rates[1], used[0], used[1])
-    yield Result(f"{name} memory", memory[0], "MiB", "the most that was resident", memory[1])
+    how = f"{ROUNDS} rounds of {REQUESTS * ITEMS:,} items"
+    label = f"{_ITEM_NAMES[pipeline.signal]} per CPU second through {pipeline.summary}"
+    yield Result(name, rates[0], "items/CPU s", how, rates[1], used[0], used[1], label=label)
+    yield Result(f"{name} memory", memory[0], "MiB", "resident", memory[1], label=f"Peak memory of `{name}`")
 
 
 def scenarios() -> Iterable[Scenario]:
     for name, pipeline in PIPELINES.items():
-        yield Scenario(name, pipeline.summary, partial(measure, name))
+        yield Scenario(name, pipeline.summary, partial(measure, name), BESIDE)
     yield from log_scenarios()

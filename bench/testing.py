@@ -12,6 +12,7 @@ from collections.abc import Iterator
 
 from bench import Result, Scenario
 from bench._machine import CLOCK, scratch
+from bench._peers import program
 from tests.support import explored
 from tests.support.go_programs import built
 from tests.support.peers import PEERS
@@ -42,9 +43,10 @@ func main() {
 
 
 def scenarios() -> list[Scenario]:
+    peers = tuple(program(name, str(PEERS / "bin" / name)) for name in ("kube-apiserver", "etcd"))
     return [
         Scenario("command", "seconds of 'sextant test -- true' with 1 and 100 nodes", command),
-        Scenario("envtest", "seconds of envtest's start, against etcd and kube-apiserver", envtest),
+        Scenario("envtest", "seconds of envtest's start, against etcd and kube-apiserver", envtest, peers),
         Scenario("explore", "seconds to explore a scenario in which the controller makes 20 writes", explore),
     ]
 
@@ -63,26 +65,31 @@ def command() -> Iterator[Result]:
         if (ready := _timed(*prefix, "sextant", "get", "nodes")[1].split().count("Ready")) != nodes:
             raise RuntimeError(f"{ready} of {nodes} nodes were Ready")
         seconds = statistics.median(_timed(*prefix, "true")[0] for _ in range(ROUNDS))
-        yield Result(f"testing.nodes-{nodes}", seconds, "s", f"the whole command; median of {ROUNDS}")
+        label = f"The whole of `sextant test --nodes {nodes} -- true`"
+        yield Result(f"testing.nodes-{nodes}", seconds, "s", f"median of {ROUNDS}", label=label)
 
 
 def explore() -> Iterator[Result]:
-    program = (sys.executable, "-I", explored.__file__)
-    flags = ("--explore", "--controller", shlex.join([*program, "controller"]))
+    script = (sys.executable, "-I", explored.__file__)
+    flags = ("--explore", "--controller", shlex.join([*script, "controller"]))
     # the controller makes four writes for each new object
-    seconds, report = _timed(*SEXTANT_TEST, *flags, "--", *program, "scenario", "+a", "+b", "+c", "+d", "+e")
-    yield Result("testing.explore", seconds, "s", f"one round, a small Python controller. {report.splitlines()[-1]}")
+    seconds, report = _timed(*SEXTANT_TEST, *flags, "--", *script, "scenario", "+a", "+b", "+c", "+d", "+e")
+    how = f"one round, a small Python controller. {report.splitlines()[-1]}"
+    yield Result("testing.explore", seconds, "s", how, label="Exploring the faults of a scenario with 20 writes")
 
 
 def envtest() -> Iterator[Result]:
     if not all((PEERS / "bin" / name).exists() for name in ("etcd", "kube-apiserver")):
         sys.exit("error: this scenario needs etcd and kube-apiserver: make peers")
     with scratch() as directory:
-        program = str(built(_MODULE, _PROGRAM, directory))
+        starter = str(built(_MODULE, _PROGRAM, directory))
     ours, peers = [], []
     for _ in range(ROUNDS + 1):
-        ours.append(_timed(*SEXTANT_TEST, "--envtest", "--", program))
-        peers.append(_timed(program, KUBEBUILDER_ASSETS=str(PEERS / "bin")))
-    for name, column, how in (("start", 1, "Environment.Start"), ("total", 0, "the whole command, with Stop")):
+        ours.append(_timed(*SEXTANT_TEST, "--envtest", "--", starter))
+        peers.append(_timed(starter, KUBEBUILDER_ASSETS=str(PEERS / "bin")))
+    for name, column, label in (
+        ("start", 1, "Start of envtest"),
+        ("total", 0, "A program that starts and stops envtest"),
+    ):
         own, peer = (statistics.median(float(run[column]) for run in runs[1:]) for runs in (ours, peers))
-        yield Result(f"testing.envtest-{name}", own, "s", f"{how}; median of {ROUNDS}", peer)
+        yield Result(f"testing.envtest-{name}", own, "s", f"median of {ROUNDS}", peer, label=label)

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from bench import Result, Scenario
+from bench._peers import library
 from sextant.wire.grpc import GrpcChannel, frame
 from sextant.wire.http.client import HttpClient
 from sextant.wire.limits import ClientLimits, H2Limits, raise_open_files
@@ -99,9 +100,9 @@ def compare(
     return rates[0], rates[1] if has_peer else None, used[0], used[1]
 
 
-def result(scenario: str, unit: str, how: str, figures: tuple[float, float | None, float, float]) -> Result:
+def result(scenario: str, label: str, unit: str, how: str, figures: tuple[float, float | None, float, float]) -> Result:
     ours, peer, cpu_ours, cpu_peer = figures
-    return Result(scenario, ours, unit, how, peer, cpu_ours, cpu_peer)
+    return Result(scenario, ours, unit, how, peer, cpu_ours, cpu_peer, label=label)
 
 
 @contextlib.contextmanager
@@ -289,21 +290,26 @@ def grpc_unary() -> Iterable[Result]:
     for connections, concurrency in ((1, 50), (10, 200), (50, 50)):
         load = unary_load(connections, concurrency, 20_000)
         figures = compare("grpc", "grpc.aio", "grpc", load)
-        yield result(f"grpc_unary_{connections}", "req/cpu-s", how.format(connections, concurrency), figures)
+        label = f"gRPC calls, {concurrency} at once on {connections} connection{'s' * (connections > 1)}"
+        yield result(f"grpc_unary_{connections}", label, "req/CPU s", how.format(connections, concurrency), figures)
         if GRPC_GO:
             figures = compare("grpc", "grpc-go", "", load)
-            yield result(f"grpc_unary_{connections}_go", "req/cpu-s", "the same, peer: grpc-go", figures)
+            yield result(f"grpc_unary_{connections}_go", "", "req/CPU s", "the same, peer: grpc-go", figures)
 
 
 def grpc_unary_tls() -> Iterable[Result]:
     with certificate() as files:
         figures = compare("grpc", "grpc.aio", "grpc", unary_load(10, 50, 20_000), *files)
-    yield result("grpc_unary_tls", "req/cpu-s", "as grpc_unary, TLS, 10 connections", figures)
+    yield result("grpc_unary_tls", "gRPC calls over TLS", "req/CPU s", "as grpc_unary, TLS, 10 connections", figures)
 
 
 def grpc_push() -> Iterable[Result]:
     yield result(
-        "grpc_push", "msg/cpu-s", "300 B to 100 streams, 10 connections", compare("grpc", "grpc.aio", "grpc", push_load)
+        "grpc_push",
+        "A gRPC message to 100 streams",
+        "msg/CPU s",
+        "300 B, 10 connections",
+        compare("grpc", "grpc.aio", "grpc", push_load),
     )
 
 
@@ -311,27 +317,42 @@ def get_small() -> Iterable[Result]:
     how = "GET of 1.7 KB over HTTP/1.1, 50 connections"
     yield result(
         "get_vs_bare",
-        "req/cpu-s",
+        "Small GETs, beside a bare httptools protocol",
+        "req/CPU s",
         how + ", peer: bare httptools",
         compare("http", "bare", "", get_load, lives=1, turns=15),
     )
     yield result(
-        "get_vs_aiohttp", "req/cpu-s", how + ", peer: aiohttp", compare("http", "aiohttp", "aiohttp", get_load)
+        "get_vs_aiohttp",
+        "Small GETs, beside aiohttp",
+        "req/CPU s",
+        how + ", peer: aiohttp",
+        compare("http", "aiohttp", "aiohttp", get_load),
     )
     with certificate() as files:
         figures = compare("http", "aiohttp", "aiohttp", get_load, *files)
-    yield result("get_tls_vs_aiohttp", "req/cpu-s", how + ", TLS, peer: aiohttp", figures)
+    yield result(
+        "get_tls_vs_aiohttp", "Small GETs over TLS, beside aiohttp", "req/CPU s", how + ", TLS, peer: aiohttp", figures
+    )
 
 
 def watch_fanout() -> Iterable[Result]:
     how = f"320 B events to {WATCHERS} connections"
     figures = compare("http", "aiohttp", "aiohttp", watch_load)
-    yield result("watch_vs_aiohttp", "event/cpu-s", how + ", peer: aiohttp", figures)
+    label = f"An event to {WATCHERS:,} connections, beside"
+    yield result("watch_vs_aiohttp", f"{label} aiohttp", "event/CPU s", how + ", peer: aiohttp", figures)
     figures = compare("http", "bare", "", watch_load)
-    yield result("watch_vs_bare", "event/cpu-s", how + ", peer: bare protocol, no shared flush", figures)
+    yield result(
+        "watch_vs_bare",
+        f"{label} a bare httptools protocol",
+        "event/CPU s",
+        how + ", peer: bare protocol, no shared flush",
+        figures,
+    )
     with certificate() as files:
         figures = compare("http", "aiohttp", "aiohttp", watch_load, *files)
-    yield result("watch_tls_vs_aiohttp", "event/cpu-s", "to a fifth of them over TLS, peer: aiohttp", figures)
+    label = f"An event to {WATCHERS // 5} connections over TLS, beside aiohttp"
+    yield result("watch_tls_vs_aiohttp", label, "event/CPU s", "to a fifth of them over TLS, peer: aiohttp", figures)
 
 
 def idle_streams() -> Iterable[Result]:
@@ -352,7 +373,10 @@ def idle_streams() -> Iterable[Result]:
             with serving(kind) as served:
                 asyncio.run(load(served, connections, streams))
         how = f"resident memory per idle stream, {streams} streams on {connections} connections; less is better"
-        yield Result(f"idle_stream_{name}", figures[0], "KB", how, figures[1] if len(figures) > 1 else None)
+        label = f"Memory of an idle gRPC stream on {'a shared' if name == 'shared' else 'its own'} connection"
+        yield Result(
+            f"idle_stream_{name}", figures[0], "KB", how, figures[1] if len(figures) > 1 else None, label=label
+        )
 
 
 def big_reply() -> Iterable[Result]:
@@ -381,18 +405,20 @@ def big_reply() -> Iterable[Result]:
             "CPU time that held the loop up while 20 MB left ten times",
             None,
             cpu,
+            label=f"Longest hold of the event loop by replies of 20 MB, {'HTTP/2' if http2 else 'HTTP/1.1'}",
         )
         yield Result(f"big_reply_rate_{name}", 200 / elapsed, "MB/s", "20 MB replies, one after another", None, cpu)
 
 
 def scenarios() -> list[Scenario]:
     raise_open_files()
+    grpc, http = (library("grpcio"),), (library("aiohttp"), library("httptools"))
     return [
-        Scenario("grpc_unary", "unary calls, beside grpc.aio", grpc_unary),
-        Scenario("grpc_unary_tls", "unary calls over TLS, beside grpc.aio", grpc_unary_tls),
-        Scenario("grpc_push", "one message to many streams, beside grpc.aio", grpc_push),
-        Scenario("get_small", "small GETs, beside a bare protocol and aiohttp", get_small),
-        Scenario("watch_fanout", "one event to many watchers, beside aiohttp", watch_fanout),
-        Scenario("idle_streams", "memory of idle gRPC streams", idle_streams),
+        Scenario("grpc_unary", "unary calls, beside grpc.aio", grpc_unary, grpc),
+        Scenario("grpc_unary_tls", "unary calls over TLS, beside grpc.aio", grpc_unary_tls, grpc),
+        Scenario("grpc_push", "one message to many streams, beside grpc.aio", grpc_push, grpc),
+        Scenario("get_small", "small GETs, beside a bare protocol and aiohttp", get_small, http),
+        Scenario("watch_fanout", "one event to many watchers, beside aiohttp", watch_fanout, http),
+        Scenario("idle_streams", "memory of idle gRPC streams", idle_streams, grpc),
         Scenario("big_reply", "20 MB replies: rate and loop lag", big_reply),
     ]

@@ -1,0 +1,126 @@
+"""``python -m bench._pages`` writes the recorded figures into the manual and README; ``make docs`` runs it.
+
+A block starts with ``<!-- KIND: GROUP.SCENARIO ... -->`` and ends with ``<!-- end -->``. One of ``results`` has a row
+for each labelled result. One of ``headlines`` has each scenario's first, and then the worst of all that are published.
+A block is left as it stands until all of its scenarios are recorded.
+"""
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+
+from bench import CHECKOUT, Result
+from bench._results import RESULTS, Run, read_runs
+
+PERFORMANCE = CHECKOUT / "docs" / "explanation" / "performance.md"
+PAGES = (PERFORMANCE, CHECKOUT / "README.md")
+_BLOCK = re.compile(r"(?P<start><!-- (?P<kind>results|headlines):(?P<names>[^>]*)-->\n).*?<!-- end -->", re.DOTALL)
+
+
+def named_in(page: str) -> list[str]:
+    """Return the scenarios of a page's blocks, in their order."""
+    return [name for block in _BLOCK.finditer(page) for name in block["names"].split()]
+
+
+def published() -> list[str]:
+    return named_in(PERFORMANCE.read_text())
+
+
+def filled(page: str, runs: Mapping[str, Run]) -> str:
+    """Return the page with the figures of ``runs``, which are those of the published scenarios."""
+
+    def fill(block: re.Match[str]) -> str:
+        names = block["names"].split()
+        if not runs.keys() >= set(names):
+            return block[0]
+        own = [runs[name] for name in names]
+        text = _results(own) if block["kind"] == "results" else _headlines(own, runs.values())
+        return f"{block['start']}\n{text}\n\n<!-- end -->"
+
+    return _BLOCK.sub(fill, page)
+
+
+def published_runs() -> dict[str, Run]:
+    runs = read_runs(RESULTS)
+    return {name: runs[name] for name in published() if name in runs}
+
+
+def _results(runs: Sequence[Run]) -> str:
+    peers = {" and ".join(run.peers) for run in runs if run.peers}
+    second = ", ".join(dict.fromkeys(name for run in runs for name in run.second_peer))
+    head = ["Measure", "Sextant", peers.pop() if len(peers) == 1 else "Peer", "Ratio", second]
+    rows = [
+        [
+            one.label,
+            *(_figure(value, one.unit) for value in (one.ours, one.peer)),
+            _figure(one.ratio, "", digits=2),
+            _figure(one.second_peer, one.unit),
+        ]
+        for run in runs
+        for one in run.results
+        if one.label
+    ]
+    used = [column for column in zip(head, *rows, strict=True) if any(column[1:])]
+    versions = dict.fromkeys(pair for run in runs for pair in (run.peers | run.second_peer).items())
+    return f"{_table(list(zip(*used, strict=True)))}\n\n{_conditions(runs, _named(versions, ', '))}"
+
+
+def _headlines(runs: Sequence[Run], everything: Iterable[Run]) -> str:
+    chosen = [(next(one for one in run.results if one.label and one.ratio), run) for run in runs]
+    compared = [(one, run) for run in everything for one in run.results if one.label and one.ratio]
+    worst = min(compared, key=lambda pair: _advantage(pair[0]))
+    rows = [["Measure", "Compared with", "Sextant is"]]
+    for one, run in [*(pair for pair in chosen if pair != worst), worst]:
+        label = f"{one.label} (the worst of all)" if one is worst[0] else one.label
+        rows.append([label, _named(run.peers.items(), " and "), _verdict(_advantage(one))])
+    return f"{_table(rows)}\n\n{_conditions([*runs, worst[1]], '')}"
+
+
+def _advantage(result: Result) -> float:
+    assert result.ratio
+    return result.ratio if result.is_more_better else 1 / result.ratio
+
+
+def _verdict(advantage: float) -> str:
+    times = _figure(max(advantage, 1 / advantage), "", digits=2)
+    return "level" if times == "1.0" else f"{times}\N{MULTIPLICATION SIGN} {'better' if advantage > 1 else 'worse'}"
+
+
+def _conditions(runs: Sequence[Run], peers: str) -> str:
+    commits = ", ".join(dict.fromkeys(f"{run.commit[:8]} ({run.date})" for run in runs))
+    machines = "; ".join(
+        f"{one.processor}, {one.cores} cores, {one.memory_gib} GiB, Linux {one.kernel}, Python {one.python}"
+        for one in dict.fromkeys(run.machine for run in runs)
+    )
+    return f"Commit {commits} on {machines}{f'; beside {peers}' if peers else ''}."
+
+
+def _named(versions: Iterable[tuple[str, str]], between: str) -> str:
+    return between.join(f"{name} {version}" for name, version in versions)
+
+
+def _figure(value: float | None, unit: str, digits: int = 3) -> str:
+    """Round a measured value to significant digits, without an exponent. A count, which is an ``int``, stays exact."""
+    if value is None:
+        return ""
+    if isinstance(value, int) or value == 0:
+        return f"{value:,.0f} {unit}".strip()
+    places = digits - 1 - int(f"{value:.{digits - 1}e}".partition("e")[2])
+    return f"{round(value, places):,.{max(places, 0)}f} {unit}".strip()
+
+
+def _table(rows: Sequence[Sequence[str]]) -> str:
+    lines = [rows[0], ["---"] * len(rows[0]), *rows[1:]]
+    return "\n".join("| " + " | ".join(cell.replace("|", "\\|") for cell in line) + " |" for line in lines)
+
+
+def main() -> None:
+    runs = published_runs()
+    for page in PAGES:
+        if (text := filled(page.read_text(), runs)) != page.read_text():
+            page.write_text(text)
+    if waiting := [name for name in published() if name not in runs]:
+        print(f"not recorded, so their tables stay as they are: {' '.join(waiting)}")
+
+
+if __name__ == "__main__":
+    main()

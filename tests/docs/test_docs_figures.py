@@ -1,0 +1,95 @@
+"""The manual's and README's figures are those of ``bench/results.json``."""
+
+import subprocess
+import sys
+from dataclasses import replace
+
+import pytest
+
+from bench import CHECKOUT, Result
+from bench._conditions import Load, Machine
+from bench._pages import PAGES, filled, named_in, published, published_runs
+from bench._results import Run
+
+MACHINE = Machine("Example 9000", 2, 8, "6.12", "3.11.2")
+CONDITIONS = "Commit 01234567 (2026-12-01) on Example 9000, 2 cores, 8 GiB, Linux 6.12, Python 3.11.2"
+TIMES = "\N{MULTIPLICATION SIGN}"
+
+
+def run(peers, *results):
+    return Run("0123456789", "2026-12-01", MACHINE, "compiled", Load(0, 0, 0), peers, {}, list(results))
+
+
+RUNS = {
+    "store.put": run(
+        {"etcd": "3.4.23"},
+        Result("detail", 1.0, "puts/s", "", 100.0),
+        Result("put", 32_345.6, "puts/s", "", 16_000.0, label="Puts"),
+        Result("watch", 0.9996, "µs", "", 18.0, label="`a|b`"),
+    ),
+    "store.boot": run({}, Result("boot", 1234, "open", "", label="Descriptors")),
+    "metrics.adoption": run(
+        {"Prometheus": "3.16.0"},
+        Result("memory", 101.0, "MiB", "", 100.0, label="Memory"),
+        Result("time", 32.0, "CPU s", "", 4.4, label="Adoption"),
+    ),
+}
+
+
+def lines_of(marker, runs=RUNS):
+    page = filled(f"before\n<!-- {marker} -->\nold\n<!-- end -->\nafter", runs)
+    assert filled(page, runs) == page
+    assert page.startswith(f"before\n<!-- {marker} -->\n")
+    return page.partition("-->\n")[2].removesuffix("<!-- end -->\nafter").strip().splitlines()
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+def test_the_figures_are_the_recorded_ones(page):
+    text = page.read_text()
+    assert len(named_in(text)) > 0
+    assert text.count("<!-- results") + text.count("<!-- headlines") == text.count("<!-- end -->")
+    assert text == filled(text, published_runs()), "run `make docs`"
+
+
+def test_blocks_name_scenarios_that_exist_and_each_stands_once():
+    listed = subprocess.check_output([sys.executable, "-m", "bench"], cwd=CHECKOUT, text=True)
+    assert set(published()) - {line.split()[0] for line in listed.splitlines()} == set()
+    assert len(published()) == len(set(published()))
+    headlines = named_in((CHECKOUT / "README.md").read_text())
+    assert set(headlines) <= set(published())
+    assert len(headlines) < 8, "the worst result is the eighth"
+
+
+def test_a_table_has_the_labelled_results_and_their_conditions():
+    assert lines_of("results: store.put\nstore.boot") == [
+        "| Measure | Sextant | etcd | Ratio |",
+        "| --- | --- | --- | --- |",
+        "| Puts | 32,300 puts/s | 16,000 puts/s | 2.0 |",
+        "| `a\\|b` | 1.00 µs | 18.0 µs | 0.056 |",
+        "| Descriptors | 1,234 open |  |  |",
+        "",
+        f"{CONDITIONS}; beside etcd 3.4.23.",
+    ]
+
+
+def test_a_table_has_a_column_for_each_peer_with_figures():
+    assert lines_of("results: store.boot")[0] == "| Measure | Sextant |"
+    both = run({"Prometheus": "3.16.0"}, Result("query", 1.0, "ms", "", 2.0, second_peer=3.0, label="Query"))
+    lines = lines_of("results: a.b", {"a.b": replace(both, second_peer={"Other": "1.0.0"})})
+    assert lines[0] == "| Measure | Sextant | Prometheus | Ratio | Other |"
+    assert lines[-1].endswith("beside Prometheus 3.16.0, Other 1.0.0.")
+
+
+def test_a_block_stands_until_all_its_scenarios_are_recorded():
+    assert lines_of("results: store.put store.range") == ["old"]
+
+
+def test_headlines_end_with_the_worst_of_all_results():
+    worst = f"| Adoption (the worst of all) | Prometheus 3.16.0 | 7.3{TIMES} worse |"
+    assert lines_of("headlines: store.put")[2:] == [
+        f"| Puts | etcd 3.4.23 | 2.0{TIMES} better |",
+        worst,
+        "",
+        f"{CONDITIONS}.",
+    ]
+    assert lines_of("headlines: metrics.adoption")[2:4] == ["| Memory | Prometheus 3.16.0 | level |", worst]
