@@ -65,17 +65,18 @@ def mocks_only(monkeypatch, tmp_path):
 
 @pytest.fixture
 async def mock(mocks_only):
-    """Start a server that answers with ``answer(request)``, which is JSON unless it is a string."""
+    """Start a server that answers with ``answer(request)``, which is JSON unless a string or a response."""
     async with AsyncExitStack() as stack:
 
         async def start(answer):
             seen = []
 
             async def handle(received):
-                fields = {name: getattr(received, name) for name in ("path", "raw_query", "headers")}
+                fields = {name: getattr(received, name) for name in ("method", "path", "raw_query", "headers")}
                 request = SimpleNamespace(body=await received.body(1 << 20), **fields)
                 seen.append(request)
-                body = answer(request)
+                if isinstance(body := answer(request), Response):
+                    return body
                 headers = [("x-consul-index", "1"), ("x-consul-lastcontact", "0")]
                 return Response(200, headers, (body if isinstance(body, str) else json.dumps(body)).encode())
 
@@ -285,7 +286,7 @@ def verified_scope(request, secret):
     pattern = r"AWS4-HMAC-SHA256 Credential=(\w+)/(\S+), SignedHeaders=(\S+), Signature=(\w+)"
     key_id, scope, names, signature = re.fullmatch(pattern, request.headers.get("authorization")).groups()
     headers = "".join(f"{name}:{request.headers.get(name)}\n" for name in names.split(";"))
-    canonical = "\n".join(("POST", request.path, "", headers, names, hashlib.sha256(request.body).hexdigest()))
+    canonical = "\n".join((request.method, request.path, "", headers, names, hashlib.sha256(request.body).hexdigest()))
     digest = hashlib.sha256(canonical.encode()).hexdigest()
     key = f"AWS4{secret}".encode()
     for part in (*scope.split("/"), f"AWS4-HMAC-SHA256\n{request.headers.get('x-amz-date')}\n{scope}\n{digest}"):
@@ -307,6 +308,22 @@ async def test_remote_write_is_signed(mock):
     receiver = await mock(lambda _: "")
     await write_once(receiver.url, KEYS)
     assert verified_scope(receiver.seen[0], KEYS["secret_key"]) == ("MADEUPKEY", "eu-north-1", "aps")
+
+
+@pytest.mark.parametrize("status", [302, 307])
+async def test_remote_write_is_signed_again_after_a_redirect(mock, status):
+    receiver = await mock(lambda seen: Response(status, [("location", "/moved")]) if seen.path == "/write" else "")
+    await write_once(receiver.url, KEYS)
+    assert [request.path for request in receiver.seen] == ["/write", "/moved"]
+    assert verified_scope(receiver.seen[1], KEYS["secret_key"]) == ("MADEUPKEY", "eu-north-1", "aps")
+
+
+async def test_a_redirect_to_another_server_gets_no_signature(mock):
+    other = await mock(lambda _: "")
+    receiver = await mock(lambda _: Response(307, [("location", f"{other.url}/write")]))
+    await write_once(receiver.url, KEYS)
+    assert other.seen[0].body == b"samples"
+    assert [other.seen[0].headers.get(name) for name in ("authorization", "x-amz-date")] == ["", ""]
 
 
 async def test_remote_write_assumes_a_role(mock, monkeypatch):

@@ -17,7 +17,7 @@ from sextant.metrics.config.sections import WRITE_2, RemoteWrite, SigV4
 from sextant.metrics.remote.write_batches import Part, request_body
 from sextant.prometheus.config.encode import dump
 from sextant.prometheus.httpclient.aws import AwsIdentity, AwsSession
-from sextant.prometheus.httpclient.client import WebClient
+from sextant.prometheus.httpclient.client import Signer, WebClient
 from sextant.prometheus.httpclient.errors import RequestError, StatusError
 from sextant.prometheus.httpclient.user_agent import USER_AGENT
 
@@ -54,9 +54,14 @@ class UnsupportedSignatureError(SextantError):
     """The configuration requires a request signing method that Sextant does not support."""
 
 
-def _aws_session(sigv4: SigV4) -> AwsSession:
+def _aws_signer(sigv4: SigV4) -> Signer:
     role = sigv4.role_arn, sigv4.external_id, sigv4.session_name, sigv4.tags, sigv4.use_fips_sts_endpoint
-    return AwsSession(AwsIdentity(sigv4.region, sigv4.access_key, sigv4.secret_key, sigv4.profile, *role))
+    session = AwsSession(AwsIdentity(sigv4.region, sigv4.access_key, sigv4.secret_key, sigv4.profile, *role))
+
+    async def sign(method: str, url: str, headers: Sequence[tuple[str, str]], body: bytes) -> list[tuple[str, str]]:
+        return await in_daemon_thread(partial(session.sign, sigv4.service_name or "aps", url, headers, body, method))
+
+    return sign
 
 
 class WriteClient:
@@ -65,7 +70,7 @@ class WriteClient:
     def __init__(self, settings: RemoteWrite, clock: Clock) -> None:
         if problem := signing_problem(settings):
             raise UnsupportedSignatureError(f"remote_write {settings.url}: {problem}")
-        self._aws = _aws_session(settings.sigv4) if settings.sigv4 else None
+        self._sign = _aws_signer(settings.sigv4) if settings.sigv4 else None
         self.durations = Histogram(
             "prometheus_remote_storage_sent_batch_duration_seconds",
             "Duration of a request.",
@@ -166,13 +171,15 @@ class WriteClient:
     async def _post_once(self, body: bytes) -> None:
         url = self.settings.url
         self.statistics.requests += 1
-        headers, began = self._headers, self._clock.monotonic()
-        if self._aws is not None and self.settings.sigv4 is not None:
-            service = self.settings.sigv4.service_name or "aps"
-            headers = await in_daemon_thread(partial(self._aws.sign, service, url.reveal(), headers, body))
+        began = self._clock.monotonic()
         try:
             reply = await self._client.request(
-                "POST", url.reveal(), headers=headers, body=body, timeout_seconds=self.settings.remote_timeout
+                "POST",
+                url.reveal(),
+                headers=self._headers,
+                body=body,
+                timeout_seconds=self.settings.remote_timeout,
+                sign=self._sign,
             )
         finally:
             self.durations.observe(self._clock.monotonic() - began, self.name, str(url))

@@ -54,8 +54,10 @@ class AwsSession:
         keys = {"aws_access_key_id": frozen.access_key, "aws_secret_access_key": frozen.secret_key}
         return self._open().create_client(service, aws_session_token=frozen.token, **keys, **options)
 
-    def sign(self, service: str, url: str, headers: Sequence[tuple[str, str]], body: bytes) -> list[tuple[str, str]]:
-        """Return the headers of a POST request together with those of its signature.
+    def sign(
+        self, service: str, url: str, headers: Sequence[tuple[str, str]], body: bytes, method: str = "POST"
+    ) -> list[tuple[str, str]]:
+        """Return the headers of a request together with those of its signature.
 
         Raises:
             RequestError: there is no region, or there are no credentials.
@@ -65,7 +67,7 @@ class AwsSession:
         from botocore.awsrequest import AWSRequest  # noqa: PLC0415
         from botocore.exceptions import BotoCoreError, ClientError  # noqa: PLC0415
 
-        request = AWSRequest("POST", url, dict(headers), body)
+        request = AWSRequest(method, url, dict(headers), body)
         try:
             if not (region := self.region()):
                 raise RequestError("region not configured in sigv4 or in default credentials chain")

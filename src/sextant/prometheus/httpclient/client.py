@@ -1,7 +1,7 @@
 """An HTTP client for one ``http_config``, with connection reuse, redirects and a response size limit."""
 
 import math
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 from urllib.parse import unquote, urljoin, urlsplit
@@ -26,6 +26,8 @@ IDLE_SECONDS: Final = 300.0
 LARGEST_REPLY: Final = 64 * 1024 * 1024
 _REDIRECTS: Final = frozenset({301, 302, 303, 307, 308})
 _SHOWN_BYTES: Final = 256
+Signer = Callable[[str, str, Sequence[tuple[str, str]], bytes], Awaitable[Pairs]]
+"""Given a request's method, URL, headers and body, returns its headers together with those of a signature."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,11 +84,13 @@ class WebClient:
         largest_reply: int = LARGEST_REPLY,
         egress: EgressPolicy | None = None,
         first_reply: Reply | None = None,
+        sign: Signer | None = None,
     ) -> Reply:
         """Send an HTTP request and return the response, whatever its status.
 
         ``largest_reply`` limits the response body, in bytes. ``egress``, if given, restricts the addresses that may be
         contacted. ``first_reply`` is the response of ``url``, if the caller has it: only its redirects are followed.
+        ``sign`` signs the request and each redirect, until one leaves the server.
 
         Raises:
             RequestError: no complete response arrived in time.
@@ -94,7 +98,7 @@ class WebClient:
         """
         try:
             async with timeout(self.clock, timeout_seconds):
-                return await self._follow(method, url, headers, body, largest_reply, egress, first_reply)
+                return await self._follow(method, url, headers, body, largest_reply, egress, first_reply, sign)
         except TimeoutError as error:
             raise RequestError(f"{method} {shown_url(url)}: context deadline exceeded") from error
 
@@ -126,20 +130,22 @@ class WebClient:
         largest_reply: int,
         egress: EgressPolicy | None,
         first_reply: Reply | None,
+        sign: Signer | None,
     ) -> Reply:
         first = urlsplit(url).netloc
         own = await self.headers()
         if (user := urlsplit(url).username) is not None and all(name.lower() != "authorization" for name, _ in own):
             own = [*own, ("authorization", basic_header(unquote(user), unquote(urlsplit(url).password or "")))]
         for _ in range(MAX_REDIRECTS + 1):
-            reply = first_reply or await self._exchange(method, url, [*headers, *own], body, largest_reply, egress)
+            signed = headers if sign is None else await sign(method, url, headers, body)
+            reply = first_reply or await self._exchange(method, url, [*signed, *own], body, largest_reply, egress)
             first_reply = None
             place = reply.headers.get("location")
             if reply.status not in _REDIRECTS or not place or not self.settings.follow_redirects:
                 return reply
             url = urljoin(url, place)
             if urlsplit(url).netloc != first:
-                own = []  # credentials are for the server that was meant
+                own, sign = [], None  # credentials are for the server that was meant
             if reply.status < 307 and method != "HEAD":
                 method, body = "GET", b""
         raise RequestError(f"{method} {shown_url(url)}: stopped after {MAX_REDIRECTS} redirects")
