@@ -144,7 +144,11 @@ def test_outliers_leave_the_sums_of_other_windows_accurate(outlier):
 
 @pytest.mark.parametrize(
     "values",
-    [[1.2857142857142856, 1e17, 8.428571428571429], [0.1, -1e15, 3.7, -1e15, 9.2]],
+    [
+        [1.2857142857142856, 1e17, 8.428571428571429],
+        [0.1, -1e15, 3.7, -1e15, 9.2],
+        [1e15 + 1, 1e15, 1e15 - 1, 1e15 + 1],
+    ],
 )
 def test_an_ill_conditioned_regression_is_rounded_as_in_prometheus(values):
     memory = MemoryStorage()

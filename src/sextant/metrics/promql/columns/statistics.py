@@ -15,7 +15,8 @@ _EXACT_SAMPLES: Final = 2048
 """The most samples whose regression repeats Prometheus' rounding, as rule unit tests compare to the last bit."""
 _ILL_CONDITIONED: Final = 2.0**-30
 _LARGE_SWING: Final = 2.0**20
-"""A trend below that share of a swing above this is visibly rounded, so its window repeats Prometheus' rounding."""
+"""A window repeats Prometheus' rounding where that shows: if its trend is below ``_ILL_CONDITIONED`` times a large
+swing, or its swing below that share of its values."""
 
 
 def stdvar_over_time(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, Bools]:
@@ -86,7 +87,8 @@ def _regression(windows: ColumnWindows, at: Ints | None) -> tuple[Floats, Floats
         sum_x, swing = np.einsum("ij->i", x), np.sqrt(_dot(y, y))
         slope, intercept = _line(batch.counts, sum_x, np.einsum("ij->i", y), _dot(x, y), _dot(x, x))
         is_flat = np.abs(slope) * sum_x / batch.counts < _ILL_CONDITIONED * swing
-        is_exact.put(batch.places, is_flat & (swing > _LARGE_SWING))
+        is_nearly_constant = (swing > 0) & (swing < _ILL_CONDITIONED * np.abs(first_values))
+        is_exact.put(batch.places, (is_flat & (swing > _LARGE_SWING)) | is_nearly_constant)
         slopes.put(batch.places, slope * 1000)
         if at is not None:
             intercepts.put(
