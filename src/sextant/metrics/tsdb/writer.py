@@ -315,7 +315,8 @@ class Writer:
     def delete(self, refs: Refs, start: int, end: int) -> None:
         """Delete the head's existing samples of the series ``refs`` from ``start`` to ``end``.
 
-        Samples appended later are kept, even if ``end`` is in the future.
+        Newer samples are kept, even if ``end`` is in the future. As in Prometheus, the tombstone also hides samples
+        that arrive out of order later.
         """
         ends = np.minimum(self.head.newest(refs)[0], end)
         for last in np.unique(ends[ends >= start]).tolist():

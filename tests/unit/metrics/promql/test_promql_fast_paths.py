@@ -25,6 +25,7 @@ from sextant.metrics.tsdb import Options, Storage
 from sextant.metrics.tsdb.core import narrow, scan, selection_cache
 from sextant.metrics.tsdb.core.merge import answer
 from sextant.metrics.tsdb.core.options import DAY, HOUR, MINUTE
+from sextant.metrics.tsdb.core.querier import Querier
 from sextant.metrics.web.result_json import render
 from sextant.prometheus.model.batch import Batch
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, CounterResetHint, Histogram
@@ -314,6 +315,40 @@ async def test_selections_are_reused_and_release_what_is_gone(storage):
     await storage.write_blocks()
     storage.selections.expire(storage.sources(0, DAY), 0)
     assert len(storage.selections) == 0
+
+
+async def test_a_selection_in_parts_is_located_once_and_notices_changes(storage, monkeypatch):
+    def select():
+        return storage.selections.get(storage.sources(0, DAY), parse_selector("m"), 0, DAY)
+
+    series = [labels_of({"__name__": "m", "n": name}) for name in "abc"]
+    storage.target(()).write(Batch(1000, series, np.zeros(3), histograms={1: Histogram()}))
+    (head,), located = storage.sources(0, DAY), []
+    locate = head.locate
+    monkeypatch.setattr(head, "locate", lambda refs, *times: located.extend(refs) or locate(refs, *times))
+    first = select()
+    assert len(first.parts) == 2
+    assert sorted(located) == [0, 1, 2]
+    await storage.delete([parse_selector("m")], 2000, 3000)
+    storage.append([Sample(labels_of({"__name__": "other"}), 1000, 1.0)])
+    head.index.touch(head.select(parse_selector("m")))
+    assert select() is first
+    storage.target(()).write(Batch(2000, series[:1], np.ones(1)))
+    assert select() is not first
+
+
+async def test_a_source_written_for_an_earlier_release_is_queried(storage):
+    class EarlierSource:
+        def __init__(self, source):
+            for name in ("symbols", "deletions", "version", "select", "labels", "rows", "pieces", "locate", "readers"):
+                setattr(self, name, getattr(source, name))
+
+    class Own(Querier):
+        def sources(self, start, end):
+            return list(map(EarlierSource, storage.sources(start, end)))
+
+    storage.append([Sample(labels_of({"__name__": "m"}), 1000, 7.0)])
+    assert Engine().instant("m", Own(), 2000).values.tolist() == [[7.0]]
 
 
 @pytest.fixture(scope="module")

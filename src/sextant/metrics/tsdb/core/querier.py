@@ -7,6 +7,7 @@ from functools import cached_property, partial
 import numpy as np
 
 from sextant.metrics.model.samples import SeriesGroup
+from sextant.metrics.tsdb.core.merge import answer
 from sextant.metrics.tsdb.core.scan import SelectedSeries
 from sextant.metrics.tsdb.core.selection_cache import SelectionCache
 from sextant.metrics.tsdb.core.series_set import Source
@@ -25,7 +26,11 @@ class Querier(ABC):
         return SelectionCache()
 
     def select(self, matchers: Sequence[Matcher], start: int, end: int) -> Iterator[SeriesGroup]:
-        return SelectedSeries(partial(self.selections.get, self.sources(start, end), matchers, start, end), start, end)
+        sources = self.sources(start, end)
+        for source in sources:
+            if not hasattr(source, "version_of"):  # written for an earlier release, it cannot serve a selection
+                return answer(sources, matchers, start, end)
+        return SelectedSeries(partial(self.selections.get, sources, matchers, start, end), start, end)
 
     def series(self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int, limit: int = 0) -> list[Labels]:
         """Return the series that match any matcher set and may have samples in the range, without reading samples."""

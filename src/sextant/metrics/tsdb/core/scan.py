@@ -70,8 +70,10 @@ class SelectedSeries(ColumnarResult, Iterator[SeriesGroup]):
         selection = self._selection or self._select()
         if selection.parts:
             for part in map(self._of_part, selection.parts):
-                matrix = part.matrix()
-                yield from part.columns() if matrix is None else [matrix] if matrix.labels else ()
+                if (matrix := part.matrix()) is None:
+                    yield from part.columns()
+                elif matrix.labels:
+                    yield matrix
         elif (segments := _segments(selection, self._start, self._end)) is None:
             yield from _Scan(selection, self._start, self._end).groups()
         elif segments:

@@ -66,37 +66,52 @@ class Selection:
         self._versions = self._current_versions()
         self.merged = merged = merged or MergedSeriesSet(sources, [matchers])
         self._extents: dict[int, tuple[int, ...]] = {}
+        """By the ID of each source: its numbers of series, of tombstones and of series with histograms."""
         has_histograms = np.zeros(merged.count, np.bool_)
         self.has_tombstone = np.zeros(merged.count, np.bool_)
         """A mask of the series that have deleted samples."""
-        self._locations: list[Locations] = []
-        """For each source, sorted by column block and column, and with series IDs as ``members``."""
         for source, refs, series_ids in zip(merged.sources, merged.refs, merged.numbers, strict=True):
             deletions, histograms = source.deletions, source.histogram_members(refs)
             has_histograms[series_ids[histograms]] = True
-            members, column_blocks, positions = source.locate(refs, start, end)
-            order = ((column_blocks << 32) + positions).argsort(kind="stable")
-            self._locations.append(Locations(series_ids[members[order]], column_blocks[order], positions[order]))
-            self._extents[id(source)] = len(refs), len(members), len(deletions), len(histograms)
+            self._extents[id(source)] = len(refs), len(deletions), len(histograms)
             for deletion in deletions:
                 self.has_tombstone[series_ids[np.isin(refs, deletion.refs)]] = True
         self.is_intact = not self.has_tombstone.any()
-        spreads = [len(run_starts(located.panels)) for located in self._locations]
-        self.is_in_one_buffer = spreads == [0]
-        self.is_of_one_target = all(spread == 1 for spread in spreads)
-        self.weight = _SELECTION_WEIGHT + sum(map(len, merged.refs)) + _OBJECT_WEIGHT * (merged.count + sum(spreads))
-        self.segment_readers = self._segment_readers(spreads, pages if columns is None else columns)
-        """The readers of all column blocks, newest first, or None if the selection must be read by cohorts."""
-        self._cohorts: list[Cohort] | None = None
         self.parts = [
             Selection(sources, matchers, start, end, pages, columns, part)
             for part in _divided(merged, self.has_tombstone) or _divided(merged, has_histograms)
         ]
         """If only some series have tombstones or histograms, the others and these, so that each is read its own way."""
+        self._locations = [] if self.parts else self._locate()
+        spreads = [len(run_starts(located.panels)) for located in self._locations]
+        self.is_in_one_buffer = spreads == [0]
+        self.is_of_one_target = set(spreads) == {1}
+        self.weight = _SELECTION_WEIGHT + sum(map(len, merged.refs)) + _OBJECT_WEIGHT * (merged.count + sum(spreads))
         self.weight += sum(part.weight for part in self.parts)
+        self.segment_readers = (
+            None if self.parts else self._segment_readers(spreads, pages if columns is None else columns)
+        )
+        """The readers of all column blocks, newest first, or None if the selection must be read by parts or cohorts."""
+        self._cohorts: list[Cohort] | None = None
         keeps_labels = 0 < merged.count <= MAX_LABELS and not self.parts
         self._labels = merged.labels(np.arange(merged.count)) if keeps_labels else None
         self._last_subset: tuple[bytes, list[Labels]] = b"", []
+
+    def _locate(self) -> list[Locations]:
+        """Find the series in each source, sorted by column block and column, and with series IDs as ``members``."""
+        locations = []
+        for source, refs, series_ids in zip(self.merged.sources, self.merged.refs, self.merged.numbers, strict=True):
+            members, column_blocks, columns = source.locate(refs, self._start, self._end)
+            order = ((column_blocks << 32) + columns).argsort(kind="stable")
+            locations.append(Locations(series_ids[members[order]], column_blocks[order], columns[order]))
+        return locations
+
+    def _column_count(self, source: Source) -> int:
+        """Return how many columns were found in a source."""
+        if self.parts:
+            return sum(part._column_count(source) for part in self.parts)  # noqa: SLF001 - its own class
+        pairs = zip(self.merged.sources, self._locations, strict=True)
+        return sum(len(located.members) for other, located in pairs if other is source)
 
     def _segment_readers(self, spreads: Sequence[int], cache: PageCache) -> list[SegmentReader] | None:
         """``spreads`` tells in how many column blocks of each source the series are."""
@@ -112,7 +127,8 @@ class Selection:
     @property
     def cohorts(self) -> list[Cohort]:
         if self._cohorts is None:
-            self._cohorts = _cohorts(self.merged, self._locations, self._pages) if self.merged.count else []
+            locations = self._locate() if self.parts else self._locations
+            self._cohorts = _cohorts(self.merged, locations, self._pages) if self.merged.count else []
         return self._cohorts
 
     def labels(self, numbers: NDArray[np.intp]) -> list[Labels]:
@@ -148,8 +164,10 @@ class Selection:
         for source, old_version, new_version in zip(self.sources, self._versions, versions, strict=True):
             if old_version != new_version and len(refs := source.select(self._matchers)):
                 # All four only grow, so equal sizes mean equal contents.
-                extent = len(refs), len(source.locate(refs, self._start, self._end).members), len(source.deletions)
-                if (*extent, len(source.histogram_members(refs))) != self._extents.get(id(source)):
+                extent = len(refs), len(source.deletions), len(source.histogram_members(refs))
+                if extent != self._extents.get(id(source)):
+                    return False
+                if len(source.locate(refs, self._start, self._end).members) != self._column_count(source):
                     return False
         self._versions = versions
         return True
