@@ -3,7 +3,7 @@
 import copy
 
 from sextant.dev import workloads
-from sextant.dev.compose.completion import complete
+from sextant.dev.compose.completion import complete, keep_together
 from sextant.dev.filesync.supervisor import supervise
 from sextant.dev.instrumenting import annotate
 from sextant.dev.local_files import mount_local_files
@@ -32,7 +32,12 @@ def assemble(
     built = {name: artifact.process for name, artifact in release.artifacts.items()}
     node = target.local_node
     release.warnings = complete(release.project.contents.compose, objects, built, release.pulled_configs, node)
+    if node:
+        keep_together(release.project.contents.compose, objects, node, has_images=bool(target.pinned_node))
     servers = _use_artifacts(release, objects, options, target)
+    for name in (name for name, port in ports.items() if port is None and name in servers):
+        if node and node.has_other_machines:  # its port is discovered in this machine's /proc
+            workloads.pin(servers[name], node.name)
     for name in (name for name in ports if name in release.sync_tokens):
         if (port := ports[name]) and may_listen_on_loopback(release, name):
             relay_own_port(servers[name], port)

@@ -1,5 +1,7 @@
 """Reports a first start that has failed, and is left in the cluster for inspection."""
 
+import posixpath
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
@@ -20,9 +22,11 @@ from sextant.dev.errors import Cause, DevError
 from sextant.dev.project import BuildKind
 from sextant.dev.release import Release
 from sextant.dev.target import Target
-from sextant.dev.workloads import describe
+from sextant.dev.workloads import describe, users_of
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.wire.http.messages import TransportError
+
+_MISSING_MODULE = re.compile(r"Cannot find (module|package)|MODULE_NOT_FOUND|: (command )?not found|code 127\b")
 
 
 class FailedStartError(DevError):
@@ -50,6 +54,23 @@ def missing_image_hints(release: Release, target: Target) -> list[str]:
         f"the service a 'build', or run: {command}"
         for image, command in commands.items()
     ]
+
+
+def hidden_modules_hints(release: Release) -> Iterator[str]:
+    """Name the bind mounts that put a package without ``node_modules`` over an image whose program then missed one."""
+    for source in release.project.sources:
+        for obj, container in users_of(source.name, release.project.objects):
+            if not _MISSING_MODULE.search(release.failures.get(describe(obj), "")):
+                continue
+            mounted = {mount["mountPath"] for mount in container.get("volumeMounts") or ()}
+            for folder, target in source.bind_mounts:
+                modules = posixpath.join(target, "node_modules")
+                is_bare = (folder / "package.json").is_file() and not any(folder.glob("node_modules/*"))
+                if target and is_bare and modules not in mounted:
+                    yield (
+                        f"the bind mount of {folder} at {target} hides any node_modules that the image has there: "
+                        f"add '{modules}' to the volumes of {obj['metadata']['name']} to keep them"
+                    )
 
 
 async def explain_failed_start(

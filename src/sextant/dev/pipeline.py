@@ -24,7 +24,7 @@ from sextant.dev.compose.completion import for_review
 from sextant.dev.debugging.session import DebugSession
 from sextant.dev.deploying import Applied, Deployer, is_pruned
 from sextant.dev.errors import Cause, DevError, ending_with
-from sextant.dev.failures import diagnosis_lines, explain_failed_start, missing_image_hints
+from sextant.dev.failures import diagnosis_lines, explain_failed_start, hidden_modules_hints, missing_image_hints
 from sextant.dev.instrumenting import Instrumenter
 from sextant.dev.listening import with_upstream
 from sextant.dev.localhost import may_listen_on_loopback
@@ -163,7 +163,7 @@ class Pipeline:
         if self._debugging:
             self._debugging.announce()
         if release.failures:
-            hints = missing_image_hints(release, self.target)
+            hints = [*missing_image_hints(release, self.target), *hidden_modules_hints(release)]
             raise await explain_failed_start(self.client, release, self.target.namespace, hints)
         await self._remember(attempt, has_worked=True)
         for warning in () if last else unused_options(self.options, release):
@@ -249,8 +249,9 @@ class Pipeline:
             rollout = await self._roll_out(attempt, {**ports, **discovered})
         if node := self.target.local_node:
             clock, seconds = self.client.clock, self.options.timeout_seconds
+            visible = node.name if node.has_other_machines else ""
             self._warn_once(
-                await wait_for_backing_services(release, rollout, clock, self.progress, seconds=seconds, node=node.name)
+                await wait_for_backing_services(release, rollout, clock, self.progress, seconds=seconds, node=visible)
             )
         await self._check_endpoints(attempt, rollout)
 

@@ -18,9 +18,7 @@ from sextant.dev.errors import Cause, DevError, ending_with
 from sextant.dev.local_files import read_local_files
 from sextant.dev.manifests import render_manifests
 from sextant.dev.options import DevOptions
-from sextant.dev.ports import (
-    Endpoint,
-)
+from sextant.dev.ports import Endpoint
 from sextant.dev.project import FRONT_ENDS, BuildKind, Source, explain_no_sources, select_sources
 from sextant.dev.python_project import PythonProject
 from sextant.foundation.jsonio import JSONObject

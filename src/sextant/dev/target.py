@@ -42,10 +42,15 @@ def foreign_context(layout: Layout, kubeconfigs: Sequence[Path], context: str) -
 
 
 def start_cluster(layout: Layout, *, may_install: bool) -> None:
-    """Start the local cluster unless it is running, and raise if it has no node.
+    """Start the local cluster unless it is running, and raise if it has no node or is only a worker.
 
     With ``may_install``, the programs that a node needs are installed first if they are missing.
     """
+    if (settings := load_settings(layout)) and settings.joined:
+        raise DevError(
+            f"this machine is a worker of the cluster at {settings.joined}, and has only a node's rights: run dev on a "
+            "control plane, or give it a kubeconfig of that cluster with --allow-context NAME --registry HOST/PATH"
+        )
     is_running = supervisor_pid(layout) is not None
     if may_install and not is_running:
         preflight.install_programs(preflight.NODE_PROGRAMS)
@@ -105,8 +110,12 @@ class Target:
         if not self.is_local:
             return None
         settings = load_settings(self.layout) or ClusterSettings()
-        name = settings.effective_node_name if settings.advertise_address else ""
-        return LocalNode(settings.gateway, name, is_rootless=lock_holder(self.layout.keeper_lock) is not None)
+        return LocalNode(
+            settings.gateway,
+            settings.effective_node_name if settings.advertise_address or settings.nodes > 1 else "",
+            is_rootless=lock_holder(self.layout.keeper_lock) is not None,
+            has_other_machines=bool(settings.advertise_address),
+        )
 
     def image_name(self, source: str, image: LocalImage) -> str:
         repository = self.registry.rstrip("/") or f"{_LOCAL_REPOSITORY}/{self.namespace}"

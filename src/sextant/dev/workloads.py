@@ -98,10 +98,15 @@ def use_image(obj: JSONObject, container: JSONObject, image: str, node: str) -> 
     container |= {"image": image, "imagePullPolicy": "IfNotPresent"}
     section(template, "metadata", "annotations").setdefault(INJECT_SDK, "true")
     if node:
-        section(template, "spec", "nodeSelector")["kubernetes.io/hostname"] = node
+        pin(obj, node)
     if obj["kind"] in SERVERS and not any("readinessProbe" in other for other in containers_of(obj)):
         # Without a probe, a pod that crashes at once is ready for long enough to replace the good one.
         obj["spec"].setdefault("minReadySeconds", _UNPROBED_READY_SECONDS)
+
+
+def pin(workload: JSONObject, node: str) -> None:
+    """Let a workload's pods run only on ``node``."""
+    section(pod_template(workload) or {}, "spec", "nodeSelector")["kubernetes.io/hostname"] = node
 
 
 def choose_sdk_containers(built: Sequence[tuple[JSONObject, JSONObject]]) -> None:

@@ -24,6 +24,7 @@ class LocalNode:
     gateway: str
     name: str = ""
     is_rootless: bool = False
+    has_other_machines: bool = False
 
 
 def complete(
@@ -42,10 +43,7 @@ def complete(
         return built.get(deferred.source) if deferred.source else pulled.get(deferred.image)
 
     warnings = []
-    own = {workloads.describe(obj) for obj in translation.objects if workloads.pod_template(obj)}
-    for obj in [obj for obj in objects if workloads.describe(obj) in own]:
-        if DEPENDS_ON_ANNOTATION not in (obj["metadata"].get("annotations") or {}):
-            continue  # a manifest has taken its place
+    for obj in _own_workloads(translation, objects):
         name, template = obj["metadata"]["name"], obj["spec"]["template"]
         deferred = translation.deferred[name]
         config = config_of(deferred)
@@ -68,6 +66,34 @@ def complete(
         volumes.keep_one_writer(obj)
         warnings += [f"service {name}: {text}" for text in _place(template, deferred, config, node)]
     return warnings
+
+
+def keep_together(
+    translation: Translation, objects: Sequence[JSONObject], node: LocalNode, *, has_images: bool
+) -> None:
+    """Pin all of the translation's workloads to ``node`` if one needs its machine, or if it alone ``has_images``.
+
+    One that was left free could take a volume that they share to another node.
+    """
+    own = _own_workloads(translation, objects)
+    if node.name and (has_images or any(_needs_machine(obj["spec"]["template"]["spec"], node) for obj in own)):
+        for obj in own:
+            workloads.pin(obj, node.name)
+
+
+def _own_workloads(translation: Translation, objects: Sequence[JSONObject]) -> list[JSONObject]:
+    """Return the translation's workloads among ``objects``, without those whose place a manifest has taken."""
+    own = {workloads.describe(obj) for obj in translation.objects if workloads.pod_template(obj)}
+    namesakes = (obj for obj in objects if workloads.describe(obj) in own)
+    return [obj for obj in namesakes if DEPENDS_ON_ANNOTATION in (obj["metadata"].get("annotations") or {})]
+
+
+def _needs_machine(pod: JSONMapping, node: LocalNode) -> bool:
+    return (
+        any(pod.get(key) for key in ("hostNetwork", "hostPID", "hostIPC"))
+        or any("hostPath" in volume for volume in pod.get("volumes", ()))
+        or any(alias["ip"] == node.gateway for alias in pod.get("hostAliases", ()))
+    )
 
 
 def runs_the_images_server(container: JSONMapping, config: JSONMapping) -> bool:
@@ -110,8 +136,6 @@ def _place(template: JSONObject, deferred: Deferred, config: JSONMapping, node: 
         pod["hostAliases"] = [*pod.get("hostAliases", ()), {"ip": node.gateway, "hostnames": deferred.gateway_names}]
     elif deferred.gateway_names:
         yield f"ignoring extra_hosts {', '.join(deferred.gateway_names)}: host-gateway needs a local cluster with root"
-    if node and node.name and any("hostPath" in volume for volume in pod.get("volumes", ())):
-        workloads.section(pod, "nodeSelector")["kubernetes.io/hostname"] = node.name
     if node and node.is_rootless and deferred.source and (user := _become_folder_owner(template, config)):
         yield f"it runs as root instead of {user}: without root on this machine, only that is you in a bind mount"
 
