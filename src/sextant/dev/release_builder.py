@@ -145,7 +145,7 @@ class ReleaseBuilder:
             if not (lines := _last_words(last_lines, str(error))):
                 raise BuildError(message) from error
             quoted = [(prefix or "  ") + line for line in lines]
-            if lines[-1] in message:  # as pip's: it names the step, and ends with the step's own error
+            if _is_verdict(lines[-1], message):  # as pip's: it names the step, and ends with the step's own error
                 raise DevError(
                     "\n".join(["a build step has failed after these lines:", *quoted[:-1], message])
                 ) from error
@@ -163,7 +163,12 @@ def _last_words(output: Sequence[str], message: str) -> list[str]:
     """Return the last lines of the step that has failed, without boilerplate; none if ``message`` has them all."""
     step = list(takewhile(lambda line: not _STEP.match(line), reversed(output)))[::-1]
     lines = [line for line in step if not _BOILERPLATE.match(line) and not line.startswith(("note: ", "unpacking "))]
-    return [] if all(line in message for line in lines) else excerpt(lines, _REPEATED_LINES)
+    return [] if all(_is_verdict(line, message) for line in lines) else excerpt(lines, _REPEATED_LINES)
+
+
+def _is_verdict(line: str, message: str) -> bool:
+    """Whether a ``BuildError`` gives ``line`` as its cause. A command that it quotes may have the same words."""
+    return f"failed: {line}" in message
 
 
 def _build_files(source: Source) -> object:

@@ -95,6 +95,21 @@ async def test_a_failure_ends_with_the_lines_of_its_own_build(tmp_path, monkeypa
     assert (first, last) == ("building failed", [f"api | line {n}" for n in range(22, 30)])
 
 
+async def test_a_steps_output_is_repeated_although_its_command_has_the_same_words(tmp_path, monkeypatch):
+    verdict = 'Error: building at STEP "RUN echo no luck; exit 3": while running runtime: exit status 3'
+
+    async def build_artifact(source, _options, cache, _sandbox):
+        if source.name == "api":
+            for line in ("STEP 2/2: RUN echo no luck; exit 3", "no luck", verdict):
+                cache.progress(line)
+            raise BuildError(f"building failed: {verdict}")
+        await asyncio.Future()
+
+    with pytest.raises(DevError) as failure:
+        await build(tmp_path, monkeypatch, build_artifact)
+    assert str(failure.value).splitlines()[1:] == ["the step's last lines:", "api | no luck"]
+
+
 @pytest.mark.parametrize("is_strict", [False, True])
 async def test_a_strict_build_gets_no_logins_for_mirrors(tmp_path, monkeypatch, is_strict):
     async def build_dockerfile(*_, with_logins):
