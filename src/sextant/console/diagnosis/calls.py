@@ -185,7 +185,7 @@ def crashes_otherwise(snapshot: Snapshot, pod: JSONObject) -> bool:
 def is_working(snapshot: Snapshot, pod: JSONObject) -> bool:
     """Whether the pod is ready, and its logs show successes, but neither trouble nor a failed connection."""
     analyses = [tail.analysis for tail in snapshot.logs_of(pod) if tail.analysis]
-    succeeds = any(one.successes for one in analyses) and not any(one.shows_harm for one in analyses)
+    succeeds = any(one.shows_work() for one in analyses) and not any(one.shows_harm for one in analyses)
     return is_ready(pod) and succeeds and not network_failure(snapshot, pod)
 
 

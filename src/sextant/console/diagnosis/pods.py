@@ -7,7 +7,7 @@ from sextant.apimachinery import meta
 from sextant.console.diagnosis.findings import Evidence, Finding, ObjectRef, Severity
 from sextant.console.diagnosis.outcomes import REPETITIONS
 from sextant.console.diagnosis.rollout import condition
-from sextant.console.diagnosis.snapshot import LogTail, Snapshot, group, last_seen
+from sextant.console.diagnosis.snapshot import LogAnalysis, LogTail, Snapshot, group, last_seen
 from sextant.console.diagnosis.wording import shorten
 from sextant.foundation.jsonio import JSONObject
 
@@ -193,8 +193,7 @@ def failed_exit(snapshot: Snapshot, container: Container) -> JSONObject:
 
 def _is_recycled(snapshot: Snapshot, container: Container) -> bool:
     """Whether a ready container had worked and then ended by itself, as queue workers do after so many tasks."""
-    analysis = tail.analysis if (tail := log_of(snapshot, container)) else None
-    has_worked = analysis and analysis.successes >= REPETITIONS and not analysis.shows_harm
+    has_worked = analysis_of(snapshot, container).shows_work(REPETITIONS)
     return bool(has_worked and container.status.get("ready")) and not container_events(snapshot, container, "Killing")
 
 
@@ -258,11 +257,16 @@ def log_of(snapshot: Snapshot, container: Container) -> LogTail | None:
     return max(tails, key=lambda tail: tail.previous, default=None)
 
 
+def analysis_of(snapshot: Snapshot, container: Container) -> LogAnalysis:
+    """Return what a container's log shows; nothing if it was not read."""
+    tail = log_of(snapshot, container)
+    return (tail and tail.analysis) or LogAnalysis()
+
+
 def shows_progress(snapshot: Snapshot, container: Container) -> bool:
     """Whether a container has started recently, and logs repeated successes and no trouble."""
-    analysis = tail.analysis if (tail := log_of(snapshot, container)) else None
     is_recent = snapshot.age(container.running.get("startedAt")) < RECENT_SECONDS
-    return bool(is_recent and analysis and analysis.successes >= REPETITIONS and not analysis.shows_harm)
+    return is_recent and analysis_of(snapshot, container).shows_work(REPETITIONS)
 
 
 def quote_log(tail: LogTail | None, line: str = "") -> tuple[Evidence, ...]:

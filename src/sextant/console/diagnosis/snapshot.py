@@ -81,6 +81,10 @@ class LogAnalysis:
     def shows_harm(self) -> bool:
         return bool(self.failing_routes) or any(error.verdict in TROUBLE for error in self.errors)
 
+    def shows_work(self, times: int = 1) -> bool:
+        """Whether the program works: it has succeeded at least so many ``times``, and nothing shows harm."""
+        return self.successes >= times and not self.shows_harm
+
 
 @dataclass(frozen=True, slots=True)
 class LogTail:

@@ -12,6 +12,7 @@ from sextant.console.diagnosis.findings import Evidence, Finding, ObjectRef
 from sextant.console.diagnosis.network_errors import NETWORK_FAILURE
 from sextant.console.diagnosis.pods import (
     Container,
+    analysis_of,
     containers,
     failed_exit,
     is_ready,
@@ -117,7 +118,7 @@ def _explain(snapshot: Snapshot, container: Container) -> Finding:
             cause += f"; {events[0].get('message', '')}"
             step = _PORT_REMEDIES[events[0]["reason"]]
             evidence.append(from_event(events[0]))
-    has_recovered = tail and tail.analysis and tail.analysis.has_recovered
+    has_recovered = analysis_of(snapshot, container).has_recovered
     needs_others = not line or any(map(NETWORK_FAILURE.search, (line, *(() if has_recovered else lines[-10:]))))
     depends_on = suspected_services(snapshot, container.pod, line) if code != 0 and needs_others else ()
     return pod_finding(snapshot, container.pod, cause, step, evidence, depends_on=depends_on)

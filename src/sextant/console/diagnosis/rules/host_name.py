@@ -134,7 +134,7 @@ def _similar(hints: tuple[Evidence, ...]) -> tuple[Evidence, ...]:
 
 
 def _has_other_state(snapshot: Snapshot, call: Call) -> bool:
-    """Whether the pod's log shows that the name is not its problem: it fails for another reason, or it works."""
+    """Whether the pod's log shows that the name is not its problem: it crashes otherwise, or serves anyway."""
     analyses = (tail.analysis for tail in snapshot.logs_of(call.pod) if tail.analysis)
     return call.is_unreached or any(one.successes and not one.failing_routes for one in analyses)
 

@@ -67,10 +67,6 @@ class ContainerLog:
     def trouble(self) -> LoggedError | None:
         return self.error if self.error and self.error.verdict in TROUBLE else None
 
-    @property
-    def works(self) -> bool:
-        return bool(self.analysis.successes) and not self.analysis.shows_harm
-
     def quote(self, text: str) -> Evidence:
         lines = (line if len(line) <= 400 else shorten(line, 400) for line in text.split("\n"))
         return Evidence("log", "\n".join(lines), ObjectRef.of(self.container.pod), self.container.name)
@@ -327,7 +323,7 @@ def _without_answers(snapshot: Snapshot, logs: list[ContainerLog]) -> list[Conta
             reason = "it is the answer to a client, which reports it too"
         elif _is_handled(error, clients or others, is_past=is_past):
             reason = "it rejects one statement of a client, and no client is seen to fail with it"
-        elif clients and not is_known and all(one.works for one in clients):
+        elif clients and not is_known and all(one.analysis.shows_work() for one in clients):
             reason = "the workloads that use it work without errors"
         else:
             continue

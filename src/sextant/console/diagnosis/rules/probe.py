@@ -11,6 +11,7 @@ from sextant.console.diagnosis.listening import listeners, usual_port
 from sextant.console.diagnosis.network_errors import NETWORK_FAILURE
 from sextant.console.diagnosis.pods import (
     Container,
+    analysis_of,
     container_events,
     containers,
     declared_ports,
@@ -187,9 +188,9 @@ def _finding(snapshot: Snapshot, container: Container, sample: JSONObject, kind:
             step = f"Its CPU limit probably makes it too slow: if so, raise the limit. {step}"
         elif Quantity.parse(cpu) <= _LOW_CPU:
             evidence.append(Evidence("spec", f"its CPU limit of {cpu} may make it too slow for the probe"))
-    evidence += quote_log(tail := log_of(snapshot, container))
+    evidence += quote_log(log_of(snapshot, container))
     cause = f"{container.title} {effect}: {detail}"
-    for error in tail.analysis.errors[:1] if tail and tail.analysis else ():
+    for error in analysis_of(snapshot, container).errors[:1]:
         if error.verdict == "repeated" and not (wrong and "answers" not in detail):
             signature = key_line([error.message])[1]
             cause += f"; it keeps logging: {shorten(error.message)}"

@@ -10,6 +10,7 @@ from sextant.console.diagnosis.changes import leaves_alone
 from sextant.console.diagnosis.findings import Evidence, Finding, ObjectRef
 from sextant.console.diagnosis.pods import (
     Container,
+    analysis_of,
     containers,
     is_ready,
     log_of,
@@ -65,7 +66,7 @@ def _finding(snapshot: Snapshot, container: Container, ref: ObjectRef, *, is_cer
     if is_certain:
         cause += "still has the old values"
         step = f"Variables and subPath mounts never update. To apply the edit: {step}"
-        symptoms += () if _works(snapshot, container) else network_failure(snapshot, pod)
+        symptoms += () if _works_without_errors(snapshot, container) else network_failure(snapshot, pod)
     else:
         cause += "was not restarted: it still uses the old files, unless it reads them again"
         step = f"If it does read them again, check the edit itself. If it reads them only at its start: {step}"
@@ -82,11 +83,10 @@ def _finding(snapshot: Snapshot, container: Container, ref: ObjectRef, *, is_cer
     return Finding(ref, cause, step, (times, *symptoms), severity="warning" if is_failing else "info")
 
 
-def _works(snapshot: Snapshot, container: Container) -> bool:
-    analysis = tail.analysis if (tail := log_of(snapshot, container)) else None
-    if not analysis or analysis.failing_routes:
-        return False
-    return bool(analysis.successes) and all(error.verdict == "harmless" for error in analysis.errors)
+def _works_without_errors(snapshot: Snapshot, container: Container) -> bool:
+    """Whether it works, and lacks even an isolated error, which after an edit may come from the old values."""
+    analysis = analysis_of(snapshot, container)
+    return analysis.shows_work() and all(error.verdict == "harmless" for error in analysis.errors)
 
 
 def _namespaces_with_rejected_logins(snapshot: Snapshot) -> set[str]:
