@@ -18,5 +18,4 @@ def crds(systems: tuple[str, ...]) -> None:
       sextant crds mesh | sextant apply -f -
     """
     definitions = [crd for kinds in SYSTEM_KINDS if kinds.system in systems for crd in kinds.definitions()]
-    type_meta = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition"}
-    click.echo(yamlio.dump_all([type_meta | crd for crd in definitions]), nl=False)
+    click.echo(yamlio.dump_all(definitions), nl=False)

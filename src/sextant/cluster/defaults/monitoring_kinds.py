@@ -21,6 +21,8 @@ def monitoring_definitions() -> tuple[JSONObject, ...]:
     }
     return tuple(
         {
+            "apiVersion": "apiextensions.k8s.io/v1",
+            "kind": "CustomResourceDefinition",
             "metadata": {"name": resource.group_resource, "generation": 1},
             "spec": {
                 "group": resource.group,

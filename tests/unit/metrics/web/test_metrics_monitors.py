@@ -174,7 +174,7 @@ async def test_rules_apply_and_invalid_objects_get_events(cluster, serving):
 @pytest.mark.parametrize("folder", ["crds", "templates"])
 async def test_a_chart_installs_its_own_crd_and_the_objects_stay(cluster, tmp_path, folder):
     await create(cluster, SERVICE_MONITORS, "web", spec={"selector": WEB, "endpoints": []})
-    crd = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", **monitoring_definitions()[0]}
+    crd = monitoring_definitions()[0]
     crd["metadata"] = {"name": SERVICE_MONITORS.group_resource}
     crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]["required"] = ["selector"]
     (tmp_path / "chart" / folder).mkdir(parents=True)
