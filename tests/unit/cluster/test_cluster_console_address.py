@@ -1,9 +1,13 @@
-"""Which kubeconfigs ``sextant console`` takes for those of the local cluster."""
+"""Which kubeconfigs ``sextant console`` and ``sextant why`` take for those of the local cluster."""
+
+from unittest.mock import Mock
 
 import pytest
 
 from sextant.cli.commands.console import _local_sources
+from sextant.cli.kubectl import why
 from sextant.client.kubeconfig import ClientConfig
+from sextant.client.stored_telemetry import CLUSTER_EXPLORER
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, SupervisorLock, save_settings
 from sextant.dev.toolbox import _settings_for
@@ -22,3 +26,15 @@ def test_the_balancer_leads_to_the_local_console_and_node(tmp_path, settings, po
     sources, has_console = _local_sources(layout, ClientConfig(server))
     assert (has_console, {"prometheus", "traces"} <= sources.keys()) == (is_local, is_local)
     assert (_settings_for(layout, server) == settings) == is_local
+
+
+@pytest.mark.parametrize(("displaced", "prometheus"), [((), "http://127.0.0.1:9090"), (("metrics",), None)])
+def test_why_reads_the_metrics_of_the_kubeconfigs_own_cluster(tmp_path, monkeypatch, displaced, prometheus):
+    monkeypatch.setenv("SEXTANT_DATA_DIR", str(tmp_path / "default"))
+    layout, settings = Layout(tmp_path / "other").create(), ClusterSettings(displaced=displaced)
+    save_settings(layout, settings)
+    session = Mock(kubeconfigs=[layout.kubeconfig], server=settings.server_url)
+    assert why._local_sources(session) == {}
+    assert SupervisorLock(layout.supervisor_lock).acquire()
+    sources = why._local_sources(session)
+    assert (sources.get("prometheus"), sources["traces"]) == (prometheus, CLUSTER_EXPLORER)

@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 import click
 
+from sextant.cli.local_cluster import running_settings
 from sextant.cli.options import Connection, ResourceCommand, connection_options
 from sextant.cli.output import show
 from sextant.cli.runoptions import log_format_option, log_level_option
@@ -97,10 +98,7 @@ def console(print_url: bool, data_dir: Path | None, port: int | None, connection
 
 def _local_sources(layout: Layout, config: "ClientConfig") -> tuple[dict[str, str], bool]:
     """Return the data sources of the running local cluster, and whether it has a console, if ``config`` leads to it."""
-    from sextant.cluster.settings import load_settings, supervisor_pid
-
-    settings = load_settings(layout) if os.access(layout.cluster_file, os.R_OK) else None
-    if settings is None or supervisor_pid(layout) is None or not settings.leads_here(config.server):
+    if not (settings := running_settings(layout, config.server)):
         return {}, False
     return console_sources(settings), any(system.name == "console" for system in chosen(settings))
 

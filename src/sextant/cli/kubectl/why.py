@@ -9,11 +9,11 @@ import orjson
 
 from sextant.apimachinery.status import StatusError, suppress_status
 from sextant.cli.kubectl.session import Session
-from sextant.client.kubeconfig import load
+from sextant.cli.local_cluster import running_settings
 from sextant.client.resources import NAMESPACES, PODS
-from sextant.client.stored_telemetry import CLUSTER_EXPLORER
 from sextant.cluster.installed import installed
 from sextant.cluster.layout import Layout, default_data_dir
+from sextant.cluster.systems import console_sources
 from sextant.console.diagnosis.collector import collect
 from sextant.console.diagnosis.engine import diagnose, notes
 from sextant.console.diagnosis.findings import Finding, ObjectRef
@@ -25,9 +25,6 @@ from sextant.console.diagnosis.sockets import application_sockets
 from sextant.console.diagnosis.urls import URL
 from sextant.console.diagnosis.wording import listing, shorten
 from sextant.foundation import exit_codes
-from sextant.foundation.errors import SextantError
-
-_LOCAL_PROMETHEUS = "http://127.0.0.1:9090"
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,12 +42,12 @@ class WhyRequest:
 async def explain(session: Session, request: WhyRequest) -> int:
     """Diagnose the request's target, print the findings, and return the exit code."""
     target, namespace = await _resolve(session, request)
-    is_local = _is_local(session)
+    local = _local_sources(session)
     snapshot = await collect(
         session.client,
         namespace,
-        prometheus=request.prometheus or (_LOCAL_PROMETHEUS if is_local else ""),
-        traces=request.traces or (CLUSTER_EXPLORER if is_local else ""),
+        prometheus=request.prometheus or local.get("prometheus", ""),
+        traces=request.traces or local.get("traces", ""),
         check_ports=request.connect,
         sockets=application_sockets,
         url=target if isinstance(target, str) else "",
@@ -90,13 +87,12 @@ def _gaps(snapshot: Snapshot) -> Iterator[str]:
         yield f"not checked: {listing(sources, 8)} ({reason})"
 
 
-def _is_local(session: Session) -> bool:
-    """Whether the session is with the cluster of ``sextant up``, whose metrics and traces have known addresses."""
-    path = Layout(default_data_dir()).kubeconfig
-    try:
-        return load([path]).client_config("").server == session.server
-    except (SextantError, OSError):  # there is no local cluster, or it is another user's
-        return False
+def _local_sources(session: Session) -> dict[str, str]:
+    """Return the addresses of the session's cluster's metrics and traces, if it runs them on this machine."""
+    for directory in (*(path.resolve().parent for path in session.kubeconfigs), default_data_dir()):
+        if settings := running_settings(Layout(directory), session.server):
+            return console_sources(settings)
+    return {}
 
 
 async def _resolve(session: Session, request: WhyRequest) -> tuple[ObjectRef | str | None, str]:
