@@ -9,8 +9,11 @@ from sextant.apiserver.factory import ServerConfig
 from sextant.apiserver.history.config import HistoryConfig
 from sextant.client.kubeconfig import load_file
 from sextant.client.resources import CONFIGMAPS, DEPLOYMENTS
+from sextant.cluster.layout import Layout
+from sextant.cluster.snapshots.history import record_restore
 from sextant.console.web.config import ConsoleConfig
 from sextant.console.web.server import ConsoleServer
+from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
 from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.applications import obj, workload
@@ -21,7 +24,9 @@ expect.set_options(timeout=60_000)
 
 
 async def test_the_timeline_marks_changes_and_an_unexamined_workload_is_not_healthy(page, tmp_path, monkeypatch):
-    with_history = partial(ServerConfig, history=HistoryConfig(tmp_path))
+    (directory := tmp_path / "history").mkdir()
+    record_restore(Layout(tmp_path), SystemClock().now() - 60)
+    with_history = partial(ServerConfig, history=HistoryConfig(directory))
     monkeypatch.setattr("sextant.simulation.cluster.ServerConfig", with_history)
     async with (
         Cluster(ClusterOptions((), scheduler=False, listen=True)) as cluster,
@@ -40,5 +45,6 @@ async def test_the_timeline_marks_changes_and_an_unexamined_workload_is_not_heal
         await expect(mark).to_be_visible()
         await expect(page.locator(".changes details")).to_have_count(3)
         await expect(page.locator(".changes details[open] pre")).to_have_text(f'~ data.TITLE: "shop" → "{MARKUP}"')
+        await expect(page.locator(".changes p")).to_contain_text("a snapshot was restored")
         await expect(page.locator("h1 .state")).to_have_text("Ready")
         await require_sound(page)

@@ -16,7 +16,7 @@ function references(value, key = "") {
 }
 
 /**
- * The changes to an object, its namesake Service and its configuration in a period, newest first.
+ * The `changes` to an object, its namesake Service and its configuration in a period, newest first, and the `gaps`.
  * Undefined if the API server keeps no history.
  * @param {string} kind @param {any} object @param {{start: number, end: number}} period @param {AbortSignal} signal
  */
@@ -28,7 +28,8 @@ export async function changesOf(kind, object, { start, end }, signal) {
     if (error.code !== 403 && error.code !== 404) throw error;
   });
   const related = new Set([`${kind}/${name}`, `Service/${name}`, ...references(object.spec)]);
-  return history?.items.filter((one) => VERBS[one.operation] && related.has(`${one.kind}/${one.name}`)).reverse();
+  const changes = history?.items.filter((one) => VERBS[one.operation] && related.has(`${one.kind}/${one.name}`));
+  return history && { changes: changes.reverse(), gaps: history.gaps };
 }
 
 export function summaryOf({ user, impersonatedBy, manager, operation, kind, name }) {
@@ -44,8 +45,13 @@ function diffOf({ path, op, old, new: now, lines, concealed }) {
   return `${heading}: ${values.map((value) => JSON.stringify(value ?? null)).join(" → ")}`;
 }
 
-/** Changes with their diffs. The newest edit is unfolded. @param {any[]} changes */
-export function changeList(changes) {
+function gapNotice({ start, end, reason }) {
+  const [from, to] = [start, end].map((time) => moment(unixTime(time)));
+  return element("p", { class: "warn" }, `The history has a gap from ${from} to ${to}: ${reason}.`);
+}
+
+/** Changes with their diffs. The newest edit is unfolded. @param {{changes: any[], gaps: any[]}} history */
+export function changeList({ changes, gaps }) {
   const newest = changes.find((one) => one.operation === "update");
   const entry = (change) =>
     element(
@@ -56,6 +62,7 @@ export function changeList(changes) {
     );
   return [
     element("h2", {}, "Changes"),
+    gaps.map(gapNotice),
     changes.slice(0, MOST_LISTED).map(entry),
     changes.length > MOST_LISTED && quiet(`"sextant changes" lists the other ${changes.length - MOST_LISTED}.`),
   ];

@@ -180,11 +180,12 @@ export default async function timeline(tab) {
   const edits = element("section", { class: "card changes", "aria-label": "Changes", hidden: true });
   let listed = "";
   async function changeMarks() {
-    const changes = await changesOf(kind.kind, object, { ...times, end: times.end + times.step }, signal);
-    const identities = String(changes?.map((one) => one.id));
-    if (identities !== listed) refill(edits, changes && changeList(changes)); // else what was unfolded stays so
-    [listed, edits.hidden] = [identities, !changes?.length];
-    if (!changes) return quiet("This API server keeps no history of changes.");
+    const history = await changesOf(kind.kind, object, { ...times, end: times.end + times.step }, signal);
+    const { changes = [], gaps = [] } = history ?? {};
+    const identities = [...changes, ...gaps].map((one) => one.id ?? one.end).join();
+    if (identities !== listed) refill(edits, changeList({ changes, gaps })); // else what was unfolded stays so
+    [listed, edits.hidden] = [identities, !identities];
+    if (!history) return quiet("This API server keeps no history of changes.");
     return marks(
       times,
       changes.map((one) => ({ time: Math.min(unixTime(one.time), times.end), title: summaryOf(one), text: "Δ" })),
