@@ -47,9 +47,7 @@ def doctor(data_dir: Path | None = None) -> int:
     Example:
       sextant doctor
     """
-    findings = [
-        *look(),
-    ]
+    findings = look()
     if data_dir:
         findings += [*_proxies(Layout(data_dir)), *_cluster(Layout(data_dir))]
     rows = [
