@@ -59,8 +59,9 @@ def start(tmp_path):
         env["PYTHONPATH"] = os.pathsep.join(map(os.path.abspath, path.split(os.pathsep)))
     processes = []
 
-    def start(*arguments, terminal=None):
-        argv = ["setsid", *["--ctty"] * bool(terminal), sys.executable, "-m", "sextant", "test", *arguments]
+    def start(*arguments, terminal=None, sighup="default"):  # under nohup, it would inherit an ignored SIGHUP
+        launcher = ["env", f"--{sighup}-signal=HUP", "setsid", *["--ctty"] * bool(terminal)]
+        argv = [*launcher, sys.executable, "-m", "sextant", "test", *arguments]
         streams = {"stdin": terminal or subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
         processes.append(subprocess.Popen(argv, cwd=tmp_path, env=env, text=True, **streams))
         return processes[-1]
@@ -153,6 +154,13 @@ def test_signals_end_everything(start, name, trap, code):
     assert process.stdout.readline() == "ready\n"
     process.send_signal(signal.Signals[f"SIG{name}"])
     assert finish(process)[0] == code
+
+
+def test_under_nohup_a_hangup_ends_nothing(start):
+    process = start("--", "sh", "-c", "echo ready; read _; kill -HUP $$; sextant test settle", sighup="ignore")
+    assert process.stdout.readline() == "ready\n"
+    process.send_signal(signal.SIGHUP)
+    assert finish(process, "\n") == (0, "", "")
 
 
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGKILL, -9)])
