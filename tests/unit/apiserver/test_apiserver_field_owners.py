@@ -90,3 +90,11 @@ async def test_the_status_endpoint_keeps_the_template_generation(api):
     created = await create(api, obj)
     after = await patch(api, obj, {"metadata": {"annotations": None}}, "merge-patch+json", "/status")
     assert after["metadata"]["annotations"] == created["metadata"]["annotations"]
+
+
+async def test_owner_references_that_the_status_endpoint_ignores_get_no_owner(api):
+    obj = OBJECTS["pod"] | {"spec": {"containers": [{"name": "app", "image": "app"}]}, "metadata": {"name": "a"}}
+    created = await create(api, obj)
+    owner = {"apiVersion": "v1", "kind": "Node", "name": "a", "uid": "1"}
+    after = await patch(api, obj, {"metadata": {"ownerReferences": [owner]}}, "merge-patch+json", "/status")
+    assert owned(after) == owned(created)

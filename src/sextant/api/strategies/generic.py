@@ -210,6 +210,7 @@ class CustomResourceStrategy(Strategy):
     """
 
     qualifies_finalizers = False
+    status_keeps = ALL_METADATA
 
     def prepare_create(self, obj: JSONObject) -> None:
         obj.setdefault("metadata", {})["generation"] = 1

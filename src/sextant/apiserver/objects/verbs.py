@@ -112,7 +112,7 @@ class KindRules:
     def reset_fields(self, subresource: str) -> list[tuple[str, ...]]:
         """Return the paths that an update at this endpoint cannot change. No write there makes a manager own them."""
         if subresource == "status":
-            return [("spec",), *(("metadata", name) for name in self.strategy.status_keeps)]
+            return [("spec",), *(("metadata", name) for name in ("ownerReferences", *self.strategy.status_keeps))]
         paths: list[tuple[str, ...]] = [("spec",)] if self.strategy.resets_spec else []
         return [*paths, ("status",)] if self.resource.has_status and not subresource else paths
 

@@ -155,6 +155,21 @@ async def test_status_and_scale_are_apart(api, served):
     assert negative.code == 422
 
 
+async def test_applying_a_status_neither_owns_metadata_nor_conflicts_over_it(api, served):
+    async def apply(path, manager, labels, **more):
+        obj = widget(color="red") | {"metadata": {"name": "w", "labels": labels}} | more
+        target = f"{WIDGETS}/{path}?fieldManager={manager}"
+        reply = await api.request("PATCH", target, obj, content_type="application/apply-patch+yaml")
+        assert reply.code < 300, reply.body
+        return reply.body["metadata"]["labels"]
+
+    await api.post(CRDS, crd())
+    await served(api)
+    await apply("w", "user", {"a": "1", "b": "1"})
+    await apply("w/status", "operator", {"a": "stale", "b": "1"}, status={"replicas": 1})
+    assert await apply("w", "user", {"a": "2"}) == {"a": "2"}
+
+
 async def test_columns_and_selectable_fields(api, served):
     columns = [
         {"name": "Color", "type": "string", "jsonPath": ".spec.color"},
