@@ -91,6 +91,8 @@ async def test_a_node_lists_a_volume_from_its_attachment_to_its_detachment(world
 
     name, attachment = "kubernetes.io/csi/d.example^1", "csi-" + hashlib.sha256(b"1d.examplea").hexdigest()
     reporting = {"name": "a", "annotations": {"volumes.kubernetes.io/controller-managed-attach-detach": "true"}}
+    own = [{"name": "kubernetes.io/iscsi/1", "devicePath": "/dev/sdb"}]
+    await world.client.create(r.NODES, {"metadata": {"name": "unmanaged"}, "status": {"volumesAttached": own}})
     await world.client.create(r.NODES, {"metadata": reporting, "status": {"volumesInUse": [name]}})
     spec = {"attacher": "d.example", "nodeName": "a", "source": {"persistentVolumeName": "pv"}}
     await world.client.create(r.VOLUMEATTACHMENTS, {"metadata": {"name": attachment}, "spec": spec})
@@ -101,6 +103,7 @@ async def test_a_node_lists_a_volume_from_its_attachment_to_its_detachment(world
     await world.until(lambda: lists({"name": name, "devicePath": ""}))
     await world.client.patch(r.NODES, "a", {"status": {"volumesInUse": []}}, subresource="status")
     await world.until(lists)
+    assert (await world.client.get(r.NODES, "unmanaged"))["status"].get("volumesAttached") == own
 
 
 @pytest.mark.parametrize(

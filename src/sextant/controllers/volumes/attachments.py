@@ -79,6 +79,9 @@ class AttachDetachController:
 
     async def _report_attached(self, name: str) -> None:
         """Write a Node's ``status.volumesAttached``, for which a kubelet waits before it mounts a volume."""
+        node = self._nodes.get(name)
+        if node is None or CONTROLLER_MANAGED not in meta.annotations(node):
+            return
         volumes = (
             self._volumes.get(key)
             for attachment in self._attachments.by_index("node", name)
@@ -86,8 +89,7 @@ class AttachDetachController:
             for key in _volume_of_attachment(attachment)
         )
         unique_names = {_unique_name(volume) for volume in volumes if volume and "csi" in volume["spec"]}
-        node = self._nodes.get(name)
-        if node is not None and unique_names != {entry["name"] for entry in _reported_attached(node)}:
+        if unique_names != {entry["name"] for entry in _reported_attached(node)}:
             attached = [{"name": unique_name, "devicePath": ""} for unique_name in sorted(unique_names)]
             await self._client.patch(NODES, name, {"status": {"volumesAttached": attached}}, subresource="status")
 
