@@ -23,7 +23,8 @@ _WORD = re.compile(r"[a-z0-9]+(?:-+[a-z0-9]+)*")
 _INCIDENTAL = re.compile(
     r"""
       metadata\.(uid|name|namespace|managedFields|creationTimestamp)
-    | .*([gG]eneration|[rR]esourceVersion|[nN]odePort)
+    | (status|(.*\.)?metadata)\..*[gG]eneration | .*\.observedGeneration
+    | .*([rR]esourceVersion|[nN]odePort)
     | metadata\.annotations\.deployment\.kubernetes\.io/.*
     | metadata\.annotations\.(volume\.kubernetes\.io/(storage-resizer|selected-node)|.*/pre-resize-capacity)
     | status\.(allocatedResources|allocatedResourceStatuses|collisionCount)

@@ -87,6 +87,30 @@ def test_a_random_value_is_masked_but_must_exist_and_match_its_copy():
     assert symptoms(clean, run(config("a", key="z"), config("b")), ["configmap:data"]) == []
 
 
+@pytest.mark.parametrize(
+    ("path", "expected"),
+    [
+        ("metadata.generation", []),
+        ("status.conditions.observedGeneration", []),
+        ("status.syncedGeneration", []),
+        ("spec.template.metadata.annotations.owner-generation", []),
+        ("spec.source.observedGeneration", []),
+        ("spec.keyGeneration", ["different"]),
+        ("data.regeneration", ["different"]),
+    ],
+)
+def test_only_a_generation_that_counts_writes_is_masked(path, expected):
+    def holding(value):
+        obj = parent = config("a")
+        *parents, last = path.split(".")
+        for key in parents:
+            parent = parent.setdefault(key, {})
+        parent[last] = value
+        return run(obj)
+
+    assert symptoms([holding("1")] * 2, holding("2")) == expected
+
+
 def test_a_recreated_object_is_noticed_and_a_transient_one_is_not():
     clean = [run(config("a")) for _ in range(2)]
     assert symptoms(clean, run(config("a"), deleted=[config("a")])) == ["wrongly deleted"]
