@@ -14,10 +14,13 @@ from typing import Annotated, Literal
 import msgspec
 
 from sextant.foundation import yamlio
+from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError
 
 _API_VERSIONS = ("client.authentication.k8s.io/v1", "client.authentication.k8s.io/v1beta1")
+_UNATTENDED_MINUTES = 15
+"""How long a plug-in may run without a terminal. It may still wait for a sign-in in a browser."""
 _NonEmpty = Annotated[str, msgspec.Meta(min_length=1)]
 
 
@@ -82,11 +85,11 @@ class _ExecCredential(msgspec.Struct, rename="camel"):
     kind: Literal["ExecCredential"] = "ExecCredential"
 
 
-async def run_plugin(config: ExecConfig, cluster: JSONObject) -> Credential:
+async def run_plugin(config: ExecConfig, cluster: JSONObject, clock: Clock) -> Credential:
     """Run a plug-in and return its credential. Errors never quote its output; its stderr is this process's.
 
     Raises:
-        ExecPluginError: it is missing, fails or prints no credential.
+        ExecPluginError: it is missing, fails, hangs or prints no credential.
 
     """
     is_interactive = config.interactive_mode != "Never" and os.isatty(0)
@@ -96,7 +99,11 @@ async def run_plugin(config: ExecConfig, cluster: JSONObject) -> Credential:
     request = msgspec.json.encode({"kind": "ExecCredential", "apiVersion": config.api_version, "spec": spec})
     variables = {variable.name: variable.value or "" for variable in config.env or ()}
     environment = {**os.environ, **variables, "KUBERNETES_EXEC_INFO": request.decode()}
-    output = await _output(config, environment, is_interactive=is_interactive)
+    try:
+        async with timeout(clock, None if is_interactive else _UNATTENDED_MINUTES * 60):
+            output = await _output(config, environment, is_interactive=is_interactive)
+    except TimeoutError:
+        raise ExecPluginError(config.command, f"did not finish in {_UNATTENDED_MINUTES} minutes") from None
     try:
         reply = msgspec.convert(_parsed(output), _ExecCredential)
     except msgspec.ValidationError as error:

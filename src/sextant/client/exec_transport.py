@@ -118,7 +118,7 @@ class ExecTransport:
         return await send(self._transports[-1], [*headers, *bearer])
 
     async def _renew(self) -> Credential:
-        credential = await run_plugin(self._plugin, self._cluster_info())
+        credential = await run_plugin(self._plugin, self._cluster_info(), self._clock)
         certificate = (credential.client_certificate_data or "").encode() or None
         if certificate != self._config.cert_data:
             config = replace(

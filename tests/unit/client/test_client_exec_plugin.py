@@ -167,6 +167,19 @@ async def test_closing_ends_a_plugin_that_waits(setup):
         os.kill(setup.runs()[0], 0)
 
 
+async def test_a_plugin_that_hangs_without_a_terminal_is_killed(setup):
+    clock = VirtualClock()
+    client = setup.client(setup.config(command="sh", args=["-c", 'echo $$ > "$FOLDER/runs"; exec sleep 600']), clock)
+    request = asyncio.create_task(client.call("GET", "/"))
+    while not setup.runs():
+        await SystemClock().sleep(0.01)
+    await clock.advance(15 * 60)
+    with pytest.raises(ExecPluginError, match="did not finish in 15 minutes"):
+        await request
+    with pytest.raises(ProcessLookupError):
+        os.kill(setup.runs()[0], 0)
+
+
 async def test_it_does_not_run_beside_another_credential_or_without_tls(setup):
     plain = HttpServer(setup.serve, [TCPListener()])
     async with running({"plain": plain}):
