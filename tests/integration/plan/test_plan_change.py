@@ -11,6 +11,7 @@ from sextant.client import kubeconfig
 from sextant.client import resources as r
 from sextant.foundation import yamlio
 from sextant.foundation.clock import SystemClock
+from sextant.plan.changes import programs
 from sextant.plan.changes.helm import Release
 from sextant.plan.changes.kubectl import Manifests
 from sextant.plan.changes.nodes import Drain, LoseZone
@@ -175,6 +176,15 @@ async def test_a_crash_of_the_program_is_no_refusal(source, tmp_path, monkeypatc
     (tmp_path / "kubectl").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
     with pytest.raises(PlanError, match="kubectl failed with exit code 2"):
+        await source.plan(source.manifests(deployment()))
+
+
+async def test_a_program_that_hangs_ends_the_plan(source, tmp_path, monkeypatch):
+    (tmp_path / "kubectl").write_text("#!/bin/sh\nexec sleep 600\n")
+    (tmp_path / "kubectl").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    monkeypatch.setattr(programs, "_DEADLINE_MINUTES", 0)
+    with pytest.raises(PlanError, match="kubectl apply did not finish"):
         await source.plan(source.manifests(deployment()))
 
 

@@ -15,12 +15,13 @@ import orjson
 
 from sextant.api.kinds import catalog
 from sextant.apimachinery import meta
+from sextant.apimachinery.managedfields import LAST_APPLIED
 from sextant.apimachinery.status import StatusError, bad_request, page_not_found, request_entity_too_large, unauthorized
 from sextant.apiserver.objects.allocators import values_of
 from sextant.apiserver.request.body import MAX_BODY_BYTES, parse
 from sextant.apiserver.request.path import RequestInfo, resolve
 from sextant.apiserver.request.replies import json_reply
-from sextant.client.kubeconfig import single_user
+from sextant.client.kubeconfig import Kubeconfig, single_user
 from sextant.client.lookup import find
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, NAMESPACES, SECRETS, SERVICES, ResourceType
 from sextant.client.response_status import error_from_response
@@ -42,7 +43,6 @@ from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.limits import Limits
 from sextant.wire.tls import ServerTLS
 
-_LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 _DISCOVERY = re.compile(r"/(?:apis/?|api/(?=v))(.*)")
 _MISUSE = re.compile(r"unknown flag|the provided selector|no objects passed to apply|invalid GroupVersionKind")
 _UNKNOWN_FIELD = re.compile(r'unknown field "[^"]*"|\S+ field not declared in schema')
@@ -83,11 +83,19 @@ class Front:
         pair, user = pki.server(), pki.admin()
         listener = TCPListener("127.0.0.1", 0, ServerTLS(str(pair.certificate), str(pair.key), str(pki.ca_file)))
         server = HttpServer(self._handle, [listener], Limits(drain_seconds=0.1), guard=None)
+
+        async def run_program(config: Kubeconfig) -> programs.Exit:
+            try:
+                return await programs.run(program, arguments, config, stdin)
+            except PlanError as error:  # raised below, where no task group wraps it
+                self.abort(error)
+                return programs.Exit(1, "")
+
         async with running({"plan.front": server}), asyncio.TaskGroup() as group:
             url = f"https://127.0.0.1:{server.addresses[0][1]}"
             config = single_user(url, ADMIN, pki.ca_bundle(), user.certificate.read_bytes(), user.key.read_bytes())
             config.contexts[config.current_context]["namespace"] = self.namespace
-            child = group.create_task(programs.run(program, arguments, config, stdin))
+            child = group.create_task(run_program(config))
             tasks = [child, group.create_task(self._is_aborted.wait()), group.create_task(self.accompany())]
             await asyncio.wait(tasks[:2], return_when=asyncio.FIRST_COMPLETED)
             for task in tasks:
@@ -257,6 +265,6 @@ class Front:
 
 def _content(obj: JSONObject) -> object:
     """Return what counts as a change of an object: everything but its status and bookkeeping."""
-    annotations = {key: value for key, value in meta.annotations(obj).items() if key != _LAST_APPLIED}
+    annotations = {key: value for key, value in meta.annotations(obj).items() if key != LAST_APPLIED}
     metadata = meta.labels(obj), annotations, meta.finalizers(obj), meta.owner_references(obj)
     return {**obj, "metadata": metadata, "status": None}

@@ -1,5 +1,6 @@
 """Running the user's kubectl or helm, in an environment that leads to no cluster but the copy."""
 
+import asyncio
 import os
 import shutil
 import sys
@@ -14,6 +15,7 @@ from sextant.plan.model import PlanError
 from sextant.testing.processes import started, temporary_directory
 
 TEMPORARY_PREFIX = "sextant-plan-"
+_DEADLINE_MINUTES = 15
 _MEMORY = "/dev/shm"  # noqa: S108 - only for files without a name
 _CLUSTER_VARIABLES = ("KUBE", "HELM_KUBE", "HELM_DRIVER_", "HELM_NAMESPACE", "HELM_DEBUG", "POD_NAMESPACE")
 
@@ -59,14 +61,22 @@ def flags(**options: str | bool | Sequence[str]) -> list[str]:
 
 
 async def run(program: str, arguments: Sequence[str], kubeconfig: Kubeconfig | None = None, stdin: bytes = b"") -> Exit:
-    """Run a program to its end. Its processes and temporary files outlive neither this call nor this process."""
+    """Run a program to its end. Its processes and temporary files outlive neither this call nor this process.
+
+    Raises:
+        PlanError: it is missing, or has not ended by the deadline.
+
+    """
     argv = [find_program(program), *arguments]
     with temporary_directory(TEMPORARY_PREFIX) as directory, _unnamed_file() as given, _unnamed_file() as output:
         write(directory / "kubeconfig", kubeconfig or Kubeconfig())
         given.write(stdin)
         given.seek(0)
         async with started(argv, _environment(directory), output, stdin=given.fileno()) as child:
-            code = await child.wait()
+            try:
+                code = await asyncio.wait_for(child.wait(), _DEADLINE_MINUTES * 60)
+            except TimeoutError:
+                raise PlanError(f"{program} {arguments[0]} did not finish in {_DEADLINE_MINUTES} minutes") from None
         output.seek(0)
         return Exit(code, output.read().decode(errors="replace"))
 
