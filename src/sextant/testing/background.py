@@ -8,16 +8,14 @@ from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
-from sextant.apimachinery import meta
-from sextant.apiserver.crd.definition import ESTABLISHED, has_condition
 from sextant.client.discovery import Discovery
-from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS
 from sextant.client.rest import JSON, MERGE_PATCH, RestClient
 from sextant.foundation import yamlio
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.simulation.settling import SETTLE_SECONDS
 from sextant.testing.cluster import Cluster, ClusterOptions, default_nodes, load_nodes, load_pod_rules
+from sextant.testing.manifests import apply_object
 
 if TYPE_CHECKING:
     from sextant.client.controller.operator import Operator
@@ -25,7 +23,6 @@ if TYPE_CHECKING:
 
 Result = TypeVar("Result")
 Manifest = JSONObject | Path | str
-_ESTABLISHING_SECONDS = 30.0
 
 
 class BackgroundCluster:
@@ -138,16 +135,5 @@ def _objects(manifest: Manifest) -> Iterator[JSONObject]:
 
 
 async def _apply(client: RestClient, objects: list[JSONObject]) -> list[JSONObject]:
-    discovery, applied = Discovery(client), []
-    for obj in objects:
-        kind = (await discovery.resource_of(obj)).type
-        placed = {**obj, "metadata": {"namespace": "default", **meta.metadata(obj)}} if kind.namespaced else obj
-        live = await client.apply(kind, placed, field_manager="pytest", force=True)
-        end = client.clock.monotonic() + _ESTABLISHING_SECONDS
-        while kind == CUSTOMRESOURCEDEFINITIONS and not has_condition(live, ESTABLISHED):
-            if client.clock.monotonic() > end:
-                raise SextantError(f"definition {meta.name(live)} is not established: {live.get('status')}")
-            await client.clock.sleep(0.005)
-            live = await client.get(kind, meta.name(live))
-        applied.append(live)
-    return applied
+    discovery = Discovery(client)
+    return [await apply_object(client, discovery, obj, "pytest") for obj in objects]
