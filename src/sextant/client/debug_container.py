@@ -3,13 +3,12 @@
 from dataclasses import dataclass
 
 from sextant.client.resources import PODS
-from sextant.client.rest import RestClient
+from sextant.client.rest import STRATEGIC_PATCH, RestClient
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 
 DEFAULT_IMAGE = "docker.io/library/busybox:stable"
 _PREFIX = "debug-"
-_STRATEGIC_MERGE = "application/strategic-merge-patch+json"
 _STARTING = (None, "ContainerCreating", "PodInitializing")
 _START_SECONDS, _POLL_SECONDS = 120.0, 0.2
 
@@ -60,7 +59,7 @@ async def start_debug_container(client: RestClient, pod: JSONObject, target: str
     patch = {
         "spec": {"ephemeralContainers": [{**container, "targetContainerName": target, "securityContext": context}]}
     }
-    await client.patch(PODS, name, patch, namespace, content_type=_STRATEGIC_MERGE, subresource="ephemeralcontainers")
+    await client.patch(PODS, name, patch, namespace, content_type=STRATEGIC_PATCH, subresource="ephemeralcontainers")
     await _wait_until_running(client, name, namespace, added)
     return added
 

@@ -1,6 +1,7 @@
 """Routes an authorized request to the handler of its resource, subresource or path."""
 
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from sextant.apimachinery import status
@@ -15,7 +16,6 @@ from sextant.wire.http.messages import Reply
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
-from functools import partial
 
 _OLD_FORMS = frozenset({"watch", "proxy"})
 _OF_OBJECTS = frozenset({"update", "patch"})

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from functools import cache
 
 from sextant.api import defaults, schemas
+from sextant.api.defaults.workloads import TEMPLATE_GENERATION
 from sextant.api.kinds import catalog
 from sextant.apimachinery import meta
 from sextant.apimachinery.gvk import GroupVersionKind
@@ -18,7 +19,6 @@ from sextant.plan.model import Snapshot
 
 _GENERATED = {PODS, REPLICASETS, CONTROLLERREVISIONS, ENDPOINTSLICES}
 """The numerous kinds, which need no defaults if a controller has made them: no manifest is compared with those."""
-_TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
 
 
 def adapted(
@@ -73,7 +73,7 @@ def _with_current_hashes(pods: list[JSONObject], snapshot: Snapshot) -> list[JSO
     hashes = {
         (meta.uid(daemon_set), generation): newest.get(meta.uid(daemon_set))
         for daemon_set in snapshot.of(DAEMONSETS)
-        if (generation := meta.annotations(daemon_set).get(_TEMPLATE_GENERATION))
+        if (generation := meta.annotations(daemon_set).get(TEMPLATE_GENERATION))
     }
 
     def current(pod: JSONObject) -> JSONObject:
