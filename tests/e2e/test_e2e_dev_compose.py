@@ -43,6 +43,13 @@ class ComposeProject(Project):
         assert done.code == 0, done.err
         return done.out.strip()
 
+    def once_unasked(self):
+        """Deploy a project whose writable bind mounts only ``--strict`` wants approved, and return its URL."""
+        assert "for lack of an approval of deployment/web" in self.failure("--strict")
+        done = self.dev("--once")
+        assert (done.code, "approval" in done.err, "asks for the host" in done.err) == (0, False, False), done.err
+        return done.lines[-1]
+
 
 @contextlib.contextmanager
 def running(root, prefix):
@@ -93,7 +100,7 @@ secrets: {{password: {{file: conf/password}}}}
     project.write(files | {"Dockerfile": dockerfile, "compose.yaml": compose})
     for path in (project.folder, *project.folder.rglob("*")):
         os.chown(path, *OWNER)
-    url = project.once("--strict")
+    url = project.once_unasked()
     assert project.ask(url) == "one"
     project.write({"index.html": "two"})
     assert project.ask(url) == "two"
@@ -126,7 +133,7 @@ def test_without_root_a_bind_mount_works_both_ways_and_a_volume_is_filled(machin
         project.write({"site/index.html": "one", "compose.yaml": f"services: {{web: {service}}}"})
         for path in (project.folder, *project.folder.rglob("*")):
             os.chown(path, *owner)
-        assert project.ask(project.once("--strict")) == "one"
+        assert project.ask(project.once_unasked()) == "one"
         project.output("web", "echo up >/app/1.sql")
         status = (project.folder / "site/1.sql").stat()
         assert (status.st_uid, status.st_gid) == owner
@@ -178,11 +185,12 @@ volumes: {{log: }}
 
 
 def test_a_proxy_without_its_upstream_fails_and_stays(project):
+    """The proxy uses ``timeout``, as the ``wget`` of Debian 12's BusyBox crashes when it is given ``-T``."""
     answer = """\
 #!/bin/sh
 while read -r line && [ ${#line} -gt 1 ]; do :; done
 [ -n "$line" ] || exit 0
-if wget -q -T 2 -O /dev/null http://api:8000/; then status="200 OK"; else status="502 Bad Gateway"
+if timeout 2 wget -q -O /dev/null http://api:8000/; then status="200 OK"; else status="502 Bad Gateway"
 echo 'connect() failed (111: Connection refused), upstream: "http://api:8000/"' >/proc/1/fd/1; fi
 printf 'HTTP/1.1 %s\\r\\n\\r\\n' "$status"
 """
@@ -206,6 +214,14 @@ services:
     project.edit("compose.yaml", "-p 8000", "-p 9000")
     done = project.dev("--once", "--timeout", "20s")
     assert (done.code, "rolled back" in done.err, "proxy answers 502" in done.err) == (1, True, True), done.err
+
+
+def test_a_program_beside_the_services_reaches_them_at_localhost(project):
+    store = "[sh, -c, 'echo stored >/index.html; exec httpd -f -p 5432 -h /']"
+    start = "until wget -q -O /index.html http://localhost:5074/; do sleep 1; done; exec httpd -f -p 5075 -h /"
+    compose = f"services: {{db: {{image: {IMAGE}, init: true, command: {store}, ports: ['5074:5432']}}}}"
+    project.write({"compose.yaml": compose, "Dockerfile": f"FROM {IMAGE}\nCMD {start}"})
+    assert project.ask(project.once("--port", "5075:5075")) == "stored"
 
 
 @pytest.mark.skipif(not POSTGRES, reason="PostgreSQL is not installed")
