@@ -38,8 +38,7 @@ class DemoShell:
         """The output of each step, with the examples of ``tree``."""
         (self.directory / "examples").symlink_to(tree / "examples")
         marker = "@@@ next step @@@"
-        node = f"--only {'node' if demo.needs_node else 'control-plane'}"
-        node += "" if os.geteuid() == 0 else f" --port {free_port()}"  # root has a network of its own
+        port = "" if os.geteuid() == 0 else f"--port {free_port()}"  # root has a network of its own
         for name, text in demo.files:
             (self.directory / name).write_text(text)
         setup = ["exec 2>&1 </dev/null", "ip link set lo up 2>/dev/null"]
@@ -47,7 +46,7 @@ class DemoShell:
             setup += [
                 "trap 'kill $(jobs -p) 2>/dev/null; sextant down' EXIT",
                 "set +m",
-                f"sextant up --detach {node} >up.log",
+                f"sextant up --detach {demo.up_flags} {port} >up.log",
             ]
         else:
             # jobs have names, as for a reader; their ends are not announced

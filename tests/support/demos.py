@@ -1,9 +1,10 @@
 """The demonstrations of the pages: each ``console`` block after ``<!-- demo: KIND -->``, one shell per page.
 
-KIND is ``cluster`` (a whole cluster with a node; needs root, runc and a network namespace of its own), ``api`` (the
-control plane alone), ``programs`` (nothing but what the page starts) or ``go`` (the same, with Go and its module
-proxy). What is compared: the commands' output, with names, addresses, digests and ages made equal. A line ``...``
-stands for any lines. A code block after ``<!-- file: NAME -->`` is a file in the folder of the shell.
+KIND is ``cluster`` (the control plane and a node; needs root, runc and a network namespace of its own), ``stack`` (the
+same with all default systems, as after ``make up``), ``api`` (the control plane alone), ``programs`` (nothing but what
+the page starts) or ``go`` (the same, with Go and its module proxy). What is compared: the commands' output, with names,
+addresses, digests and ages made equal. A line ``...`` stands for any lines. A code block after ``<!-- file: NAME -->``
+is a file in the folder of the shell.
 """
 
 import os
@@ -17,6 +18,7 @@ _BLOCK = re.compile(r"<!-- demo: (\w+) -->\n```console\n(.*?)```", re.DOTALL)
 _FILE = re.compile(r"<!-- file: ([\w.]+) -->\n```\w+\n(.*?)```", re.DOTALL)
 _VARYING = [
     (r"sha256:[0-9a-f]{64}", "DIGEST"),
+    (r"#sign-in=\S+", "#sign-in=CODE"),
     (r"hello-[a-z0-9]{6,10}-[a-z0-9]{5}\b", "hello-POD"),
     (r"\b[0-9a-f]{12}\b", "ID"),
     (r"\b1(0|27)(\.\d+){3}\b", "IP"),
@@ -46,7 +48,12 @@ class Demo:
 
     @property
     def needs_node(self) -> bool:
-        return "cluster" in self.kinds
+        return not self.kinds.isdisjoint({"cluster", "stack"})
+
+    @property
+    def up_flags(self) -> str:
+        """The flags of ``sextant up`` that select the systems."""
+        return "" if "stack" in self.kinds else f"--only {'node' if self.needs_node else 'control-plane'}"
 
     @property
     def needs_cluster(self) -> bool:
