@@ -99,6 +99,8 @@ class RootGroup(LazyGroup):
 
     package = "sextant.cli.commands"
     sections = GROUPS
+    verb = ""
+    """The subcommand that was last resolved."""
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
@@ -107,6 +109,7 @@ class RootGroup(LazyGroup):
             from sextant.cli.kubectl.passthrough import run_kubectl
 
             run_kubectl(ctx.params, args)
+        self.verb = args[0] if args else ""
         return super().resolve_command(ctx, args)
 
 
@@ -169,7 +172,7 @@ def main(arguments: list[str] | None = None) -> None:
     except Exception as error:  # noqa: BLE001 - told to the user, with the traceback if asked for
         _end_with(error, arguments)
     code = code if isinstance(code, int) else exit_codes.OK
-    if next((word for word in arguments if word in COMMANDS), "") in GROUPS[_RESOURCES]:  # they leave no file open
+    if cli.verb in GROUPS[_RESOURCES]:  # they leave no file open
         quick_exit.append(code)
     sys.exit(code)
 

@@ -29,6 +29,11 @@ def test_every_option_says_what_it_does():
     assert [option.name for option in options(main.cli) if not option.help] == []
 
 
+def test_a_flags_value_is_not_taken_for_the_verb_that_may_exit_without_teardown(cli):
+    assert cli("-n", "get", "completion", "bash").code == 0
+    assert main.cli.verb == "completion"
+
+
 def test_unknown_command(cli):
     result = cli("gte")
     assert result.code == 2
