@@ -98,3 +98,13 @@ async def test_owner_references_that_the_status_endpoint_ignores_get_no_owner(ap
     owner = {"apiVersion": "v1", "kind": "Node", "name": "a", "uid": "1"}
     after = await patch(api, obj, {"metadata": {"ownerReferences": [owner]}}, "merge-patch+json", "/status")
     assert owned(after) == owned(created)
+
+
+@pytest.mark.parametrize("subresource", ["/resize", "/ephemeralcontainers"])
+async def test_a_pods_subresources_neither_write_nor_own_its_status_and_labels(api, subresource):
+    obj = OBJECTS["pod"] | {"spec": {"containers": [{"name": "app", "image": "app"}]}, "metadata": {"name": "a"}}
+    created = await create(api, obj)
+    applied = obj | {"metadata": {"name": "a", "labels": {"b": "c"}}, "status": {"message": "mine"}}
+    after = await patch(api, obj, applied, subresource=subresource)
+    assert after["status"] == created["status"]
+    assert owned(after) == owned(created)

@@ -113,6 +113,8 @@ class KindRules:
         """Return the paths that an update at this endpoint cannot change. No write there makes a manager own them."""
         if subresource == "status":
             return [("spec",), *(("metadata", name) for name in ("ownerReferences", *self.strategy.status_keeps))]
+        if subresource in {"resize", "ephemeralcontainers"}:
+            return [("metadata",), ("status",)]
         paths: list[tuple[str, ...]] = [("spec",)] if self.strategy.resets_spec else []
         return [*paths, ("status",)] if self.resource.has_status and not subresource else paths
 
