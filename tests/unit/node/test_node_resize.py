@@ -48,3 +48,21 @@ async def test_a_changed_pod_level_limit_restarts_the_container_that_inherits_it
     await world.until(lambda: world.running("heir"))
     assert [len(world.runtime.named(name)) for name in ("heir", "own")] == [2, 1]
     assert world.running("heir").config["linux"]["resources"]["memoryLimitInBytes"] == 128 << 20
+
+
+async def test_a_new_size_ends_the_back_off_of_a_crashed_container(world):
+    def sized(memory):
+        return world.container("main", resources={"limits": {"memory": memory}})
+
+    async def is_backing_off():
+        statuses = (await world.status("a")).get("containerStatuses") or [{"state": {}}]
+        return "back-off 40s" in statuses[0]["state"].get("waiting", {}).get("message", "")
+
+    world.runtime.outcomes = {"main": [137] * 4}
+    await world.start()
+    await world.create(world.pod_of("a", sized("20Mi")))
+    await world.until(is_backing_off, 60)
+    patch = {"spec": {"containers": [sized("64Mi")]}}
+    await world.client.patch(r.PODS, "a", patch, "default", subresource="resize", content_type=STRATEGIC_PATCH)
+    await world.until(lambda: world.running("main"), 10)
+    assert world.running("main").config["linux"]["resources"]["memoryLimitInBytes"] == 64 << 20

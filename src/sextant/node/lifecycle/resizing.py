@@ -99,6 +99,8 @@ class PodResizer:
         for run in running:
             if run.id not in outgrown | self._outgrown:
                 await self._update(pod, run)
+        resized = (observed.latest(name) for name, size in self._reserved.items() if size != self._sizes.get(name))
+        outgrown |= {run.id for run in resized if run and run.is_over}  # this ends their back-off
         self._outgrown = (self._outgrown & {run.id for run in observed.runs()}) | outgrown
         self._sizes = self._reserved
 
