@@ -525,3 +525,17 @@ async def test_sidecars_do_not_wait_for_their_turn_beyond_the_grace_period(world
     await world.until_gone("web")
     ends = [sidecar.finished for sidecar in sidecars]
     assert main.finished <= min(ends) <= max(ends) <= min(ends) + 2 * 10**9
+
+
+async def test_a_sidecar_does_not_wait_for_a_debug_container(world: World) -> None:
+    world.runtime.stop_seconds = {"debug": 100.0}
+    await world.start()
+    await world.create(world.pod_of("web", initContainers=[world.container("side", restartPolicy="Always")]))
+    await world.until_ready("web")
+    patch = {"spec": {"ephemeralContainers": [world.container("debug")]}}
+    await world.client.patch(r.PODS, "web", patch, "default", subresource="ephemeralcontainers")
+    await world.until(lambda: world.running("debug"))
+    main, sidecar, debug = map(world.running, ("main", "side", "debug"))
+    await world.delete("web")
+    await world.until_gone("web")
+    assert main.finished <= sidecar.finished < debug.finished

@@ -14,7 +14,7 @@ from sextant.foundation.errors import flatten
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.cri import CRIClient
 from sextant.node.lifecycle.hooks import run_hook
-from sextant.node.pod.spec import every_container, grace_seconds, sidecars
+from sextant.node.pod.spec import app_containers, every_container, grace_seconds, sidecars
 from sextant.node.runtime_status import Container, RuntimePodStatus, State
 
 MINIMUM_GRACE_SECONDS = 2
@@ -89,13 +89,14 @@ class PodTerminator:
         """Stop the pod: app containers concurrently, then sidecars in reverse order, then the sandbox.
 
         As in the kubelet, all preStop hooks start at once, so a sidecar learns of the end while the application runs,
-        and no sidecar waits for its turn beyond the grace period.
+        and no sidecar waits for its turn beyond the grace period, or for an init or ephemeral container.
         """
         self._is_ending = True
         self.hurried.clear()
         clock = self._services.clock
         deadline = clock.monotonic() + self._grace
-        turns = {init["name"]: turn for turn, init in enumerate(reversed(sidecars(self._pod)), 1)}
+        turns = {container["name"]: 0 for container in app_containers(self._pod)}
+        turns |= {init["name"]: turn for turn, init in enumerate(reversed(sidecars(self._pod)), 1)}
         stopped = [(run, asyncio.Event()) for run in observed.running()]
 
         def left() -> int:
@@ -106,7 +107,7 @@ class PodTerminator:
                 await self._pre_stop_once(run, left(), observed)
                 with suppress(TimeoutError):
                     async with timeout(clock, max(0, deadline - clock.monotonic())):
-                        for earlier in (event for other, event in stopped if turns.get(other.name, 0) < turn):
+                        for earlier in (event for other, event in stopped if turns.get(other.name, turn) < turn):
                             await earlier.wait()
             await self.stop_run(run, left(), observed)
             is_stopped.set()
