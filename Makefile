@@ -8,6 +8,8 @@ TIER ?= quick
 PYTEST_FLAGS ?=
 PYTEST_ARGUMENTS = -m pytest -q -n $(WORKERS) --dist loadgroup --no-loadscope-reorder
 TEST_TOOLS = $(VENV)/.stamp $(if $(shell command -v npm),node_modules/.stamp)
+# named after the optimization level, so that a quick build for tests is never benchmarked
+NATIVE = build/native/.stamp$(SEXTANT_NATIVE_OPTIMIZATION)
 # tests start hundreds of processes, each of which would compile its sources anew
 unexport PYTHONDONTWRITEBYTECODE
 .DEFAULT_GOAL := help
@@ -34,7 +36,7 @@ test-all: $(TEST_TOOLS) $(VENV)/.site ## every test: long ones, virtual machines
 	scripts/test_other_pythons.sh $(BIN)/python
 
 coverage: export COVERAGE_FILE = $(CURDIR)/build/coverage/data/coverage
-coverage: $(TEST_TOOLS) ## branch coverage of `make test` and its subprocesses, or of everything with TIER=all
+coverage: $(TEST_TOOLS) $(if $(filter all,$(TIER)),$(VENV)/.site) ## branch coverage of `make test` and its subprocesses, or of everything with TIER=all
 	rm -rf build/coverage && mkdir -p -m 777 build/coverage/data
 	$(BIN)/python -m coverage run $(PYTEST_ARGUMENTS) --tier $(TIER) --timeout 600 $(PYTEST_FLAGS); passed=$$?; \
 	  $(BIN)/python -m coverage combine -q && $(BIN)/python -m coverage report -m >build/coverage/report.txt && \
@@ -44,9 +46,9 @@ check: $(VENV)/.stamp node_modules/.stamp ## format, lint, types, layers, budget
 	node_modules/.bin/biome ci . && node_modules/.bin/tsc
 	$(BIN)/ruff format --check . && $(BIN)/ruff check . && $(BIN)/mypy && $(BIN)/lint-imports && $(BIN)/python -m pytest -q -m "not slow" tests/architecture tests/docs
 
-native: build/native/.stamp ## the hot modules compiled, as in releases: PYTHONPATH=build/native uses them
+native: $(NATIVE) ## the hot modules compiled, as in releases: PYTHONPATH=build/native uses them
 
-bench: $(if $(NAME),build/native/.stamp,$(VENV)/.stamp) $(if $(filter inference% all,$(NAME)),$(VENV)/.bench) ## measure the compiled form and record it: NAME=store or NAME=all; RECORD=0 only measures
+bench: $(if $(NAME),$(NATIVE),$(VENV)/.stamp) $(if $(filter inference% all,$(NAME)),$(VENV)/.bench) ## measure the compiled form and record it: NAME=store or NAME=all; RECORD=0 only measures
 	PYTHONPATH=build/native $(BIN)/python -m bench $(NAME) $(if $(filter 0,$(RECORD)),,--record)
 
 docs: $(VENV)/.stamp ## regenerate the reference pages, the measured figures and the table of declared paths
@@ -80,7 +82,7 @@ $(VENV)/.bench $(VENV)/.dist $(VENV)/.site: $(VENV)/.%: $(VENV)/.stamp
 	SEXTANT_NATIVE=0 $(PY) -m pip --python $(BIN)/python install -q -e '.[$*]' -c requirements.lock
 	touch $@
 
-build/native/.stamp: $(VENV)/.stamp hatch_build.py $(shell find src -type f ! -name '*.pyc')
+$(NATIVE): $(VENV)/.stamp hatch_build.py $(shell find src -type f ! -name '*.pyc')
 	rm -rf build/wheel build/native
 	SEXTANT_NATIVE=1 $(BIN)/python -m hatchling build -t wheel -d build/wheel
 	$(BIN)/python -m zipfile -e build/wheel/*.whl build/native

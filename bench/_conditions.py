@@ -18,6 +18,8 @@ SAMPLE_SECONDS, SAMPLES = 2.0, 30
 _TICKS = os.sysconf("SC_CLK_TCK")
 _KERNEL_THREAD = 0x200000
 _RESIZING = re.compile(r"SEXTANT_(SCALE|SETTLING_SECONDS|NATIVE_OPTIMIZATION|BENCH_(?!GRPC_GO$)\w+)")
+_MEASURED = ("src", "pyproject.toml", "hatch_build.py", "bench", "tests/support", ":!bench/results.json")
+"""Git's pathspecs of what figures depend on: the code, its build, and the scenarios with their helpers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +95,7 @@ class Host:
         found = {}
         for file in self.proc.glob("[0-9]*/stat"):
             with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # it has just ended
-                fields = file.read_text().rpartition(")")[2].split()
+                fields = file.read_text(errors="replace").rpartition(")")[2].split()
                 if int(file.parent.name) != os.getpid() and not int(fields[6]) & _KERNEL_THREAD:
                     found[file.parent.name, fields[19]] = (int(fields[11]) + int(fields[12])) / _TICKS
         return found
@@ -108,7 +110,7 @@ def measured_commit(checkout: Path, code: str, environment: Mapping[str, str]) -
     reasons = [f"{name} is set, which changes what is measured" for name in filter(_RESIZING.fullmatch, environment)]
     if code != "compiled":
         reasons.append(f"the code is {code}, and `make bench` measures the compiled form")
-    if changed := _git(checkout, "status", "--porcelain", "--", "src", "bench", ":!bench/results.json").splitlines():
+    if changed := _git(checkout, "status", "--porcelain", "--", *_MEASURED).splitlines():
         reasons.append(f"there are uncommitted changes: {', '.join(line[3:] for line in changed)}")
     if reasons:
         raise NotRecordedError("; ".join(reasons))

@@ -12,6 +12,7 @@ from bench._conditions import Host, Load, measured_commit
 from bench._peers import UNREPORTED, library, program
 from bench._recorder import Recorder, run_all
 from bench._results import read_runs, write_runs
+from tests.support.peers import needs_peer
 
 TICKS = os.sysconf("SC_CLK_TCK")
 RESULT = Result("put", 30.0, "puts/s", "in turns", 15.0, label="Puts")
@@ -42,7 +43,8 @@ class Proc:
     def process(self, pid, seconds, *, flags=0, started=1):
         (self.path / str(pid)).mkdir(exist_ok=True)
         fields = f"S 1 1 1 0 -1 {flags} 0 0 0 0 {round(seconds * TICKS)} 0 0 0 20 0 1 0 {started} 0"
-        (self.path / str(pid) / "stat").write_text(f"{pid} (a (name) x) {fields}\n")
+        name = "a (name) \xc3"  # the kernel cuts names after 15 bytes, also within a character
+        (self.path / str(pid) / "stat").write_text(f"{pid} ({name}) {fields}\n", "latin-1")
 
 
 @pytest.fixture
@@ -175,12 +177,14 @@ def test_results_pages_and_the_choice_of_peers_may_differ_from_the_commit(checko
 
 
 def test_all_reasons_against_recording_are_given_at_once(checkout):
-    for name in ("src/a.py", "bench/new.py"):
+    (checkout / "tests/support").mkdir(parents=True)
+    for name in ("src/a.py", "bench/new.py", "pyproject.toml", "tests/support/peers.py"):
         (checkout / name).write_text("changed")
     variables = dict.fromkeys(("SEXTANT_SCALE", "SEXTANT_BENCH_PODS", "SEXTANT_SETTLING_SECONDS"), "1")
     with pytest.raises(NotRecordedError) as raised:
         measured_commit(checkout, "pure Python", variables)
-    expected = [*variables, "the code is pure Python", "uncommitted changes: src/a.py, bench/new.py"]
+    changes = "uncommitted changes: src/a.py, bench/new.py, pyproject.toml, tests/support/"
+    expected = [*variables, "the code is pure Python", changes]
     assert [words for words in expected if words not in str(raised.value)] == []
 
 
@@ -192,6 +196,16 @@ def test_the_command_refuses_before_it_measures():
     done = subprocess.run(command, cwd=CHECKOUT, env=variables, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout) == (1, "")
     assert done.stderr.startswith("error: cannot record: ")
+
+
+@needs_peer("make")
+def test_a_build_without_optimization_is_not_the_one_that_is_measured():
+    def stamp(*words):
+        command = ["make", "--dry-run", "--always-make", *words]
+        recipe = subprocess.check_output(command, cwd=CHECKOUT, env={}, text=True)
+        return next(line for line in recipe.splitlines() if line.startswith("touch build/native/"))
+
+    assert stamp("native") == stamp("bench", "NAME=store") != stamp("native", "SEXTANT_NATIVE_OPTIMIZATION=0")
 
 
 def executable(path, text):
