@@ -22,6 +22,8 @@ from sextant.foundation.files import fsync_dir, make_dir
 from sextant.foundation.trees import remove_tree
 from sextant.store.errors import DiskFullError
 
+LEFT_OUT = ("metrics", backups.LOGINS)
+"""The paths of a backup that no snapshot has. A restore in place leaves them, and an export passes no login on."""
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 _SCRATCH = ".scratch-"
 
@@ -66,7 +68,7 @@ def write_manifest(directory: Path, manifest: Manifest) -> None:
 
 def paths_of(layout: Layout, manifest: Manifest) -> list[str]:
     """Return the paths that a snapshot with this manifest stands for. ``layout`` is a cluster's or a snapshot's."""
-    paths = [name for name in backups.kept_paths(layout) if name != "metrics"]
+    paths = [name for name in backups.kept_paths(layout) if name not in LEFT_OUT]
     if not manifest.has_volumes:
         paths = [name for name in paths if not archives.IN_VOLUMES.match(name) and name not in ("registry", "images")]
     # records first: the runtime deletes a blob only after the records that name it

@@ -8,9 +8,8 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.offsite.encryption import is_encrypted
 from sextant.cluster.snapshots import catalog
 from sextant.cluster.snapshots.copying import require_room
-from sextant.cluster.supervision import archives
+from sextant.cluster.supervision import archives, backups
 from sextant.cluster.supervision.snapshot_lock import locked
-from sextant.foundation.trees import remove_tree
 
 _BLOCK_BYTES = 4096
 
@@ -38,8 +37,9 @@ def import_snapshot(layout: Layout, name: str, archive: Path) -> None:
     with locked(layout), catalog.creating(layout, name) as target, archives.reading(archive) as (tar, manifest):
         require_room(target, _unpacked_bytes(tar), catalog.eviction_floor(layout, target))
         archives.extract(tar, target, archive)
-        if (target / "metrics").is_dir():  # a restore in place leaves the metrics as they are
-            remove_tree(target / "metrics")
+        for path in catalog.LEFT_OUT:
+            archives.require_inside(target, tarfile.TarInfo(path), archive)
+            backups.delete_path(target / path)
         catalog.write_manifest(target, manifest)
 
 

@@ -42,6 +42,8 @@ from sextant.store.local import FileLog
 from sextant.store.migration_marker import migrated_to
 from sextant.store.snapshot import advance_revision
 
+LOGINS = "node/config.json"
+"""The registry logins of this machine, which a backup holds and a snapshot does not."""
 _SETTINGS = (
     "admission.yaml",
     "audit-policy.yaml",
@@ -55,6 +57,8 @@ _SETTINGS = (
     "backup.yaml",
     "outbound.json",
     "certs.d",
+    LOGINS,
+    "node/seccomp",
     "manifests",
     "images",
 )
@@ -255,9 +259,9 @@ def _undo_unfinished(layout: Layout) -> None:
         archives.require_inside(root, tarfile.TarInfo(name), layout.restore_journal)
         if inside := [point for point in points if point.is_relative_to(root / name)]:
             raise BackupError(f"{inside[0]} is mounted over an unfinished restore: unmount it and '{forget}' first")
-        _delete(root / name)
+        delete_path(root / name)
     for path in layout.store.glob("*"):  # it was empty, and opening it has added files that the journal lacks
-        _delete(path)
+        delete_path(path)
 
 
 def _write_journal(layout: Layout, members: list[tarfile.TarInfo], archive: Path) -> None:
@@ -296,7 +300,7 @@ def forget(layout: Layout) -> None:
     if inside := [path for path in mounts.mount_points() if any(map(path.is_relative_to, nodes))]:
         raise BackupError(f"{inside[0]} is still mounted: '{to_type('down', layout=layout)}' first")
     for name in (*KNOWN, *_configurations()):
-        _delete(layout.root / name)
+        delete_path(layout.root / name)
     layout.restore_journal.unlink(missing_ok=True)
     # Path.is_mount misses a bind mount within one file system
     is_mounted = layout.root.is_mount() or layout.root.resolve() in mounts.mount_points()
@@ -304,7 +308,8 @@ def forget(layout: Layout) -> None:
         layout.root.rmdir()
 
 
-def _delete(path: Path) -> None:
+def delete_path(path: Path) -> None:
+    """Delete a file, a link or a whole directory, if it exists."""
     if path.is_dir() and not path.is_symlink():
         remove_tree(path)
     else:
