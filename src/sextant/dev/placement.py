@@ -13,7 +13,7 @@ from sextant.api.docker_annotations import DNS_ALIASES, listed_names
 from sextant.apimachinery import meta
 from sextant.client.discovery import Discovery, UnknownResourceError
 from sextant.client.lookup import ensure, find
-from sextant.client.resources import NAMESPACES, SERVICES, ResourceType
+from sextant.client.resources import NAMESPACES, PERSISTENTVOLUMECLAIMS, SERVICES, ResourceType
 from sextant.client.rest import RestClient
 from sextant.cluster.invocation import to_type
 from sextant.dev import workloads
@@ -64,7 +64,8 @@ class Placer:
     async def place(self) -> tuple[Record, str]:
         """Choose the project's namespace and reserve its names there. Return its record, and a name that is taken.
 
-        A project that has objects in a namespace stays there. If it cannot move, it may do without its DNS aliases.
+        A project that has objects or an external volume in a namespace stays there. If it cannot move, it may do
+        without its DNS aliases.
 
         Raises:
             DevError: its names are taken, and it cannot go elsewhere.
@@ -84,10 +85,12 @@ class Placer:
             is_deployed = bool(await Deployer(self._client, name, record.namespace).own_objects(everywhere=False))
         if is_deployed and not own:  # by a release that kept no records, and left nothing that had failed
             record = replace(record, has_worked=True)
-        if conflict and (self._is_fixed or is_deployed or record.instead_of):
+        external = await self._external_claim(project, record.namespace) if conflict else ""
+        if conflict and (self._is_fixed or is_deployed or record.instead_of or external):
             objects = {name: resource for name, resource in objects.items() if name not in _aliases(project)}
             if obstacle := await self._conflict(project, objects, neighbours, own):
-                raise _refusal(obstacle, record.namespace)
+                tie = f"the external volume {external} is there, and " if external else ""
+                raise _refusal(tie + obstacle, record.namespace)
         elif conflict:
             record = Record(name, await self._free_namespace(), instead_of=self._namespace)
             project, objects = await self._read(record.namespace)
@@ -99,6 +102,13 @@ class Placer:
         record = replace(record, folder=self._folder, object_names=frozenset(objects))
         await write_record(self._client, record)
         return record, conflict
+
+    async def _external_claim(self, project: Project, namespace: str) -> str:
+        """Return the name of a claim in ``namespace`` that the project uses as an external volume, or ""."""
+        for name in sorted(project.contents.compose.external_claims):
+            if await find(self._client, PERSISTENTVOLUMECLAIMS, name, namespace):
+                return name
+        return ""
 
     async def _release_names(self, other: Record, wanted: frozenset[str]) -> bool:
         """Delete a record that is in the way if its project has no objects and no ``dev``. Return whether it was."""
@@ -127,6 +137,8 @@ class Placer:
             # In a namespace that the user has chosen, projects may share a volume.
             if not resource or (is_pruned(resource) if self._is_fixed else resource.namespaced):
                 types[workloads.describe(obj)] = resource
+        for name in project.contents.compose.external_claims:  # they are there to be shared
+            types.pop(f"persistentvolumeclaim/{name}", None)
         return project, types | dict.fromkeys(_aliases(project), SERVICES)
 
     def _namesakes(self, records: Sequence[Record]) -> list[Record]:

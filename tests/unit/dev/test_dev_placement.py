@@ -176,3 +176,28 @@ async def test_a_volume_that_a_new_version_leaves_behind_is_named(client, tmp_pa
     pipeline = Pipeline(options, target, client, BuildCache(layout.build_cache, layout.runtime, Access(), lines.append))
     await pipeline.clean_up(Release(await read_project(options, "default"), {}, {}))
     assert lines == ["warning: persistentvolumeclaim/former-data is not used by this version, and keeps its data"]
+
+
+def with_volume(placer, folder, definition):
+    made = placer(folder.name, keys="volumes: ['data:/data']")
+    with (folder / "compose.yaml").open("a") as file:
+        file.write(f"\nvolumes: {{data: {definition}}}")
+    return made
+
+
+@pytest.mark.parametrize("owner", [None, "other"])
+@pytest.mark.parametrize(("definition", "namespace"), [("{external: true}", "default"), ("{name: data}", "dev-blog")])
+async def test_only_an_external_volume_is_used_where_it_is(client, placer, tmp_path, owner, definition, namespace):
+    if owner:
+        await deploy_without_record(client, owner, volumes.claim("data"))
+    else:
+        await client.create(PERSISTENTVOLUMECLAIMS, volumes.claim("data"), "default")
+    assert await namespace_of(with_volume(placer, tmp_path / "blog", definition)) == namespace
+
+
+async def test_a_project_does_not_move_away_from_its_external_volume(client, placer, tmp_path):
+    await placer("shop").place()
+    assert await namespace_of(with_volume(placer, tmp_path / "wiki", "{external: true}")) == "dev-wiki"
+    await client.create(PERSISTENTVOLUMECLAIMS, volumes.claim("data"), "default")
+    with pytest.raises(DevError, match="external volume data is there, and deployment/web belongs to the project shop"):
+        await with_volume(placer, tmp_path / "blog", "{external: true}").place()

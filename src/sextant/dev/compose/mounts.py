@@ -26,6 +26,7 @@ class Mounter:
 
     ``files`` are those that were copied into objects. ``bind_mounts`` has, by service key, each mounted path of this
     machine with its path in the container, and ``written`` those of the paths that containers can write.
+    ``external_claims`` are the names of the claims of ``external`` volumes.
     """
 
     def __init__(self, model: Model, boundary: Boundary, warnings: list[str], *, is_local: bool) -> None:
@@ -35,6 +36,7 @@ class Mounter:
         self.files: list[Path] = []
         self.bind_mounts: dict[str, list[tuple[Path, str]]] = {}
         self.written: list[Path] = []
+        self.external_claims: set[str] = set()
 
     def mount_all(self, service: Service, replicas: int) -> None:
         self.bind_mounts[service.key] = []
@@ -90,6 +92,8 @@ class Mounter:
                 return
             full_name = definition.pop("name")
             volume = volumes.claimed_volume(volumes.object_name(full_name))
+            if definition.get("external"):
+                self.external_claims.add(volume["name"])
             if self._add(volumes.claim(volume["name"]), full_name):
                 self._warn_of_definition(f"volume {key}", definition)
         elif is_built and not self._is_local and volumes.holds_dependencies(target):
@@ -107,7 +111,7 @@ class Mounter:
 
     def _warn_of_definition(self, subject: str, definition: JSONObject) -> None:
         if definition.pop("external", False):
-            self._warnings.append(f"{subject}: ignoring external: it starts empty, and belongs to the project")
+            self._warnings.append(f"{subject}: external: unless its claim exists, it starts empty, as the project's")
         if definition.get("driver") == "local":
             del definition["driver"]
         if keys := list(unread_keys(definition)):

@@ -57,6 +57,8 @@ class Translation:
     deferred: dict[str, Deferred] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
     """What is done although the files do not ask for it."""
+    external_claims: set[str] = field(default_factory=set)
+    """The names of the claims of ``external`` volumes, which are used whoever has made them."""
 
     @property
     def pulled_images(self) -> list[str]:
@@ -89,6 +91,7 @@ class _Translator:
         self._model, self._boundary, self._is_local = model, boundary, is_local
         self._result = Translation()
         self._mounter = Mounter(model, boundary, self._result.warnings, is_local=is_local)
+        self._result.external_claims = self._mounter.external_claims
 
     def run(self) -> Translation:
         result, services = self._result, self._services()
