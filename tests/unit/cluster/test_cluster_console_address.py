@@ -4,13 +4,14 @@ from unittest.mock import Mock
 
 import pytest
 
-from sextant.cli.commands.console import _local_sources
+from sextant.cli.commands.console import _local_sources, console
 from sextant.cli.kubectl import why
 from sextant.client.kubeconfig import ClientConfig
 from sextant.client.stored_telemetry import CLUSTER_EXPLORER
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, SupervisorLock, save_settings
 from sextant.dev.toolbox import _settings_for
+from tests.support.cli_runner import CliRunner
 
 SHARED = ClusterSettings(ha=True, store="etcd://127.0.0.1:2379", advertise_address="192.0.2.1")
 
@@ -38,3 +39,9 @@ def test_why_reads_the_metrics_of_the_kubeconfigs_own_cluster(tmp_path, monkeypa
     assert SupervisorLock(layout.supervisor_lock).acquire()
     sources = why._local_sources(session)
     assert (sources.get("prometheus"), sources["traces"]) == (prometheus, CLUSTER_EXPLORER)
+
+
+@pytest.mark.parametrize("flag", ["--mesh", "--prometheus"])
+def test_a_source_that_no_view_reads_is_warned_of(tmp_path, flag):
+    words = [flag, "http://127.0.0.1:1", "--kubeconfig", str(tmp_path / "missing"), "--data-dir", str(tmp_path)]
+    assert ("warning: --mesh changes no view" in CliRunner().invoke(console, words).output) == (flag == "--mesh")

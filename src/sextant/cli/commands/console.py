@@ -26,7 +26,7 @@ _DESCRIPTOR_VARIABLE = "SEXTANT_CONSOLE_DESCRIPTOR"
 _SOURCES = {
     "prometheus": "A Prometheus-compatible server, for charts, alerts and dashboards.",
     "traces": "The Collector's explorer, for traces and their logs.",
-    "mesh": "The mesh's monitoring port, for the service graph.",
+    "mesh": "The mesh's monitoring port. No view reads it; /data/mesh/debug/traffic and syncz are forwarded to it.",
     "models": "The inference server's HTTP port.",
 }
 
@@ -77,6 +77,8 @@ def console(print_url: bool, data_dir: Path | None, port: int | None, connection
     from sextant.cluster.serve import run_loop
     from sextant.console.web.links import request_link
 
+    if sources["mesh"]:
+        show("warning: --mesh changes no view: the service graph comes from --prometheus and --traces", err=True)
     layout = Layout((data_dir or default_data_dir()).absolute())
     if data_dir and not connection.kubeconfig:
         config = client_config(replace(connection, kubeconfig=layout.kubeconfig), allow_exec=False)

@@ -101,7 +101,7 @@ class _RepeatableCommand(click.Command):
     help="Do not add OpenTelemetry's instrumentation to Python, Node.js and Java services.",
 )
 @click.option(
-    "--no-install", is_flag=True, help="When running as root, do not install runc, nftables or buildah with apt-get."
+    "--no-install", is_flag=True, help="Do not get runc, nftables, iproute2, buildah or busybox-static with apt-get."
 )
 @click.option("--local", is_flag=True, help="Use this machine's cluster, whatever the kubeconfig's context is.")
 @click.option(

@@ -106,7 +106,7 @@ async def attest(
 @click.option("--certificate-identity", help="Keyless: the signer's identity.")
 @click.option("--certificate-identity-regexp", help="Keyless: a regular expression for the signer's identity.")
 @click.option("--certificate-oidc-issuer", help="Keyless: the signer's OIDC issuer.")
-@click.option("--certificate-oidc-issuer-regexp", help="Keyless: a regular expression for the signer's identity.")
+@click.option("--certificate-oidc-issuer-regexp", help="Keyless: a regular expression for the signer's OIDC issuer.")
 @click.option("--trusted-root", type=FILE, help="Keyless: the trusted_root.json of a private Sigstore.")
 @click.option("--type", "kind", help="Require an attestation of this type instead of a signature.")
 @click.option("--builder-id", help="Require SLSA provenance from this builder.")
