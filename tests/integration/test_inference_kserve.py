@@ -6,11 +6,12 @@ import zipfile
 from collections import Counter
 from urllib.parse import unquote
 
+import msgspec
 import pytest
 
 from sextant.addons.inference.errors import InferenceError
 from sextant.addons.inference.kserve.archives import unpack
-from sextant.addons.inference.kserve.kind import InferenceService
+from sextant.addons.inference.kserve.kind import InferenceService, Predictor
 from sextant.addons.inference.kserve.storage import load_model
 from sextant.client.controller.custom import definition_of
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
@@ -165,3 +166,10 @@ async def test_a_model_is_withdrawn_also_when_another_has_removed_the_finalizer(
             await client.patch(SERVICES, "m", {"metadata": {"finalizers": None}}, "default")
             await client.delete(SERVICES, "m", "default")
             await becomes(lambda: factor_of(server, "m"), 404)
+
+
+def test_every_field_without_effect_is_named():
+    model = {"storageUri": "file:///m", "runtime": "triton", "ports": [{}], "resources": {"limits": {"cpu": "1"}}}
+    given = {"onnx": model, "minReplicas": 0, "timeout": 5, "nodeSelector": {"edge": "true"}, "tolerations": []}
+    ignored = ["minReplicas", "nodeSelector", "onnx.runtime", "onnx.ports", "onnx.resources"]
+    assert sorted(msgspec.convert(given, Predictor).ignored_fields()) == sorted(ignored)

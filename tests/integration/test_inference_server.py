@@ -171,3 +171,12 @@ async def test_the_server_is_ready_when_all_its_models_are(tmp_path):
         assert await health() == [200, 400]
         put(tmp_path / "m.onnx", times(2))
         await becomes(health, [200, 200])
+
+
+async def test_a_canary_without_effect_is_warned_of(models, caplog):
+    put(models / "single/1/model.onnx", times(1))
+    async with serving(model_repository=str(models), canary={"m": 30, "single": 30, "typo": 30}):
+        assert [message for message in caplog.messages if "canary" in message] == [
+            "model single: canary has no effect while only one version is served",
+            "model typo: canary has no effect while it is not in the model repository",
+        ]

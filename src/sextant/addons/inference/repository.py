@@ -64,6 +64,10 @@ class Repository:
         """Return each model's file or folder."""
         return places_in(self._directory) if self._directory else {}
 
+    def warn_of_unknown_canaries(self) -> None:
+        for name in sorted(self._canary.keys() - self.places().keys()):
+            logger.warning("model %s: canary has no effect while it is not in the model repository", name)
+
     async def sync(self) -> None:
         """Load new and changed models, and unload the removed ones."""
         places = self.places()
@@ -94,6 +98,8 @@ class Repository:
                 self._catalogue.serve(name, after.models, self._canary.get(name, 100))
                 providers = ", ".join([*after.models.values()][-1].providers)
                 logger.info("model %s is ready, versions %s, on %s", name, ", ".join(after.models), providers)
+                if name in self._canary and len(after.models) == 1:
+                    logger.warning("model %s: canary has no effect while only one version is served", name)
             if not after.problem:
                 self._catalogue.problems.pop(name, None)
                 return

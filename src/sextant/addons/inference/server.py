@@ -93,6 +93,8 @@ class InferenceServer:
         )
         if config.model_control_mode != "explicit" or "*" in config.load_model:
             await repository.sync()
+        if config.canary:
+            repository.warn_of_unknown_canaries()
         for name in set(config.load_model) - {"*"}:
             try:
                 await repository.load(name)

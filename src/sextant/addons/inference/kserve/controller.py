@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from sextant.addons.inference.catalogue import Catalogue
 from sextant.addons.inference.errors import InferenceError
-from sextant.addons.inference.kserve.kind import PLACEMENT, Address, InferenceService, Revision, Status
+from sextant.addons.inference.kserve.kind import Address, InferenceService, Revision, Status
 from sextant.addons.inference.kserve.pullsecrets import read_secrets
 from sextant.addons.inference.kserve.storage import REGISTRY_SCHEMES, Fetched, Storage
 from sextant.addons.inference.session import DEFAULT_BACKEND, Backend
@@ -61,8 +61,8 @@ class InferenceServiceController:
         predictor, name = service.spec.predictor, model_name(service)
         spec = predictor.model or predictor.onnx or predictor.triton
         assert spec is not None, "the definition's rule asks for one"
-        if ignored := [field for field in PLACEMENT if msgspec.to_builtins(predictor)[field]]:
-            ctx.event("Warning", "FieldIgnored", f"{', '.join(ignored)}: no effect, as models do not run in pods")
+        if ignored := predictor.ignored_fields():
+            ctx.event("Warning", "FieldIgnored", f"{', '.join(ignored)}: no effect, as all models run in one process")
         known = [revision for revision in (status.latest_rolled_out, status.latest_ready) if revision]
         fresh = Revision(service.metadata["generation"], spec.storage_uri)
         latest = next((revision for revision in known if revision.storage_uri == spec.storage_uri), fresh)

@@ -1,16 +1,16 @@
 """The supported subset of KServe's InferenceService API, ``serving.kserve.io/v1beta1``."""
 
-from typing import Annotated, Any, Literal
+from collections.abc import Iterator
+from typing import Annotated, Any, Literal, get_args
 
 from msgspec import Meta, Struct
+from msgspec.structs import fields
 
 from sextant.client.controller import CustomResource, cel, crd
 
 _ONE_RUNTIME = Meta(description="Has no effect: there is one runtime.")
 _ONE_PROCESS = Meta(description="Has no effect: models share one process.")
 _NAME = "^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$"
-PLACEMENT = ("nodeSelector", "affinity", "tolerations")
-"""The predictor's fields that would place its pods."""
 
 
 class ModelFormat(Struct):
@@ -19,7 +19,7 @@ class ModelFormat(Struct):
 
 
 class ModelSpec(Struct, rename="camel"):
-    storage_uri: Annotated[str, Meta(min_length=1, description="oci://, https://, http://, pvc:// or file://.")]
+    storage_uri: Annotated[str, Meta(min_length=1, description="oci://, https://, http://, gs://, pvc:// or file://.")]
     model_format: ModelFormat | None = None
     protocol_version: Literal["v2", "grpc-v2"] | None = None
     runtime: Annotated[str, _ONE_RUNTIME] | None = None
@@ -57,6 +57,19 @@ class Predictor(Struct, rename="camel"):
     node_selector: Annotated[dict[str, str], _ONE_PROCESS] | None = None
     affinity: Annotated[dict[str, Any], _ONE_PROCESS] | None = None
     tolerations: Annotated[list[dict[str, Any]], _ONE_PROCESS] | None = None
+
+    def ignored_fields(self) -> list[str]:
+        """Return the paths of the fields that are set although they have no effect."""
+        return list(_ignored_fields(self))
+
+
+def _ignored_fields(part: Struct, prefix: str = "") -> Iterator[str]:
+    for field in fields(part):
+        value, notes = getattr(part, field.name), [note for one in get_args(field.type) for note in get_args(one)]
+        if isinstance(value, Struct):
+            yield from _ignored_fields(value, f"{prefix}{field.encode_name}.")
+        elif value not in (None, "", [], {}) and (_ONE_RUNTIME in notes or _ONE_PROCESS in notes):
+            yield prefix + field.encode_name
 
 
 class Spec(Struct):
