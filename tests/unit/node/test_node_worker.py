@@ -125,6 +125,18 @@ async def test_events_tell_how_the_image_came(world: World) -> None:
     await world.until_told("b", "Pulled", 'Container image "busybox:1" already present on machine')
 
 
+async def test_variables_that_are_not_utf8_are_named_in_an_event(world: World) -> None:
+    await world.start()
+    data = {"BINARY": "Yf9i", "TEXT": "77+9"}  # a, 0xFF, b; and U+FFFD itself
+    await world.client.create(r.SECRETS, {"metadata": {"name": "s", "namespace": "default"}, "data": data})
+    sources = {"envFrom": [{"secretRef": {"name": "s"}}], "env": [{"name": "COPY", "value": "$(BINARY)"}]}
+    await world.create(world.pod_of("pod", world.container("main", **sources)))
+    await world.until_ready("pod")
+    assert {"key": "COPY", "value": "a\ufffdb"} in world.running("main").config["envs"]
+    message = "Bytes that are not UTF-8 became U+FFFD in BINARY, COPY: mount such data as a volume"
+    await world.until_told("pod", "InvalidEnvironmentVariableValues", message)
+
+
 async def test_a_missing_config_map_holds_the_container_until_it_is_there(world: World) -> None:
     await world.start()
     env = [{"name": "A", "valueFrom": {"configMapKeyRef": {"name": "settings", "key": "a"}}}]

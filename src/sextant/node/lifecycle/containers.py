@@ -147,6 +147,7 @@ class ContainerStarter:
                 services.node(),
                 files,
             )
+            env = services.as_text(pod, container, env)
             devices = services.volumes.devices(pod, container)
             mounts = await services.run_blocking(self._mounts, pod, container, start, volumes, env, observed, parts)
         except (EnvironmentSourceError, VolumeSourceError) as error:

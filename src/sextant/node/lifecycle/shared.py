@@ -168,15 +168,26 @@ class PodServices:
         return {**pod, "status": status}
 
     async def environment_source(self, pod: JSONObject, container: Mapping[str, Any]) -> Source:
-        """Prefetch the objects that the container's environment references, and return an in-memory lookup."""
+        """Prefetch the objects that the container's environment references, and return an in-memory lookup.
+
+        Bytes that are not UTF-8 are kept as surrogate escapes, for ``as_text``.
+        """
         found: dict[tuple[str, str], dict[str, str] | None] = {}
         for kind, name in _named_objects(container):
             obj = await self._objects_of(pod).get(kind, pod["metadata"]["namespace"], name)
             data = object_data(kind, obj) if obj is not None else None
             found[kind, name] = (
-                {key: raw.decode(errors="replace") for key, raw in data.items()} if data is not None else None
+                {key: raw.decode(errors="surrogateescape") for key, raw in data.items()} if data is not None else None
             )
         return lambda kind, name: found.get((kind, name))
+
+    def as_text(self, pod: JSONObject, container: Mapping[str, Any], env: dict[str, str]) -> dict[str, str]:
+        """Replace the bytes in ``env`` that are not UTF-8, which an OCI bundle's JSON cannot hold, and warn of them."""
+        texts = {name: value.encode(errors="surrogateescape").decode(errors="replace") for name, value in env.items()}
+        if changed := ", ".join(sorted(name for name in env if texts[name] != env[name])):
+            message = f"Bytes that are not UTF-8 became U+FFFD in {changed}: mount such data as a volume"
+            self.event(pod, "Warning", "InvalidEnvironmentVariableValues", message, container)
+        return texts
 
     def service_variables(self, pod: JSONObject) -> dict[str, str]:
         """Return the Service environment variables of the pod's namespace, always including the API server's."""
