@@ -84,3 +84,12 @@ def test_wrong_configurations() -> None:
     ):
         with pytest.raises(InvalidError, match=message):
             configured("telemetry.receiver", "syslog", config)
+
+
+@pytest.mark.parametrize("end", [b"\0", b"\0\n"])
+async def test_a_nul_trailer_ends_a_message_and_a_newline_does_not(end: bytes) -> None:
+    port = free_port()
+    config = f"protocol: rfc5424\nnon_transparent_framing_trailer: NUL\ntcp: {{listen_address: '127.0.0.1:{port}'}}"
+    frame = NEW.replace("hello", "two\nlines").encode() + end
+    records = await received(config, [frame + frame[:7], frame[7:]], port, is_tcp=True)
+    assert [record["attributes"]["message"] for record in records] == ["two\nlines"] * 2

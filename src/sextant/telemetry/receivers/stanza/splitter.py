@@ -41,13 +41,21 @@ class Multiline(Config, frozen=True):
 class Splitter:
     """Splits bytes in a given character encoding into log records.
 
+    Without a multiline pattern, a record ends at the character ``line_end``.
+
     Raises:
         ValueError: the encoding is unknown, or cannot be used with multiline patterns.
 
     """
 
     def __init__(
-        self, encoding: str, multiline: Multiline, *, keeps_leading: bool = False, keeps_trailing: bool = False
+        self,
+        encoding: str,
+        multiline: Multiline,
+        *,
+        keeps_leading: bool = False,
+        keeps_trailing: bool = False,
+        line_end: str = "\n",
     ) -> None:
         self.encoding = encoding.lower().replace("utf8", "utf-8")
         self._is_whole = self.encoding == "nop"
@@ -59,7 +67,7 @@ class Splitter:
         self._pattern = multiline.pattern()
         if self._is_whole and self._pattern is not None:
             raise ValueError("line_start_pattern and line_end_pattern should not be set when using nop encoding")
-        self._newline = "\n".encode(self._codec)
+        self._newline = line_end.encode(self._codec)
         self._return = "\r".encode(self._codec)
         self.byte_order_mark = b"" if self._is_whole else "\ufeff".encode(self._codec, "ignore")
         self.decoder = BodyDecoder(self.encoding, self._charset, keeps_leading, keeps_trailing)

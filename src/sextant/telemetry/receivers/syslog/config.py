@@ -36,8 +36,8 @@ class InputConfig(Config, frozen=True):
         host_and_port(self.listen_address)
         self.splitter()
 
-    def splitter(self) -> Splitter:
-        """Return the message splitter.
+    def splitter(self, trailer: str | None = None) -> Splitter:
+        """Return the message splitter. ``trailer`` names the character that ends a message: ``LF`` or ``NUL``.
 
         Raises:
             ValueError: the encoding is unknown.
@@ -48,6 +48,7 @@ class InputConfig(Config, frozen=True):
             self.multiline,
             keeps_leading=self.preserve_leading_whitespaces,
             keeps_trailing=self.preserve_trailing_whitespaces,
+            line_end="\0" if trailer == "NUL" else "\n",
         )
 
 

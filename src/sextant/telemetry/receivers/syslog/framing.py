@@ -38,8 +38,8 @@ class Framing:
             raise ValueError(f"a message has more than {self._limit} bytes")
 
     def end(self) -> bytes:
-        """Return the remaining buffered data at the end of the stream."""
-        return self._rest
+        """Return the remaining buffered data at the end of the stream, unless it is only a line end."""
+        return self._rest if self._rest.strip(b"\r\n") else b""
 
     def _split(self) -> Iterator[tuple[int, int, int]]:
         return ((piece.begin, piece.end, piece.next) for piece in self._splitter.split(self._rest))

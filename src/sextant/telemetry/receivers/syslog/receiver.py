@@ -80,7 +80,7 @@ class SyslogReceiver:
     async def _serve(self, reader: asyncio.StreamReader, ends: ConnectionAddresses) -> None:
         config = self._config.tcp
         assert config is not None, "streams are served for TCP only"
-        splitter = config.splitter()
+        splitter = config.splitter(self._config.non_transparent_framing_trailer)
         framing = Framing(splitter, config.max_log_size, counts_octets=self._config.enable_octet_counting)
         attributes = _about("IP.TCP", ends) if config.add_attributes else {}
         while True:
