@@ -52,8 +52,12 @@ STATUS = {
 }
 NODE = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "node-1"}}
 NODE_STATUS = {
-    "allocatable": {"cpu": "1500m", "memory": "2Ki"},
-    "conditions": [{"type": "Ready", "status": "True"}, {"type": "PIDPressure", "status": "Unknown"}],
+    "allocatable": {"cpu": "1500m", "memory": "2Ki", "hugepages-2Mi": "4Mi", "example.com/gpu": "2"},
+    "conditions": [
+        {"type": "KernelDeadlock", "status": "False"},
+        {"type": "Ready", "status": "True"},
+        {"type": "PIDPressure", "status": "Unknown"},
+    ],
 }
 DEPLOYMENT = {
     "apiVersion": "apps/v1",
@@ -101,8 +105,8 @@ async def received(
 
 async def test_metrics(cluster: Cluster) -> None:
     config = """
-node_conditions_to_report: [Ready, PIDPressure, DiskPressure]
-allocatable_types_to_report: [cpu, memory]
+node_conditions_to_report: [Ready, PIDPressure, DiskPressure, KernelDeadlock]
+allocatable_types_to_report: [cpu, memory, hugepages-2Mi, example.com/gpu]
 """
     sink = await received(cluster, "k8s_cluster", Signal.METRICS, config, lambda sink: sink.payloads)
     found: dict[str, Any] = {}
@@ -117,8 +121,11 @@ allocatable_types_to_report: [cpu, memory]
         "k8s.deployment.available": [0],
         "k8s.deployment.desired": [2],
         "k8s.node.allocatable_cpu": [1.5],
+        "k8s.node.allocatable_example_com/gpu": [2],
+        "k8s.node.allocatable_hugepages_2_mi": [4 << 20],
         "k8s.node.allocatable_memory": [2048],
         "k8s.node.condition_disk_pressure": [-1],
+        "k8s.node.condition_kernel_deadlock": [0],
         "k8s.node.condition_pid_pressure": [-1],
         "k8s.node.condition_ready": [1],
         "k8s.pod.phase": [2],

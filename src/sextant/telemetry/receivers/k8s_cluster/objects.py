@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from typing import Any, Final
 
 from opentelemetry.proto.metrics.v1.metrics_pb2 import MetricsData
@@ -10,9 +11,13 @@ from sextant.telemetry.cluster import Quantity
 from sextant.telemetry.processors.k8s_attributes.containers import image_parts, plain_id
 from sextant.telemetry.receivers.k8s_cluster.config import CATALOG, K8sClusterConfig
 from sextant.telemetry.receivers.scraping.builder import MetricsRecorder
+from sextant.telemetry.receivers.scraping.catalog import Catalog, MetricDefinition
 
 Object = Mapping[str, Any]
 
+_WORD_BOUNDARY: Final = re.compile(
+    r"[ .-]|(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])|(?<=[A-Za-z])(?=[0-9])|(?<=[0-9])(?=[A-Za-z])"
+)
 _PHASES: Final = {"Pending": 1, "Running": 2, "Succeeded": 3, "Failed": 4}
 _CONTAINER_REASONS: Final = (
     *("ContainerCreating", "CrashLoopBackOff", "CreateContainerConfigError", "ErrImagePull", "ImagePullBackOff"),
@@ -83,7 +88,7 @@ class ClusterMetrics:
 
     def __init__(self, config: K8sClusterConfig) -> None:
         self._config = config
-        self._builder = MetricsRecorder(CATALOG, config.metrics, config.resource_attributes)
+        self._builder = MetricsRecorder(_catalog(config), config.metrics, config.resource_attributes)
         self._special: Mapping[str, Callable[[Object], None]] = {
             "cronjobs": lambda one: self._builder.add(
                 "k8s.cronjob.active_jobs", len(_part(one, "status").get("active") or ())
@@ -134,7 +139,7 @@ class ClusterMetrics:
         for name in self._config.allocatable_types_to_report:
             if name in allocatable:
                 amount = Quantity.parse(allocatable[name])
-                self._builder.add(f"k8s.node.allocatable_{name.replace('-', '_')}", _units(name, amount))
+                self._builder.add(f"k8s.node.allocatable_{_snake(name)}", _units(name, amount))
 
     def _add_pod(self, one: Object) -> None:
         status = _part(one, "status")
@@ -182,6 +187,30 @@ class ClusterMetrics:
             self._builder.add(reasons, int(name == current), **{reasons: name})
 
 
+def _catalog(config: K8sClusterConfig) -> Catalog:
+    """Return the standard metrics, and a gauge for each other node condition and allocatable resource to report."""
+    gauges = [
+        (
+            f"k8s.node.condition_{_snake(name)}",
+            "",
+            f"1 if the condition {name} is true, 0 if not, -1 if that is unknown",
+        )
+        for name in config.node_conditions_to_report
+    ] + [
+        (f"k8s.node.allocatable_{_snake(name)}", f"{{{name}}}", f"Amount of {name} for pods")
+        for name in config.allocatable_types_to_report
+    ]
+    measures = dict(CATALOG.measures)
+    for name, unit, text in gauges:
+        measures.setdefault(
+            name,
+            MetricDefinition(
+                name, unit, "gauge", is_int=True, attributes=(), possible=(), description=text, is_enabled=True
+            ),
+        )
+    return replace(CATALOG, measures=measures)
+
+
 def _units(resource: str, amount: Quantity) -> float:
     return amount.as_float() if resource == "cpu" else amount.value()
 
@@ -191,8 +220,8 @@ def _part(one: Object, name: str) -> Mapping[str, Any]:
 
 
 def _snake(name: str) -> str:
-    """Return ``memory_pressure`` for ``MemoryPressure``, ``pid_pressure`` for ``PIDPressure``."""
-    return re.sub(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])", "_", name).lower()
+    """Return ``pid_pressure`` for ``PIDPressure``, ``hugepages_2_mi`` for ``hugepages-2Mi``, as Go's strcase does."""
+    return _WORD_BOUNDARY.sub("_", name).lower()
 
 
 def _about_node(info: Mapping[str, Any]) -> dict[str, str]:
