@@ -62,7 +62,7 @@ warning-apply-duration warning-unary-request-duration
 # refused.
 _REPLACED = {
     "cipher-suites": "the ciphers are those of OpenSSL's default level",
-    "wal-dir": "there is one log, in --data-dir",
+    "wal-dir": "there is one log, in --data-dir; an etcd's WAL is only read, to import its data",
 }
 _REFUSED = {
     "client-cert-allowed-cn": "every certificate of --trusted-ca-file is admitted",
@@ -193,6 +193,7 @@ def server_config(flags: Values) -> StoreServerConfig:
             _parsed(flags, "max-txn-ops", _whole, default=limits.max_txn_ops),
             _parsed(flags, "max-request-bytes", _whole, default=limits.max_request_bytes),
         ),
+        etcd_wal=Path(flags["wal-dir"]).absolute() if flags.get("wal-dir") else None,
     )
 
 

@@ -40,10 +40,11 @@ class AdoptionError(SextantError):
     """The etcd data directory cannot be imported as it is."""
 
 
-def adopt(directory: Path) -> None:
+def adopt(directory: Path, wal: Path | None = None) -> None:
     """Import a stopped etcd's data in ``directory`` as a store log. Do not call it with an event loop running.
 
     Keys with their revisions and history, leases, users, roles, alarms, and the cluster and member ids are preserved.
+    ``wal`` is etcd's ``--wal-dir``. If it holds no WAL files, those of ``member/wal`` are read.
 
     Raises:
         AdoptionError: the cluster has several members, the etcd version is too new, or a store already exists.
@@ -58,7 +59,7 @@ def adopt(directory: Path) -> None:
     if not database.exists():
         raise AdoptionError(f"{member} is an etcd's, but {database} is missing")
     with _locked(database), tempfile.TemporaryDirectory(dir=directory, prefix=SCRATCH_PREFIX) as scratch:
-        contents, log = _read(member, database)
+        contents, log = _read(member, database, wal)
         if not log.is_alone:
             raise AdoptionError(
                 f"{member} is one of several members of a cluster, and may lack what the others have; make a store "
@@ -126,10 +127,12 @@ def _locked(database: Path) -> Iterator[None]:
         os.close(descriptor)
 
 
-def _read(member: Path, database: Path) -> tuple[Contents, RaftLog]:
+def _read(member: Path, database: Path, wal: Path | None = None) -> tuple[Contents, RaftLog]:
     """Read an etcd member's data: the contents of its database, and the WAL entries not yet applied to it."""
     index, alarms = _settings(database)
-    log = read_raft_log(member / "wal", member / "snap", index)
+    if wal is None or not any(wal.glob("*.wal")):
+        wal = member / "wal"
+    log = read_raft_log(wal, member / "snap", index)
     contents = read_backup(database)
     own = {"cluster_id": log.cluster_id, "member_id": log.member_id}
     return contents._replace(meta={**contents.meta, **own, **alarms}), log

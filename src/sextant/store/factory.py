@@ -45,6 +45,7 @@ class StoreServerConfig(msgspec.Struct, frozen=True):
     ``monitoring`` URLs serve only health and metrics. ``advertised`` are the client URLs to report, by default the
     listening ones, and ``peers`` the peer URLs. ``origins`` are allowed by CORS on the JSON API.
     ``compact_after_seconds`` and ``compact_after_revisions`` enable auto-compaction; 0 leaves it to clients.
+    ``etcd_wal`` is the ``--wal-dir`` of an etcd whose data is to be imported; it is only read.
     """
 
     directory: Path = Path("sextant-store")
@@ -65,6 +66,7 @@ class StoreServerConfig(msgspec.Struct, frozen=True):
     progress_seconds: float = PROGRESS_SECONDS
     token_seconds: float = TOKEN_SECONDS
     limits: RequestLimits = RequestLimits()
+    etcd_wal: Path | None = None
 
 
 def cluster_at(url: str) -> StoreConfig:
@@ -103,7 +105,7 @@ def create_engine(config: StoreConfig, _: Deps) -> "EmbeddedEngine | EtcdEngine"
 def create_server(config: StoreServerConfig, _: Deps) -> "StoreServer":
     kept = AutoCompaction(config.compact_after_seconds, config.compact_after_revisions)
     options = EngineOptions(config.quota_bytes, kept, progress_seconds=config.progress_seconds, limits=config.limits)
-    engine = _embedded(config.directory, config, options)
+    engine = _embedded(config.directory, config, options, config.etcd_wal)
     # loaded only here: an embedded store must not wait for the whole of etcd's API at its start
     server: type[StoreServer] = importlib.import_module("sextant.store.server").StoreServer
     return server(
@@ -134,9 +136,11 @@ def _listener(url: str, config: StoreServerConfig) -> TCPListener | UnixListener
     return TCPListener(parts.hostname, parts.port, tls)
 
 
-def _embedded(directory: Path, config: StoreConfig | StoreServerConfig, options: EngineOptions) -> EmbeddedEngine:
+def _embedded(
+    directory: Path, config: StoreConfig | StoreServerConfig, options: EngineOptions, etcd_wal: Path | None = None
+) -> EmbeddedEngine:
     files = FileOptions(config.durability, config.allow_network_file_system)
-    return local_engine(directory, SystemClock(), options, files)
+    return local_engine(directory, SystemClock(), options, files, etcd_wal=etcd_wal)
 
 
 def _etcd_engine(config: StoreConfig) -> "EtcdEngine":

@@ -9,12 +9,15 @@ import re
 
 import pytest
 
+from sextant.cli import etcd_flags
 from sextant.foundation.bbolt import DatabaseError, write_database
 from sextant.foundation.files import LockHeldError
+from sextant.foundation.lifecycle import running
 from sextant.store.engine import Alarm, RangeRequest
 from sextant.store.errors import CorruptLogError
 from sextant.store.etcd_directory import AdoptionError, adopt
 from sextant.store.etcd_proto.messages import SCHEMA
+from sextant.store.factory import create_server
 from sextant.store.snapshot import SnapshotError, restore
 from tests.support.etcd_logs import ADD, CLUSTER, MEMBER, LogWriter
 
@@ -170,3 +173,18 @@ def test_no_snapshot_is_restored_beside_an_etcds_data(member):
     with pytest.raises(SnapshotError, match="member exists; a snapshot is only restored into an empty directory"):
         restore(member.database, member.directory, skip_hash_check=True)
     assert member.files() == before
+
+
+@pytest.mark.parametrize("is_moved", [True, False])
+async def test_the_wal_is_read_from_wal_dir_if_it_is_there(member, open_store, tmp_path, is_moved):
+    if is_moved:
+        (member.directory / "member" / "wal").rename(tmp_path / "wal")
+    flags = {
+        "data-dir": str(member.directory),
+        "wal-dir": str(tmp_path / "wal"),
+        "listen-client-urls": "http://127.0.0.1:0",
+    }
+    async with running({"store": create_server(etcd_flags.server_config(flags), {})}):
+        pass
+    async with open_store() as store:
+        assert [kv.value for kv in (await store.range(RangeRequest(b"k"))).kvs] == [b"1"]
