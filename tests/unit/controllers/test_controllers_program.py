@@ -107,3 +107,12 @@ async def test_it_works_with_kubeadms_flags_and_rights(tmp_path):
             assert (await prober.transport.request("GET", "/metrics")).status in {401, 403}
             await prober.close()
         assert not (await admin.get(LEASES, "kube-controller-manager", "kube-system"))["spec"].get("holderIdentity")
+
+
+@pytest.mark.parametrize("name", ["route", "node-route-controller", "cloud-node-lifecycle", "podcheckpoint-controller"])
+def test_a_controller_that_only_upstream_has_can_be_disabled(name):
+    assert set(configured(UNUSED_SERVER, f"--controllers=*,-{name}").controllers.controllers) == set(CONTROLLERS)
+
+
+def test_service_is_the_former_name_of_the_load_balancer_controller():
+    assert configured(UNUSED_SERVER, "--controllers=service").controllers.controllers == ("service-lb-controller",)

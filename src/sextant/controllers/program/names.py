@@ -20,6 +20,8 @@ ALIASES: Final = {
     "pvc-protection": "persistentvolumeclaim-protection-controller",
     "resource-claim-controller": "resourceclaim-controller",
     "root-ca-cert-publisher": "root-ca-certificate-publisher-controller",
+    "route": "node-route-controller",
+    "service": "service-lb-controller",
     "storage-version-gc": "storageversion-garbage-collector-controller",
     "svm": "storage-version-migrator-controller",
     "tokencleaner": "token-cleaner-controller",
@@ -28,8 +30,11 @@ ALIASES: Final = {
 
 ABSENT: Final = frozenset(
     {
+        "cloud-node-lifecycle-controller",
         "clusterrole-aggregation-controller",
         "device-taint-eviction-controller",
+        "node-route-controller",
+        "podcheckpoint-controller",
         "resourcepoolstatusrequest-controller",
         "selinux-warning-controller",
         "storageversion-garbage-collector-controller",
