@@ -119,9 +119,9 @@ class Requests:
 
     def txn(self, depth=0):
         return {
-            "compare": [self.compare() for _ in range(self.rng.randrange(SEEDS))],
+            "compare": [self.compare() for _ in range(self.rng.randrange(3))],
             "success": [self.operation(depth) for _ in range(self.rng.randrange(4))],
-            "failure": [self.operation(depth) for _ in range(self.rng.randrange(SEEDS))],
+            "failure": [self.operation(depth) for _ in range(self.rng.randrange(3))],
         }
 
     def next(self, *, compacts):
