@@ -3,7 +3,7 @@
 import logging
 from collections.abc import Sequence
 
-from sextant.telemetry.ottl.functions.standard import CONVERTERS
+from sextant.telemetry.ottl.functions.standard import converters_for
 from sextant.telemetry.ottl.signature import Environment, Functions
 from sextant.telemetry.ottl.statements import ConditionSequence, ErrorMode, Parser
 
@@ -14,14 +14,17 @@ def read_conditions(
     environment: Environment,
     mode: ErrorMode,
     logger: logging.Logger,
-    functions: Functions = CONVERTERS,
+    functions: Functions | None = None,
 ) -> ConditionSequence:
     """Compile the OTTL conditions ``texts`` to a sequence that is true if any of them is.
 
     ``context`` names the OTTL context, such as ``span``. ``mode`` says how evaluation errors are handled.
+    ``functions`` replaces the context's standard converters.
 
     Raises:
         ParseError: some are invalid; the message lists them all.
 
     """
+    if functions is None:
+        functions = converters_for(context)
     return ConditionSequence(Parser(context, functions, environment).conditions(texts), mode, logger)

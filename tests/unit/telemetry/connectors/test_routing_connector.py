@@ -134,3 +134,17 @@ async def test_mistakes(config: str, problem: str) -> None:
 async def test_unknown_pipelines() -> None:
     with pytest.raises(ValueError, match="no pipeline z"):
         await routed("table: [{context: resource, condition: 'true', pipelines: [z]}]", logs())
+
+
+@pytest.mark.parametrize(
+    "route", ["context: span, condition: IsRootSpan()", "condition: IsRootSpan() and span.kind == 0"]
+)
+async def test_root_spans_take_their_own_route(route: str) -> None:
+    config = f"default_pipelines: [other]\ntable: [{{{route}, pipelines: [a]}}]"
+    found = await routed(
+        config, payload(Signal.TRACES, [{"name": "root"}, {"name": "child", "parent_span_id": "01" * 8}])
+    )
+    assert {name: [span["name"] for span in spans] for name, spans in found.items()} == {
+        "a": ["root"],
+        "other": ["child"],
+    }

@@ -135,3 +135,9 @@ async def test_an_unknown_span_kind_is_none_of_the_kinds() -> None:
 async def test_a_time_beyond_int64_has_bytes() -> None:
     config = """log_conditions: ['Hex(log.time_unix_nano) == "ffffffffffffffff"']"""
     assert await left(Signal.LOGS, config, [{"time_unix_nano": (1 << 64) - 1}]) == []
+
+
+async def test_an_event_knows_whether_its_span_is_a_root() -> None:
+    spans = [{"events": [{"name": "x"}]}, {"parent_span_id": "01" * 8, "events": [{"name": "y"}]}]
+    found = await left(Signal.TRACES, "traces: {spanevent: ['IsRootSpan()']}", spans)
+    assert [span.get("events", []) for span in found] == [[], [{"name": "y"}]]

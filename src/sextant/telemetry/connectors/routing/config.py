@@ -6,7 +6,7 @@ import msgspec
 
 from sextant.foundation.regex import Regex
 from sextant.telemetry.component import Config
-from sextant.telemetry.connectors.routing.functions import FUNCTIONS
+from sextant.telemetry.connectors.routing.functions import functions_for
 from sextant.telemetry.ottl.errors import ParseError
 from sextant.telemetry.ottl.inference import infer
 from sextant.telemetry.ottl.signature import Environment
@@ -51,14 +51,16 @@ class Route(Config, frozen=True):
             _, name, sign, value = found
             context, text = "otelcol", f'route() where otelcol.client.metadata["{name}"][0] {sign} {value}'
         if context:
-            return context, Parser(context, FUNCTIONS, environment).statement(text)
+            return context, Parser(context, functions_for(context), environment).statement(text)
         try:
-            context = infer(CONTEXTS, lambda _: FUNCTIONS, [text])
-            return context, Parser(context, FUNCTIONS, environment, needs_context_names=True).statement(text)
+            context = infer(CONTEXTS, functions_for, [text])
+            return context, Parser(context, functions_for(context), environment, needs_context_names=True).statement(
+                text
+            )
         except ParseError:
             # what names no context is about resources
             try:
-                return "resource", Parser("resource", FUNCTIONS, environment).statement(text)
+                return "resource", Parser("resource", functions_for("resource"), environment).statement(text)
             except ParseError:
                 pass
             raise

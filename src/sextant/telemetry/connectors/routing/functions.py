@@ -3,7 +3,7 @@
 from typing import Final
 
 from sextant.telemetry.ottl.context import Getter
-from sextant.telemetry.ottl.functions.standard import CONVERTERS, STANDARD
+from sextant.telemetry.ottl.functions.standard import CONVERTERS, STANDARD, converters_for
 from sextant.telemetry.ottl.signature import Environment, Functions, declare_builder
 
 FUNCTIONS: Final[Functions] = {
@@ -16,3 +16,8 @@ FUNCTIONS: Final[Functions] = {
 def build_route(_: Environment) -> Getter:
     """Build OTTL's ``route()``, a no-op. A route is taken whenever its statement's condition holds."""
     return lambda _: True
+
+
+def functions_for(context: str) -> Functions:
+    """Return the functions that routes of ``context`` may use."""
+    return {**FUNCTIONS, **converters_for(context)}

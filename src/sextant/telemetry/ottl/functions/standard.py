@@ -29,6 +29,11 @@ CONVERTERS: Final[Functions] = {
 STANDARD: Final[Functions] = {**EDITORS, **REPLACING, **CONVERTERS}
 
 
+def converters_for(context: str) -> Functions:
+    """Return the functions that conditions of ``context`` may use."""
+    return {**CONVERTERS, **SPAN_FUNCTIONS} if context in {"span", "spanevent"} else CONVERTERS
+
+
 def functions_for(context: str) -> Functions:
     """Return the functions that statements of ``context`` may use."""
-    return {**STANDARD, **SPAN_FUNCTIONS} if context in {"span", "spanevent"} else STANDARD
+    return {**STANDARD, **converters_for(context)}

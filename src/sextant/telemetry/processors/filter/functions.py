@@ -3,8 +3,7 @@
 from typing import Final
 
 from sextant.telemetry.ottl.context import Context, Expression, Getter
-from sextant.telemetry.ottl.functions.conversions import SPAN_FUNCTIONS
-from sextant.telemetry.ottl.functions.standard import CONVERTERS
+from sextant.telemetry.ottl.functions.standard import CONVERTERS, converters_for
 from sextant.telemetry.ottl.signature import STRING, Environment, Functions, declare_builder
 from sextant.telemetry.ottl.values import Map
 from sextant.telemetry.ottl.walk import points_of
@@ -36,4 +35,4 @@ def functions_for(context: str) -> Functions:
     """Return the OTTL functions for filter conditions in a context. They include only converters, not editors."""
     if context == "metric":
         return {**CONVERTERS, **_METRICS}
-    return {**CONVERTERS, **SPAN_FUNCTIONS} if context == "span" else CONVERTERS
+    return converters_for(context)
