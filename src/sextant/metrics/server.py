@@ -116,7 +116,6 @@ class MetricsServer:
             subquery_step=lambda _range: self._rule_interval(),
             removes_names_late=flags.has_feature("promql-delayed-name-removal"),
             has_type_labels=flags.has_feature("type-and-unit-labels"),
-            uses_start_times=flags.has_feature("use-start-timestamps"),
         )
         return Engine(options, dialect(flags, self._functions))
 

@@ -132,3 +132,11 @@ def test_a_full_disk_fires_an_alert_until_there_is_room():
     for now, problem in ((1000, ""), (1001, full), (1002, full), (1070, full), (1071, ""), (1200, "")):
         alert.update(problem, now)
     assert [(one.last_sent_at, bool(one.resolved_at)) for one in sent] == [(1001, False), (1070, False), (1071, True)]
+
+
+async def test_start_timestamps_stay_off_as_the_warning_says(serving, caplog):
+    features = "--enable-feature=use-start-timestamps,promql-experimental-functions"
+    async with serving(features) as client:
+        (series,) = await client.found("count(start_timestamp(up)) or -count(up)")
+    assert series["value"][1] == "-2"
+    assert "use-start-timestamps is not supported and has no effect" in caplog.text
