@@ -24,7 +24,7 @@ MAX_VALUES: Final = 1_000_000
 """Maximum number of values that one line may expand to."""
 _NUMBER: Final = r"(?:(?:\d[\d_]*(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?|(?i:inf|nan))"
 _METRIC: Final = re.compile(
-    r"""(?:[^\W\d]|:)?+[\w:.]*+(?:\{(?!\{)(?:[^"'`{}]|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|`[^`]*`)*\})?(?!\{(?!\{))"""
+    r"""[\w:.]*+(?:\{(?!\{)(?:[^"'`{}]|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|`[^`]*`)*\})?(?!\{(?!\{))"""
 )
 _HISTOGRAM: Final = r"\{\{[^{}]*\}\}"
 _ITEM: Final = re.compile(

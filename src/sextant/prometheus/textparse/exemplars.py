@@ -10,7 +10,7 @@ from sextant.prometheus.textparse.columns import ExpositionError
 from sextant.prometheus.textparse.numbers import number
 from sextant.prometheus.textparse.series_parser import parse_labels, shown
 
-_EXEMPLAR: Final = re.compile(rb'(\{(?:[^"{}]|"(?:[^"\\]|\\.)*+")*+\}) ([^ ]+)(?: ([^ ]+))?', re.DOTALL)
+_EXEMPLAR: Final = re.compile(rb'(\{(?:[^"{}]|"(?:[^"\\]|\\.)*+"|(?!))*+\}) ([^ ]+)(?: ([^ ]+))?', re.DOTALL)
 _MARK: Final = b" # "
 
 
