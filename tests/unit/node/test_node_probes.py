@@ -1,6 +1,7 @@
 """Probes and hooks: what they gate, what they kill, what they tell."""
 
 import asyncio
+import socket
 import time
 from contextlib import asynccontextmanager
 from typing import Any, Self
@@ -344,18 +345,20 @@ async def test_the_host_that_a_probe_names() -> None:
 
 
 async def test_a_stall_of_the_node_is_not_the_containers_silence() -> None:
-    async with HttpAnswers({}) as server, attentive_timeout(0.2):
-        asyncio.get_running_loop().call_soon(time.sleep, 0.3)
-        assert await attempt({"tcpSocket": {"port": server.port}}, {"name": "c"}, "127.0.0.1", never) == ""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        probe = {"tcpSocket": {"port": listener.getsockname()[1]}}
+        async with attentive_timeout(0.2):
+            asyncio.get_running_loop().call_soon(time.sleep, 0.3)
+            assert await attempt(probe, {"name": "c"}, "127.0.0.1", never) == ""
     with pytest.raises(TimeoutError):
         async with attentive_timeout(0.05):
             await asyncio.Event().wait()
 
 
 async def test_tcp_and_what_is_wrong() -> None:
-    async with HttpAnswers({}) as server:
-        assert await attempt({"tcpSocket": {"port": server.port}}, {"name": "c"}, "127.0.0.1", never) == ""
-        port = server.port
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1]
+        assert await attempt({"tcpSocket": {"port": port}}, {"name": "c"}, "127.0.0.1", never) == ""
     with pytest.raises(OSError, match=r"refused|Connect call failed"):
         await attempt({"tcpSocket": {"port": port}}, {"name": "c"}, "127.0.0.1", never)
     with pytest.raises(OSError, match="couldn't find port: 'x' in container c"):
