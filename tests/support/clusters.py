@@ -110,6 +110,9 @@ class Cluster:
         self.data_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
         if not (file := self.data_dir / "confinement.yaml").exists():
             file.write_text(json.dumps({system.name: grant for system in SYSTEMS if system.confinement}))
+        owner = self.root.stat()  # another user, for a rootless cluster
+        for path in (self.data_dir, file):
+            os.chown(path, owner.st_uid, owner.st_gid)
 
     def stop(self) -> None:
         stopped = self.sextant("down", timeout=60)
