@@ -31,7 +31,7 @@ BAD_REQUEST = b"HTTP/1.1 400 Bad Request\r\n\r\n"
     [
         (80, b"HTTP/1.1 404 Not Found\r\n\r\n", Protocol.HTTP, [b"OPTIONS"]),
         (22, b"SSH-2.0\r\n", Protocol.OTHER, [b"OPTIONS"]),
-        (80, b"", Protocol.UNKNOWN, [b"OPTIONS", HANDSHAKE]),
+        (80, b"", Protocol.UNKNOWN, [b"OPTIONS", HANDSHAKE, b"OPTIONS"]),
         (80, BAD_REQUEST, Protocol.HTTP, [b"OPTIONS", HANDSHAKE]),
         (6379, b"", Protocol.OTHER, []),
     ],
@@ -74,6 +74,20 @@ async def test_a_server_that_requires_tls_gets_an_https_url(tmp_path, refusal, s
         asked, _ = await asyncio.gather(with_protocol(Endpoint("web", port), VirtualClock()), asyncio.to_thread(serve))
     assert (asked.url, asked.protocol) == (f"https://localhost:{port}", Protocol.HTTP)
     assert asked.gateway_status == gateway_status
+
+
+async def test_a_pod_that_hangs_up_as_it_is_replaced_does_not_hide_that_the_next_speaks_http():
+    def serve():
+        for answer in (b"", b"not TLS\r\n", b"HTTP/1.1 200 \r\n\r\n"):
+            with listener.accept()[0] as connection:
+                connection.recv(1 << 16)
+                connection.sendall(answer)
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(10)
+        port = listener.getsockname()[1]
+        asked, _ = await asyncio.gather(with_protocol(Endpoint("web", port), VirtualClock()), asyncio.to_thread(serve))
+    assert (asked.url, asked.protocol) == (f"http://localhost:{port}", Protocol.HTTP)
 
 
 def test_the_moved_port_of_a_generated_service_is_named():
