@@ -4,6 +4,9 @@ from pathlib import Path
 
 from sextant.addons.inference.repository import _candidates, _config, _file_in
 
+PLACEMENT = ("nodeSelector", "affinity", "tolerations")
+"""The predictor's fields that would place its pods."""
+
 
 def model_files(place: Path) -> dict[str, Path]:
     """Return a model's ONNX files by version, oldest first. ``place`` is its file or folder in the repository."""

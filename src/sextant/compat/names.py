@@ -6,6 +6,7 @@ The module is given by its current path, or by its old one if it was split or re
 RENAMED: dict[str, str] = {
     "sextant.addons.admissionpolicy.controller:Policies": "PolicyController",
     "sextant.addons.inference.kserve.controller:InferenceServices": "InferenceServiceController",
+    "sextant.addons.inference.kserve.kind:PLACEMENT": "sextant.compat.inference:PLACEMENT",
     "sextant.addons.inference.repository:model_files": "sextant.compat.inference:model_files",
     "sextant.addons.inference.stats:Figures": "ModelStats",
     "sextant.addons.inference.workers:Runners": "WorkerPool",
