@@ -109,7 +109,9 @@ class Cluster:
         grant = {"write": [str(Path(os.environ["COVERAGE_FILE"]).parent)]}
         self.data_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
         if not (file := self.data_dir / "confinement.yaml").exists():
-            file.write_text(json.dumps({system.name: grant for system in SYSTEMS if system.confinement}))
+            # Alertmanager is no Python program, and earlier releases refuse its name.
+            confined = {system.name for system in SYSTEMS if system.confinement} - {"alertmanager"}
+            file.write_text(json.dumps(dict.fromkeys(confined, grant)))
         owner = self.root.stat()  # another user, for a rootless cluster
         for path in (self.data_dir, file):
             os.chown(path, owner.st_uid, owner.st_gid)
