@@ -55,8 +55,8 @@ async def with_protocol(endpoint: Endpoint, clock: Clock) -> Endpoint:
         with_tls = replace(endpoint, uses_tls=True)
         if tls_answer := await _ask(with_tls, clock):
             endpoint, answer = with_tls, tls_answer
-        elif not answer:  # the pod that hung up may be one that a rollout has just replaced
-            answer = await _ask(endpoint, clock)
+    if not answer:  # a pod that a rollout has just replaced hangs up, or is silent
+        answer = await _ask(endpoint, clock)
     if not answer or not answer.startswith(_HTTP_PREFIX):
         return replace(endpoint, protocol=Protocol.OTHER if answer else Protocol.UNKNOWN, gateway_status=0)
     status = answer[-3:]

@@ -90,6 +90,11 @@ async def test_a_pod_that_hangs_up_as_it_is_replaced_does_not_hide_that_the_next
     assert (asked.url, asked.protocol) == (f"http://localhost:{port}", Protocol.HTTP)
 
 
+async def test_a_port_is_asked_again_after_the_silence_of_a_pod_that_is_gone(monkeypatch):
+    monkeypatch.setattr("sextant.dev.listening._ask", AsyncMock(side_effect=[None, b"HTTP/1.1 200"]))
+    assert (await with_protocol(Endpoint("web", 8000), VirtualClock())).protocol is Protocol.HTTP
+
+
 def test_the_moved_port_of_a_generated_service_is_named():
     objects = workloads.generate_workload("web", taken := free_port())
     for obj in objects:
