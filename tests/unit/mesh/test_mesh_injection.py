@@ -176,3 +176,12 @@ def test_a_peer_attribute_that_cannot_be_reported_is_a_finding():
     world = world_of(obj("Telemetry", f"metrics: [{{overrides: [{{tagOverrides: {{{tags}}}}}]}}]"))
     (finding,) = [finding for _, finding in analyze(world) if finding.name == "SchemaWarning"]
     assert "tagOverrides.b.value is not supported" in finding.message
+
+
+def test_a_key_of_the_proxy_config_annotation_without_effect_is_named():
+    config = "{concurrency: 1, holdApplicationUntilProxyStarts: true, tracing: {sampling: 100}, drainDuration: 9s}"
+    pod = obj("Pod", "containers: [{name: app}]", annotations={"proxy.istio.io/config": config})
+    assert idle_annotations(inject(world_of(), InjectionConfig(), pod, "default")) == [
+        f"{key} in annotation proxy.istio.io/config is not supported and has no effect"
+        for key in ("tracing", "drainDuration")
+    ]

@@ -91,9 +91,16 @@ class _ProxyConfig(msgspec.Struct, rename="camel"):
 
 
 def idle_annotations(pod: JSONMapping) -> list[str]:
-    """Return a warning for each of the pod's Istio injection annotations that is not supported here."""
-    keys = filter(_IDLE_ANNOTATIONS.fullmatch, pod["metadata"]["annotations"])
-    return [f"annotation {key} is not supported and has no effect" for key in keys]
+    """Return a warning for each of the pod's Istio injection annotations that is not supported here.
+
+    The pod is an injected one, so its proxy configuration is valid. Each unsupported key of that gets a warning too.
+    """
+    annotations = pod["metadata"]["annotations"]
+    idle = [f"annotation {key}" for key in filter(_IDLE_ANNOTATIONS.fullmatch, annotations)]
+    known = (*_ProxyConfig.__struct_encode_fields__, "environmentVariables", "holdApplicationUntilProxyStarts")
+    given = yamlio.load(annotations.get(PROXY_CONFIG, "")) or {}
+    idle += [f"{key} in annotation {PROXY_CONFIG}" for key in given if key not in known]
+    return [f"{what} is not supported and has no effect" for what in idle]
 
 
 def injection_inputs(world: World) -> World:
