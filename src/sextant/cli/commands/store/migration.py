@@ -1,11 +1,12 @@
 """``migrate``: copy all data between embedded stores and etcd clusters."""
 
+from dataclasses import asdict
 from pathlib import Path
 
 import click
 
 from sextant.cli.commands.store.locations import engine_of
-from sextant.cli.commands.store.settings import Command
+from sextant.cli.commands.store.settings import Command, Settings
 from sextant.cluster.serve import run_loop
 from sextant.foundation import exit_codes
 from sextant.foundation.errors import SextantError
@@ -14,8 +15,13 @@ from sextant.store.factory import SCHEME
 from sextant.store.migration import MigrationResult, migrate
 from sextant.store.migration_marker import MARKER, mark_migrated
 
+_HINT = (
+    "For TLS, add ?ca=FILE&cert=FILE&key=FILE to an etcd:// address. "
+    "Migration cannot log in with a password, and takes no options of 'sextant store'."
+)
 
-@click.command("migrate", cls=Command)
+
+@click.command("migrate", cls=Command, epilog=_HINT)
 @click.argument("source")
 @click.argument("target")
 def migrate_command(source: str, target: str) -> int:
@@ -27,6 +33,9 @@ def migrate_command(source: str, target: str) -> int:
     Examples:
       sextant store migrate ./cluster/store etcd://10.0.0.1:2379,10.0.0.2:2379
     """
+    given, defaults = asdict(click.get_current_context().ensure_object(Settings)), asdict(Settings())
+    if idle := [f"--{name.replace('_', '-')}" for name, value in given.items() if value != defaults[name]]:
+        click.echo(f"warning: {', '.join(idle)}: no effect, as options or as variables. {_HINT}", err=True)
 
     async def work() -> int:
         if not source.startswith(SCHEME) and not holds_store(Path(source)):
