@@ -1,10 +1,16 @@
 """What npm, Go and Maven are told in a build about the machine's registries, proxies and CAs."""
 
 import subprocess
+from unittest.mock import AsyncMock
 
 import pytest
 
+from sextant.images.building import dockerfile_builders as builders
+from sextant.images.building.cache import BuildCache
+from sextant.images.building.dockerfile import Dockerfile
+from sextant.images.building.steps import BuildError
 from sextant.images.building.tool_settings import java_trust_store, tool_settings
+from sextant.images.remote.access import Access
 from sextant.wire.trust import system_roots
 from tests.support.peers import needs_peer
 
@@ -55,3 +61,33 @@ def test_a_login_with_the_separators_of_a_list_is_withheld(tmp_path):
     settings = tool_settings("node golang maven", environment, with_logins=False)
     assert "secret" not in str(settings)
     assert settings.variables["GOPROXY"] == "https://a.example,https://b.example|direct"
+
+
+@pytest.mark.parametrize(
+    ("yarnrc", "ignored", "is_overridden"),
+    [
+        ("nodeLinker: pnp\nnpmRegistryServer: https://own.example\n", "", False),
+        ("npmRegistryServer: https://own.example\n", ".yarnrc.yml", True),
+        ("npmScopes:\n  own:\n    npmRegistryServer: https://own.example\n", "", True),
+    ],
+)
+async def test_a_yarn_project_keeps_its_own_registry(tmp_path, monkeypatch, yarnrc, ignored, is_overridden):
+    context, work = tmp_path / "context", tmp_path / "work"
+    context.mkdir()
+    work.mkdir()
+    (context / ".yarnrc.yml").write_text(yarnrc)
+    (work / builders._IGNORE_FILE).write_text(ignored)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("npm_config_registry", "https://npm.corp.example")
+    monkeypatch.setenv("STORAGE_DRIVER", "vfs")
+    monkeypatch.setattr(builders, "buildah_command", lambda _root: ["buildah"])
+    monkeypatch.setattr(builders, "_takes_several_arguments", lambda _program: True)
+    monkeypatch.setattr(builders, "run_step", AsyncMock(side_effect=BuildError("not run")))
+    builder = builders._Buildah(
+        BuildCache(tmp_path / "cache", tmp_path / "runtime", Access(), print), with_logins=False
+    )
+    with pytest.raises(BuildError, match="not run"):
+        await builder.build(Dockerfile(context / "Dockerfile", text="FROM scratch\nRUN yarn\n"), context, work)
+    text = (work / "Dockerfile").read_text()
+    assert "COREPACK_NPM_REGISTRY" in text
+    assert ("YARN_NPM_REGISTRY_SERVER" in text) == is_overridden

@@ -26,7 +26,7 @@ from sextant.images.building.dockerfile import Dockerfile
 from sextant.images.building.dockerignore import DockerIgnore, find_ignore_file
 from sextant.images.building.leftovers import WORK_PREFIX, buildah_command
 from sextant.images.building.steps import BuildError, Progress, run_step
-from sextant.images.building.tool_settings import MOUNT_POINT, tool_settings
+from sextant.images.building.tool_settings import MOUNT_POINT, YARN_REGISTRY, has_yarn_registry, tool_settings
 from sextant.images.errors import CodedError, InvalidArgumentError, UnavailableError
 from sextant.images.local import LocalImage, load_image
 from sextant.images.oci.documents import as_utf8
@@ -172,6 +172,8 @@ class _Buildah:
         ignore = DockerIgnore.load(context, ignore_file := work / _IGNORE_FILE)
         dialect = await asyncio.to_thread(BuildahDialect, dockerfile, context, ignore, work, self._bases)
         variables, options = await asyncio.to_thread(self._machine_settings, dockerfile, work)
+        if YARN_REGISTRY in variables and await asyncio.to_thread(has_yarn_registry, context, ignore):
+            del variables[YARN_REGISTRY]
         is_joined = len(variables) > 1 and await asyncio.to_thread(_takes_several_arguments, self._command[0])
         text = dialect.dockerfile.for_buildah(image_ids, variables, is_joined=is_joined)
         (work / "Dockerfile").write_text(text, errors="surrogateescape")

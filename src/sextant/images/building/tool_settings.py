@@ -13,12 +13,14 @@ from pathlib import Path
 from urllib.parse import SplitResult, unquote, urlsplit
 from xml.etree import ElementTree as ET
 
+from sextant.images.building.dockerignore import DockerIgnore
 from sextant.images.errors import InvalidArgumentError
 from sextant.images.oci.documents import as_utf8
 from sextant.wire.http.proxies import split_proxy_url
 from sextant.wire.trust import names_roots, system_roots
 
 MOUNT_POINT = "/run/build-settings"
+YARN_REGISTRY = "YARN_NPM_REGISTRY_SERVER"
 _USES_NODE = re.compile(r"\b(node|npm|npx|pnpm|yarn|corepack)\b")
 _USES_GO = re.compile(r"\b(golang|go)\b")
 _USES_JAVA = re.compile(r"java|jdk|jre|temurin|corretto|maven|mvn|gradle")
@@ -65,6 +67,14 @@ def tool_settings(dockerfile: str, environment: Mapping[str, str], *, with_login
     return settings
 
 
+def has_yarn_registry(context: Path, ignore: DockerIgnore) -> bool:
+    """Whether a build gets a ``.yarnrc.yml`` with a default registry, which ``YARN_REGISTRY`` would override."""
+    file = context / ".yarnrc.yml"
+    if ignore.excludes(file) or not (file.is_file() and os.access(file, os.R_OK)):
+        return False
+    return bool(re.search(rb"""^["']?npmRegistryServer["']?[ \t]*:""", as_utf8(file.read_bytes()), re.MULTILINE))
+
+
 def _assignments(*files: Path) -> dict[str, str]:
     texts = (as_utf8(file.read_bytes()).decode(errors="replace") for file in files if os.access(file, os.R_OK))
     pairs = re.findall(r"^[ \t]*([^\s#;=]+)[ \t]*=(.*)", "\n".join(texts), re.MULTILINE)
@@ -89,7 +99,7 @@ def _add_npm(settings: ToolSettings, environment: Mapping[str, str], home: Path,
     text = "".join(f"{key}={value}\n" for key, value in chosen.items())
     settings.variables["NPM_CONFIG_GLOBALCONFIG"] = settings.add_file("npmrc", text.encode())
     if url := _URL_LOGIN.sub("", registries.get("registry", "")).rstrip("/"):
-        settings.variables |= {"YARN_NPM_REGISTRY_SERVER": url, "COREPACK_NPM_REGISTRY": url}
+        settings.variables |= {YARN_REGISTRY: url, "COREPACK_NPM_REGISTRY": url}
 
 
 def _add_go(settings: ToolSettings, environment: Mapping[str, str], home: Path, *, with_logins: bool) -> None:
