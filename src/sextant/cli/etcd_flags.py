@@ -103,6 +103,7 @@ KNOWN = _APPLIED | _MEANINGLESS | _REFUSED.keys() | _REPLACED.keys()
 _logger = logging.getLogger("sextant.run")
 _LEVELS = {"debug": "debug", "info": "info", "warn": "warning", "error": "error", "panic": "error", "fatal": "error"}
 _SECTION = "client-transport-security"
+_EXPERIMENTAL = "experimental-"
 _PROGRESS = "watch-progress-notify-interval"
 
 
@@ -113,13 +114,19 @@ def read(arguments: Sequence[str], environment: Mapping[str, str]) -> Values:
     """
     flags = dict(_flags(arguments))
     for name in KNOWN:
-        value = environment.get("ETCD_" + name.upper().replace("-", "_"))
-        if value and name not in flags:
-            flags[name] = value
+        if value := environment.get(_variable(name)):
+            flags.setdefault(name, value)
+        elif value := environment.get(_variable(_EXPERIMENTAL + name)):
+            is_taken = name == _PROGRESS or name in _MEANINGLESS  # the others keep their prefix, and get a warning
+            flags.setdefault(name if is_taken else _EXPERIMENTAL + name, value)
     if path := flags.get("config-file"):
         flags = _file(Path(path))
     _refuse_what_would_be_missed(flags)
     return flags
+
+
+def _variable(name: str) -> str:
+    return "ETCD_" + name.upper().replace("-", "_")
 
 
 def _flags(arguments: Sequence[str]) -> Iterable[tuple[str, str]]:
@@ -131,7 +138,7 @@ def _flags(arguments: Sequence[str]) -> Iterable[tuple[str, str]]:
 
 
 def _known(name: str) -> str:
-    plain = name.removeprefix("experimental-")
+    plain = name.removeprefix(_EXPERIMENTAL)
     if plain not in KNOWN:
         near = difflib.get_close_matches(plain, KNOWN, n=1)
         raise click.UsageError(f"unknown flag: --{name}" + (f"; did you mean --{near[0]}?" if near else ""))
@@ -233,6 +240,9 @@ def stage(flags: Values, config: StoreServerConfig) -> Mapping[str, StoreServerC
     for name, reason in _REPLACED.items():
         if flags.get(name):
             _logger.warning("--%s=%s is not done: %s", name, flags[name], reason)
+    for name in sorted(flags):
+        if name.startswith(_EXPERIMENTAL) and flags[name] != "false":
+            _logger.warning("%s has no effect", _variable(name))
     if unused := [f"--{name}" for name in sorted(flags) if name in _MEANINGLESS]:
         _logger.info("these flags change nothing here", extra={"flags": " ".join(unused)})
     return {"store-server": config}

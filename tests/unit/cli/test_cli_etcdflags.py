@@ -146,3 +146,18 @@ def test_the_progress_interval_is_read_and_bounded_as_by_etcd(tmp_path, value, s
     file = tmp_path / "etcd.yaml"
     file.write_text(f"experimental-watch-progress-notify-interval: {value}\n")
     assert config(f"--config-file={file}").progress_seconds == seconds
+
+
+def test_the_variable_of_an_experimental_flag_counts_last():
+    old = {"ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL": "5s"}
+    assert config(**old).progress_seconds == 5
+    assert config(**old, ETCD_WATCH_PROGRESS_NOTIFY_INTERVAL="6s").progress_seconds == 6
+    assert config("--watch-progress-notify-interval=7s", **old).progress_seconds == 7
+
+
+@pytest.mark.parametrize("name", ["ETCD_EXPERIMENTAL_ENABLE_DISTRIBUTED_TRACING", "ETCD_EXPERIMENTAL_UNSAFE_NO_FSYNC"])
+def test_an_experimental_variable_without_effect_gets_a_warning(tmp_path, caplog, name):
+    flags = etcd_flags.read([f"--data-dir={tmp_path}"], {name: "true"})
+    staged = etcd_flags.stage(flags, etcd_flags.server_config(flags))
+    assert staged["store-server"] == config(f"--data-dir={tmp_path}")
+    assert f"{name} has no effect" in caplog.messages
