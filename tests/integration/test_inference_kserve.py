@@ -14,7 +14,7 @@ from sextant.addons.inference.kserve.archives import unpack
 from sextant.addons.inference.kserve.kind import InferenceService, Predictor
 from sextant.addons.inference.kserve.storage import load_model
 from sextant.client.controller.custom import definition_of
-from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
+from sextant.client.resources import CORE_EVENTS, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
 from sextant.cluster.confinement.objects import model_paths
 from sextant.foundation.lifecycle import running
 from sextant.testing.cluster import Cluster, ClusterOptions
@@ -186,3 +186,22 @@ def test_every_field_without_effect_is_named():
     given = {"onnx": model, "minReplicas": 0, "timeout": 5, "nodeSelector": {"edge": "true"}, "tolerations": []}
     ignored = ["minReplicas", "nodeSelector", "onnx.runtime", "onnx.ports", "onnx.resources"]
     assert sorted(msgspec.convert(given, Predictor).ignored_fields()) == sorted(ignored)
+
+
+async def test_a_canary_percentage_for_the_promoted_version_gets_a_warning(tmp_path):
+    old, new = put(tmp_path / "a/m.onnx", times(2)), put(tmp_path / "b/m.onnx", times(3))
+
+    async def warnings():
+        events = (await client.list(CORE_EVENTS, "default"))["items"]
+        return {event["message"].partition(";")[0] for event in events if "canary" in event["message"]}
+
+    async with Cluster(OPTIONS) as cluster:
+        await allow(client := cluster.client(), tmp_path)
+        async with serving(kubeconfig=str(cluster.kubeconfig)) as server:
+            await settle(client, old.as_uri())
+            await settle(client, new.as_uri(), canaryTrafficPercent=100)
+            await settle(client, new.as_uri(), canaryTrafficPercent=0)
+            expected = "canaryTrafficPercent: no effect, as version 2 is the only one rolled out"
+            await becomes(warnings, {expected})
+            await settle(client, old.as_uri())
+            assert await split(server) == {2: 10}

@@ -68,6 +68,13 @@ class InferenceServiceController:
         latest = next((revision for revision in known if revision.storage_uri == spec.storage_uri), fresh)
         percent = predictor.canary_traffic_percent
         if percent is None or status.latest_rolled_out in (None, latest):
+            if percent not in (None, 100):
+                ctx.event(
+                    "Warning",
+                    "CanaryIgnored",
+                    f"canaryTrafficPercent: no effect, as version {latest.version} is the only one rolled out; "
+                    "to roll back a promotion, remove the field and set the earlier storageUri",
+                )
             percent = 100
         stable = status.latest_rolled_out if status.latest_rolled_out and percent < 100 else latest
         try:
