@@ -343,3 +343,16 @@ def test_the_default_alerts_fire_when_they_should():
     assert checked.exit_code == 0, checked.output
     cases = Path(__file__).with_name("alerts_test.yaml").read_text()
     assert all(f'alertname="{name}"' in cases for name in re.findall(r"alert: (\w+)", ALERTS_FILE.read_text()))
+
+
+def test_with_an_external_store_the_authority_is_revoked_by_a_second_rotation(tmp_path):
+    layout, settings = Layout(tmp_path).create(), ClusterSettings(node=False, store="etcd://127.0.0.1:1")
+    save_settings(layout, settings)
+    pki = ensure_identity(layout, settings, settings.certificate_names)
+    before = files_of(layout.pki)
+    refused = sextant("certs", "rotate-ca", "--revoke", "--data-dir", tmp_path)
+    assert (refused.exit_code, files_of(layout.pki)) == (1, before)
+    assert "start the cluster, and rotate again" in refused.stderr
+    for is_trusted in (True, False):
+        assert "start the cluster before" in sextant("certs", "rotate-ca", "--data-dir", tmp_path).stderr
+        assert (before["ca.crt"] in pki.ca_file.read_bytes()) == is_trusted

@@ -75,9 +75,16 @@ def rotate_ca(data_dir: Path, revoke: bool) -> int:
         raise click.ClickException(
             "--revoke is not supported with 'up --ha': etcd's record of the keys would refuse it"
         )
+    if settings.store and revoke:
+        raise click.ClickException(
+            "--revoke is not supported with 'up --store': etcd's record of the keys would refuse it. To stop trusting "
+            "the present CA, rotate without --revoke, start the cluster, and rotate again"
+        )
     require_stopped(layout)
     pki.front_proxy_authority()  # it is dated anew as well, if it begins in the future
     pki.rotate_authority(keeps_former=not revoke)
     ensure_identity(layout.create(), settings, settings.certificate_names)
     click.echo(f"{pki.ca_file} is new: copy {layout.kubeconfig} again, and let other machines join again", err=True)
+    if settings.store:
+        click.echo("start the cluster before another rotation, so that etcd records this CA", err=True)
     return exit_codes.OK
