@@ -1,6 +1,7 @@
 """The collector as a service: loads its configuration, runs, and reloads on change."""
 
 import asyncio
+import logging
 import signal
 from contextlib import AsyncExitStack
 from pathlib import Path
@@ -51,6 +52,7 @@ class TelemetryService:
         self._identity = {"service.name": "otelcol", "service.version": VERSION, "service.instance.id": str(uuid4())}
         self._about: dict[str, str] = {}
         self._logs = AsyncExitStack()
+        self._first_log_settings: dict[str, str] = {}
         self._host: Host | None = None
         self._wanted = asyncio.Event()
         self._crash: BaseException | None = None
@@ -120,6 +122,10 @@ class TelemetryService:
         await measurements.apply(own.metrics)
         for key in own.without_effect:
             self._host.logger.warning("service::telemetry::%s has no effect in this collector", key)
+        for key, value in (("level", own.logs.level.lower()), ("encoding", own.logs.encoding)):
+            if self._first_log_settings.setdefault(key, value) != value:
+                level = max(logging.WARNING, self._host.logger.getEffectiveLevel())  # the old level must not hide it
+                self._host.logger.log(level, "a reload does not change service::telemetry::logs::%s on stderr", key)
 
     def _on_crash(self, error: BaseException) -> None:
         self._crash = self._crash or error

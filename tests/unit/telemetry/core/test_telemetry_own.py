@@ -93,3 +93,19 @@ def test_sampling_hides_no_warning_about_an_operator(caplog: pytest.LogCaptureFi
     settings = Collector(VirtualClock(), lambda _: None, Instruments()).settings("receiver", ComponentID("a"))
     LogPipeline([{"type": "noop", "typo": 1}] * 12, settings.logger)
     assert len(caplog.messages) == 12
+
+
+@pytest.mark.parametrize("threshold", ["INFO", "ERROR"])
+@pytest.mark.parametrize(("key", "value"), [("level", "debug"), ("encoding", "json")])
+async def test_a_reload_names_the_log_settings_that_it_cannot_change(tmp_path, caplog, threshold, key, value) -> None:
+    caplog.set_level(threshold, "sextant")
+    file = tmp_path / "config.yaml"
+    file.write_text("service::telemetry::logs: {level: INFO}")
+    pipeline = "service::pipelines::logs: {receivers: [nop], exporters: [nop]}"
+    async with collector("{receivers: {nop: }, exporters: {nop: }}", pipeline, f"file:{file}") as running:
+        file.write_text("service::telemetry::logs: {level: info}")
+        await running.service.reload()
+        assert "a reload does not change" not in caplog.text
+        file.write_text(f"service::telemetry::logs: {{{key}: {value}}}")
+        await running.service.reload()
+    assert caplog.text.count("a reload does not change") == caplog.text.count(f"logs::{key}") == 1
