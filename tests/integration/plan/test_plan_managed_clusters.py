@@ -317,3 +317,20 @@ async def test_a_service_that_publishes_unready_addresses_keeps_terminating_pods
     peers = service("peers", selector={"app": "db"}, publishNotReadyAddresses=True)
     snapshot = await snapshot_of(deployment("db", 1, kind="StatefulSet", nodeName="a"), peers, nodes=nodes)
     assert names((await make_plan(snapshot, LoseZone("a"), redactor=Redactor())).problems) == ["db"]
+
+
+@pytest.mark.parametrize("by", ["Pod Security", "policy"])
+async def test_a_stricter_rule_alone_refuses_the_next_pod_of_an_unchanged_workload(plan, by):
+    namespace = manifest("v1", "Namespace", "default")
+    namespace["metadata"]["labels"] = {"pod-security.kubernetes.io/enforce": "baseline"}
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}
+    spec = {"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": "!has(object.spec.hostPID)"}]}
+    binding, version = {"policyName": "no", "validationActions": ["Deny"]}, "admissionregistration.k8s.io/v1"
+    policy = (
+        manifest(version, "ValidatingAdmissionPolicy", "no", spec=spec),
+        manifest(version, "ValidatingAdmissionPolicyBinding", "no", spec=binding),
+    )
+    snapshot = await snapshot_of(deployment("agent", 1, hostPID=True), deployment("web", 1), nodes=1)
+    report = await plan(snapshot, *policy if by == "policy" else [namespace])
+    problems = [(problem.object.name, problem.message) for problem in report.problems]
+    assert problems == [("agent", f"its next pod will be refused ({by})")]

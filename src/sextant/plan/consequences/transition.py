@@ -154,9 +154,13 @@ class Transition:
     def _reach(self) -> frozenset[str] | None:
         """The namespaces whose workloads matter; None if a written object may refer to, or be used by, any."""
         written = self.applied.written
-        if any(ref.kind in _FAR_REACHING_KINDS or ref.group in ROUTE_GROUPS for ref in written):
+        if any(
+            ref.kind in _FAR_REACHING_KINDS or "AdmissionPolicy" in ref.kind or ref.group in ROUTE_GROUPS
+            for ref in written
+        ):
             return None
-        return frozenset(meta.namespace(update.latest) for update in self.net.values())
+        namespaces = {ref.name for ref in written if ref.kind == "Namespace"}
+        return frozenset(meta.namespace(update.latest) for update in self.net.values()) | namespaces
 
     def _state(self, objects: Iterable[JSONObject]) -> State:
         """Index the objects. A kind counts as read only where the source's objects were seen."""
