@@ -1,5 +1,6 @@
 """``sextant pipeline init``: what it makes of a project, and that the cluster accepts it."""
 
+import asyncio
 import hashlib
 import socket
 
@@ -179,6 +180,23 @@ async def test_the_runs_of_a_concurrency_group_take_turns_in_the_order_of_their_
             assert "startTime" not in waiting["status"]
             await cluster.client().patch(PIPELINERUNS, first, {"spec": {"status": "Cancelled"}}, "default")
         await reaches(cluster, PIPELINERUNS, "a", "Running")
+
+
+async def test_a_released_run_waits_for_the_later_one_that_has_started_meanwhile():
+    async with Cluster(ClusterOptions((), scheduler=False)) as cluster, controller(cluster):
+        client, spec = cluster.client(), {"pipelineSpec": {"tasks": [{"name": "t", "taskSpec": TASK}]}}
+        for name, reason in (("a", "Running"), ("b", "Queued"), ("c", "Queued")):
+            metadata = {"name": name, "annotations": {"sextant.dev/concurrency-group": "one"}}
+            await create(cluster, PIPELINERUNS, name, metadata=metadata, spec=spec)
+            await reaches(cluster, PIPELINERUNS, name, reason)
+        await client.patch(PIPELINERUNS, "b", {"spec": {"status": "PipelineRunPending"}}, "default")
+        await reaches(cluster, PIPELINERUNS, "b", "PipelineRunPending")
+        await client.patch(PIPELINERUNS, "a", {"spec": {"status": "Cancelled"}}, "default")
+        await reaches(cluster, PIPELINERUNS, "c", "Running")
+        await client.patch(PIPELINERUNS, "b", {"spec": {"status": None}}, "default")
+        await asyncio.wait_for(reaches(cluster, PIPELINERUNS, "b", "Queued: waiting for c"), 20)
+        await client.patch(PIPELINERUNS, "c", {"spec": {"status": "Cancelled"}}, "default")
+        await reaches(cluster, PIPELINERUNS, "b", "Running")
 
 
 @pytest.mark.parametrize("remote", ["git@h:a/b.git", "ssh://git@h:22/a/b.git", "https://user:token@h/a/b.git"])

@@ -27,9 +27,13 @@ def take_position(run: JSONObject) -> None:
 
 
 def run_ahead(run: JSONObject, group: Iterable[JSONObject]) -> str:
-    """Return the name of the run just ahead of this one among those of its ``group``; "" if it is the first."""
+    """Return the name of the run just ahead of this one among those of its ``group``; "" if it is the first.
+
+    A run that has started is ahead whatever its position: it may have passed this one while that was pending.
+    """
     own = _position(run)
-    return max(((_position(one), one["metadata"]["name"]) for one in group if _position(one) < own), default=(0, ""))[1]
+    ahead = (one for one in group if _position(one) < own or "pipelineSpec" in one.get("status", {}))
+    return max(((_position(one), one["metadata"]["name"]) for one in ahead), default=(0, ""))[1]
 
 
 def _position(run: JSONObject) -> int:
