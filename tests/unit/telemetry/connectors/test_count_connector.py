@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from sextant.foundation.clock import VirtualClock
-from sextant.telemetry.component import Signal
+from sextant.telemetry.component import PermanentError, Signal
 from sextant.telemetry.confmap.decoding import InvalidError
 from sextant.testing.telemetry import settings_for
 from sextant.testing.telemetry_data import SinkOutlets, connector, items, payload, resources
@@ -74,3 +74,14 @@ async def test_conditions_and_attributes() -> None:
 async def test_mistakes(config: str, problem: str) -> None:
     with pytest.raises(InvalidError, match=problem):
         await counted(config, Signal.TRACES)
+
+
+async def test_a_number_out_of_range_in_a_condition_refuses_the_request() -> None:
+    config = "{logs: {recent: {conditions: ['Year(Unix(body)) > 2000']}}}"
+    with pytest.raises(PermanentError, match="out of range"):
+        await counted(config, Signal.LOGS, {"body": 1_700_000_000}, {"body": 1_700_000_000_000})
+
+
+async def test_a_metric_without_a_type_refuses_the_request() -> None:
+    with pytest.raises(PermanentError, match='metric "m": invalid metric type: Empty'):
+        await counted("{}", Signal.METRICS, {"name": "m"})

@@ -13,9 +13,9 @@ from sextant.telemetry.connectors.base import Connector
 from sextant.telemetry.connectors.count.config import CONTEXTS, CountConfig, MetricInfo
 from sextant.telemetry.isolation import Faults
 from sextant.telemetry.ottl.context import Context
-from sextant.telemetry.ottl.errors import OttlError
 from sextant.telemetry.ottl.paths.client_metadata import SENDER
 from sextant.telemetry.ottl.signature import Environment
+from sextant.telemetry.ottl.statements import DATA_ERRORS
 from sextant.telemetry.ottl.values import Map, Value, get_value
 from sextant.telemetry.ottl.walk import RESOURCES, contexts
 from sextant.telemetry.pdata.identity import identity
@@ -128,9 +128,11 @@ class Count(Connector):
 
     def _count_item(self, kind: str, counts: Counts, context: Context) -> None:
         item = getattr(context, _ITEMS[kind])
+        if kind == "metrics" and item.WhichOneof("data") is None:
+            raise PermanentError(f'metric "{item.name}": invalid metric type: Empty')
         try:
             found = [(definition.name, definition.attributes(item, context)) for definition in self._definitions[kind]]
-        except OttlError as error:
+        except DATA_ERRORS as error:
             raise PermanentError(str(error)) from error
         for name in _TIMES[kind]:
             counts.see(getattr(item, name))
