@@ -278,7 +278,7 @@ def apiserver(
 @log_format_option
 @log_level_option
 def scheduler(data_dir: Path, kubeconfig: Path | None, log_format: str, log_level: str) -> int:
-    """Run the scheduler against any API server."""
+    """Run the scheduler against an API server."""
     from sextant.cluster.serve import serve
     from sextant.cluster.wiring.remote import remote_endpoint
     from sextant.scheduler.config.settings import SchedulerConfig
@@ -294,7 +294,7 @@ def scheduler(data_dir: Path, kubeconfig: Path | None, log_format: str, log_leve
 @log_format_option
 @log_level_option
 def controllers(data_dir: Path, kubeconfig: Path | None, log_format: str, log_level: str) -> int:
-    """Run the controllers against any API server."""
+    """Run the controllers against an API server."""
     from sextant.cluster.serve import serve
     from sextant.cluster.wiring.controlplane import remote_controllers
     from sextant.cluster.wiring.remote import remote_endpoint
