@@ -49,6 +49,20 @@ async def test_a_file_has_one_request_a_line(tmp_path: Path) -> None:
     assert file.stat().st_mode & 0o777 == 0o600
 
 
+async def test_the_exporter_that_a_reload_replaces_does_not_corrupt_the_file(tmp_path: Path) -> None:
+    file, clock = tmp_path / "out.json", VirtualClock()
+    old = FileExporter(decode({"path": str(file)}, FileConfig), settings_for("file"))
+    async with StandaloneHost("file", clock) as host:
+        await old.start(host)
+        await old.consume(spans("emptied" * 100))
+        await clock.advance(1)
+        await old.consume(spans("old"))
+        await written({"path": str(file)}, spans("new"))
+        await old.stop()
+    lines = map(json.loads, file.read_text().splitlines())
+    assert [line["resourceSpans"][0]["scopeSpans"][0]["spans"][0]["name"] for line in lines] == ["new", "old"]
+
+
 async def test_a_flush_interval_of_zero_is_one_second(tmp_path: Path) -> None:
     file, clock = tmp_path / "out.json", VirtualClock()
     exporter = FileExporter(decode({"path": str(file), "flush_interval": 0}, FileConfig), settings_for("file"))

@@ -1,5 +1,6 @@
 """File rotation by size."""
 
+import os
 import re
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
@@ -21,7 +22,9 @@ class RotatingFile:
         self._now = now
         path.touch(mode=0o600)
         # with rotation the file goes on where it was: what would be lost is never too large
-        self._file: BinaryIO = path.open("ab" if appends or rotation is not None else "wb", buffering=_BUFFER)
+        truncation = 0 if appends or rotation is not None else os.O_TRUNC
+        # always appending: during a reload the exporter that is replaced still writes to the same file
+        self._file: BinaryIO = os.fdopen(os.open(path, os.O_WRONLY | os.O_APPEND | truncation), "wb", _BUFFER)
         self._size = path.stat().st_size
 
     def write(self, data: bytes) -> None:
