@@ -5,6 +5,7 @@ import json
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -14,6 +15,7 @@ from sextant.telemetry.receivers.k8s_objects.config import K8sObjectsConfig
 from sextant.telemetry.receivers.k8s_objects.receiver import K8sObjects
 from sextant.testing.collector import collector
 from sextant.testing.telemetry_data import items
+from tests.support.collectors import eventually
 
 
 def at(version: str, name: str = "") -> dict[str, Any]:
@@ -95,3 +97,19 @@ async def test_an_expired_version_is_warned_of(watched, caplog) -> None:
 async def test_the_initial_state_is_complete_after_a_failed_page(watched) -> None:
     names, _ = await watched(ScriptedClient(failures=1), has_initial_state=True)
     assert names == {"a", "b"}
+
+
+@pytest.mark.parametrize("mode", ["pull", "watch"])
+async def test_listed_objects_get_their_kind_and_api_version(monkeypatch: pytest.MonkeyPatch, mode: str) -> None:
+    monkeypatch.setattr(K8sObjectsConfig, "client", lambda *_: ScriptedClient())
+    monkeypatch.setattr(K8sObjects, "_resource", AsyncMock(return_value=NAMESPACES))
+    async with collector(f"""
+receivers::k8s_objects:
+  include_initial_state: {json.dumps(mode == "watch")}
+  objects: [{{name: namespaces, mode: {mode}}}]
+exporters: {{sink: }}
+service: {{pipelines: {{logs: {{receivers: [k8s_objects], exporters: [sink]}}}}}}
+""") as running:
+        await eventually(lambda: running.sinks["sink"].payloads)
+    body = items(running.sinks["sink"].payloads[0])[0]["body"]
+    assert body.get("object", body) == {"apiVersion": "v1", "kind": "Namespace", **at("3", "a")}

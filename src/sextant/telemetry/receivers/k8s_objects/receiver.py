@@ -19,7 +19,7 @@ from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.interfaces import Storage
 from sextant.telemetry.receivers.k8s_objects.config import K8sObjectsConfig, ObjectConfig
 from sextant.telemetry.receivers.k8s_objects.records import records
-from sextant.telemetry.receivers.k8s_objects.watch import ResumableWatch
+from sextant.telemetry.receivers.k8s_objects.watch import ResumableWatch, typed_items
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.wire.http.messages import TransportError
 
@@ -106,7 +106,7 @@ class K8sObjects:
         while True:
             try:
                 async for page in client.list_pages(resource, namespace, selection=selection):
-                    await self._send(self._convert(page.get("items") or (), resource.plural, self._now(), ""))
+                    await self._send(self._convert(typed_items(page, resource), resource.plural, self._now(), ""))
             except (StatusError, TransportError, TimeoutError) as error:
                 self._settings.logger.error("error in pulling object %s: %s", resource, one_sentence(error))  # noqa: TRY400
             await clock.sleep(self._config.interval_of(one))

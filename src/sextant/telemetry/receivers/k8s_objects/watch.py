@@ -18,6 +18,11 @@ _LEAST_PAUSE: Final = 0.1
 _LONGEST_PAUSE: Final = 30.0
 
 
+def typed_items(page: Mapping[str, Any], resource: ResourceType) -> list[Mapping[str, Any]]:
+    """Return a list's items with ``apiVersion`` and ``kind``, which kube-apiserver leaves out for built-in kinds."""
+    return [{"apiVersion": resource.api_version, "kind": resource.kind, **item} for item in page.get("items") or ()]
+
+
 class ResumableWatch:
     """Watches a resource and calls ``changed`` for each event. ``version`` is the resource version; "" means now.
 
@@ -65,7 +70,7 @@ class ResumableWatch:
         if has_initial_state:
             version = ""
             async for page in self._client.list_pages(self._resource, self._namespace, selection=selection):
-                for item in page.get("items") or ():
+                for item in typed_items(page, self._resource):
                     await self._changed("ADDED", item)
                 version = page["metadata"]["resourceVersion"]
         else:
