@@ -198,7 +198,8 @@ async def test_no_reconciler_runs_before_every_cache_has_listed(world, monkeypat
             await task
 
 
-async def test_a_kind_that_is_not_served_holds_up_no_other_reconciler(world):
+@pytest.mark.parametrize("decorator", [Operator.reconciler, Operator.daemon])
+async def test_a_kind_that_is_not_served_holds_up_no_other_function(world, decorator):
     namespace = await world.namespace()
     await world.client.create(r.SECRETS, {"metadata": {"name": "a", "namespace": namespace}})
     app, reconciled = Operator("optional", namespace=namespace), asyncio.Event()
@@ -206,7 +207,7 @@ async def test_a_kind_that_is_not_served_holds_up_no_other_reconciler(world):
     @app.reconciler(ResourceType("absent.example.com", "v1", "gadgets", "Gadget"))
     async def optional(_obj, _ctx): ...
 
-    @app.reconciler(r.SECRETS)
+    @decorator(app, r.SECRETS)
     async def reconcile(_obj, _ctx):
         reconciled.set()
 

@@ -125,8 +125,7 @@ class Daemons:
 
     async def run(self) -> None:
         """Start and stop daemons until cancelled. Those that have not ended five seconds later are abandoned."""
-        for informer in self._dependencies.informers.all():
-            await informer.wait_synced()
+        await self._kind.informer.wait_synced()
         self._is_running = True
         try:
             for obj in self._kind.informer.store.list():
