@@ -142,6 +142,7 @@ class RestClient:
     before_write: Callable[[], None] | None = None
     """Called just before each request other than a GET is sent. It refuses the request by raising."""
     initial_list: InitialList | None = None
+    is_closed: bool = field(default=False, init=False, compare=False)
 
     async def get(
         self,
@@ -356,6 +357,7 @@ class RestClient:
         )
 
     async def close(self) -> None:
+        self.is_closed = True
         await self.transport.close()
 
     def _headers(self, accept: str, content_type: str) -> Pairs:

@@ -216,3 +216,16 @@ async def test_pages_of_a_list_come_as_one_replacement(transport, client, clock,
         await clock.advance(5)
     assert sink.log[-1] == ("replace", ["a", "b"], "9")
     assert transport.query(4)["continue"] == "next"
+
+
+@pytest.mark.parametrize("is_closed", [False, True])
+async def test_a_failure_is_logged_unless_its_owner_has_closed_the_client(
+    transport, client, clock, sink, caplog, is_closed
+):
+    """A component closes its client before its tasks are cancelled, and a clean stop must not warn."""
+    transport.refuse(500, "InternalError")
+    if is_closed:
+        await client.close()
+    async with Running(client, sink, LISTING):
+        await clock.advance(0)
+    assert ("list or watch failed" in caplog.text) is not is_closed

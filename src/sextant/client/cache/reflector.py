@@ -306,6 +306,8 @@ class Reflector:
 
     def _note(self, error: Exception) -> None:
         self.last_error = one_sentence(error)
+        if self._client.is_closed:
+            return  # its owner is stopping, and cancels this reflector next
         if isinstance(error, StatusError) and error.code in {403, 404}:
             self.refused.set()
         if self._settings.on_error is not None:
