@@ -86,6 +86,13 @@ def first_screen() -> Demo:
     return Demo("README.md", frozenset({kind}), tuple(_steps(block)), ())
 
 
+def later_screens() -> Demo:
+    """README's other demonstrations, which go on where the first has ended."""
+    blocks = _BLOCK.findall((ROOT / "README.md").read_text())[1:]
+    steps = tuple(step for _, block in blocks for step in _steps(block))
+    return Demo("README.md", frozenset(kind for kind, _ in blocks), steps, ())
+
+
 def _steps(text: str) -> list[Step]:
     steps: list[Step] = []
     for line in text.rstrip("\n").split("\n"):

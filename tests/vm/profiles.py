@@ -23,8 +23,8 @@ PYTHONS = {"bookworm": (3, 11), "trixie": (3, 13)}
 class Profile:
     """A machine.
 
-    ``setups`` names the scripts in ``setup/`` that make it out of a stock Debian, and ``data`` those that then use
-    the installed Sextant.
+    ``setups`` names the scripts in ``setup/`` that make it out of a stock Debian, and ``data`` those that run once
+    Sextant is installed.
     """
 
     name: str
@@ -59,6 +59,8 @@ class Profile:
 
     def _wheel(self, stock: Root) -> Path:
         """Build the wheel as ``pip install .`` does, for the machine's Python. The compiler stays out of the guest."""
+        if given := os.environ.get("SEXTANT_VM_WHEEL"):
+            return Path(given)
         script, builder = _script("wheel"), stock
         if self.is_compiled:
             host = (platform.freedesktop_os_release().get("VERSION_CODENAME"), sys.version_info[:2])
@@ -71,7 +73,7 @@ class Profile:
         return wheel
 
 
-DEBIAN_13 = Profile("debian13", "trixie")
+DEBIAN_13 = Profile("debian13", "trixie", data=("kubectl",))
 FIREWALLD = Profile("firewalld", "bookworm", ("workstation", "firewalld"))
 UFW = Profile("ufw", "bookworm", ("workstation", "ufw"))
 WITHOUT_AVX2 = Profile("nehalem", "trixie", data=("metrics", "builder"), cpu="Nehalem")

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.demos import first_screen, matches
+from tests.support.demos import Demo, first_screen, later_screens, matches
 from tests.vm.guests import PATIENCE_SECONDS, Guest
 from tests.vm.profiles import DEBIAN_13, FIREWALLD, PROFILES, UFW, WITHOUT_AVX2, Profile
 
@@ -80,12 +80,15 @@ def call_through_service(guest: Guest, user: str = "root") -> list[str]:
     return in_client(guest, "; ".join(calls), user).split()
 
 
-def assert_first_screen(guest: Guest, user: str = "root") -> None:
-    readme = first_screen()
-    script = "".join(f"echo '{MARKER}'\n{step.command}\n" for step in readme.steps)
-    _, *outputs = guest.ok(f"exec 2>&1\n{script}", user=user).split(MARKER)
-    for step, output in zip(readme.steps, outputs, strict=True):
+def assert_transcript(guest: Guest, demo: Demo, user: str = "root", prelude: str = "") -> None:
+    script = "".join(f"echo '{MARKER}'\n{step.command}\n" for step in demo.steps)
+    _, *outputs = guest.run(f"exec 2>&1\n{prelude}\n{script}", user=user).out.split(MARKER)
+    for step, output in zip(demo.steps, outputs, strict=True):
         assert matches(step.expected, output.splitlines()), f"$ {step.command}{output}"
+
+
+def assert_first_screen(guest: Guest, user: str = "root") -> None:
+    assert_transcript(guest, first_screen(), user)
     traces = guest.ok(eventually("curl -s 'http://127.0.0.1:16686/api/v1/traces?service=shop' | grep trace_id"))
     assert [trace["name"] for trace in json.loads(traces)["traces"]] == ["GET /"]
     visits = guest.ok(eventually("curl -s 'http://127.0.0.1:9090/api/v1/query?query=visits_total' | grep __name__"))
@@ -130,6 +133,11 @@ def test_apparmor_confines_a_container(guest: Guest, cluster: None) -> None:
 @on()
 def test_the_first_screen_of_the_readme(guest: Guest, cluster: None) -> None:
     assert_first_screen(guest)
+
+
+@on(DEBIAN_13)
+def test_the_rest_of_the_readme(guest: Guest, cluster: None) -> None:
+    assert_transcript(guest, later_screens(), prelude="PATH=$PATH:/opt/kubectl/usr/bin")
 
 
 @on()
