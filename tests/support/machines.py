@@ -22,6 +22,15 @@ from tests.support.clusters import Cluster, until
 DISK_BYTES, INODES, MEMORY_BYTES, PIDS = 400 << 20, 8192, 1536 << 20, 1500
 CPU_SHARES = int(os.environ.get("SEXTANT_MACHINE_CPU_SHARES", "1024"))
 FAKETIME = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
+# Each Python of the machine runs this first, against two faults of libfaketime 0.9.10.
+SITECUSTOMIZE = """
+import os, select, time
+
+# Its clock_nanosleep fails with EINVAL for a monotonic deadline, so also a subprocess' wait with a time-out can.
+time.sleep = lambda seconds: select.select([], [], [], seconds) and None
+# A confined child may not open the semaphore that this names, and would exit.
+os.environ.pop("FAKETIME_SHARED", None)
+"""
 _FS_IOC_SHUTDOWN, _NO_LOG_FLUSH = 0x8004587D, 2
 
 
@@ -48,6 +57,7 @@ class Machine:
         content = self.directory / "content"
         for directory in (content / "data", self.directory / "disk", self.directory / "clock"):
             directory.mkdir(parents=True)
+        (self.directory / "clock/sitecustomize.py").write_text(SITECUSTOMIZE)
         for name, text in files.items():
             (content / "data" / name).write_text(text)
         image, size = self.directory / "disk.img", f"{DISK_BYTES >> 10}k"
