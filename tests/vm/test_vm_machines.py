@@ -80,9 +80,10 @@ def call_through_service(guest: Guest, user: str = "root") -> list[str]:
     return in_client(guest, "; ".join(calls), user).split()
 
 
-def assert_transcript(guest: Guest, demo: Demo, user: str = "root", prelude: str = "") -> None:
+def assert_transcript(guest: Guest, demo: Demo, user: str = "root", prelude: str = "", exit_code: int = 0) -> None:
+    """Run a demonstration's commands in one shell. ``exit_code`` is that of the last."""
     script = "".join(f"echo '{MARKER}'\n{step.command}\n" for step in demo.steps)
-    _, *outputs = guest.run(f"exec 2>&1\n{prelude}\n{script}", user=user).out.split(MARKER)
+    _, *outputs = guest.ok(f"exec 2>&1\n{prelude}\n{script}test $? = {exit_code}", user=user).split(MARKER)
     for step, output in zip(demo.steps, outputs, strict=True):
         assert matches(step.expected, output.splitlines()), f"$ {step.command}{output}"
 
@@ -137,7 +138,7 @@ def test_the_first_screen_of_the_readme(guest: Guest, cluster: None) -> None:
 
 @on(DEBIAN_13)
 def test_the_rest_of_the_readme(guest: Guest, cluster: None) -> None:
-    assert_transcript(guest, later_screens(), prelude="PATH=$PATH:/opt/kubectl/usr/bin")
+    assert_transcript(guest, later_screens(), prelude="PATH=$PATH:/opt/kubectl/usr/bin", exit_code=1)  # of `why`
 
 
 @on()
