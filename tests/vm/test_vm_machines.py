@@ -138,7 +138,8 @@ def test_the_first_screen_of_the_readme(guest: Guest, cluster: None) -> None:
 
 @on(DEBIAN_13)
 def test_the_rest_of_the_readme(guest: Guest, cluster: None) -> None:
-    assert_transcript(guest, later_screens(), prelude="PATH=$PATH:/opt/kubectl/usr/bin", exit_code=1)  # of `why`
+    """``plan`` and ``why`` exit with 1 on finding the typo, which must not end the shell."""
+    assert_transcript(guest, later_screens(), prelude="set +e; PATH=$PATH:/opt/kubectl/usr/bin", exit_code=1)
 
 
 @on()
