@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from random import Random
+from statistics import median
 from typing import Any
 
 from bench import Result, Scenario
@@ -38,6 +39,8 @@ from tests.support.peers import PEERS
 
 SCALE = float(os.environ.get("SEXTANT_BENCH_SCALE", "1"))
 SOURCES = 8
+ROUNDS = 5
+"""A round takes about a second of CPU time, and a shared host's speed can halve for that long."""
 _QUIET_SECONDS = 1.5
 
 
@@ -208,7 +211,8 @@ def _file(name: str) -> Path:
     return PEERS / "pipelines" / f"{name}.yaml"
 
 
-def measure(name: str, peer: str) -> Result:
+def _round(name: str, peer: str) -> tuple[float, float, str]:
+    """Run both collectors in turn on the same input. Return our CPU seconds, the peer's, and what was compared."""
     with scratch() as root:
         sources = write_input(PUBLIC[name], root / "input")
         theirs, left_out = asyncio.run(_run([peer], name, root, sources))
@@ -219,10 +223,15 @@ def measure(name: str, peer: str) -> Result:
         f"only otelcol's, of {(expected - found).total()}: {next(iter(expected - found), None)}"
     )
     how = f"{ours.signal}: {ours.count:,} equal items; left out: {', '.join(sorted(left_out)) or 'nothing'}"
-    label = f"CPU time for {ours.signal} through the public `{name}.yaml`"
-    return Result(
-        name, ours.seconds * 1000, "CPU ms", how, theirs.seconds * 1000, ours.seconds, theirs.seconds, label=label
-    )
+    return ours.seconds, theirs.seconds, how
+
+
+def measure(name: str, peer: str) -> Result:
+    own_rounds, peer_rounds, compared = zip(*(_round(name, peer) for _ in range(ROUNDS)), strict=True)
+    ours, theirs = median(own_rounds), median(peer_rounds)
+    how = f"median of {ROUNDS}, ours from {min(own_rounds):.2f} to {max(own_rounds):.2f} s; {compared[0]}"
+    label = f"CPU time for {PUBLIC[name].signal} through the public `{name}.yaml`"
+    return Result(name, ours * 1000, "CPU ms", how, theirs * 1000, ours, theirs, label=label)
 
 
 def measure_all() -> Iterable[Result]:
