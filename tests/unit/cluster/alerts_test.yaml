@@ -198,6 +198,26 @@ tests:
       - eval_time: 23m
         expr: count by (alertname) (ALERTS{alertstate="firing"})
         exp_samples: [{labels: '{alertname="etcdMembersDown"}', value: 1}, {labels: '{alertname="etcdInsufficientMembers"}', value: 1}]
+  # A member that joined has counted one peer twice. That one is lost after the other, and its gauge stays at 1.
+  - interval: 1m
+    input_series:
+      - series: 'etcd_network_active_peers{job="etcd",control_plane="cp3",Local="c",Remote="a"}'
+        values: 2x19 1x20
+      - series: 'etcd_network_peer_round_trip_time_seconds_count{job="etcd",control_plane="cp3",To="a"}'
+        values: 0+2x40
+      - series: 'etcd_network_peer_sent_failures_total{job="etcd",control_plane="cp3",To="a"}'
+        values: 3x19 40+40x20
+      - series: 'etcd_network_active_peers{job="etcd",control_plane="cp3",Local="c",Remote="b"}'
+        values: 1x9 0x30
+      - series: 'etcd_network_peer_round_trip_time_seconds_count{job="etcd",control_plane="cp3",To="b"}'
+        values: 0+2x40
+    promql_expr_test:
+      - eval_time: 5m
+        expr: sum(member:etcd_peer_connected:bool)
+        exp_samples: [{labels: '{}', value: 2}]
+      - eval_time: 25m
+        expr: count by (alertname) (ALERTS{alertstate="firing"})
+        exp_samples: [{labels: '{alertname="etcdMembersDown"}', value: 2}, {labels: '{alertname="etcdInsufficientMembers"}', value: 1}]
   # A member that has been down since this one started.
   - interval: 1m
     input_series:

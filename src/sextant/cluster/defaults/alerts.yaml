@@ -100,10 +100,12 @@ groups:
     rules:
       # A control plane scrapes only its own member. That probes each other member, even one that it never reached,
       # until it is removed. The value is 1 if the two are connected, else 0.
+      # A member that has joined may count a peer twice, and then once while it is down. Failed messages show that case.
       - record: member:etcd_peer_connected:bool
         expr: |
           (
-            max by (control_plane, To) (label_replace(etcd_network_active_peers{job="etcd"}, "To", "$1", "Remote", "(.*)"))
+            max by (control_plane, To) (label_replace(etcd_network_active_peers{job="etcd"}, "To", "$1", "Remote", "(.*)")) > bool 0
+            unless on (control_plane, To) irate(etcd_network_peer_sent_failures_total{job="etcd"}[2m]) > 0
             or 0 * max by (control_plane, To) (etcd_network_peer_round_trip_time_seconds_count{job="etcd"})
           )
           and on (control_plane, To) rate(etcd_network_peer_round_trip_time_seconds_count{job="etcd"}[2m]) > 0
