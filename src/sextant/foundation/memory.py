@@ -1,4 +1,4 @@
-"""Releasing memory to the OS when idle. An idle process otherwise neither collects cycles nor trims the malloc heap."""
+"""Releasing memory to the OS. An idle process otherwise neither collects cycles nor trims the malloc heap."""
 
 import ctypes
 import gc
@@ -23,10 +23,11 @@ _TRIM: Final[Callable[[int], int] | None] = getattr(ctypes.CDLL(None), "malloc_t
 def give_back() -> None:
     """Collect garbage and release free heap memory to the OS."""
     gc.collect()
-    _trim()
+    trim_heap()
 
 
-def _trim() -> None:
+def trim_heap() -> None:
+    """Release the free memory of the malloc heap to the OS. That of each thread is otherwise kept for its next use."""
     if _TRIM is not None:
         _TRIM(0)
 
@@ -49,4 +50,4 @@ async def give_back_when_quiet(clock: Clock, used: Callable[[], float] = _proces
             cost = used() - began
             due, due_after_work = clock.monotonic() + cost / COLLECTING_SHARE, began + cost * WORK_PER_COLLECTION
         # cheap, and caches let go of their objects minutes after a collection
-        _trim()
+        trim_heap()

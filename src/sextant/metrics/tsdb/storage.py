@@ -10,6 +10,7 @@ from typing import Final
 
 from sextant.foundation.component import Host, Status
 from sextant.foundation.files import LockFile, make_dir
+from sextant.foundation.memory import trim_heap
 from sextant.metrics.model.keyed import KeyedSamples
 from sextant.metrics.model.storage import Refusal, Sample
 from sextant.metrics.tsdb.appender import append
@@ -178,13 +179,19 @@ class Storage(Querier):
         await self._replayed.wait()
         problem = ""
         while self._is_open:
+            ulids = self._block_ulids()
             await self._run_step(self._follow_clock)
             await self._run_step(self._compactor.run_once)
             self.selections.expire([*self._heads(), *self._compactor.blocks.all], host.clock.monotonic())
+            if self._block_ulids() != ulids:  # a head, or the buffers of a compaction, have been freed
+                await asyncio.to_thread(trim_heap)
             if self.problem != problem:
                 problem = self.problem
                 host.report(Status.DEGRADED if problem else Status.READY, problem)
             await host.clock.sleep(MAINTENANCE_SECONDS)
+
+    def _block_ulids(self) -> list[str]:
+        return [block.meta.ulid for block in self._compactor.blocks.all]
 
     async def _follow_clock(self) -> None:
         if await self._compactor.follow_clock():

@@ -1,5 +1,6 @@
 """From the head to blocks, joined and deleted again: what is stored stays the same until it is to go."""
 
+import weakref
 from dataclasses import replace
 
 import numpy as np
@@ -12,6 +13,7 @@ from sextant.metrics.tsdb.core.options import DAY, HOUR, MINUTE
 from sextant.prometheus.model.batch import Batch
 from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.model.labels import labels_of
+from tests.support.waits import until
 
 from .samples import START, layout, named, samples
 
@@ -77,6 +79,19 @@ async def test_blocks_are_joined_when_their_time_is_over(open_storage):
         assert sum(meta.stats.samples for meta in metas) == 20 * 2 * 24 * 12
     async with open_storage(options, clock) as storage:
         assert samples(storage) == before
+
+
+async def test_free_memory_is_released_after_a_flush(open_storage, monkeypatch):
+    heads_at_trims = []
+    monkeypatch.setattr("sextant.metrics.tsdb.storage.MAINTENANCE_SECONDS", 0.01)
+    monkeypatch.setattr("sextant.foundation.memory._TRIM", lambda _pad: heads_at_trims.append(flushed()))
+    async with open_storage() as storage:
+        flushed = weakref.ref(storage._writer.head)
+        fill(storage, layout("a"), range(START, START + HOUR, MINUTE))
+        assert samples(storage)  # the selection refers to the head
+        await until(lambda: heads_at_trims)
+        assert blocks_of(storage)
+    assert heads_at_trims == [None]
 
 
 async def test_what_is_beyond_the_retention_goes(open_storage):
