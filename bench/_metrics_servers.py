@@ -101,6 +101,9 @@ class Server:
     def peak_mib(self) -> float:
         return self.memory_mib("VmHWM")
 
+    def reset_peak(self) -> None:
+        Path(f"/proc/{self.pid}/clear_refs").write_text("5")
+
     def memory_mib(self, field: str) -> float:
         """Return a field of ``/proc/PID/status``."""
         lines = (line for pid in _descendants(self.pid) for line in Path(f"/proc/{pid}/status").read_text().split("\n"))

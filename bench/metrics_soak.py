@@ -54,6 +54,8 @@ PODS, POD_SERIES = 100, 50
 POD_ROUNDS = 20
 KILL_ROUNDS = (2, 4)
 PATIENCE_SECONDS = 300
+BLOCK_MINUTES = 4
+"""Memory peaks in flushes and compactions, so each half of a run must have several."""
 MAX_GROWTH = 1.15
 COMMANDS = {"sextant": OURS, "prometheus": PROMETHEUS}
 FORWARDED = {"action": "keep", "source_labels": ["__name__"], "regex": "soak_[0-4]"}
@@ -179,7 +181,7 @@ class Soak:
         self.answers: dict[tuple[str, float], bytes] = {}
         """Prometheus' answers, by query and evaluation time."""
         self.memory: list[list[float]] = []
-        """The resident memory of the servers in each round since the last kill."""
+        """The peak resident memory of the servers in each round since the last kill."""
         self._root = root
         self._reloads = 0
         self._surroundings = surroundings
@@ -191,7 +193,7 @@ class Soak:
     async def restart(self) -> None:
         """Kill the servers if they run, start them, and wait until they have scraped every target."""
         await self.running.aclose()
-        started, flag = CLOCK.now(), f"--storage.tsdb.min-block-duration={max(4, round(MINUTES / 2))}m"
+        started, flag = CLOCK.now(), f"--storage.tsdb.min-block-duration={BLOCK_MINUTES}m"
         self.memory = []
         self.servers = [
             await self.running.enter_async_context(
@@ -204,6 +206,8 @@ class Soak:
         for server in self.servers:  # an alert that ends before it has fired again gets no stale marker
             await server.until(f"absent(timestamp({firing}) < {started})", pause=2)
         await self._evaluated()
+        for server in self.servers:  # the peak of replaying the WAL would hide growth
+            server.reset_peak()
 
     async def reload(self) -> None:
         """Change the configuration, and wait until the servers have scraped every target."""
@@ -236,7 +240,9 @@ class Soak:
         await self._evaluated()
         await _agreement(self._compare_outputs)
         await _agreement(self._compare_queries)
-        self.memory.append([server.resident_mib for server in self.servers])
+        self.memory.append([server.peak_mib for server in self.servers])
+        for server in self.servers:
+            server.reset_peak()
 
     async def _compare_queries(self) -> str:
         time, answers = round(CLOCK.now() - 2, 3), {}
