@@ -68,6 +68,13 @@ async def verdict(request):
         ]
 
 
+def without_types(judged):
+    """A verdict without the type that kube-apiserver 1.34 prints where an object or a list breaks a rule."""
+    if not isinstance(judged, list):
+        return judged
+    return sorted(re.sub(r'(Invalid value: )"(object|array)": ', r"\1", cause) for cause in judged)
+
+
 async def kinds_with_rules(clients, definitions):
     """Install the definitions everywhere; return the kinds whose spec has rules, with its schema."""
     kinds = []
@@ -107,6 +114,7 @@ async def differences(clients, kinds, count):
 
 @needs_peer("kube-apiserver")
 @pytest.mark.skipif(not DEFINITIONS.is_dir(), reason=f"no CustomResourceDefinitions in {DEFINITIONS}")
+@pytest.mark.long
 @pytest.mark.timeout(1800)
 async def test_generated_objects_are_judged_alike(tmp_path):
     documents = [one for file in sorted(DEFINITIONS.glob("*.yaml")) for one in yamlio.load_all(file.read_bytes())]
@@ -114,6 +122,8 @@ async def test_generated_objects_are_judged_alike(tmp_path):
     async with bare_cluster() as ours, started(Commands([APISERVER], SEXTANT.etcd), tmp_path) as theirs:
         clients = ours.client(), theirs.client
         found, seen = await differences(clients, await kinds_with_rules(clients, definitions), OBJECTS)
+        if int((await theirs.client.call("GET", "/version"))["minor"].rstrip("+")) < 37:
+            found = [one for one in found if without_types(one["ours"]) != without_types(one["theirs"])]
     (tmp_path / "differences.json").write_bytes(orjson.dumps({"taken": seen[dict], "differences": found}))
     assert min(seen[dict], seen[list]) > OBJECTS / 10
     assert not found, f"{len(found)} differ, see {tmp_path}"
