@@ -82,7 +82,7 @@ $(VENV)/.bench $(VENV)/.dist $(VENV)/.site: $(VENV)/.%: $(VENV)/.stamp
 	SEXTANT_NATIVE=0 $(PY) -m pip --python $(BIN)/python install -q -e '.[$*]' -c requirements.lock
 	touch $@
 
-$(NATIVE): $(VENV)/.stamp hatch_build.py $(shell find src -type f ! -name '*.pyc')
+$(NATIVE): $(VENV)/.stamp hatch_build.py $(shell find src -type f ! -path '*/__pycache__/*')
 	rm -rf build/wheel build/native
 	SEXTANT_NATIVE=1 $(BIN)/python -m hatchling build -t wheel -d build/wheel
 	$(BIN)/python -m zipfile -e build/wheel/*.whl build/native
