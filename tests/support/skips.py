@@ -22,7 +22,6 @@ EXPECTED = [
     ("*/test_e2e_csi.py", "hostpathplugin is not installed"),
     ("*/test_inference_server.py", "tritonclient is not installed*"),
     ("*", "the WebAssembly module * is not installed*"),
-    # Outside data that CI does not have.
     # What depends on the kernel or the file system, which no package supplies.
     ("*/test_runtime_plugins.py", "needs crun, and cgroups that are not hybrid"),
     ("*/test_e2e_pod_features.py", "this kernel has no idmapped overlayfs"),
