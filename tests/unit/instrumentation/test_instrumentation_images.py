@@ -111,7 +111,8 @@ async def test_downloads_trust_the_clusters_authority(registry, tmp_path, monkey
     for name in ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE", "NODE_EXTRA_CA_CERTS"):
         monkeypatch.delenv(name, raising=False)
     async with mock_registry(tls=Authority(authorities).server_tls()) as empty:
-        monkeypatch.setenv("PIP_INDEX_URL", empty.url)
+        # pip 24.2 cannot verify a server that is given by its IP address.
+        monkeypatch.setenv("PIP_INDEX_URL", empty.url.replace("127.0.0.1", "localhost"))
         monkeypatch.setenv("npm_config_registry", empty.url)
         download = (
             downloads.download_wheels(f"3.10 a==1 --hash=sha256:{'0' * 64}\n", tmp_path)
