@@ -356,7 +356,9 @@ def test_a_job_that_fails_gives_up(pods: Kubectl) -> None:
         f"      restartPolicy: Never\n      containers: [{{name: c, image: '{IMAGE}', command: [sh, -c, exit 3]}}]\n"
     )
     pods.ok("wait --for=condition=failed job/fails --timeout=50s", timeout=55)
-    assert "BackoffLimitExceeded" in pods.ok("describe job fails")
+    conditions = pods.get("job fails")["status"]["conditions"]
+    assert [one["reason"] for one in conditions if one["type"] == "Failed"] == ["BackoffLimitExceeded"]
+    until(lambda: "BackoffLimitExceeded" in pods.ok("describe job fails"), what="the event, which follows the status")
 
 
 def test_an_image_that_is_not_there(pods: Kubectl) -> None:
