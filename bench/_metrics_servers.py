@@ -102,6 +102,7 @@ class Server:
         return self.memory_mib("VmHWM")
 
     def reset_peak(self) -> None:
+        """Set the main process's peak memory (``VmHWM``) to its current resident memory."""
         Path(f"/proc/{self.pid}/clear_refs").write_text("5")
 
     def memory_mib(self, field: str) -> float:
