@@ -144,6 +144,8 @@ async def test_a_rolling_update_visits_few_nodes_and_takes_its_percentage_of_all
 
     def plan(daemon_set, nodes, owned, digest, now, *, desired):
         step = planning.plan(daemon_set, nodes, owned, digest, now, desired=desired)
+        if any(registration._queue for registration in caches[0].runner._registrations):
+            return step  # the caches hold a change whose event has not yet marked its node
         every = sorted(caches[0]._nodes.list(), key=name)
         steps.append((len(nodes), step, planning.plan(daemon_set, every, caches[0]._pods.list(), digest, now)))
         return step
@@ -153,5 +155,7 @@ async def test_a_rolling_update_visits_few_nodes_and_takes_its_percentage_of_all
     monkeypatch.setattr(controller, "plan", plan)
     await world.client.patch(r.DAEMONSETS, "d", {"spec": {"template": template("j")}}, NAMESPACE)
     await world.until(lambda: is_settled(world))
-    assert all(step == from_all_nodes for _, step, from_all_nodes in steps)
+    assert any(step.create for _, step, _ in steps)
+    assert any(step.delete for _, step, _ in steps)
+    assert [step for _, step, _ in steps] == [from_all_nodes for *_, from_all_nodes in steps]
     assert max(visited for visited, *_ in steps[len(steps) // 2 :]) < 20
