@@ -1,5 +1,7 @@
 """Node-pressure eviction: thresholds, ranking, admission and allocatable, then the agent with made-up signals."""
 
+from unittest.mock import AsyncMock
+
 import pytest
 
 from sextant.client import resources as r
@@ -168,7 +170,12 @@ async def until_condition(world, kind, wanted):
         ("pid.available", "PIDPressure", "pids", {"process": {"processCount": {"value": 9000}}}),
     ],
 )
-async def test_the_greedy_pod_is_evicted_without_the_api(world, signals, configured, signal, kind, resource, stats):
+async def test_the_greedy_pod_is_evicted_without_the_api(
+    world, signals, configured, monkeypatch, signal, kind, resource, stats
+):
+    # Writable layers count towards nodefs only if the images are on the node's disk, and /tmp can be a disk of its own.
+    images = {"fsId": {"mountpoint": str(world.directory)}}
+    monkeypatch.setattr("sextant.node.cri.CRIClient.image_file_system", AsyncMock(return_value=images))
     await world.start(configured(f"{{evictionHard: {{{signal}: 1Ki}}, evictionPressureTransitionPeriod: 20s}}"))
     for name in ("modest", "greedy"):
         made = await world.create(world.pod_of(name, world.container(name), volumes=[{"name": "v", "emptyDir": {}}]))
