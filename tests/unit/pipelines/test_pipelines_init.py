@@ -24,7 +24,7 @@ from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.certificates import Authority
 from tests.support.git_servers import git
 from tests.support.package_indexes import PackageIndex
-from tests.support.peers import needs_peer
+from tests.support.peers import peer
 from tests.support.pipelines import TASK, controller, create, reaches
 from tests.support.registries import serving
 
@@ -121,7 +121,6 @@ async def test_the_port_is_the_one_that_the_program_listens_on(tmp_path, files, 
     assert staging(tmp_path) == (7, 1)
 
 
-@needs_peer("gofmt")
 async def test_a_go_server_is_chosen_and_gets_the_files_that_it_names(tmp_path):
     main = 'package main\n\nvar _ = []string{"templates/*", "./static", ".env", "tls", "cmd"}\n'
     data = dict.fromkeys(("templates/a.html", "static/a.css", ".env", "tls/a.key", "README.md"), "")
@@ -129,6 +128,7 @@ async def test_a_go_server_is_chosen_and_gets_the_files_that_it_names(tmp_path):
     files = yamlio.load((tmp_path / ".tekton/app/image.yaml").read_text())["files"]
     assert [file["to"] for file in files[2:]] == ["/srv/static", "/srv/templates"]
     assert (tasks["build"]["package"], "onError" in tasks["format"]) == ("./cmd/server", False)
+    peer("gofmt")
     assert "onError" in (await tasks_of(project(tmp_path, {"examples/b/main.go": "package  main\n"})))["format"]
 
 
