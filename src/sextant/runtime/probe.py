@@ -17,7 +17,7 @@ from typing import Any
 import orjson
 
 from sextant.foundation.cgroups import CgroupTree
-from sextant.foundation.privileges import is_in_user_namespace
+from sextant.foundation.privileges import current_capabilities, is_in_user_namespace
 from sextant.foundation.programs import ProgramError, find_program, run_program
 from sextant.runtime.spec import apparmor
 from sextant.runtime.spec.capabilities import SYS_RESOURCE, from_mask
@@ -63,13 +63,6 @@ class HostFeatures:
         )
         document = {name: getattr(self, name) for name in (*names, "clamped")}
         return {**document, "oomScoreAdjMinimum": self.clamps.oom_score_adj_minimum}
-
-
-def current_capabilities() -> int:
-    for line in Path("/proc/self/status").read_text().splitlines():
-        if line.startswith("CapEff:"):
-            return int(line.split()[1], 16)
-    return 0
 
 
 def own_oom_score_adj() -> int:

@@ -25,6 +25,7 @@ from sextant.images.building.cache import BuildCache, link_or_copy
 from sextant.images.building.dockerfile import Dockerfile
 from sextant.images.building.dockerignore import DockerIgnore, find_ignore_file
 from sextant.images.building.leftovers import WORK_PREFIX, buildah_command
+from sextant.images.building.rlimits import ulimit_options
 from sextant.images.building.steps import BuildError, Progress, run_step
 from sextant.images.building.tool_settings import MOUNT_POINT, YARN_REGISTRY, has_yarn_registry, tool_settings
 from sextant.images.errors import CodedError, InvalidArgumentError, UnavailableError
@@ -179,6 +180,7 @@ class _Buildah:
         (work / "Dockerfile").write_text(text, errors="surrogateescape")
         # Docker's format keeps SHELL and HEALTHCHECK. The host's network needs no CNI plug-ins and works without root.
         options += ["--layers", "--force-rm", "--format=docker", "--network=host", "--pull=never", *dialect.options]
+        options += ulimit_options()
         options += [f"--ignorefile={ignore_file}"] if ignore_file.exists() else []
         options += [f"--file={work}/Dockerfile", f"--iidfile={work}/id", *_build_arguments(dockerfile)]
         added = [dockerfile.added_arguments(stage, variables, is_joined=is_joined) for stage in dockerfile.stages]
@@ -337,6 +339,7 @@ async def _build_with_engine(
     (work / "Dockerfile").write_text(dockerfile.text, errors="surrogateescape")
     options = [f"--file={work}/Dockerfile", f"--tag={tag}", "--force-rm", *_build_arguments(dockerfile)]
     options += [f"--target={dockerfile.target}"] if dockerfile.target else []
+    options += ulimit_options() if name == "podman" else []  # Docker's daemon has limits of its own
     # Unlike buildah, Docker passes proxies on only when told. Without a value, no password is in the command line.
     proxies = (spelling for name in (*PROXY_VARIABLES, "NO_PROXY") for spelling in (name, name.lower()))
     options[:0] = [f"--build-arg={variable}" for variable in proxies if os.environ.get(variable)]
