@@ -7,7 +7,7 @@ import pytest
 from sextant.cluster.supervision import etcd_preflight
 from sextant.foundation import programs
 
-BOTH = "apt-get install -y -qq --no-install-recommends etcd-server etcd-client"
+BOTH = "apt-get install -y -q --no-install-recommends etcd-server etcd-client"
 DISABLE = "systemctl disable --now etcd.service"
 
 
@@ -28,7 +28,7 @@ def install(tmp_path, monkeypatch):
             )
             (tmp_path / name).chmod(0o755)
         etcd_preflight.install_etcd()
-        return [line for line in log.read_text().splitlines() if line != "apt-get update -qq"]
+        return [line for line in log.read_text().splitlines() if not line.endswith(("update -q", "--download-only"))]
 
     return run
 

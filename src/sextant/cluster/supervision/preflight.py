@@ -2,7 +2,6 @@
 
 import os
 import shutil
-import subprocess
 from pkgutil import resolve_name
 
 import click
@@ -12,6 +11,7 @@ from sextant.cluster.bundled.parts import POD_NETWORK
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import LOOPBACK, ClusterSettings, load_settings
+from sextant.cluster.supervision import apt
 from sextant.cluster.supervision.backup_schedule import read_schedule
 from sextant.cluster.supervision.node_resources import has_pod_network, other_node
 from sextant.cluster.supervision.ports import PortInUseError, require_free
@@ -49,20 +49,7 @@ def install_programs(
     if not missing or os.geteuid() != 0 or shutil.which("apt-get") is None:
         return
     click.echo(f"installing {', '.join(missing)} with apt-get, {purpose}", err=True)
-    environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
-    missing += [_COMPANIONS[package] for package in missing if package in _COMPANIONS]
-    for arguments in (["update", "-qq"], ["install", "-y", "-qq", "--no-install-recommends", *missing]):
-        result = subprocess.run(  # noqa: S603 - fixed words
-            ["apt-get", *arguments],  # noqa: S607 - the system's own
-            env=environment,
-            capture_output=True,
-            text=True,
-            check=False,
-            timeout=600,
-        )
-        if result.returncode:
-            click.echo(f"apt-get {arguments[0]} failed: {result.stderr.strip()[-500:]}", err=True)
-            return
+    apt.install([*missing, *(_COMPANIONS[package] for package in missing if package in _COMPANIONS)])
 
 
 def can_run_node() -> bool:

@@ -1,0 +1,57 @@
+"""Installing packages, with a stand-in for apt-get."""
+
+import os
+
+import click
+import pytest
+
+from sextant.cluster.supervision import apt
+
+STEPS = ["-q", "--download-only", "runc"]
+"""The last words of the commands that update, download and install."""
+
+
+@pytest.fixture
+def install(tmp_path, monkeypatch):
+    """Return a function that installs while one step waits to be reported, and returns the steps and reports."""
+    monkeypatch.setenv("PATH", f"{tmp_path}{os.pathsep}{os.defpath}")
+    monkeypatch.setattr(apt, "PROGRESS_SECONDS", 0.02)
+    log, reported, reports = tmp_path / "log", tmp_path / "reported", []
+
+    def echo(text, err):
+        assert err
+        reports.append(text)
+        if text.endswith("s: Get:2 runc"):
+            reported.touch()
+
+    def run(slow):
+        wait = f"printf 'Get:1 \\377\\nGet:2 runc\\n'; until [ -e {reported} ]; do sleep 0.01; done"
+        (tmp_path / "apt-get").write_text(f'#!/bin/sh\ncase "$*" in *{slow}) {wait};; esac\necho "$*" >>{log}\n')
+        (tmp_path / "apt-get").chmod(0o755)
+        log.touch()
+        apt.install(["runc"])
+        return [line.split()[-1] for line in log.read_text().splitlines()], reports
+
+    monkeypatch.setattr(click, "echo", echo)
+    return run
+
+
+@pytest.mark.parametrize("slow", STEPS)
+def test_a_slow_step_shows_its_latest_line(install, slow):
+    finished, reports = install(slow)
+    assert finished == STEPS
+    assert any(report.endswith("s: Get:2 runc") for report in reports)
+
+
+def test_a_download_that_does_not_end_is_stopped_and_nothing_is_installed(install, monkeypatch):
+    monkeypatch.setattr(apt, "DOWNLOAD_SECONDS", 0)
+    finished, (report,) = install("-q")
+    assert finished == []
+    assert report.startswith("apt-get update was stopped after 0 s; check the network")
+
+
+def test_dpkg_is_never_stopped(monkeypatch):
+    timeouts = {}
+    monkeypatch.setattr(apt, "_run", lambda arguments, timeout: timeouts.update({arguments[-1]: timeout}) or True)
+    apt.install(["runc"])
+    assert timeouts == {"-q": 600, "--download-only": 600, "runc": None}
