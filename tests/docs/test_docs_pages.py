@@ -10,17 +10,19 @@ import pytest
 
 from sextant.cli.commands.store import errors
 from sextant.foundation import exit_codes
+from tests.support.peers import find_peer
 
 ROOT = Path(__file__).resolve().parents[2]
 
 
 def tracked() -> list[Path]:
-    """The files of the repository; outside of a checkout, those of the folders that it has."""
-    listed = subprocess.run(
-        ["git", "ls-files", "-z"], cwd=ROOT, capture_output=True, text=True, check=False, timeout=30
-    )
-    if listed.returncode == 0:
-        return [ROOT / name for name in listed.stdout.split("\0") if name and (ROOT / name).is_file()]
+    """The files of the repository; outside of a checkout or without git, those of the folders that it has."""
+    if git := find_peer("git"):
+        listed = subprocess.run(
+            [git, "ls-files", "-z"], cwd=ROOT, capture_output=True, text=True, check=False, timeout=30
+        )
+        if listed.returncode == 0:
+            return [ROOT / name for name in listed.stdout.split("\0") if name and (ROOT / name).is_file()]
     return [path for path in ROOT.rglob("*") if path.is_file() and ".venv" not in path.parts]
 
 

@@ -12,7 +12,7 @@ from bench._conditions import Host, Load, measured_commit
 from bench._peers import UNREPORTED, library, program
 from bench._recorder import Recorder, run_all
 from bench._results import read_runs, write_runs
-from tests.support.peers import needs_peer
+from tests.support.peers import needs_peer, peer
 
 TICKS = os.sysconf("SC_CLK_TCK")
 RESULT = Result("put", 30.0, "puts/s", "in turns", 15.0, label="Puts")
@@ -165,7 +165,7 @@ def checkout(tmp_path):
         (tmp_path / name).touch()
     author = ["-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "commit.gpgsign=false"]
     for words in (["init"], ["add", "."], [*author, "commit", "-m", "first"]):
-        subprocess.run(["git", *words], cwd=tmp_path, check=True, capture_output=True)
+        subprocess.run([peer("git"), *words], cwd=tmp_path, check=True, capture_output=True)
     return tmp_path
 
 
@@ -188,6 +188,7 @@ def test_all_reasons_against_recording_are_given_at_once(checkout):
     assert [words for words in expected if words not in str(raised.value)] == []
 
 
+@needs_peer("git")
 def test_the_command_refuses_before_it_measures():
     command, variables = (
         [sys.executable, "-m", "bench", "--record", "store.boot"],

@@ -20,6 +20,7 @@ from sextant.metrics.config_loader import load
 from sextant.metrics.flags import parse
 from tests.support.cli_runner import CliRunner
 from tests.support.clusters import CHECKOUT
+from tests.support.peers import peer
 
 SYSTEM = {system.name: system for system in SYSTEMS}
 ADDED = ("alertmanager",)
@@ -60,7 +61,7 @@ def test_the_managed_etcd_is_scraped(layout):
 
 
 def test_the_rules_of_an_earlier_release_are_replaced_unless_they_were_edited(layout):
-    command = ["git", "show", "2acaf782:src/sextant/cluster/defaults/alerts.yaml"]
+    command = [peer("git"), "show", "2acaf782:src/sextant/cluster/defaults/alerts.yaml"]
     earlier = subprocess.run(command, cwd=CHECKOUT, capture_output=True, text=True, check=False).stdout
     if not earlier:
         pytest.skip("the checkout has no history")

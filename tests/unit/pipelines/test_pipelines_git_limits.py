@@ -10,7 +10,10 @@ import pytest
 from sextant.addons.pipelines import git
 from sextant.foundation.clock import SystemClock
 from sextant.wire.egress import EgressPolicy, entry_for
+from tests.support.peers import needs_peer
 from tests.support.waits import becomes
+
+pytestmark = needs_peer("git")
 
 HEAD = b"HTTP/1.1 200 OK\r\ncontent-type: application/x-git-upload-pack-advertisement\r\n\r\n"
 

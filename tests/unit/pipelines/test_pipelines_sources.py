@@ -155,6 +155,7 @@ async def test_servers_that_never_answer_hold_up_only_their_own_runs_and_pollers
             await reaches(cluster, TASKRUNS, "sound-b", 'serviceaccount "default" not found')
             await becomes(is_polled)
         assert len(connections) == 4
+        server.close()  # while no client is connecting: asyncio leaks a connection that it accepts as it closes
         await client.patch(TASKRUNS, "git-0", {"spec": {"status": "TaskRunCancelled"}}, "default")
         await reaches(cluster, TASKRUNS, "git-0", "TaskRunCancelled")
         for name, (resource, _) in stuck.items():
