@@ -16,14 +16,12 @@ ROOT = Path(__file__).resolve().parents[2]
 
 
 def tracked() -> list[Path]:
-    """The files of the repository; outside of a checkout or without git, those of the folders that it has."""
-    if git := find_peer("git"):
-        listed = subprocess.run(
-            [git, "ls-files", "-z"], cwd=ROOT, capture_output=True, text=True, check=False, timeout=30
-        )
-        if listed.returncode == 0:
-            return [ROOT / name for name in listed.stdout.split("\0") if name and (ROOT / name).is_file()]
-    return [path for path in ROOT.rglob("*") if path.is_file() and ".venv" not in path.parts]
+    """The files of the repository. Only git can tell them from those that builds leave."""
+    git, command = find_peer("git"), ["ls-files", "-z"]
+    listed = git and subprocess.run([git, *command], cwd=ROOT, capture_output=True, text=True, check=False, timeout=30)
+    if not listed or not listed.stdout:
+        pytest.skip("needs git and a checkout", allow_module_level=True)
+    return [ROOT / name for name in listed.stdout.split("\0") if name and (ROOT / name).is_file()]
 
 
 PAGES = [path for path in tracked() if path.suffix == ".md"]

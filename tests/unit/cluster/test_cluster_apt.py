@@ -1,5 +1,6 @@
 """Installing packages, with a stand-in for apt-get."""
 
+import contextlib
 import os
 
 import click
@@ -16,20 +17,26 @@ def install(tmp_path, monkeypatch):
     """Return a function that installs while one step waits to be reported, and returns the steps and reports."""
     monkeypatch.setenv("PATH", f"{tmp_path}{os.pathsep}{os.defpath}")
     monkeypatch.setattr(apt, "PROGRESS_SECONDS", 0.02)
-    log, reported, reports = tmp_path / "log", tmp_path / "reported", []
+    log, reported, reports, interrupts = tmp_path / "log", tmp_path / "reported", [], []
 
     def echo(text, err):
         assert err
         reports.append(text)
         if text.endswith("s: Get:2 runc"):
+            if interrupts:
+                raise interrupts.pop()
+            reported.touch()
+        elif text.startswith("waiting for"):
             reported.touch()
 
-    def run(slow):
+    def run(slow, interrupt=False):
+        interrupts.extend([KeyboardInterrupt] * interrupt)
         wait = f"printf 'Get:1 \\377\\nGet:2 runc\\n'; until [ -e {reported} ]; do sleep 0.01; done"
         (tmp_path / "apt-get").write_text(f'#!/bin/sh\ncase "$*" in *{slow}) {wait};; esac\necho "$*" >>{log}\n')
         (tmp_path / "apt-get").chmod(0o755)
         log.touch()
-        apt.install(["runc"])
+        with pytest.raises(KeyboardInterrupt) if interrupt else contextlib.nullcontext():
+            apt.install(["runc"])
         return [line.split()[-1] for line in log.read_text().splitlines()], reports
 
     monkeypatch.setattr(click, "echo", echo)
@@ -50,7 +57,12 @@ def test_a_download_that_does_not_end_is_stopped_and_nothing_is_installed(instal
     assert report.startswith("apt-get update was stopped after 0 s; check the network")
 
 
-def test_dpkg_is_never_stopped(monkeypatch):
+@pytest.mark.parametrize(("slow", "finished"), [("--download-only", STEPS[:1]), ("runc", STEPS)])
+def test_an_interrupt_ends_a_download_but_waits_for_dpkg(install, slow, finished):
+    assert install(slow, interrupt=True)[0] == finished
+
+
+def test_dpkg_has_no_timeout(monkeypatch):
     timeouts = {}
     monkeypatch.setattr(apt, "_run", lambda arguments, timeout: timeouts.update({arguments[-1]: timeout}) or True)
     apt.install(["runc"])

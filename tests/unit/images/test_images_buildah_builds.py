@@ -1,11 +1,14 @@
 """Dockerfiles in BuildKit's syntax, and builds side by side, with the installed buildah."""
 
 import asyncio
+import os
 import re
+import resource
 import tarfile
 
 import pytest
 
+from sextant.images.building import rlimits
 from sextant.images.building.buildah_dialect import BuildahDialect
 from sextant.images.building.builder import build_image
 from sextant.images.building.cache import BuildCache
@@ -98,6 +101,22 @@ async def test_a_failed_build_leaves_the_one_beside_it_running(cache, tmp_path):
     (context / "go").touch()
     assert output_of(await waiting) == "done\n"
     assert not list(cache.root.glob("work-*"))
+
+
+@pytest.mark.ci
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@needs_peer("buildah", "busybox")
+async def test_run_gets_the_configured_limit_or_one_that_root_may_set(cache, tmp_path, monkeypatch):
+    monkeypatch.setattr(rlimits, "can_raise_hard_limits", lambda: False)
+    monkeypatch.setattr(resource, "getrlimit", lambda _kind: (1024, 3000))
+    (tmp_path / "containers.conf").write_text('[containers]\ndefault_ulimits = ["nofile=500:600"]')
+    monkeypatch.setenv("CONTAINERS_CONF", str(tmp_path / "containers.conf"))
+    (context := tmp_path / "app").mkdir()
+    (context / "Dockerfile").write_text("FROM base:1\nRUN cat /proc/self/limits > /out")
+    async with cache.locked(is_shared=True):
+        await with_base(cache)
+        limits = output_of(await build_dockerfile(Dockerfile(context / "Dockerfile"), context, cache))
+    assert re.findall(r"Max (?:processes|open files) +(\d+) +(\d+)", limits) == [("3000", "3000"), ("500", "600")]
 
 
 async def test_only_deleting_the_cache_waits_for_builds(cache):

@@ -1,6 +1,6 @@
 """Installing Debian packages with apt-get, with progress and failures reported on standard error."""
 
-import itertools
+import contextlib
 import os
 import subprocess
 import tempfile
@@ -20,7 +20,7 @@ def install(packages: list[str]) -> None:
 
 
 def _run(arguments: list[str], timeout_seconds: float | None) -> bool:
-    """Run apt-get, and return whether it succeeded. While it runs, its latest line is shown at intervals."""
+    """Run apt-get, and return whether it succeeded. A step with no timeout is not killed on an interrupt either."""
     title = f"apt-get {arguments[0]}"
     with (
         tempfile.NamedTemporaryFile() as output,
@@ -33,20 +33,33 @@ def _run(arguments: list[str], timeout_seconds: float | None) -> bool:
             stderr=errors,
         ) as process,
     ):
-        for seconds in itertools.count(PROGRESS_SECONDS, PROGRESS_SECONDS):
-            try:
-                process.wait(PROGRESS_SECONDS)
-                break
-            except subprocess.TimeoutExpired:
-                latest = _tail(output.name).rpartition("\n")[2].strip() or "no output yet"
-            if timeout_seconds is not None and seconds >= timeout_seconds:
-                process.kill()
-                click.echo(f"{title} was stopped after {seconds:.0f} s; check the network ({latest})", err=True)
+        try:
+            if not _wait(process, title, output.name, timeout_seconds):
                 return False
-            click.echo(f"{title} has run for {seconds:.0f} s: {latest}", err=True)
+        finally:
+            if timeout_seconds is not None:
+                process.kill()
+            elif process.poll() is None:
+                click.echo(f"waiting for {title}, so that no package stays half installed", err=True)
+            process.wait()
         if process.returncode:
-            click.echo(f"{title} failed: {_tail(errors.name)}", err=True)
+            click.echo(f"{title} failed: {_tail(errors.name) or f'exit code {process.returncode}'}", err=True)
         return process.returncode == 0
+
+
+def _wait(process: subprocess.Popen[bytes], title: str, output: str, timeout_seconds: float | None) -> bool:
+    """Return whether the process ended in time. Meanwhile, show the latest line of the file ``output`` at intervals."""
+    seconds = 0.0
+    while True:
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            process.wait(PROGRESS_SECONDS)
+            return True
+        seconds += PROGRESS_SECONDS
+        latest = _tail(output).rpartition("\n")[2].strip() or "no output yet"
+        if timeout_seconds is not None and seconds >= timeout_seconds:
+            click.echo(f"{title} was stopped after {seconds:.0f} s; check the network ({latest})", err=True)
+            return False
+        click.echo(f"{title} has run for {seconds:.0f} s: {latest}", err=True)
 
 
 def _tail(path: str) -> str:

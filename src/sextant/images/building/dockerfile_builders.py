@@ -180,7 +180,7 @@ class _Buildah:
         (work / "Dockerfile").write_text(text, errors="surrogateescape")
         # Docker's format keeps SHELL and HEALTHCHECK. The host's network needs no CNI plug-ins and works without root.
         options += ["--layers", "--force-rm", "--format=docker", "--network=host", "--pull=never", *dialect.options]
-        options += ulimit_options()
+        options += await ulimit_options(self._command[0])
         options += [f"--ignorefile={ignore_file}"] if ignore_file.exists() else []
         options += [f"--file={work}/Dockerfile", f"--iidfile={work}/id", *_build_arguments(dockerfile)]
         added = [dockerfile.added_arguments(stage, variables, is_joined=is_joined) for stage in dockerfile.stages]
@@ -339,7 +339,7 @@ async def _build_with_engine(
     (work / "Dockerfile").write_text(dockerfile.text, errors="surrogateescape")
     options = [f"--file={work}/Dockerfile", f"--tag={tag}", "--force-rm", *_build_arguments(dockerfile)]
     options += [f"--target={dockerfile.target}"] if dockerfile.target else []
-    options += ulimit_options() if name == "podman" else []  # Docker's daemon has limits of its own
+    options += await ulimit_options(program) if name == "podman" else []  # Docker's daemon has limits of its own
     # Unlike buildah, Docker passes proxies on only when told. Without a value, no password is in the command line.
     proxies = (spelling for name in (*PROXY_VARIABLES, "NO_PROXY") for spelling in (name, name.lower()))
     options[:0] = [f"--build-arg={variable}" for variable in proxies if os.environ.get(variable)]
