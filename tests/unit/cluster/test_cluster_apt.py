@@ -52,14 +52,24 @@ def test_a_slow_step_shows_its_latest_line(install, slow):
 
 def test_a_download_that_does_not_end_is_stopped_and_nothing_is_installed(install, monkeypatch):
     monkeypatch.setattr(apt, "DOWNLOAD_SECONDS", 0)
-    finished, (report,) = install("-q")
+    finished, (report, outcome) = install("-q")
     assert finished == []
     assert report.startswith("apt-get update was stopped after 0 s; check the network")
+    assert outcome == "going on without these packages"
 
 
 @pytest.mark.parametrize(("slow", "finished"), [("--download-only", STEPS[:1]), ("runc", STEPS)])
 def test_an_interrupt_ends_a_download_but_waits_for_dpkg(install, slow, finished):
     assert install(slow, interrupt=True)[0] == finished
+
+
+def test_an_unreachable_mirror_is_named_though_the_update_succeeds(tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    (tmp_path / "apt-get").write_text('#!/bin/sh\n[ $1 = update ] || exit 100\necho "W: Failed to fetch" >&2')
+    (tmp_path / "apt-get").chmod(0o755)
+    apt.install(["runc"])
+    assert "apt-get update: W: Failed to fetch\n" in (said := capsys.readouterr().err)
+    assert "apt-get install failed: exit code 100\n" in said
 
 
 def test_dpkg_has_no_timeout(monkeypatch):

@@ -15,8 +15,9 @@ PROGRESS_SECONDS = 15.0
 def install(packages: list[str]) -> None:
     """Install packages, or say why not. Only downloads time out: killing dpkg would leave packages half installed."""
     command = ["install", "-y", "-q", "--no-install-recommends", *packages]
-    if _run(["update", "-q"], DOWNLOAD_SECONDS) and _run([*command, "--download-only"], DOWNLOAD_SECONDS):
-        _run(command, None)
+    is_fetched = _run(["update", "-q"], DOWNLOAD_SECONDS) and _run([*command, "--download-only"], DOWNLOAD_SECONDS)
+    if not is_fetched or not _run(command, None):
+        click.echo("going on without these packages", err=True)
 
 
 def _run(arguments: list[str], timeout_seconds: float | None) -> bool:
@@ -44,6 +45,10 @@ def _run(arguments: list[str], timeout_seconds: float | None) -> bool:
             process.wait()
         if process.returncode:
             click.echo(f"{title} failed: {_tail(errors.name) or f'exit code {process.returncode}'}", err=True)
+        elif arguments[0] == "update" and (
+            warnings := _tail(errors.name)
+        ):  # it exits with 0 if a mirror is unreachable
+            click.echo(f"{title}: {warnings}", err=True)
         return process.returncode == 0
 
 
@@ -63,4 +68,4 @@ def _wait(process: subprocess.Popen[bytes], title: str, output: str, timeout_sec
 
 
 def _tail(path: str) -> str:
-    return Path(path).read_text(errors="replace").strip()[-500:]
+    return "\n".join(Path(path).read_text(errors="replace").strip().splitlines()[-3:])
