@@ -15,6 +15,7 @@ from sextant.images.building.cache import BuildCache
 from sextant.images.building.dockerfile import Dockerfile
 from sextant.images.building.dockerfile_builders import build_dockerfile
 from sextant.images.building.dockerignore import DockerIgnore
+from sextant.images.building.leftovers import buildah_command
 from sextant.images.building.recipe import FromHost, Recipe
 from sextant.images.errors import InvalidArgumentError
 from sextant.images.oci.platform import host_platform
@@ -117,6 +118,27 @@ async def test_run_gets_the_configured_limit_or_one_that_root_may_set(cache, tmp
         await with_base(cache)
         limits = output_of(await build_dockerfile(Dockerfile(context / "Dockerfile"), context, cache))
     assert re.findall(r"Max (?:processes|open files) +(\d+) +(\d+)", limits) == [("3000", "3000"), ("500", "600")]
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [("readonly", ",ro"), ("rw=true,nosuid", ",rw,nosuid"), ("ro=false", ""), ("source=true", ",source=true")],
+)
+def test_a_mounts_switches_have_no_value(tmp_path, options, expected):
+    mount = "--mount=type=bind,from=other,target=/a"
+    dockerfile = Dockerfile(tmp_path / "Dockerfile", text=f"FROM scratch\nRUN {mount},{options} true")
+    dialect = BuildahDialect(dockerfile, tmp_path, DockerIgnore.load(tmp_path, tmp_path / "none"), tmp_path, {})
+    assert dialect.dockerfile.stages[0].instructions[-1].flags == (mount + expected,)
+
+
+@pytest.mark.parametrize(
+    ("entries", "is_named"),
+    [([], False), (["overlay", "vfs", "vfs-images"], True), (["overlay", "overlay-images"], False)],
+)
+def test_a_storage_that_fell_back_to_vfs_is_opened_with_it(tmp_path, entries, is_named):
+    for name in entries:
+        (tmp_path / "buildah/storage" / name).mkdir(parents=True)
+    assert ("--storage-driver=vfs" in buildah_command(tmp_path)) == is_named
 
 
 async def test_only_deleting_the_cache_waits_for_builds(cache):

@@ -75,7 +75,7 @@ class BuildahDialect:
             mounts = [self._mount(flag, scope, instruction.line) for flag in flags if flag.startswith("--mount=")]
             mounts = _with_one_lock([*filter(None, mounts), *self._compiler_caches(scope)])
             flags = [flag for flag in flags if not flag.startswith("--mount=")]
-            flags += ["--mount=" + ",".join(map("=".join, mount.items())) for mount in mounts]
+            flags += map(_mount_flag, mounts)
             if flags:
                 self._as_written[" ".join(["RUN", *flags])] = " ".join(["RUN", *instruction.flags])
         elif instruction.heredocs:
@@ -193,6 +193,12 @@ class BuildahDialect:
             file.chmod(0o644)
         flags = (f"--from={_HEREDOCS}", *instruction.flags)
         return Instruction(instruction.line, "COPY", flags, " ".join([*names, destination]))
+
+
+def _mount_flag(mount: dict[str, str]) -> str:
+    """Return a mount's flag, with switches such as ``rw`` bare: newer buildah refuses a value for them."""
+    is_switch = {key: value == "true" and key not in ("id", "from", "source") for key, value in mount.items()}
+    return "--mount=" + ",".join(key if is_switch[key] else f"{key}={value}" for key, value in mount.items())
 
 
 def _with_one_lock(mounts: list[dict[str, str]]) -> list[dict[str, str]]:

@@ -24,7 +24,7 @@ from sextant.images.building.buildah_dialect import BuildahDialect
 from sextant.images.building.cache import BuildCache, link_or_copy
 from sextant.images.building.dockerfile import Dockerfile
 from sextant.images.building.dockerignore import DockerIgnore, find_ignore_file
-from sextant.images.building.leftovers import WORK_PREFIX, buildah_command
+from sextant.images.building.leftovers import WORK_PREFIX, buildah_command, storage_drivers
 from sextant.images.building.rlimits import ulimit_options
 from sextant.images.building.steps import BuildError, Progress, run_step
 from sextant.images.building.tool_settings import MOUNT_POINT, YARN_REGISTRY, has_yarn_registry, tool_settings
@@ -166,9 +166,17 @@ class _Buildah:
         else:  # this kernel or file system has no overlay mounts for users; the attempt's files would suggest it has
             await asyncio.to_thread(shutil.rmtree, storage, ignore_errors=True)
 
+    async def _create_storage(self) -> None:
+        """Let buildah choose the driver of a new storage, so that later commands can name it."""
+        if not storage_drivers(self._home / "storage"):
+            await run_step("creating buildah's storage", [*self._command, "images"], env=self._env)
+            self._command = buildah_command(self._cache.root)
+
     async def build(self, dockerfile: Dockerfile, context: Path, work: Path) -> LocalImage:
         async with self._cache.making("storage", "buildah's storage"):
+            self._command = buildah_command(self._cache.root)  # a build beside this one may have created the storage
             await self._prefer_overlay()
+            await self._create_storage()
         image_ids = {name: await self._import(name, dockerfile, work) for name in dockerfile.images()}
         ignore = DockerIgnore.load(context, ignore_file := work / _IGNORE_FILE)
         dialect = await asyncio.to_thread(BuildahDialect, dockerfile, context, ignore, work, self._bases)

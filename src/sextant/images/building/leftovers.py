@@ -19,8 +19,19 @@ _POLL_SECONDS = 0.1
 
 
 def buildah_command(cache_root: Path) -> list[str]:
-    """Return the command that runs buildah on the storage inside the build cache."""
-    return [find_program("buildah"), f"--root={cache_root}/buildah/storage", f"--runroot={cache_root}/buildah/run"]
+    """Return the command that runs buildah on the storage inside the build cache.
+
+    A storage that uses vfs is opened with that driver by name. Left to guess, newer buildah insists on overlay, whose
+    directory remains from the attempt that failed.
+    """
+    storage = cache_root / "buildah/storage"
+    driver = ["--storage-driver=vfs"] if storage_drivers(storage) == {"vfs"} else []
+    return [find_program("buildah"), f"--root={storage}", f"--runroot={cache_root}/buildah/run", *driver]
+
+
+def storage_drivers(storage: Path) -> set[str]:
+    """Return the drivers that buildah has used in a storage."""
+    return {images.name.removesuffix("-images") for images in storage.glob("*-images")}
 
 
 async def remove_leftovers(cache_root: Path, clock: Clock, progress: Progress) -> None:
