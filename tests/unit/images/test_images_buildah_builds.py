@@ -120,15 +120,40 @@ async def test_run_gets_the_configured_limit_or_one_that_root_may_set(cache, tmp
     assert re.findall(r"Max (?:processes|open files) +(\d+) +(\d+)", limits) == [("3000", "3000"), ("500", "600")]
 
 
+def adapted(context, instruction, minor=39):
+    dockerfile = Dockerfile(context / "Dockerfile", text=f"FROM scratch\n{instruction}")
+    dialect = BuildahDialect(dockerfile, context, DockerIgnore.load(context), context.parent, {}, (1, minor))
+    flags = " ".join(dialect.dockerfile.stages[0].instructions[-1].flags)
+    return re.sub(r",consistency=\w+", "", flags), " ".join(dialect.warnings)
+
+
 @pytest.mark.parametrize(
-    ("options", "expected"),
-    [("readonly", ",ro"), ("rw=true,nosuid", ",rw,nosuid"), ("ro=false", ""), ("source=true", ",source=true")],
+    ("minor", "given", "expected", "warning"),
+    [
+        (39, "type=bind,readonly,nosuid", "type=bind,nosuid", ""),
+        (39, "type=bind,rw=true", "type=bind,rw", ""),
+        (39, "type=bind,readonly=false", "type=bind,rw", ""),
+        (39, "type=bind,source=true", "type=bind,source=true", ""),
+        (39, "type=cache,readonly=True", "type=cache,ro", ""),
+        (28, "type=cache,rw", "type=cache", ""),
+        (28, "type=tmpfs,size=1m", "type=tmpfs,tmpfs-size=1m", ""),
+        (28, "type=bind,source=file,rw", "type=bind,source=file,rw", ""),
+        (39, "type=bind,source=file,rw", "type=bind,source=file", "file is mounted read-only"),
+        (28, "type=bind,from=a,rw", "type=bind,from=a,rw", "later steps see"),
+        (39, "type=bind,from=a,source=file,rw", "type=bind,from=a,source=file,rw", "may mount it empty"),
+    ],
 )
-def test_a_mounts_switches_have_no_value(tmp_path, options, expected):
-    mount = "--mount=type=bind,from=other,target=/a"
-    dockerfile = Dockerfile(tmp_path / "Dockerfile", text=f"FROM scratch\nRUN {mount},{options} true")
-    dialect = BuildahDialect(dockerfile, tmp_path, DockerIgnore.load(tmp_path, tmp_path / "none"), tmp_path, {})
-    assert dialect.dockerfile.stages[0].instructions[-1].flags == (mount + expected,)
+def test_mount_options_are_spelled_as_buildah_takes_them(tmp_path, minor, given, expected, warning):
+    (context := tmp_path / "app").mkdir()
+    (context / "file").touch()
+    flags, warnings = adapted(context, f"RUN --mount={given} true", minor)
+    assert flags == f"--mount={expected}"
+    assert warning in warnings if warning else not warnings
+
+
+def test_an_exclude_holds_below_each_source(tmp_path):
+    flags, _ = adapted(tmp_path, "COPY --exclude=*.txt --exclude=!a.txt . ./sub/ /to/")
+    assert flags == "--exclude=*.txt --exclude=!a.txt --exclude='sub/*.txt' --exclude='!sub/a.txt'"
 
 
 @pytest.mark.parametrize(

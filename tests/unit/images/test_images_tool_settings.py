@@ -83,7 +83,7 @@ async def test_a_yarn_project_keeps_its_own_registry(tmp_path, monkeypatch, yarn
     monkeypatch.setattr(builders, "buildah_command", lambda _root: ["buildah"])
     monkeypatch.setattr(builders, "storage_drivers", lambda _storage: {"vfs"})
     monkeypatch.setattr(builders, "ulimit_options", AsyncMock(return_value=[]))
-    monkeypatch.setattr(builders, "_takes_several_arguments", lambda _program: True)
+    monkeypatch.setattr(builders, "_version_of", lambda _program: (1, 28))
     monkeypatch.setattr(builders, "run_step", AsyncMock(side_effect=BuildError("not run")))
     builder = builders._Buildah(
         BuildCache(tmp_path / "cache", tmp_path / "runtime", Access(), print), with_logins=False

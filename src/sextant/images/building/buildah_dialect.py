@@ -1,4 +1,4 @@
-"""Rewrites BuildKit's Dockerfile syntax into instructions that do the same with buildah 1.28, which Debian 12 has.
+"""Rewrites BuildKit's Dockerfile syntax into instructions that do the same with buildah, from Debian 12's 1.28 on.
 
 It also gives compilers the cache mounts that their Dockerfile's author left out.
 """
@@ -7,6 +7,7 @@ import hashlib
 import os
 import posixpath
 import re
+import shlex
 import shutil
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -24,6 +25,7 @@ _HINTS = re.compile(r"--(network=(default|host)|security=sandbox|start-interval=
 _EXPANDING = frozenset({"ADD", "ARG", "COPY", "ENV", "EXPOSE", "LABEL", "STOPSIGNAL", "USER", "VOLUME", "WORKDIR"})
 """The instructions whose variables the builder expands, and not a shell."""
 _MOUNT_KEYS = {"dst": "target", "destination": "target", "src": "source", "readwrite": "rw", "readonly": "ro"}
+_MOUNT_KEYS["size"] = "tmpfs-size"
 _PACKAGE_CACHE = re.compile(r"/(var/(cache|lib)|etc)/(apt|apk|dnf|libdnf5|yum|zypp|pacman)\b|/var/cache/?$")
 """The folders of system package managers, which fail if another process uses them."""
 _JAVA_IMAGES = r"maven|gradle|eclipse-temurin|openjdk|amazoncorretto"
@@ -40,14 +42,23 @@ _COMPILER_CACHES = (
 class BuildahDialect:
     """Adapts one build of ``dockerfile``. ``bases`` has the process settings of each base image, by its name.
 
-    Afterwards ``context`` is the folder to build from, and ``options`` are further flags of ``buildah build``.
+    Afterwards ``context`` is the folder to build from, ``options`` are further flags of ``buildah build``, and
+    ``warnings`` say where this ``version`` of buildah may differ from BuildKit.
     """
 
     def __init__(
-        self, dockerfile: Dockerfile, context: Path, ignore: DockerIgnore, work: Path, bases: Mapping[str, JSONObject]
+        self,
+        dockerfile: Dockerfile,
+        context: Path,
+        ignore: DockerIgnore,
+        work: Path,
+        bases: Mapping[str, JSONObject],
+        version: tuple[int, ...] = (1, 28),
     ) -> None:
         self.context = self._original = context
         self.options: list[str] = []
+        self.warnings: set[str] = set()
+        self._may_overlay_mounts = version > (1, 28)
         self._ignore, self._work, self._bases, self._path = ignore, work, bases, dockerfile.path
         self._text = "\n".join(f"{step}\n" for stage in dockerfile.stages for step in stage.instructions)
         self._as_written: dict[str, str] = {}
@@ -82,6 +93,7 @@ class BuildahDialect:
             return self._copy_of_heredocs(instruction, scope)
         elif instruction.keyword in _EXPANDING:
             instruction = replace(instruction, arguments=with_colon_modifiers(instruction.arguments, scope.variables))
+            flags += _excludes_below_sources(instruction, scope)
         return replace(instruction, flags=tuple(flags))
 
     def _does_nothing(self, instruction: Instruction, scope: Scope) -> bool:
@@ -114,7 +126,7 @@ class BuildahDialect:
         if not mount.get("target", "/").startswith("/"):
             workdir = posixpath.join(self._bases.get(scope.image, {}).get("WorkingDir") or "/", scope.workdir)
             mount["target"] = posixpath.normpath(posixpath.join(workdir, mount["target"]))
-        mount = {key: value for key, value in mount.items() if value != "false" or key not in ("ro", "rw")}
+        self._adapt_access(mount, line)
         if mount["type"] == "cache":
             self._adapt_cache(mount)
         if mount["type"] == "bind" and "from" not in mount:
@@ -123,6 +135,24 @@ class BuildahDialect:
             if "rw" in mount:
                 self._use_copy_of_context()
         return mount
+
+    def _adapt_access(self, mount: dict[str, str], line: int) -> None:
+        """Leave ``ro`` or ``rw`` only where it is not the default of the mount's type, and buildah can honour it."""
+        is_bind = mount["type"] == "bind"
+        is_writable = not is_bind
+        for key in [key for key in mount if key in ("ro", "rw")]:
+            is_writable = (key == "rw") == (mount.pop(key).lower() not in ("false", "f", "0"))
+        if is_bind and is_writable:
+            where, source = f"{self._path}:{line}", posixpath.normpath(f"/{mount.get('source', '')}").lstrip("/")
+            if "from" in mount and not self._may_overlay_mounts:
+                self.warnings.add(f"{where}: later steps see what is written to this mount of {mount['from']}")
+            elif "from" in mount and source:
+                self.warnings.add(f"{where}: if {source} is a file, this buildah may mount it empty; drop rw")
+            elif self._may_overlay_mounts and (self._original / source).is_file():
+                self.warnings.add(f"{where}: {source} is mounted read-only, as this buildah would mount it empty")
+                return
+        if is_writable == is_bind:
+            mount["rw" if is_writable else "ro"] = "true"
 
     def _adapt_cache(self, mount: dict[str, str]) -> None:
         """Lock a cache that cannot be shared, and give it an id.
@@ -193,6 +223,18 @@ class BuildahDialect:
             file.chmod(0o644)
         flags = (f"--from={_HEREDOCS}", *instruction.flags)
         return Instruction(instruction.line, "COPY", flags, " ".join([*names, destination]))
+
+
+def _excludes_below_sources(instruction: Instruction, scope: Scope) -> list[str]:
+    """Return each ``--exclude`` again below each source: buildah before 1.44 matches only from the context's root."""
+    patterns = [flag.removeprefix("--exclude=") for flag in instruction.flags if flag.startswith("--exclude=")]
+    paths = paths_of(instruction)[:-1] if patterns else []
+    sources = [posixpath.normpath(f"/{expand(path, scope.variables)}").lstrip("/") for path in paths]
+    return [
+        "--exclude=" + shlex.quote(f"{'!' * pattern.startswith('!')}{source}/{pattern.removeprefix('!')}")
+        for source in filter(None, sources)
+        for pattern in (quoted.strip("\"'") for quoted in patterns)
+    ]
 
 
 def _mount_flag(mount: dict[str, str]) -> str:

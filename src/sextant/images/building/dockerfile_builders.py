@@ -118,10 +118,10 @@ def _build_arguments(dockerfile: Dockerfile) -> list[str]:
 
 
 @functools.cache
-def _takes_several_arguments(buildah: str) -> bool:
-    """Whether this buildah allows several names in one ``ARG``."""
+def _version_of(buildah: str) -> tuple[int, ...]:
+    """Return buildah's major and minor version."""
     version = subprocess.run([buildah, "--version"], capture_output=True, text=True, check=False).stdout  # noqa: S603
-    return [int(number) for number in re.findall(r"[0-9]+", version)[:2]] >= [1, 28]
+    return tuple(int(number) for number in re.findall(r"[0-9]+", version)[:2])
 
 
 class _StepNumbering:
@@ -165,6 +165,7 @@ class _Buildah:
             self._command.append(option)
         else:  # this kernel or file system has no overlay mounts for users; the attempt's files would suggest it has
             await asyncio.to_thread(shutil.rmtree, storage, ignore_errors=True)
+            self._command.append("--storage-driver=vfs")
 
     async def _create_storage(self) -> None:
         """Let buildah choose the driver of a new storage, so that later commands can name it."""
@@ -179,11 +180,14 @@ class _Buildah:
             await self._create_storage()
         image_ids = {name: await self._import(name, dockerfile, work) for name in dockerfile.images()}
         ignore = DockerIgnore.load(context, ignore_file := work / _IGNORE_FILE)
-        dialect = await asyncio.to_thread(BuildahDialect, dockerfile, context, ignore, work, self._bases)
+        version = await asyncio.to_thread(_version_of, self._command[0])
+        dialect = await asyncio.to_thread(BuildahDialect, dockerfile, context, ignore, work, self._bases, version)
+        for warning in sorted(dialect.warnings):
+            self._cache.progress(f"warning: {warning}")
         variables, options = await asyncio.to_thread(self._machine_settings, dockerfile, work)
         if YARN_REGISTRY in variables and await asyncio.to_thread(has_yarn_registry, context, ignore):
             del variables[YARN_REGISTRY]
-        is_joined = len(variables) > 1 and await asyncio.to_thread(_takes_several_arguments, self._command[0])
+        is_joined = len(variables) > 1 and version >= (1, 28)  # older ones allow one name in an ARG
         text = dialect.dockerfile.for_buildah(image_ids, variables, is_joined=is_joined)
         (work / "Dockerfile").write_text(text, errors="surrogateescape")
         # Docker's format keeps SHELL and HEALTHCHECK. The host's network needs no CNI plug-ins and works without root.
