@@ -130,16 +130,17 @@ def adapted(context, instruction, minor=39):
 @pytest.mark.parametrize(
     ("minor", "given", "expected", "warning"),
     [
-        (39, "type=bind,readonly,nosuid", "type=bind,nosuid", ""),
+        (39, "type=bind,readonly,nosuid", "type=bind,nosuid,ro", ""),
         (39, "type=bind,rw=true", "type=bind,rw", ""),
         (39, "type=bind,readonly=false", "type=bind,rw", ""),
-        (39, "type=bind,source=true", "type=bind,source=true", ""),
+        (39, "type=bind,source=true", "type=bind,source=true,ro", ""),
         (39, "type=cache,readonly=True", "type=cache,ro", ""),
         (28, "type=cache,rw", "type=cache", ""),
         (28, "type=tmpfs,size=1m", "type=tmpfs,tmpfs-size=1m", ""),
         (28, "type=bind,source=file,rw", "type=bind,source=file,rw", ""),
-        (39, "type=bind,source=file,rw", "type=bind,source=file", "file is mounted read-only"),
-        (28, "type=bind,from=a,rw", "type=bind,from=a,rw", "later steps see"),
+        (39, "type=bind,source=file,rw", "type=bind,source=file,ro", "file is mounted read-only"),
+        (33, "type=bind,source=file,rw", "type=bind,source=file,rw", "may mount it empty"),
+        (28, "type=bind,from=a,rw", "type=bind,from=a,rw", "later steps may see"),
         (39, "type=bind,from=a,source=file,rw", "type=bind,from=a,source=file,rw", "may mount it empty"),
     ],
 )
@@ -151,9 +152,18 @@ def test_mount_options_are_spelled_as_buildah_takes_them(tmp_path, minor, given,
     assert warning in warnings if warning else not warnings
 
 
-def test_an_exclude_holds_below_each_source(tmp_path):
-    flags, _ = adapted(tmp_path, "COPY --exclude=*.txt --exclude=!a.txt . ./sub/ /to/")
-    assert flags == "--exclude=*.txt --exclude=!a.txt --exclude='sub/*.txt' --exclude='!sub/a.txt'"
+@pytest.mark.parametrize(
+    ("words", "added"),
+    [("./sub/ other", " --exclude='sub/*.txt' --exclude='other/*.txt'"), (".", ""), ("--parents sub", " --parents")],
+)
+def test_an_exclude_holds_below_each_source(tmp_path, words, added):
+    assert adapted(tmp_path, f"COPY --exclude=*.txt {words} /to/")[0] == f"--exclude=*.txt{added}"
+
+
+@pytest.mark.parametrize("words", ["--exclude=!a.txt sub", ". sub", "bücher"])
+def test_an_exclude_that_buildah_would_get_wrong_is_refused(tmp_path, words):
+    with pytest.raises(InvalidArgumentError, match="Dockerfile:2: buildah cannot honour --exclude"):
+        adapted(tmp_path, f"COPY --exclude=*.txt {words} /to/")
 
 
 @pytest.mark.parametrize(

@@ -58,7 +58,7 @@ class BuildahDialect:
         self.context = self._original = context
         self.options: list[str] = []
         self.warnings: set[str] = set()
-        self._may_overlay_mounts = version > (1, 28)
+        self._version = version
         self._ignore, self._work, self._bases, self._path = ignore, work, bases, dockerfile.path
         self._text = "\n".join(f"{step}\n" for stage in dockerfile.stages for step in stage.instructions)
         self._as_written: dict[str, str] = {}
@@ -93,7 +93,7 @@ class BuildahDialect:
             return self._copy_of_heredocs(instruction, scope)
         elif instruction.keyword in _EXPANDING:
             instruction = replace(instruction, arguments=with_colon_modifiers(instruction.arguments, scope.variables))
-            flags += _excludes_below_sources(instruction, scope)
+            flags += self._excludes_below_sources(instruction, scope)
         return replace(instruction, flags=tuple(flags))
 
     def _does_nothing(self, instruction: Instruction, scope: Scope) -> bool:
@@ -109,7 +109,7 @@ class BuildahDialect:
     def _is_unmatched_wildcard(self, source: str) -> bool:
         if not set(source) & set("*?[") or set(source) & set(":\\$"):  # a path, a URL, or in doubt
             return False
-        pattern = re.sub(r"\*+", "*", posixpath.normpath(f"/{source}").lstrip("/")).replace("[^", "[!")
+        pattern = re.sub(r"\*+", "*", _relative(source)).replace("[^", "[!")
         matches = self._original.glob(pattern) if pattern else [self._original]
         return all(self._ignore.excludes(path) and not self._ignore.may_include_below(path) for path in matches)
 
@@ -137,22 +137,47 @@ class BuildahDialect:
         return mount
 
     def _adapt_access(self, mount: dict[str, str], line: int) -> None:
-        """Leave ``ro`` or ``rw`` only where it is not the default of the mount's type, and buildah can honour it."""
-        is_bind = mount["type"] == "bind"
-        is_writable = not is_bind
+        """Say ``ro`` for every read-only mount, and ``rw`` only for a bind mount: buildah 1.28 refuses others."""
+        is_writable = mount["type"] != "bind"
         for key in [key for key in mount if key in ("ro", "rw")]:
             is_writable = (key == "rw") == (mount.pop(key).lower() not in ("false", "f", "0"))
-        if is_bind and is_writable:
-            where, source = f"{self._path}:{line}", posixpath.normpath(f"/{mount.get('source', '')}").lstrip("/")
-            if "from" in mount and not self._may_overlay_mounts:
-                self.warnings.add(f"{where}: later steps see what is written to this mount of {mount['from']}")
-            elif "from" in mount and source:
-                self.warnings.add(f"{where}: if {source} is a file, this buildah may mount it empty; drop rw")
-            elif self._may_overlay_mounts and (self._original / source).is_file():
-                self.warnings.add(f"{where}: {source} is mounted read-only, as this buildah would mount it empty")
-                return
-        if is_writable == is_bind:
-            mount["rw" if is_writable else "ro"] = "true"
+        if is_writable and mount["type"] == "bind":
+            mount["rw" if self._can_be_writable(mount, line) else "ro"] = "true"
+        elif not is_writable:
+            mount["ro"] = "true"
+
+    def _can_be_writable(self, mount: dict[str, str], line: int) -> bool:
+        """Whether a bind mount can keep its ``rw``. Warns where the result may not be BuildKit's.
+
+        buildah 1.39, and some patch releases after 1.28, discard the writes in an overlay, which hides a single file.
+        """
+        where, source = f"{self._path}:{line}", _relative(mount.get("source", ""))
+        is_file = "from" not in mount and (self._original / source).is_file()
+        if is_file and self._version >= (1, 39):
+            self.warnings.add(f"{where}: {source} is mounted read-only, as this buildah would mount it empty")
+            return False
+        if "from" in mount and self._version < (1, 39):
+            self.warnings.add(f"{where}: later steps may see what is written to this mount of {mount['from']}")
+        if (is_file or ("from" in mount and source)) and self._version > (1, 28):
+            self.warnings.add(f"{where}: if {source} is a file, this buildah may mount it empty; drop rw")
+        return True
+
+    def _excludes_below_sources(self, instruction: Instruction, scope: Scope) -> list[str]:
+        """Return each ``--exclude`` again below each source: buildah before 1.44 matches from the context's root."""
+        flags = instruction.flags
+        patterns = [flag.removeprefix("--exclude=").strip("\"'") for flag in flags if flag.startswith("--exclude=")]
+        if not patterns or any(flag.startswith("--parents") for flag in flags):  # then BuildKit does so too
+            return []
+        sources = [_relative(expand(path, scope.variables)) for path in paths_of(instruction)[:-1]]
+        if not any(sources):
+            return []
+        # buildah would let an exception override .dockerignore, and it garbles flags beyond ASCII.
+        if not all(sources) or not "".join(sources).isascii() or any(text.startswith("!") for text in patterns):
+            raise InvalidArgumentError(
+                f"{self._path}:{instruction.line}: buildah cannot honour --exclude for a folder if a pattern begins "
+                "with '!', the folder's name is not ASCII, or '.' is copied too; set SEXTANT_BUILDER=docker"
+            )
+        return [f"--exclude={shlex.quote(f'{source}/{pattern}')}" for source in sources for pattern in patterns]
 
     def _adapt_cache(self, mount: dict[str, str]) -> None:
         """Lock a cache that cannot be shared, and give it an id.
@@ -170,7 +195,7 @@ class BuildahDialect:
 
     def _fingerprint(self, source: str, line: int) -> str:
         """Return a hash that changes with any file below a path of the context."""
-        path = self._original / posixpath.normpath(f"/{source}").lstrip("/")
+        path = self._original / _relative(source)
         if not path.resolve().is_relative_to(self._original):
             raise InvalidArgumentError(f"{self._path}:{line}: the mount's source {source} leads out of the context")
         digest = hashlib.sha256()
@@ -225,16 +250,9 @@ class BuildahDialect:
         return Instruction(instruction.line, "COPY", flags, " ".join([*names, destination]))
 
 
-def _excludes_below_sources(instruction: Instruction, scope: Scope) -> list[str]:
-    """Return each ``--exclude`` again below each source: buildah before 1.44 matches only from the context's root."""
-    patterns = [flag.removeprefix("--exclude=") for flag in instruction.flags if flag.startswith("--exclude=")]
-    paths = paths_of(instruction)[:-1] if patterns else []
-    sources = [posixpath.normpath(f"/{expand(path, scope.variables)}").lstrip("/") for path in paths]
-    return [
-        "--exclude=" + shlex.quote(f"{'!' * pattern.startswith('!')}{source}/{pattern.removeprefix('!')}")
-        for source in filter(None, sources)
-        for pattern in (quoted.strip("\"'") for quoted in patterns)
-    ]
+def _relative(path: str) -> str:
+    """Return a source's path from the root of its context or stage; "" for the root."""
+    return posixpath.normpath(f"/{path}").lstrip("/")
 
 
 def _mount_flag(mount: dict[str, str]) -> str:
