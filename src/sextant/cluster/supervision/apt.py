@@ -45,9 +45,8 @@ def _run(arguments: list[str], timeout_seconds: float | None) -> bool:
             process.wait()
         if process.returncode:
             click.echo(f"{title} failed: {_tail(errors.name) or f'exit code {process.returncode}'}", err=True)
-        elif arguments[0] == "update" and (
-            warnings := _tail(errors.name)
-        ):  # it exits with 0 if a mirror is unreachable
+        elif arguments[0] == "update" and (warnings := _tail(errors.name)):
+            # apt-get update exits with 0 even if a mirror is unreachable.
             click.echo(f"{title}: {warnings}", err=True)
         return process.returncode == 0
 
