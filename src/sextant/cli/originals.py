@@ -13,9 +13,9 @@ from sextant.foundation.registry import Factory, Stability
 
 
 def etcd(arguments: Sequence[str], serve: Serve) -> int:
-    """A drop-in replacement for etcd, with its flags, ETCD_... variables and configuration file.
+    """A drop-in replacement for a single-member etcd, with its flags, ETCD_... variables and configuration file.
 
-    A symbolic link named etcd does the same, so units, manifests and scripts that start etcd need no change.
+    A few flags, such as --client-crl-file, are refused. A symbolic link named etcd runs this command.
     The data of a stopped etcd in --data-dir is imported, and its original files are kept as member.old.
 
     \b

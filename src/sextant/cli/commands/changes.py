@@ -20,7 +20,7 @@ from sextant.cli.options import Connection, ResourceCommand, connection_options
 def changes(words: tuple[str, ...], connection: Connection, **options: Any) -> int:
     """Show who changed which object and how, oldest first.
 
-    The history covers a week by default, also for objects that have been deleted. It has no values of Secrets.
+    By default the history keeps up to a week and 64 MiB, also of deleted objects. It has no values of Secrets.
 
     \b
     Examples:

@@ -10,7 +10,10 @@ config_option = click.option(
     "--scheduler-config",
     "config",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="The KubeSchedulerConfiguration to use. [default: the default profile]",
+    help=(
+        "The KubeSchedulerConfiguration to use. [default: the default profile; 'explain pod' asks Sextant's running "
+        "scheduler first]"
+    ),
 )
 
 

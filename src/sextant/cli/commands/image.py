@@ -37,7 +37,7 @@ def image() -> None:
 @click.argument("archive", type=click.Path(path_type=Path, exists=True, dir_okay=False, allow_dash=True))
 @data_dir_option
 def load(archive: Path, data_dir: Path) -> int:
-    """Import an OCI layout or docker-save archive; ``-`` reads it from standard input."""
+    """Import an OCI or docker-save archive; ``-`` reads it from standard input."""
     with _named(archive, Layout(data_dir.absolute())) as path:
         reply = _call(data_dir, "ImportImage", {"path": str(path.absolute())})
     for listed_image in reply.get("images") or []:

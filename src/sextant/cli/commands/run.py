@@ -55,7 +55,7 @@ names_option = click.option(
     "names",
     multiple=True,
     metavar="NAME",
-    help="An additional host name or IP for the server's certificate; repeatable.",
+    help="An additional host name or IP for the server's certificate; repeatable. [default: as in 'sextant up']",
 )
 cluster_cidr_option = click.option(
     "--cluster-cidr",
@@ -111,7 +111,7 @@ def run() -> None:
     default=2 << 30,
     show_default=True,
     metavar="BYTES",
-    help="The storage quota. Above it, only reads, deletions and compaction are accepted.",
+    help="The storage quota. Exceeding it raises the alarm NOSPACE, which refuses puts and new leases.",
 )
 @click.option(
     "--keep-history",
@@ -142,7 +142,7 @@ def store(
     log_format: str,
     log_level: str,
 ) -> int:
-    """Run the etcd-compatible store, with gRPC and JSON on one port.
+    """Run the etcd-compatible store, with gRPC and JSON on one port. Its files go directly into --data-dir.
 
     \b
     Examples:
@@ -188,7 +188,9 @@ def etcd_member(data_dir: Path) -> int:
 @click.argument("file", type=click.Path(path_type=Path))
 @click.argument("flags", nargs=-1)
 def managed_alertmanager(file: Path, flags: tuple[str, ...]) -> None:
-    """Run the Alertmanager of 'up --with alertmanager' with the configuration FILE, which is reloaded on change.
+    """Run the Alertmanager of 'up --with alertmanager' with the configuration FILE.
+
+    If it listens on 127.0.0.1:9093, FILE is reloaded on change.
 
     \b
     Examples:
@@ -223,7 +225,7 @@ def control_plane(
     cluster_cidr: str | None = None,
     service_cidr: str | None = None,
 ) -> int:
-    """Run the store, API server, controllers and scheduler in one process."""
+    """Run the API server, controllers, scheduler and, unless the state is in etcd, the store in one process."""
     from sextant.cluster.serve import serve
     from sextant.cluster.wiring.controlplane import control_plane_chores, control_plane_stages
 
@@ -262,7 +264,7 @@ def apiserver(
     cluster_cidr: str | None = None,
     service_cidr: str | None = None,
 ) -> int:
-    """Run the API server with its embedded store."""
+    """Run the API server, with its embedded store or on etcd."""
     from sextant.cluster.serve import serve
     from sextant.cluster.wiring.controlplane import control_plane_chores, control_plane_stages
 

@@ -21,7 +21,7 @@ from sextant.cli.options import Connection, ResourceCommand, connection_options
 @click.option("-l", "--selector", default="", help="Label selector.")
 @click.option("--field-selector", default="", help="Field selector.")
 @click.option("--all", is_flag=True, help="Every object of the type.")
-@click.option("-A", "--all-namespaces", is_flag=True, help="With -l or --all: in every namespace.")
+@click.option("-A", "--all-namespaces", is_flag=True, help="With a selector or --all: in every namespace.")
 @connection_options
 def wait(words: tuple[str, ...], connection: Connection, wish: str, **options: Any) -> int:
     """Wait for a condition on one or more resources.

@@ -66,6 +66,9 @@ class StoreGroup(Group, LazyGroup):
 def store() -> None:
     """An etcdctl-compatible client for Sextant's store and for etcd.
 
+    The options below may come before or after the command. They default to ETCDCTL_ENDPOINTS, ETCDCTL_USER and so on;
+    SEXTANT_STORE_ENDPOINTS comes before ETCDCTL_ENDPOINTS.
+
     \b
     Examples:
       sextant store put greeting hello
@@ -75,6 +78,4 @@ def store() -> None:
       sextant store endpoint health --endpoints 10.0.0.1:2379,10.0.0.2:2379
       sextant store snapshot save backup.db
       sextant store migrate ./cluster/store etcd://10.0.0.1:2379,10.0.0.2:2379
-
-    The options below may come before or after the command. They default to ETCDCTL_ENDPOINTS, ETCDCTL_USER and so on.
     """

@@ -124,7 +124,10 @@ _DECLARED: tuple[tuple[tuple[str, ...], dict[str, Any]], ...] = (
     (("--command-timeout",), {"type": DURATION, "help": "Give up on a request after this time.  [default: 5s]"}),
     (("--dial-timeout",), {"type": DURATION, "help": "Give up on a connection after this time.  [default: 2s]"}),
     (("-w", "-o", "--write-out"), {"type": click.Choice(FORMS), "help": "Form of the output.  [default: simple]"}),
-    (("--hex",), {"is_flag": True, "help": "Print keys, values and ids in hexadecimal."}),
+    (
+        ("--hex",),
+        {"is_flag": True, "help": "Hexadecimal keys and values (-w simple), ids (fields) or member lists' ids (json)."},
+    ),
     (("--debug",), {"is_flag": True, "help": "Enable debug logging."}),
 )
 HINT = "Takes the options of 'sextant store' as well: --endpoints, --user, -w json and others."

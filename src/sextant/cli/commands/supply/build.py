@@ -203,7 +203,10 @@ def _say_pushed(name: str, digest: str) -> None:
     help="CycloneDX 1.6 or SPDX 2.3, as JSON.",
 )
 @click.option(
-    "--supplier", default="", metavar="NAME", help="Who supplies it; by default the owner in the image's name."
+    "--supplier",
+    default="",
+    metavar="NAME",
+    help="Who supplies it; by default the image's name up to its last slash, or the directory's or archive's name.",
 )
 @with_access
 async def sbom(source: str, form: str, access: "Access", supplier: str = "") -> None:

@@ -33,7 +33,10 @@ def pipeline() -> None:
 
 @pipeline.command()
 @click.option(
-    "--image", required=True, metavar="NAME", help="The steps' image, which needs sh, git, sextant, ruff and pytest."
+    "--image",
+    required=True,
+    metavar="NAME",
+    help="The steps' image, which needs sh, git and sextant, and for some tasks ruff, pytest, pip, go or buildah.",
 )
 def catalogue(image: str) -> None:
     """Print Tasks that fetch, lint, test, build, make SBOMs, sign, verify and deploy, for 'sextant apply -f -'."""
@@ -57,9 +60,17 @@ def catalogue(image: str) -> None:
 @click.option("--commit-status", type=_FORGES, help="Report each run's outcome to this kind of Git host.")
 @click.option("--interval", default="1m", show_default=True, metavar="TIME", help="The time between polls.")
 @click.option("--staging", default="staging", show_default=True, metavar="NAMESPACE", help="Where to deploy.")
-@click.option("--registry", default="", metavar="HOST", help="Where images go; by default the cluster's own registry.")
 @click.option(
-    "--dependency-proxy", default="", metavar="URL", help="A GOPROXY or a Python index; by default the registry's."
+    "--registry",
+    default="",
+    metavar="HOST",
+    help="Where images go; by default the cluster's own registry, or localhost:5000 with --no-install.",
+)
+@click.option(
+    "--dependency-proxy",
+    default="",
+    metavar="URL",
+    help="A GOPROXY or a Python index; by default the local registry's, else this machine's or the public one.",
 )
 @click.option(
     "--tools-image", default="", metavar="NAME", help="The steps' image; by default built from this machine's programs."
@@ -68,10 +79,13 @@ def catalogue(image: str) -> None:
     "--dockerfile/--no-dockerfile",
     "uses_dockerfile",
     default=None,
-    help="Insist on the project's Dockerfile, or ignore it. By default it is used if its files and bases are there.",
+    help=(
+        "Insist on the project's Dockerfile, or ignore it. By default it is used if its files and bases are there. "
+        "A recipe always comes first."
+    ),
 )
 @click.option("--package", default="", help="The Go program, such as ./cmd/server, if there are several.")
-@click.option("--command", default="", help="What the container runs, if the project does not tell.")
+@click.option("--command", default="", help="What the container runs; by default what the project tells.")
 @click.option("--port", type=click.IntRange(0, 65535), help="The application's port, also set as $PORT; 0 for none.")
 @click.option("--force", is_flag=True, help="Overwrite the files, and build the steps' images again.")
 @click.option("--install/--no-install", default=True, help="Set the cluster up too, or only write the files.")
@@ -79,11 +93,12 @@ def catalogue(image: str) -> None:
 @data_dir_option
 @connection_options
 def init(connection: Connection, install: bool, **options: Any) -> int:
-    """Write and install the pipeline of a Python or Go project, so that each push ends in staging.
+    """Write and install the pipeline of a Python or Go project, which deploys one branch to staging.
 
-    A commit is formatted, vetted, tested and built. Its image gets an SBOM and a signature, is verified, and is
-    deployed. The files go to DIRECTORY/.tekton; those that exist are kept, and their objects are installed if init
-    itself writes that kind in that namespace.
+    A commit is checked for its format, vetted, tested and built. Its image gets an SBOM and a signature, is verified,
+    and is deployed. The files go to .tekton in the project's folder, which is DIRECTORY or lies below it; those that
+    exist are kept. An object in pipeline.yaml or triggers.yaml is installed if init itself writes that kind in that
+    namespace.
     """
     import asyncio
 

@@ -51,7 +51,7 @@ def with_access(command: Callable[..., Awaitable[None]]) -> Callable[..., int]:
         multiple=True,
         metavar="HOST",
         envvar="SEXTANT_INSECURE_REGISTRY",
-        help="Use plain HTTP for this registry, as for loopback ones.",
+        help="Allow plain HTTP or an unverified certificate for this registry, as for loopback ones.",
     )
     @click.option(
         "--hosts-dir",

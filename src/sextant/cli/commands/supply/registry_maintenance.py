@@ -31,7 +31,7 @@ def audit(directory: Path, head: str | None) -> None:
 @registry.command("garbage-collect")
 @_directory_argument
 @click.option("-d", "--dry-run", is_flag=True, help="Count the blobs without removing them.")
-@click.option("-m", "--delete-untagged", is_flag=True, help="First delete untagged manifests.")
+@click.option("-m", "--delete-untagged", is_flag=True, help="First delete the manifests that no tag reaches.")
 def garbage_collect(directory: Path, dry_run: bool, delete_untagged: bool = False) -> None:
     """Remove blobs that no manifest references. The registry must be stopped."""
     from sextant.images.registry.storage import Storage

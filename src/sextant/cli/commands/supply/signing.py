@@ -120,7 +120,7 @@ async def attest(
 )
 @with_access
 async def verify(name: str, policy: tuple[Path, ...], output: str, access: "Access", **demands: Any) -> None:
-    """Verify an image by a key, an identity or a policy, asking nobody but its registry."""
+    """Verify an image by a key, an identity or a policy. No Sigstore service is asked."""
     import msgspec
 
     from sextant.images.oci.reference import parse_reference
