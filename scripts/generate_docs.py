@@ -20,8 +20,9 @@ HEAD = """# The command line
 
 <!-- Made by scripts/generate_docs.py from the commands themselves; `make docs` regenerates it. -->
 
-Commands, flags, output and errors are kubectl's where kubectl has them. Data goes to standard output, everything
-else to standard error. What the exit codes mean: [exit codes](exit-codes.md).
+The resource commands that kubectl has too are modelled on it, with fewer flags; `apply` is always server-side, and
+`explain` is about scheduling. Results go to standard output; progress, warnings and errors go to standard error.
+What the exit codes mean: [exit codes](exit-codes.md).
 """
 
 

@@ -30,7 +30,7 @@ GROUPS: dict[str, dict[str, tuple[str, str]]] = {
     },
     "Cluster": {
         "up": ("up:up", "Start the cluster on this machine."),
-        "down": ("down:down", "Stop the cluster and every container it started."),
+        "down": ("down:down", "Stop the cluster and its containers on this machine."),
         "status": ("status:status", "Show whether the cluster is ready, and if not, why."),
         "console": ("console:console", "Open the web console."),
         "alerts": ("alerts:alerts", "Check that alerts reach a person."),
@@ -115,9 +115,10 @@ class RootGroup(LazyGroup):
 
 
 EPILOG = (
-    "The options may come before or after the verb of a resource command. Without --kubeconfig, $KUBECONFIG is read (a "
-    "list of files, merged), else ~/.kube/config, else the kubeconfig of the cluster that 'sextant up' started. "
-    "kubectl's other verbs, such as scale, rollout and top, are passed to kubectl with that kubeconfig."
+    "The options, except --version, may come before or after the verb of a resource command. Without --kubeconfig, "
+    "$KUBECONFIG is read (a list of files, merged), else ~/.kube/config, else the kubeconfig of the cluster in the "
+    "default data directory. Most of kubectl's other verbs, such as scale, rollout and top, are passed to kubectl with "
+    "that kubeconfig."
 )
 
 

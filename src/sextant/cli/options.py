@@ -32,8 +32,8 @@ def _declarations(*, hidden: bool, has_namespace: bool = True) -> list[Callable[
         *namespace,
         option("-s", "--server", default="", metavar="URL", help="The API server's address, overriding the context's."),
         option("--as", "user", default="", metavar="USER", help="Impersonate this user."),
-        option("--as-group", "groups", multiple=True, metavar="GROUP", help="Impersonate this group; repeatable."),
-        option("--request-timeout", default="", metavar="TIME", help="Give up on a request after this time (5s, 1m)."),
+        option("--as-group", "groups", multiple=True, metavar="GROUP", help="With --as: the group too; repeatable."),
+        option("--request-timeout", default="", metavar="TIME", help="How long to wait for an answer (5s, 1m)."),
         option("-v", "--verbose", count=True, expose_value=False, help="Show the traceback of an unexpected error."),
     ]
 

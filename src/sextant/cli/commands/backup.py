@@ -25,11 +25,13 @@ _FILE = click.Path(path_type=Path, dir_okay=False, exists=True)
     help="Encrypt for this age or SSH public key; repeatable.",
 )
 @click.option(
-    "--keep", type=click.IntRange(min=1), help="In an S3 folder, keep only this many of the cluster's backups."
+    "--keep", type=click.IntRange(min=1), help="In an S3 folder, keep only this many of this data directory's backups."
 )
 @data_dir_option
 def backup(archive: str | Path, data_dir: Path, recipients: tuple[str, ...] = (), keep: int | None = None) -> int:
     """Back up the cluster's objects, keys and persistent volume data to ARCHIVE, a file or an s3:// URL.
+
+    It has only this machine's volumes. On a worker, or after 'up --store', it does not have the objects.
 
     \b
     Examples:
@@ -105,7 +107,7 @@ def restore(archive: str | Path, data_dir: Path, identity: Path | None = None) -
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @data_dir_option
 def forget(yes: bool, data_dir: Path) -> int:
-    """Delete the stopped cluster with all its objects, images and volumes.
+    """Delete the stopped cluster with its objects, images, volumes and snapshots. Objects in an outside etcd stay.
 
     \b
     Examples:

@@ -24,7 +24,7 @@ def certs() -> None:
 @certs.command("check-expiration")
 @data_dir_option
 def check_expiration(data_dir: Path) -> int:
-    """List the certificates and their expiry. Exits with 1 if an expired one keeps clients from connecting.
+    """List the certificates pki/*.crt and their expiry. Exits with 1 if an expired one keeps clients from connecting.
 
     \b
     Examples:
@@ -47,7 +47,11 @@ def check_expiration(data_dir: Path) -> int:
 
 @certs.command("rotate-ca")
 @data_dir_option
-@click.option("--revoke", is_flag=True, help="Stop trusting the previous CA, for example after its key has leaked.")
+@click.option(
+    "--revoke",
+    is_flag=True,
+    help="Stop trusting the previous CA, for example after its key has leaked. It needs the embedded store.",
+)
 def rotate_ca(data_dir: Path, revoke: bool) -> int:
     """Replace the stopped cluster's CA and certificates.
 

@@ -61,8 +61,8 @@ def _source_options(command: Callable[..., Any]) -> Callable[..., Any]:
 def console(print_url: bool, data_dir: Path | None, port: int | None, connection: Connection, **sources: str) -> int:
     """Open the web console, signed in as the kubeconfig's user.
 
-    The link works once, within five minutes. For the cluster of 'sextant up', the command returns at once. For any
-    other cluster, or with --port or a URL, it serves a console until it is interrupted.
+    The link works once, within five minutes. If the cluster is that of 'sextant up' and runs a console, the command
+    returns at once. Otherwise, or with --port, a URL or a credential plug-in, it serves one until it is interrupted.
 
     \b
     Examples:

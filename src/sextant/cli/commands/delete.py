@@ -19,10 +19,10 @@ from sextant.cli.options import Connection, ResourceCommand, connection_options
     help="Delete the objects in these manifests; - is standard input.",
 )
 @click.option("-R", "--recursive", is_flag=True, help="Process directories recursively.")
-@click.option("-l", "--selector", default="", help="Label selector.")
-@click.option("--field-selector", default="", help="Field selector.")
+@click.option("-l", "--selector", default="", help="Label selector; ignored with -f.")
+@click.option("--field-selector", default="", help="Field selector; ignored with -f.")
 @click.option("--all", is_flag=True, help="Every object of the type.")
-@click.option("-A", "--all-namespaces", is_flag=True, help="With -l or --all: in every namespace.")
+@click.option("-A", "--all-namespaces", is_flag=True, help="With a selector or --all: in every namespace.")
 @click.option(
     "--cascade",
     type=click.Choice(["background", "foreground", "orphan"]),
@@ -38,7 +38,7 @@ from sextant.cli.options import Connection, ResourceCommand, connection_options
 )
 @click.option("--now", is_flag=True, help="The same as --grace-period=1.")
 @click.option(
-    "--force", is_flag=True, help="Remove the object from the API immediately, even if its containers still run."
+    "--force", is_flag=True, help="Do not wait, and default to no grace period, although containers may still run."
 )
 @click.option("--wait/--no-wait", default=True, show_default=True, help="Wait until the objects are gone.")
 @click.option(

@@ -66,13 +66,15 @@ class _RepeatableCommand(click.Command):
 
 @click.command(cls=_RepeatableCommand)
 @click.argument("directory", type=click.Path(path_type=Path, exists=True, file_okay=False), default=".")
-@click.option("--once", is_flag=True, help="Exit when the application is ready; its URL is the last line printed.")
-@click.option("--delete", is_flag=True, help="Delete the application from the cluster, except its volumes.")
+@click.option("--once", is_flag=True, help="Exit when the application is ready; its URL, if any, is printed last.")
+@click.option("--delete", is_flag=True, help="Delete the application, except its volumes and cluster-wide objects.")
 @click.option("--volumes", is_flag=True, help="With --delete: delete its volumes too, and the data in them.")
-@click.option("--debug", is_flag=True, help="Open debugpy or Node's inspector of each built service on a local port.")
+@click.option("--debug", is_flag=True, help="Open debuggers of the built Python and Node.js services on local ports.")
 @click.option("--print", "prints", is_flag=True, help="Print manifests for any cluster; build and deploy nothing.")
 @click.option("--print-dockerfile", is_flag=True, help="Print the Dockerfile that is generated for the folder.")
-@click.option("--name", help="The name of the project and of its image.  [default: the folder's]")
+@click.option(
+    "--name", help="The name of the project and, without Compose, of its top folder's image.  [default: the folder's]"
+)
 @click.option(
     "-f",
     "--filename",
@@ -85,7 +87,8 @@ class _RepeatableCommand(click.Command):
 @click.option(
     "--no-manifests",
     is_flag=True,
-    help="Leave out the manifests that are found, and a Compose file that only the README names.",
+    help="Leave out the manifests that are found, and a Compose file that only the README, Makefile or "
+    "package.json names.",
 )
 @click.option("--profile", "profiles", multiple=True, metavar="NAME", help="Enable this Compose profile; repeatable.")
 @click.option("-p", "--port", callback=_ports, metavar="LOCAL[:CONTAINER]", help="The ports of the main service.")
@@ -119,10 +122,11 @@ class _RepeatableCommand(click.Command):
 def dev(directory: Path, once: bool, delete: bool, data_dir: Path, connection: Connection, **flags: Any) -> int:
     """Build a folder, run it in the cluster, and keep it up to date as its files change.
 
-    The folder needs a Compose file, a Dockerfile, or sources in Python, Node, Go or Java, or subfolders that have
-    them. Its manifests, kustomization or Helm chart are deployed, else its compose.yaml; without any, a Deployment and
-    a Service are generated. A project whose names are taken gets a namespace of its own. The cluster is started if it
-    does not run. The options -n, --context and --kubeconfig work as for 'get'.
+    It builds from a Compose file, a Dockerfile, or sources such as Python, Node, Go or Java, also in subfolders. The
+    folder's manifests, kustomization or Helm chart are deployed, or its compose.yaml if they are missing or cannot run
+    what it builds; without any, a Deployment and, for a port, a Service are generated. The local cluster is started
+    if it does not run; there, without -n, a new project whose names are taken gets a namespace of its own. The options
+    -n, --context and --kubeconfig work as for 'get'.
 
     \b
     Examples:

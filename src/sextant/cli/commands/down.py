@@ -25,7 +25,7 @@ STOP_SECONDS = 60.0
 @click.command()
 @data_dir_option
 def down(data_dir: Path) -> int:
-    """Stop the cluster and every container it started. Its state stays in the data directory.
+    """Stop the cluster and its containers on this machine. Its state stays in the data directory.
 
     \b
     Examples:

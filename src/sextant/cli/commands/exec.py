@@ -9,9 +9,11 @@ from sextant.cli.options import Connection, ResourceCommand, connection_options
 
 @click.command("exec", cls=ResourceCommand)
 @click.argument("words", nargs=-1, metavar="POD | TYPE/NAME -- COMMAND [ARG...]")
-@click.option("-c", "--container", default="", help="The container.  [default: the pod's first]")
+@click.option(
+    "-c", "--container", default="", help="The container.  [default: the pod's default-container, else its first]"
+)
 @click.option("-i", "--stdin", is_flag=True, help="Pass standard input to the container.")
-@click.option("-t", "--tty", is_flag=True, help="Allocate a TTY.")
+@click.option("-t", "--tty", is_flag=True, help="With -i, at a terminal: allocate a TTY.")
 @click.option("--debug", is_flag=True, help="Run it in a debug container with BusyBox, for an image without a shell.")
 @click.option("--image", default="", help="With --debug: the debug container's image.  [default: BusyBox]")
 @connection_options

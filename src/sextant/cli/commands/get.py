@@ -24,15 +24,17 @@ if TYPE_CHECKING:
         "custom-columns-file=."
     ),
 )
-@click.option("-l", "--selector", default="", help="Label selector (app=hello,tier!=db).")
-@click.option("--field-selector", default="", help="Field selector (status.phase=Running).")
+@click.option("-l", "--selector", default="", help="Label selector (app=hello,tier!=db); ignored with a name.")
+@click.option("--field-selector", default="", help="Field selector (status.phase=Running); ignored with a name.")
 @click.option("-w", "--watch", is_flag=True, help="After listing, watch for changes.")
 @click.option("--watch-only", is_flag=True, help="Watch for changes without listing first.")
 @click.option("--output-watch-events", is_flag=True, help="With -w, also print the event type.")
 @click.option("--show-labels", is_flag=True, help="Add a column with all labels.")
 @click.option("-L", "--label-columns", multiple=True, metavar="LABEL", help="Add a column with this label; repeatable.")
 @click.option("--no-headers", is_flag=True, help="Do not print headers.")
-@click.option("--sort-by", default="", metavar="PATH", help="Sort by this JSONPath ({.metadata.creationTimestamp}).")
+@click.option(
+    "--sort-by", default="", metavar="PATH", help="Sort by this JSONPath ({.metadata.name}); ignored with -w."
+)
 @click.option("--show-kind", is_flag=True, help="Write the kind before each name.")
 @click.option("--show-managed-fields", is_flag=True, help="Keep managedFields in json and yaml.")
 @click.option("--ignore-not-found", is_flag=True, help="Exit with 0 when a name does not exist.")

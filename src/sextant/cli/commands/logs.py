@@ -12,9 +12,11 @@ from sextant.cli.options import Connection, ResourceCommand, connection_options
 @click.argument("words", nargs=-1, metavar="POD | TYPE/NAME [CONTAINER]")
 @click.option("-f", "--follow", is_flag=True, help="Stream new log lines.")
 @click.option("-p", "--previous", is_flag=True, help="Print the log of the previous container instance.")
-@click.option("-c", "--container", default="", help="The container.  [default: the pod's first]")
+@click.option(
+    "-c", "--container", default="", help="The container.  [default: the pod's default-container, else its first]"
+)
 @click.option("--all-containers", is_flag=True, help="Every container of the pod.")
-@click.option("-l", "--selector", default="", help="Label selector; prints ten lines per pod unless --tail is given.")
+@click.option("-l", "--selector", default="", help="Label selector; prints ten lines per log unless --tail is given.")
 @click.option("--tail", type=int, metavar="LINES", help="The number of most recent lines to print; -1 for all.")
 @click.option(
     "--since", type=DURATION, default=0.0, metavar="TIME", help="Only lines newer than this duration (5s, 2m, 3h)."
@@ -22,7 +24,7 @@ from sextant.cli.options import Connection, ResourceCommand, connection_options
 @click.option("--since-time", default="", metavar="RFC3339", help="Only lines written after this time.")
 @click.option("--timestamps", is_flag=True, help="Begin each line with its time.")
 @click.option("--prefix", is_flag=True, help="Begin each line with its pod and container.")
-@click.option("--limit-bytes", default=0, help="The maximum number of bytes to print. [default: no limit]")
+@click.option("--limit-bytes", default=0, help="The maximum number of bytes of each log. [default: no limit]")
 @click.option(
     "--max-log-requests", default=5, show_default=True, help="The maximum number of logs to follow concurrently."
 )

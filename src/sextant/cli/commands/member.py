@@ -67,7 +67,7 @@ def remove(name: str, data_dir: Path) -> int:
 
 
 @member.command()
-@click.option("--advertise-address", callback=checked_address, help="A new address for this machine.")
+@click.option("--advertise-address", callback=checked_address, help="A new address for this machine; run 'down' first.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @data_dir_option
 def reset(advertise_address: str | None, yes: bool, data_dir: Path) -> int:

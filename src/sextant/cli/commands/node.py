@@ -32,7 +32,7 @@ def node() -> None:
 @click.argument("name")
 @data_dir_option
 def stop(name: str, data_dir: Path) -> int:
-    """Stop a node and its containers without draining it, as if its machine were shut down.
+    """Stop a further node of 'up --nodes' and its containers without draining it, as if its machine were shut down.
 
     \b
     Examples:
@@ -85,7 +85,7 @@ def start(name: str, data_dir: Path) -> int:
 @click.argument("name")
 @data_dir_option
 def remove(name: str, data_dir: Path) -> int:
-    """Remove a machine that has joined, running or dead: revoke its certificates and delete its Node.
+    """Remove a worker that has joined, running or dead: revoke its certificates and delete its Node.
 
     Run it on a control plane. Exits with 1 if an API server was not seen to refuse those certificates.
 

@@ -46,7 +46,8 @@ def service() -> None:
 def install(data_dir: Path, name: str, dry_run: bool) -> int:
     """Install, enable and start a unit for 'sextant up' with its last settings; without root, a user unit.
 
-    Proxy and CA variables that are set are saved with the cluster, for its next start.
+    If the cluster runs already, the unit is not started. A user unit starts at boot only after 'loginctl
+    enable-linger'. Proxy and CA variables that are set are saved with the cluster, for its next start.
 
     \b
     Examples:

@@ -26,10 +26,15 @@ def snapshot() -> None:
 
 @snapshot.command()
 @click.argument("name")
-@click.option("--state-only", is_flag=True, help="Save only objects, keys and configuration, and freeze no pod.")
+@click.option(
+    "--state-only",
+    is_flag=True,
+    help="Save only objects, keys and configuration, and freeze no pod. Required after 'up --ha'; also on a worker "
+    "and after 'up --store', where no objects are saved.",
+)
 @data_dir_option
 def save(name: str, state_only: bool, data_dir: Path) -> int:
-    """Save the running or stopped cluster as NAME. Pods that use a volume are frozen while it is copied.
+    """Save the running or stopped cluster as NAME. Pods that use a provisioned volume are frozen while it is copied.
 
     \b
     Examples:
@@ -58,9 +63,9 @@ def save(name: str, state_only: bool, data_dir: Path) -> int:
 @click.option("--no-wait", is_flag=True, help="Return before the cluster is ready again.")
 @data_dir_option
 def restore(name: str, no_wait: bool, data_dir: Path) -> int:
-    """Return the running or stopped cluster to NAME. Everything that has changed since is lost.
+    """Return the running or stopped cluster to NAME. Later changes to what it holds are lost.
 
-    Watches end, and pods that differ or use a volume restart.
+    Watches end, and pods restart if they differ or their volume is replaced. It needs the embedded store.
 
     \b
     Examples:

@@ -26,7 +26,10 @@ _FLAGS: dict[str, dict[str, Any]] = {
     "controller": {"metavar": "COMMAND", "help": "The shell command that runs the controller to explore."},
     "budget": {"type": AGE, "default": "10m", "help": "Stop exploring after this time."},
     "patience": {"type": AGE, "default": "70s", "help": "How long the controller may take to recover from a fault."},
-    "jobs": {"type": click.IntRange(1, 64), "help": "Parallel runs. The default is two per CPU, at most 8."},
+    "jobs": {
+        "type": click.IntRange(1, 64),
+        "help": "Parallel runs, not counting those that mostly wait. The default is two per CPU, at most 8.",
+    },
     "ignore": {"multiple": True, "metavar": "KIND[:FIELD]", "help": "Do not compare this between runs; repeatable."},
     "replay": {"multiple": True, "metavar": "FAULT", "help": "Inject only this fault of a report; repeatable."},
     "junit": {"type": click.Path(dir_okay=False, writable=True, path_type=Path), "help": "Write JUnit XML here."},
@@ -36,7 +39,7 @@ _FLAGS: dict[str, dict[str, Any]] = {
 def explore_options(command: F) -> F:
     for name, settings in reversed(_FLAGS.items()):
         command = click.option(f"--{name}", show_default=True, **settings)(command)
-    text = "Repeat the command with one fault each, to find bugs in --controller."
+    text = "Repeat the command with one fault each, to find bugs in --controller. The exit code is its verdict."
     return click.option("--explore", is_flag=True, help=text)(command)
 
 

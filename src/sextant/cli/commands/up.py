@@ -70,7 +70,7 @@ def _part_names(_context: click.Context, _option: click.Parameter, given: tuple[
 @click.option(
     "--port", type=_PORT, help=f"The API server's port on 127.0.0.1.  [default: the last one, else {DEFAULT_PORT}]"
 )
-@click.option("--kubelet-port", type=_PORT, help="The node's port on 127.0.0.1.  [default: the last one, else 10250]")
+@click.option("--kubelet-port", type=_PORT, help="The kubelet API's port.  [default: the last one, else 10250]")
 @click.option("--node-name", help="The node's name.  [default: the last one, else the host's name]")
 @click.option(
     "--node-ip",
@@ -80,20 +80,23 @@ def _part_names(_context: click.Context, _option: click.Parameter, given: tuple[
 @click.option(
     "--advertise-address",
     callback=checked_address,
-    help=("Also serve the API at this address, for other nodes to join; '' disables it. [default: the last one]"),
+    help="Also serve the API at this address, for other nodes to join; '' disables it, except with --ha. "
+    "[default: the last one]",
 )
 @publish_option
 @click.option(
     "--cluster-cidr",
     metavar="CIDR",
     callback=checked_range,
-    help=f"A new cluster's range for the pods of all nodes.  [default: {CLUSTER_CIDR}, or one that overlaps no route]",
+    help=f"A new cluster's range for the pods of all nodes.  [default: {CLUSTER_CIDR}, or, without --store, one "
+    "that overlaps no route]",
 )
 @click.option(
     "--service-cidr",
     metavar="CIDR",
     callback=checked_range,
-    help=f"A new cluster's range for Services.  [default: {SERVICE_CIDR}, or one that overlaps no route]",
+    help=f"A new cluster's range for Services.  [default: {SERVICE_CIDR}, or, without --store, one that overlaps no "
+    "route]",
 )
 @click.option(
     "--mtu",
@@ -110,8 +113,8 @@ def _part_names(_context: click.Context, _option: click.Parameter, given: tuple[
 @click.option(
     "--ha",
     is_flag=True,
-    help="Keep the state in an etcd member on this machine, so that more control planes can join. Converts an "
-    "existing cluster, also a running one.",
+    help="Keep the state in an etcd member on this machine, so that more control planes can join. Converts a "
+    "cluster that has the embedded store, also a running one.",
 )
 @click.option(
     "--node/--no-node",
@@ -124,7 +127,7 @@ def _part_names(_context: click.Context, _option: click.Parameter, given: tuple[
     type=click.IntRange(1, MAX_NODES),
     help="How many nodes to run on this machine; they share its images.  [default: the last number, else 1]",
 )
-@click.option("--only", **SYSTEM_LIST, help="Start only these systems and their dependencies.")
+@click.option("--only", **SYSTEM_LIST, help="Start only these systems and their dependencies; overrides --without.")
 @click.option("--with", "added", **SYSTEM_LIST, help="Start these optional systems as well.")
 @click.option("--without", **SYSTEM_LIST, help="Do not start these systems; '' clears the list.")
 @click.option(
@@ -140,13 +143,13 @@ def _part_names(_context: click.Context, _option: click.Parameter, given: tuple[
 @click.option("--install", is_flag=True, help="Install missing system programs first (Debian-like systems, as root).")
 @click.option("--supervise", is_flag=True, hidden=True, help="Internal: run the supervisor for 'up --detach'.")
 def up(data_dir: Path, detach: bool, install: bool, supervise: bool, ha: bool = False, **choices: Any) -> int:
-    """Start the cluster on this machine. Options default to those of the previous start.
+    """Start the cluster on this machine. Settings default to those of the previous start.
 
     \b
     Examples:
       sextant up                            run in the foreground; Ctrl-C stops it, containers go on
       sextant up --detach                   start it and return when it is ready
-      sextant up --detach --without node    the API alone, without containers
+      sextant up --detach --without node    without a node, so no container runs
       sextant up --detach --nodes 3         three nodes on this machine
       sextant up --data-dir ./c --port 7443 --no-node   a second cluster, apart from the first
       sextant up --detach --ha --advertise-address 192.0.2.1   the first of several control planes

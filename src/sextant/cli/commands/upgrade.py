@@ -22,7 +22,7 @@ from sextant.foundation.files import LockFile
     help="Go on although this version runs already, the snapshot or standby DNS fails, or etcd would lose its quorum.",
 )
 def upgrade(data_dir: Path, rollback: bool, force: bool) -> int:
-    """Restart this machine's systems on the installed version, after a snapshot. Pods keep running.
+    """Restart this machine's systems on the installed version, after a snapshot without volumes. Pods keep running.
 
     Install the new package first. With several machines, upgrade one at a time, control planes first.
 

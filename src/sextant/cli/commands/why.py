@@ -12,16 +12,22 @@ _HOST_AND_PORT = re.compile(r"[\w.-]+:\d+(/|$)")
 
 @click.command(cls=ResourceCommand)
 @click.argument("words", nargs=-1, metavar="[TYPE/NAME | URL]")
-@click.option("-A", "--all-namespaces", is_flag=True, help="Look at every namespace; the default without -n.")
+@click.option(
+    "-A", "--all-namespaces", is_flag=True, help="Look at every namespace; the default without -n or TYPE/NAME."
+)
 @click.option("-o", "--output", type=click.Choice(["text", "json"]), default="text", help="The output format.")
 @click.option("--prometheus", default="", metavar="URL", help="Read alerts here.  [default: the local cluster's]")
 @click.option("--traces", default="", metavar="URL", help="A Jaeger query API.  [default: the local cluster's]")
-@click.option("--connect/--no-connect", default=True, help="Test ports by connecting to one pod of each Service.")
+@click.option(
+    "--connect/--no-connect",
+    default=True,
+    help="Test the ports of Services and failing probes by connecting to sample pods.",
+)
 @connection_options
 def why(words: tuple[str, ...], connection: Connection, **options: Any) -> int:
     """Explain what is wrong: the root cause, the evidence and the next step.
 
-    The URL may be the one that 'sextant dev' printed. Exits with 0 if nothing is wrong, else with 1.
+    The URL may be the one that 'sextant dev' printed. Exits with 0 if it finds nothing wrong, else with 1.
 
     \b
     Examples:
