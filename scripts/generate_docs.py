@@ -50,7 +50,8 @@ def _command(command: click.Command, context: click.Context) -> Iterator[str]:
         for name in command.list_commands(context):
             inner = command.get_command(context, name)
             assert inner is not None, f"{name} is listed"
-            yield from _command(inner, click.Context(inner, info_name=name, parent=context))
+            if not inner.hidden:
+                yield from _command(inner, click.Context(inner, info_name=name, parent=context))
 
 
 def _help(command: click.Command) -> tuple[str, str]:
@@ -78,8 +79,8 @@ SYSTEMS_HEAD = """# Systems
 
 <!-- Made by scripts/generate_docs.py from cluster/systems.py; `make docs` regenerates it. -->
 
-`sextant up` starts these, one process each; `--only` and `--without` choose. `sextant run --help` lists those \
-that also run alone.
+`sextant up` starts these, one process each; `--only` and `--without` choose among all but the last three.
+`sextant run --help` lists those that also run alone.
 Each logs to `logs/NAME.log` in the data directory. Other packages can [add systems](extension-points.md#systems).
 
 | Name | What it does | Stands in for | Ports on loopback | Needs |

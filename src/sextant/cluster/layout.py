@@ -157,5 +157,6 @@ data_dir_option = click.option(
     callback=_owned,
     type=click.Path(path_type=Path, file_okay=False),
     default=default_data_dir,
-    help="Where the cluster keeps its state.  [default: /var/lib/sextant for root, else ~/.local/state/sextant]",
+    help="Where the cluster keeps its state.  [default: $SEXTANT_DATA_DIR, else /var/lib/sextant for root, "
+    "else sextant in $XDG_STATE_HOME or ~/.local/state]",
 )

@@ -79,7 +79,7 @@ class InferenceConfig(Struct, frozen=True, forbid_unknown_fields=True):
         int, Meta(description="The default number of concurrent executions of a model; one per CPU.", ge=0)
     ] = 0
     max_queue: Annotated[
-        int, Meta(description="The maximum number of queued requests of a model; 256 by default.", ge=0)
+        int, Meta(description="The queued requests of a model whose config.pbtxt sets no limit; 256 by default.", ge=0)
     ] = 256
     max_request_bytes: Annotated[int, Meta(description="The maximum request size; 64 MiB by default.", gt=0)] = 64 << 20
     kubeconfig: Annotated[
@@ -97,7 +97,7 @@ class InferenceConfig(Struct, frozen=True, forbid_unknown_fields=True):
     default_max_batch_size: Annotated[
         int,
         Meta(
-            description="Batch dynamically up to this size where config.pbtxt is silent; 0 by default.",
+            description="Batch dynamically up to this size if the model can and config.pbtxt is silent; 0 by default.",
             ge=0,
             lt=1 << 31,
         ),

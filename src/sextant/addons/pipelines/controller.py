@@ -67,7 +67,12 @@ class PipelinesConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     ] = ""
     blocked_namespaces: Annotated[str, Meta(description="Comma-separated namespaces that it may not read.")] = ""
     keep_runs: Annotated[
-        int, Meta(description="Finished runs of each kind that a namespace keeps; 0, the default, for all.", ge=0)
+        int,
+        Meta(
+            description="Finished runs of each kind that a namespace keeps; 0, the default, for all. "
+            "The annotation sextant.dev/keep-runs overrides it.",
+            ge=0,
+        ),
     ] = 0
     leader_elect: Annotated[
         bool, Meta(description="Run tasks only while holding the Lease kube-system/sextant-pipelines.")

@@ -77,7 +77,8 @@ class RegistryConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         str, Meta(description="Cache this index at /pypi/simple, such as https://pypi.org/simple.")
     ] = ""
     allow_dependency: Annotated[
-        tuple[str, ...], Meta(description="Serve only such dependencies: go:PATH[@VERSION] or pypi:NAME[SPECIFIER].")
+        tuple[str, ...],
+        Meta(description="Of its ecosystem, serve only such dependencies: go:PATH[@VERSION] or pypi:NAME[SPECIFIER]."),
     ] = ()
     deny_dependency: Annotated[tuple[str, ...], Meta(description="Refuse such dependencies, even if cached.")] = ()
 

@@ -20,7 +20,8 @@ class MeshConfig(Struct, frozen=True):
     ] = None
     mesh_config: Annotated[ReadPath[Path | None], Meta(description="A file with Istio's MeshConfig.")] = None
     directory: Annotated[
-        OutputDirectory[Path | None], Meta(description="Keep the certificate authority here instead of in a Secret.")
+        OutputDirectory[Path | None],
+        Meta(description="Keep the certificate authority here instead of in a Secret; the Secret cacerts comes first."),
     ] = None
     namespace: Annotated[str, Meta(description="The control plane's namespace.")] = "istio-system"
     domain: Annotated[str, Meta(description="The cluster's DNS suffix.")] = "cluster.local"
@@ -55,7 +56,7 @@ class MeshConfig(Struct, frozen=True):
     tls_key_file: Annotated[ReadPath[Path | None], Meta(description="That certificate's key.")] = None
     ca_cert_file: Annotated[ReadPath[Path | None], Meta(description="That certificate's root CAs.")] = None
     leader_elect: Annotated[
-        bool, Meta(description="Write to the cluster only while holding the Lease kube-system/sextant-mesh.")
+        bool, Meta(description="Reconcile the cluster's objects only while holding the Lease kube-system/sextant-mesh.")
     ] = False
     existing_crds_only: Annotated[
         bool, Meta(description="Install no CRDs: read only the kinds that the cluster serves, now or later.")
