@@ -11,7 +11,8 @@ from sextant.foundation import yamlio
 def crds(systems: tuple[str, ...]) -> None:
     """Print the CRDs of bundled systems, for 'sextant apply -f -'.
 
-    A cluster serves these kinds without them. Apply them for a program that looks for the CRD itself.
+    By default, a cluster serves a system's kinds without them once the system has run. Apply them for a program that
+    looks for the CRD itself.
 
     \b
     Examples:

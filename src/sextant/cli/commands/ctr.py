@@ -17,7 +17,7 @@ _FIELDS = ("type", "id", "status")
 @address_option
 @click.pass_context
 def ctr(context: click.Context, address: Path | None) -> None:
-    """List the container runtime's plug-ins, like containerd's ctr.
+    """List the plug-ins of Sextant's container runtime, like containerd's ctr.
 
     \b
     Examples:

@@ -219,7 +219,7 @@ def analyze(
 @mesh.command()
 @_files
 def validate(files: Sequence[str]) -> int:
-    """Validate each object in isolation, as the webhook does."""
+    """Validate each mesh object in isolation. Runs the webhook's checks, and those of the kind's schema."""
     from sextant.mesh.sources.files import configs_of
     from sextant.mesh.validation.checks import file_problems
 
@@ -259,7 +259,10 @@ def proxy_status(name: str, output: str, address: str, connection: Connection) -
 
 @mesh.command(
     "proxy-config",
-    params=[click.Option([f"--{flag}"], help=f"Only rows with this {column}.") for flag, column in _FILTERS.items()],
+    params=[
+        click.Option([f"--{flag}"], help=f"Only rows whose {column} {'contains' if flag == 'fqdn' else 'is'} this.")
+        for flag, column in _FILTERS.items()
+    ],
 )
 @click.argument("what", metavar="{clusters|listeners|routes|endpoints|secrets|all|log}")
 @click.argument("proxy")
@@ -270,7 +273,10 @@ def proxy_status(name: str, output: str, address: str, connection: Connection) -
 def proxy_config(
     what: str, proxy: str, level: str, output: str, address: str, connection: Connection, **filters: str | None
 ) -> int:
-    """Show a proxy's configuration or log levels. PROXY is [TYPE/]NAME[.NAMESPACE] or, except for log, an app."""
+    """Show a proxy's configuration or log levels. PROXY is [TYPE/]NAME[.NAMESPACE] or, except for log, an app.
+
+    With all, a filter narrows only the tables that have its column. With log, filters and --output have no effect.
+    """
     from sextant.mesh.debug.dumps import VIEWS
 
     if what == "log":
@@ -407,7 +413,7 @@ def plan(files: Sequence[str], delete: bool, diff: bool, output: str, address: s
 @_address
 @connection_options
 def inject(files: Sequence[str], address: str, connection: Connection) -> None:
-    """Print manifests with a sidecar proxy injected into each pod template."""
+    """Print manifests with a sidecar proxy injected into each pod template, unless it opts out or sets hostNetwork."""
     documents, namespace = _documents(files), _namespace(connection)
     try:
         injected = _ask(address, "inject", {"documents": documents, "namespace": namespace})

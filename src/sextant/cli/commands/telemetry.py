@@ -22,7 +22,10 @@ def telemetry() -> None:
 @click.argument("kind", type=click.Choice(["receiver", "processor", "exporter", "connector", "extension"]))
 @click.argument("name")
 @click.option(
-    "--directory", type=click.Path(path_type=Path, file_okay=False), default=".", help="The output directory."
+    "--directory",
+    type=click.Path(path_type=Path, file_okay=False),
+    default=".",
+    help="Where to create the project's directory, NAME.",
 )
 def new(kind: str, name: str, directory: Path) -> int:
     """Write a Python project with a working component and its test."""

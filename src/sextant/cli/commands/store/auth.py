@@ -105,7 +105,7 @@ def user() -> None:
 )
 @click.pass_obj
 def user_add(settings: Settings, name: str, new_user_password: str, no_password: bool, interactive: bool) -> int:
-    """Add a user."""
+    """Add a user. With --new-user-password or --no-password, a colon is part of the name."""
     password = new_user_password
     if not password and not no_password:
         name, separator, password = name.partition(":")

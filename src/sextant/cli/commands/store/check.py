@@ -79,7 +79,7 @@ def check() -> None:
     help="How long to write.",
 )
 @click.option("--auto-compact", is_flag=True, help="Compact the store afterwards.")
-@click.option("--auto-defrag", is_flag=True, help="Defragment the store afterwards.")
+@click.option("--auto-defrag", is_flag=True, help="Defragment one of the endpoints afterwards.")
 @click.pass_obj
 def perf(settings: Settings, load: str, prefix: str, duration: int, auto_compact: bool, auto_defrag: bool) -> int:
     """Run a write benchmark, by default for a minute, and report pass or fail."""

@@ -26,13 +26,14 @@ ELECTION_TTL = 60
     default=10,
     show_default=True,
     metavar="SECONDS",
-    help="The session's TTL: the lock is released this long after the command dies.",
+    help="The session's TTL: if this process dies, the lock is released after about this time at most.",
 )
 @click.pass_obj
 def lock(settings: Settings, name: str, command: tuple[str, ...], ttl: int) -> int:
     """Hold a lock while COMMAND runs, and exit with its code. Without COMMAND, hold it until interrupted.
 
-    COMMAND receives the lock's key in ETCD_LOCK_KEY, and the revision of its acquisition in ETCD_LOCK_REV.
+    COMMAND receives the lock's key in ETCD_LOCK_KEY, and the revision of its acquisition in ETCD_LOCK_REV. If the
+    session's lease is lost, COMMAND goes on without the lock, and a warning is printed.
 
     \b
     Examples:
@@ -83,7 +84,7 @@ async def _show_until(interrupted: asyncio.Event, settings: Settings, client: Cl
 @click.option("-l", "--listen", is_flag=True, help="Only observe: print the leader and each change of leader.")
 @click.pass_obj
 def elect(settings: Settings, name: str, proposal: str | None, listen: bool) -> int:
-    """Campaign in an election, and stay leader until interrupted.
+    """Campaign in an election, and stay leader until interrupted or the lease is lost.
 
     \b
     Examples:

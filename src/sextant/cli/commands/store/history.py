@@ -42,7 +42,7 @@ LINES = 1000
 )
 @click.pass_obj
 def history(settings: Settings, data_dir: Path, prefix: str, revision: int, limit: int) -> int:
-    """Print the changes in a store's files, oldest first, without changing them.
+    """Print the changes in an embedded store's files or a snapshot, oldest first, without changing them.
 
     The store may be stopped, running or a copy. Compacted revisions may remain visible for a while.
 

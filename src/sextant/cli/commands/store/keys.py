@@ -75,10 +75,12 @@ def key_range(words: Sequence[str], *, prefix: bool, from_key: bool) -> tuple[by
     "--sort-by",
     type=click.Choice(list(_TARGETS), case_sensitive=False),
     metavar="|".join(_TARGETS),
-    help="The field to sort by. [default: KEY]",
+    help="The field to sort by; with --limit, give --order too. [default: KEY]",
 )
 @click.option("--keys-only", is_flag=True, help="Print only the keys.")
-@click.option("--count-only", is_flag=True, help="Print only the number of keys.")
+@click.option(
+    "--count-only", is_flag=True, help="Print only the number of keys; --limit, --min-* and --max-* do not apply."
+)
 @click.option("--print-value-only", is_flag=True, help="Print only the values.")
 @click.option(
     "--consistency",

@@ -33,7 +33,7 @@ def lease() -> None:
 @click.argument("ttl", type=int)
 @click.pass_obj
 def grant(settings: Settings, ttl: int) -> int:
-    """Grant a lease of TTL seconds."""
+    """Grant a lease of TTL seconds. The server raises a TTL that is below its minimum."""
 
     async def work(client: Client) -> None:
         granted = await client.lease_grant(ttl)
@@ -108,7 +108,7 @@ def list_leases(settings: Settings) -> int:
 @click.option("--once", is_flag=True, help="Renew it once only.")
 @click.pass_obj
 def keep_alive(settings: Settings, lease: str, once: bool) -> int:
-    """Renew a lease until it is gone or the command is interrupted."""
+    """Renew a lease until it is gone. Fails if no server answers within --command-timeout."""
     wanted, clock = lease_id(lease), SystemClock()
 
     async def work(client: Client) -> None:

@@ -57,7 +57,11 @@ def _alarm_line(found: tuple[int, Alarm]) -> str:
 
 @click.command(cls=Command)
 @click.argument("revision", type=int)
-@click.option("--physical", is_flag=True, help="Wait until the compacted revisions are physically removed.")
+@click.option(
+    "--physical",
+    is_flag=True,
+    help="Wait until the storage is cleaned up. Sextant's store may keep compacted revisions on disk until defrag.",
+)
 @click.pass_obj
 def compaction(settings: Settings, revision: int, physical: bool) -> int:
     """Compact the history before REVISION.
@@ -78,7 +82,7 @@ def compaction(settings: Settings, revision: int, physical: bool) -> int:
 @cluster_option()
 @click.pass_obj
 def defrag(settings: Settings) -> int:
-    """Defragment a server's storage to release free space. The server blocks requests meanwhile.
+    """Defragment a server's storage to release free space. Meanwhile writes wait, and in etcd reads too.
 
     \b
     Examples:

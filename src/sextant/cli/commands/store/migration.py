@@ -1,4 +1,4 @@
-"""``migrate``: copy all data between embedded stores and etcd clusters."""
+"""``migrate``: copy keys between embedded stores and etcd clusters."""
 
 from dataclasses import asdict
 from pathlib import Path
@@ -25,7 +25,7 @@ _HINT = (
 @click.argument("source")
 @click.argument("target")
 def migrate_command(source: str, target: str) -> int:
-    """Copy all data from one store to an empty one, and verify the copy.
+    """Copy all keys, with their leases, to an empty store, and verify the copy. Users, roles and history stay behind.
 
     SOURCE and TARGET are directories of stopped embedded stores, or etcd://HOST:PORT,...
 

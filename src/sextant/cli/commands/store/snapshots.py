@@ -96,7 +96,7 @@ def status(settings: Settings, file: Path) -> int:
 @click.option(
     "--skip-hash-check",
     is_flag=True,
-    help="Accept an etcd database without a checksum, such as a copy of member/snap/db.",
+    help="Do not check an etcd database's checksum; a copy of member/snap/db has none.",
 )
 def restore_command(file: Path, data_dir: Path, bump_revision: int, *, skip_hash_check: bool) -> int:
     """Restore a snapshot of Sextant's store or of etcd into a new data directory."""

@@ -61,10 +61,11 @@ def split_command(args: Sequence[str]) -> tuple[list[str], tuple[str, ...]]:
 @click.option("-i", "--interactive", is_flag=True, help="Read watch commands from standard input.")
 @click.pass_obj
 def watch(settings: Settings, /, words: tuple[str, ...], interactive: bool, **given: Any) -> int:
-    """Watch keys and print their changes until interrupted, or run COMMAND for each change.
+    """Watch keys and print their changes until interrupted. COMMAND runs for each change; its failure ends the watch.
 
     KEY defaults to ETCDCTL_WATCH_KEY, and RANGE_END to ETCDCTL_WATCH_RANGE_END. COMMAND receives the event in
-    ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY, ETCD_WATCH_VALUE (quoted) and ETCD_WATCH_REVISION.
+    ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and ETCD_WATCH_VALUE, all quoted. ETCD_WATCH_REVISION is the last revision of
+    the changes that arrived together.
 
     \b
     Examples:
