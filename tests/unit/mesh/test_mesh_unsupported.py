@@ -17,7 +17,7 @@ from sextant.mesh.sources.files import apply, configs_of
 from sextant.mesh.validation.checks import problems
 from sextant.mesh.validation.unsupported import REFUSED, WITHOUT_EFFECT, warnings
 from sextant.mesh.xds.documents import document_of
-from sextant.mesh.xds.resources import CLUSTER
+from sextant.mesh.xds.resources import CLUSTER, LISTENER
 from tests.support.meshes import obj, world_of
 
 WEB = obj("Service", "ports: [{name: http, port: 80}]", "web")
@@ -199,3 +199,18 @@ def test_a_backend_with_unknown_well_known_authorities_is_not_trusted():
     )
     context = document_of(snapshot_for(world, Workload(), ())[CLUSTER].resources[TO_WEB])["transport_socket"]
     assert "trusted_ca" not in context["typed_config"]["common_tls_context"]["validation_context"]
+
+
+def test_an_invalid_ingress_listener_with_tls_closes_its_port():
+    listener = "{port: {number: %s, protocol: HTTPS, name: a}, defaultEndpoint: ':80', tls: {mode: %s}}"
+    valid = listener % (82, "SIMPLE, serverCertificate: /c, privateKey: /k")
+    ingress = f"{listener % (81, 'MUTUAL, credentialName: c')}, {valid}, {listener % ('x', 'SIMPLE')}, a, {{tls: a}}"
+    world = with_invalid(obj("Sidecar", f"ingress: [{ingress}]"))
+    apply(world, configs_of([obj("PeerAuthentication", "mtls: {mode: DISABLE}")]))
+    snapshot = snapshot_for(world, Workload(), ())
+    chains = document_of(snapshot[LISTENER].resources["virtualInbound"])["filter_chains"]
+    by_port = {chain["filter_chain_match"].get("destination_port"): chain for chain in chains}
+    assert by_port[81]["filters"][-1]["typed_config"]["cluster"] == "inbound|81||"
+    [group] = document_of(snapshot[CLUSTER].resources["inbound|81||"])["load_assignment"]["endpoints"]
+    assert [one["endpoint"]["address"] for one in group["lb_endpoints"]] == [{"pipe": {"path": "/dev/null"}}]
+    assert "transport_socket" in by_port[82]

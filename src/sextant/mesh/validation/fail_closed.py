@@ -16,6 +16,7 @@ _SIDECAR_FIELDS: Final = frozenset(
 )
 _REQUIRED: Final = {"WasmPlugin": {"url": "oci://registry.invalid/module"}}
 _MAX_RULES: Final = 512
+_NOWHERE: Final = "unix:///dev/null"  # not a socket, so every connection is refused
 IsValid = Callable[[JSONMapping], bool]
 
 
@@ -93,7 +94,11 @@ def _valid_fields(spec: JSONMapping, keys: Iterable[str], is_valid: IsValid) -> 
 
 
 def _sidecar(spec: JSONMapping, is_valid: IsValid) -> JSONObject:
-    """Return a fail-closed Sidecar: invalid egress listeners import nothing, an invalid policy is REGISTRY_ONLY."""
+    """Return a fail-closed Sidecar.
+
+    Invalid egress listeners import nothing, an invalid policy is REGISTRY_ONLY, and invalid ingress listeners that ask
+    for TLS close their ports.
+    """
     kept = _valid_fields(spec, ("workloadSelector", "ingress", "outboundTrafficPolicy"), is_valid)
     if "workloadSelector" in spec and "workloadSelector" not in kept:
         # it now reaches the whole namespace, so it must grant nothing
@@ -105,7 +110,22 @@ def _sidecar(spec: JSONMapping, is_valid: IsValid) -> JSONObject:
     listeners = [listener for listener in _rules(spec, "egress") if is_valid({"egress": [listener]})]
     if spec.get("egress") or not spec.keys() <= _SIDECAR_FIELDS:
         closed["egress"] = listeners or [{"hosts": ["~/*"]}]
+    if ingress := _ingress(spec, is_valid):
+        closed["ingress"] = ingress
     return closed | kept
+
+
+def _ingress(spec: JSONMapping, is_valid: IsValid) -> list[JSONObject]:
+    """Return a Sidecar's valid ingress listeners, and one that leads nowhere for each invalid one that asks for TLS."""
+    valid, closed = [], []
+    for listener in _rules(spec, "ingress"):
+        match listener:
+            case _ if is_valid({"ingress": [listener]}):
+                valid.append(listener)
+            case {"tls": _, "port": {"number": number}}:
+                closed.append({"port": {"number": number, "protocol": "TCP"}, "defaultEndpoint": _NOWHERE})
+    # of several listeners for a port, the last counts
+    return valid + [listener for listener in closed if is_valid({"ingress": [listener]})]
 
 
 def _destination_rule(spec: JSONMapping, is_valid: IsValid) -> JSONObject | None:
