@@ -14,6 +14,7 @@ from sextant.mesh.model.policies import applying_to
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.workloads import GATEWAY_NAME, Workload
 from sextant.mesh.sources.files import apply, configs_of
+from sextant.mesh.validation.analyzers import analyze
 from sextant.mesh.validation.checks import problems
 from sextant.mesh.validation.unsupported import REFUSED, WITHOUT_EFFECT, warnings
 from sextant.mesh.xds.documents import document_of
@@ -214,3 +215,15 @@ def test_an_invalid_ingress_listener_with_tls_closes_its_port():
     [group] = document_of(snapshot[CLUSTER].resources["inbound|81||"])["load_assignment"]["endpoints"]
     assert [one["endpoint"]["address"] for one in group["lb_endpoints"]] == [{"pipe": {"path": "/dev/null"}}]
     assert "transport_socket" in by_port[82]
+
+
+@pytest.mark.parametrize(
+    "place", ["backendRefs: [{name: web, port: 80}], %s", "backendRefs: [{name: web, port: 80, %s}]"]
+)
+def test_a_rule_that_gains_external_authentication_stops_serving(place):
+    route = f"parentRefs: [{{group: '', kind: Service, name: web}}], rules: [{{{place}}}]"
+    world = world_of(WEB, obj("HTTPRoute", route % "filters: []"))
+    guard = "filters: [{type: ExternalAuth, externalAuth: {protocol: HTTP, backendRef: {name: web, port: 80}}}]"
+    apply(world, configs_of([obj("HTTPRoute", route % guard)]))
+    assert explain(world, lambda proxy: snapshot_for(world, proxy, ()), RequestToExplain("web")).status == 500
+    assert any("filter ExternalAuth is not supported" in finding.message for _, finding in analyze(world))

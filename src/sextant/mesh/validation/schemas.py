@@ -19,13 +19,18 @@ Field = tuple[str, str, Any]
 
 @cache
 def _openapi(kind: str) -> JSONObject:
-    """Return a custom kind's OpenAPI schema, plus the experimental Gateway API fields that the mesh supports."""
+    """Return a custom kind's OpenAPI schema, plus the experimental Gateway API fields that the mesh heeds."""
     schema: JSONObject = definitions()[kind]["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
     if kind == "HTTPRoute":
         schema, number = copy.deepcopy(schema), {"type": "integer", "minimum": 0}
         retry = {"attempts": number, "backoff": {"type": "string"}, "codes": {"type": "array", "items": number}}
         rule = schema["properties"]["spec"]["properties"]["rules"]["items"]
         rule["properties"]["retry"] = {"type": "object", "properties": retry}
+        # unsupported, but valid: its rule must answer 500, and an invalid route would keep its unguarded version
+        for holder in (rule, rule["properties"]["backendRefs"]["items"]):
+            fields = holder["properties"]["filters"]["items"]["properties"]
+            fields["type"] = fields["type"] | {"enum": [*fields["type"]["enum"], "ExternalAuth"]}
+            fields["externalAuth"] = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
     elif kind == "TLSRoute":
         schema = copy.deepcopy(schema)
         schema["properties"]["spec"]["required"].remove("hostnames")
