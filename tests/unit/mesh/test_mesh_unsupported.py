@@ -227,3 +227,12 @@ def test_a_rule_that_gains_external_authentication_stops_serving(place):
     apply(world, configs_of([obj("HTTPRoute", route % guard)]))
     assert explain(world, lambda proxy: snapshot_for(world, proxy, ()), RequestToExplain("web")).status == 500
     assert any("filter ExternalAuth is not supported" in finding.message for _, finding in analyze(world))
+
+
+@pytest.mark.parametrize(("mode", "count"), [("ISTIO_MUTUAL", 1), ("MUTUAL", 0)])
+def test_a_listeners_cipher_suites_get_a_warning_with_the_meshs_own_tls(mode, count):
+    options = f"gateway.istio.io/tls-terminate-mode: {mode}, gateway.istio.io/tls-cipher-suites: AES128-SHA"
+    listener = f"name: a, port: 443, protocol: HTTPS, tls: {{options: {{{options}}}}}"
+    gateway = obj("Gateway", f"gatewayClassName: istio, listeners: [{{{listener}}}]")
+    [config] = configs_of([gateway | {"apiVersion": "gateway.networking.k8s.io/v1"}])
+    assert sum("tls-cipher-suites] with ISTIO_MUTUAL" in warning for warning in warnings(config)) == count

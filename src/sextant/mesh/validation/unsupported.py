@@ -40,7 +40,8 @@ WITHOUT_EFFECT: Final = {
 }
 """Field names by kind. ``PARENT.NAME`` stands for the field in that parent only."""
 _CLIENT_CHECKS: Final = frozenset({"subjectAltNames", "verifyCertificateHash", "verifyCertificateSpki"})
-_TLS_OPTIONS: Final = ("gateway.istio.io/tls-terminate-mode", "gateway.istio.io/tls-cipher-suites")
+_TLS_MODE: Final = "gateway.istio.io/tls-terminate-mode"
+_TLS_SUITES: Final = "gateway.istio.io/tls-cipher-suites"
 _WAYPOINT_TARGETS: Final = ("Service", "ServiceEntry")
 _TARGETING: Final = ("AuthorizationPolicy", "EnvoyFilter", "RequestAuthentication", "Telemetry", "WasmPlugin")
 
@@ -101,6 +102,8 @@ def _idle(kind: str, path: str, name: str, value: Any) -> Iterator[str]:
     elif kind == "RequestAuthentication" and name.startswith("targetRef") and value["kind"] == "GatewayClass":
         yield f"{path} of the kind GatewayClass"
     elif name == "options":
-        yield from (f"{path}[{key}]" for key in value if key not in _TLS_OPTIONS)
+        yield from (f"{path}[{key}]" for key in value if key not in (_TLS_MODE, _TLS_SUITES))
+        if value.get(_TLS_MODE) == "ISTIO_MUTUAL" and _TLS_SUITES in value:
+            yield f"{path}[{_TLS_SUITES}] with ISTIO_MUTUAL"
     elif name == "tls" and kind in ("Gateway", "Sidecar") and "MUTUAL" not in value.get("mode", ""):
         yield from (f"{path}.{key} without a mutual mode" for key in sorted(value.keys() & _CLIENT_CHECKS))
