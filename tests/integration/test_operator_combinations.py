@@ -40,6 +40,22 @@ def test_a_cluster_scoped_owner_restores_and_prunes_its_namespaced_children(clus
     assert list(contexts[-1]._in.applied) == [(r.SECRETS, "default/second")]  # nothing is kept of the others
 
 
+def test_a_cluster_scoped_owner_gets_and_deletes_where_it_applies(cluster):
+    app, seen = Operator("defaults"), []
+
+    @app.reconciler(r.NAMESPACES, labels=MINE)
+    async def reconcile(_namespace, ctx):
+        await ctx.apply(core("Secret", "child"))
+        seen.append(await ctx.get(r.SECRETS, "child"))
+        await ctx.delete(r.SECRETS, "child")
+
+    operator = cluster.start(app)
+    cluster.apply(core("Namespace", "n", labels=MINE))
+    operator.settle()
+    assert cluster.call("GET", SECRETS)["items"] == []
+    assert seen[0]["metadata"]["namespace"] == "default"
+
+
 def test_pruning_spares_what_an_unfinished_call_left_out_and_what_a_timer_applied(cluster):
     app = Operator("spares")
 

@@ -164,7 +164,7 @@ class Context(Generic[C]):
         return [await self._apply_one(_as_json(obj)) for obj in objects]
 
     async def get(self, resource: Kind, name: str, namespace: str | None = None) -> JSONObject | None:
-        """Get an object, or None if it does not exist. The namespace defaults to the reconciled object's.
+        """Get an object, or None if it does not exist. The namespace defaults to the one that ``apply`` uses.
 
         Owned and watched kinds are read from the cache, after it has caught up with the operator's own ``apply``.
         """
@@ -281,7 +281,7 @@ class Context(Generic[C]):
         owner, metadata = self._definition.resource, dict(obj["metadata"])
         mine = self._raw["metadata"]
         if resource.namespaced:
-            metadata.setdefault("namespace", mine.get("namespace") or "default")
+            metadata.setdefault("namespace", self._namespace_for(resource))
         # A cluster-wide object, or one in another namespace, cannot be owned by one in a namespace.
         if not owner.namespaced or metadata.get("namespace") == mine.get("namespace"):
             reference = {
@@ -298,7 +298,8 @@ class Context(Generic[C]):
         return {**obj, "metadata": metadata}
 
     def _namespace_for(self, resource: ResourceType) -> str:
-        return self._raw["metadata"].get("namespace", "") if resource.namespaced else ""
+        """Return where an object of a kind is applied, read and deleted if no namespace is given."""
+        return (self._raw["metadata"].get("namespace") or "default") if resource.namespaced else ""
 
     def _own_status(self) -> Mapping[str, Any]:
         return {
