@@ -46,7 +46,7 @@ class StoreGroup(Group, LazyGroup):
         "Snapshots and migration": {
             "snapshot": ("snapshots:snapshot", "Save, inspect and restore snapshots."),
             "make-mirror": ("mirror:make_mirror", "Replicate keys to another store."),
-            "migrate": ("migration:migrate_command", "Copy everything from one store into another."),
+            "migrate": ("migration:migrate_command", "Copy all keys from one store into another."),
             "history": ("history:history", "Print the changes in a store's files."),
         },
     }
