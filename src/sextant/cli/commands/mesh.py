@@ -129,7 +129,7 @@ def _ask_envoy(connection: Connection, proxy: str, *requests: str) -> int:
         for request in requests:
             head = f"{request} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n"
             body = _body_of(await exchange(opened, pod, ADMIN_PORT, head.encode()), proxy)
-        click.echo(body.rstrip())
+        show(body.rstrip())
         return exit_codes.OK
 
     return session.run(connection, ask)
