@@ -12,7 +12,7 @@ from sextant.metrics.tsdb.disk.meta import BlockMeta, read_meta
 from sextant.metrics.tsdb.disk.ulids import ULID
 from sextant.metrics.tsdb.head.head import Head
 from sextant.metrics.tsdb.prometheus.blockfiles import is_prometheus_block
-from sextant.metrics.tsdb.prometheus.migration import has_prometheus_log, read_heads, read_log
+from sextant.metrics.tsdb.prometheus.migration import has_prometheus_log, read_heads, read_log, replaced_blocks
 from sextant.metrics.tsdb.wal.log import TORN
 from sextant.metrics.tsdb.wal.replay import replay
 
@@ -20,7 +20,8 @@ from sextant.metrics.tsdb.wal.replay import replay
 class ReadOnlyStorage(Querier):
     """A read-only view of a Sextant or Prometheus data directory, or a snapshot, as of when it is opened.
 
-    Prometheus blocks are loaded into memory when a query needs them.
+    Prometheus blocks are loaded into memory when a query needs them. One that a compaction has replaced is listed, but
+    not queried, since it may have samples that were deleted since.
     """
 
     def __init__(self, directory: Path, report: Callable[[Corruption], None] = lambda _: None) -> None:
@@ -30,6 +31,7 @@ class ReadOnlyStorage(Querier):
         # In the order in which a running server moves samples, so that they are found at least once.
         self.heads = _read_logs(directory, report)
         self._prometheus_blocks = _open_prometheus_blocks(directory, report)
+        self._replaced = _replaced(directory, list(self._prometheus_blocks), report)
         self.blocks = _open_blocks(directory / "blocks", report)
 
     @property
@@ -54,8 +56,8 @@ class ReadOnlyStorage(Querier):
 
     def sources(self, start: int, end: int) -> list[Source]:
         sources: list[Source] = [*self.heads, *self.blocks]
-        for block in self._prometheus_blocks.values():
-            if block.meta.start <= end and block.meta.end > start:
+        for path, block in self._prometheus_blocks.items():
+            if block.meta.start <= end and block.meta.end > start and path not in self._replaced:
                 sources += block.heads()
         return [source for source in sources if source.first_time <= end and source.last_time >= start]
 
@@ -117,6 +119,14 @@ def _open_prometheus_blocks(directory: Path, report: Callable[[Corruption], None
         except (CorruptionError, OSError) as exc:
             _leave_out(path, str(exc), report)
     return dict(sorted(blocks.items(), reverse=True))
+
+
+def _replaced(directory: Path, blocks: list[Path], report: Callable[[Corruption], None]) -> set[Path]:
+    try:
+        return set(replaced_blocks(blocks))
+    except OSError as exc:
+        report(Corruption(str(directory), 0, 0, f"replaced blocks are read too: {exc}"))
+        return set()
 
 
 def _leave_out(block: Path, reason: str, report: Callable[[Corruption], None]) -> None:

@@ -405,6 +405,18 @@ async def test_a_compacted_block_replaces_its_parent(open_storage, tmp_path, is_
     assert (tmp_path / "data" / ASIDE / parent.name).exists()
 
 
+@pytest.mark.parametrize("is_readable", [True, False])
+def test_a_reader_lists_a_replaced_block_but_does_not_query_it(tmp_path, is_readable):
+    kept, deleted = layout("kept", "deleted")
+    parent = write_block(tmp_path, [kept, deleted])
+    child = write_block(tmp_path, [kept], created=START + 1, parents=[parent])
+    if not is_readable:
+        (child / "index").write_bytes(b"")
+    storage = ReadOnlyStorage(tmp_path)
+    assert set(seconds_of(storage)) == ({kept} if is_readable else {kept, deleted})
+    assert len(storage.metas) == 2
+
+
 async def test_a_block_without_an_index_is_named(open_storage, tmp_path):
     block = write_block(tmp_path / "data", layout("a"))
     (block / "index").unlink()
