@@ -2,18 +2,24 @@
 
 import asyncio
 import socket
+import ssl
+from datetime import timedelta
+from pathlib import Path
 from typing import Any
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
+from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.telemetry.component import Signal
 from sextant.telemetry.confmap.decoding import InvalidError
+from sextant.telemetry.receivers.sockets.streams import ConnectionAddresses, StreamServer
 from sextant.testing.ports import free_port
-from sextant.testing.telemetry import Sink
+from sextant.testing.telemetry import Sink, settings_for
 from sextant.testing.telemetry_data import configured, items, receiver
-from tests.support.waits import delivered
+from sextant.wire.selfsigned import self_signed
+from sextant.wire.tls import ServerTLS
+from tests.support.waits import delivered, until
 
 NEW = "<34>1 2003-10-11T22:14:15.003Z host su - ID47 - hello"
 OLD = "<34>Oct 11 22:14:15 host su: hello"
@@ -52,6 +58,34 @@ async def test_streams() -> None:
     assert records[0]["attributes"]["net.host.port"] == str(port)
     assert records[0]["time_unix_nano"] == 1065910455003000000
     assert records[0]["severity_number"] == 18
+
+
+async def test_new_connections_get_a_renewed_certificate(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    async def serve(reader: asyncio.StreamReader, _: ConnectionAddresses) -> None:
+        lines.append(await reader.readline())
+
+    lines: list[bytes] = []
+    clock, file = VirtualClock(), tmp_path / "own.pem"
+    old, new = (self_signed(["127.0.0.1"], SystemClock().now(), owner=name, valid=timedelta(1)) for name in "ab")
+    file.write_bytes(b"".join(old))
+    server = StreamServer(settings_for("syslog", clock=clock), "127.0.0.1:0", serve, ServerTLS(str(file), str(file)))
+    await server.start()
+    try:
+        writers = []
+        for content, served in ((b"".join(old), old), (new[0], old), (b"".join(new), new)):
+            file.write_bytes(content)
+            await clock.advance(2)
+            trust = ssl.create_default_context(cadata=served[0].decode())
+            writers.append((await asyncio.open_connection(*server.address, ssl=trust))[1])
+        for writer in writers:
+            writer.write(b"still open\n")
+        await until(lambda: lines == [b"still open\n"] * 3)
+        for writer in writers:
+            writer.close()
+            await writer.wait_closed()
+    finally:
+        await server.stop()
+    assert caplog.text.count("the old one stays in use") == 1
 
 
 async def test_counted_octets() -> None:

@@ -1,12 +1,18 @@
 """A TCP server for receive-only stream protocols."""
 
 import asyncio
+import socket
+import ssl
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from typing import Final
 
+from sextant.foundation.tasks import TaskSet
 from sextant.telemetry.component import Settings
 from sextant.telemetry.net.listeners import ReloadableListener
-from sextant.wire.tls import ServerTLS
+from sextant.wire.tls import ReloadingContext, ServerTLS
+
+_CERTIFICATE_CHECK_SECONDS: Final = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +28,10 @@ Serve = Callable[[asyncio.StreamReader, ConnectionAddresses], Awaitable[None]]
 
 
 class StreamServer:
-    """A TCP server. Connections beyond the limit are closed at once; 0 means no limit."""
+    """A TCP server. Connections beyond the limit are closed at once; 0 means no limit.
+
+    TLS files are reloaded when they change. Open connections stay.
+    """
 
     def __init__(
         self, settings: Settings, endpoint: str, serve: Serve, tls: ServerTLS | None = None, *, limit: int = 0
@@ -34,6 +43,7 @@ class StreamServer:
         self._listener = ReloadableListener(settings.kept, endpoint, f"{settings.id}")
         self._server: asyncio.Server | None = None
         self._tasks: set[asyncio.Task[None]] = set()
+        self._renewal = TaskSet(self._keep_certificate)
         self.writers: dict[asyncio.StreamReader, asyncio.StreamWriter] = {}
         """The other half of each open connection, for protocols that acknowledge."""
 
@@ -45,11 +55,34 @@ class StreamServer:
 
         """
         opened = await self._listener.open(self._tls)
-        context = None if self._tls is None else self._tls.context()
-        self._server = await asyncio.start_server(self._connected, sock=opened.sock, ssl=context)
+        tls = None if self._tls is None else ReloadingContext(self._tls, self._keep_certificate)
+        await self._accept(opened.sock, None if tls is None else tls.current)
+        if tls is not None and opened.sock is not None:
+            self._renewal.spawn(self._renew(opened.sock, tls), name=f"{self._settings.id} certificate")
+
+    async def _accept(self, sock: socket.socket | None, context: ssl.SSLContext | None) -> None:
+        """Accept new connections on ``sock``, in place of the socket that did so before."""
+        previous = self._server
+        self._server = await asyncio.start_server(self._connected, sock=sock, ssl=context, start_serving=False)
+        if previous is not None:
+            previous.close()
+        await self._server.start_serving()
+
+    async def _renew(self, sock: socket.socket, tls: ReloadingContext) -> None:
+        while True:
+            context = tls.current
+            await self._settings.clock.sleep(_CERTIFICATE_CHECK_SECONDS)
+            tls.refresh()
+            if tls.current is not context:
+                sock = sock.dup()  # an asyncio server keeps its context, and closes its socket
+                await self._accept(sock, tls.current)
+
+    def _keep_certificate(self, error: BaseException) -> None:
+        self._settings.logger.error("changed certificate cannot be loaded, the old one stays in use: %s", error)
 
     async def stop(self) -> None:
         """Stop listening and close all connections. Safe to call twice, or before ``start``."""
+        await self._renewal.cancel()
         server, self._server = self._server, None
         if server is not None:
             server.close()
