@@ -17,6 +17,7 @@ from sextant.telemetry.net.dns_resolver import addresses
 from sextant.telemetry.net.responses import error_of_grpc, tell_partial_success
 from sextant.wire.grpc.client import GrpcChannel
 from sextant.wire.grpc.framing import GrpcError
+from sextant.wire.limits import ClientLimits
 
 METHODS: Final = {
     Signal.TRACES: "/opentelemetry.proto.collector.trace.v1.TraceService/Export",
@@ -89,9 +90,13 @@ class OTLPClient:
         """Return a gRPC channel that dials the addresses in ``places``, with ``target`` as the expected server name."""
         config, url = self._config, urlsplit(target)
         tls = replace(self._tls, server_name=config.tls.server_name_override or url.hostname)
+        limits = ClientLimits()
+        if config.keepalive is not None and config.keepalive.timeout > 0:
+            limits = replace(limits, h2=replace(limits.h2, keepalive_timeout_seconds=config.keepalive.timeout))
         return GrpcChannel(
             places,
             tls if url.scheme == "https" else None,
+            limits=limits,
             clock=self._settings.clock,
             authority=config.authority or url.netloc,
             metadata=[(name.lower(), str(value)) for name, value in config.headers.items()],

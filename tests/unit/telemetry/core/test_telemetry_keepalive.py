@@ -1,0 +1,31 @@
+"""The OTLP/gRPC exporter's pings."""
+
+import asyncio
+
+import pytest
+
+from sextant.foundation.errors import SextantError
+from sextant.foundation.lifecycle import running
+from sextant.telemetry.component import Payload, Signal
+from sextant.telemetry.confmap.decoding import decode
+from sextant.telemetry.exporters.otlp.exporter import OTLPClient, OTLPExporterConfig
+from sextant.testing.telemetry import settings_for
+
+EMPTY_SETTINGS = b"\0\0\0\x04\0\0\0\0\0"
+
+
+async def test_a_server_that_answers_no_ping_is_left_after_the_keepalive_timeout() -> None:
+    async def stay_silent(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(EMPTY_SETTINGS)
+        try:
+            await reader.read()
+        finally:
+            writer.close()
+
+    async with await asyncio.start_server(stay_silent, "127.0.0.1", 0) as server:
+        endpoint = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        raw = {"endpoint": endpoint, "timeout": "0s", "keepalive": {"time": "50ms", "timeout": "50ms"}}
+        client = OTLPClient(decode(raw, OTLPExporterConfig), settings_for("otlp"))
+        async with running({"client": client}):
+            with pytest.raises(SextantError, match=r"(?i)unavailable"):
+                await asyncio.wait_for(client.push(Payload(Signal.LOGS, b"")), 10)
