@@ -66,7 +66,7 @@ class TelemetryService:
         settings = self.collector.settings("service", ComponentID("telemetry"), frozenset((Signal.METRICS,)))
         self.measurements = MetricReaders(self.instruments, self._about, host, settings)
         try:
-            await self._apply(config, self.collector, self.measurements)
+            await self._apply(config, self.collector, self.measurements, is_reload=False)
         except BaseException:
             await self.stop()
             raise
@@ -98,7 +98,7 @@ class TelemetryService:
             await self._logs.aclose()
 
     async def reload(self) -> None:
-        """Reload the configuration.
+        """Reload the configuration. A self-metrics reader that cannot start is logged, and the pipelines change anyway.
 
         Raises:
             SextantError, OSError: it cannot be applied; the previous one keeps running.
@@ -106,9 +106,11 @@ class TelemetryService:
         """
         if self.collector is not None and self.measurements is not None:
             config = await load_config(self._config.uris, self._catalog, self._gates.on)
-            await self._apply(config, self.collector, self.measurements)
+            await self._apply(config, self.collector, self.measurements, is_reload=True)
 
-    async def _apply(self, config: CollectorConfig, collector: Collector, measurements: MetricReaders) -> None:
+    async def _apply(
+        self, config: CollectorConfig, collector: Collector, measurements: MetricReaders, *, is_reload: bool
+    ) -> None:
         assert self._host is not None
         own = config.service.telemetry
         logs = await log_outputs(own.logs, self._about, collector.settings("service", ComponentID("logs")), self._host)
@@ -119,7 +121,13 @@ class TelemetryService:
             await logs.aclose()
         self._about.clear()
         self._about.update(resource_attributes(self._identity, own.resource))
-        await measurements.apply(own.metrics)
+        try:
+            await measurements.apply(own.metrics)
+        except (SextantError, OSError) as error:
+            if not is_reload:
+                raise
+            text = "the new pipelines run, but service::telemetry::metrics cannot be applied: %s"
+            self._host.logger.error(text, one_sentence(error))  # noqa: TRY400
         for key in own.without_effect:
             self._host.logger.warning("service::telemetry::%s has no effect in this collector", key)
         for key, value in (("level", own.logs.level.lower()), ("encoding", own.logs.encoding)):

@@ -1,6 +1,7 @@
 """What the collector tells of itself, and what it finds before it starts."""
 
 import logging
+import socket
 from pathlib import Path
 
 import pytest
@@ -109,3 +110,21 @@ async def test_a_reload_names_the_log_settings_that_it_cannot_change(tmp_path, c
         file.write_text(f"service::telemetry::logs: {{{key}: {value}}}")
         await running.service.reload()
     assert caplog.text.count("a reload does not change") == caplog.text.count(f"logs::{key}") == 1
+
+
+async def test_a_reload_to_a_busy_metrics_port_says_that_the_new_pipelines_run(tmp_path, caplog) -> None:
+    file = tmp_path / "config.yaml"
+    file.write_text("service::telemetry::metrics::level: none")
+    with socket.create_server(("127.0.0.1", 0)) as busy:
+        reader = {"pull": {"exporter": {"prometheus": {"host": "127.0.0.1", "port": busy.getsockname()[1]}}}}
+        async with collector(IDLE, f"file:{file}", is_measured=True) as running:
+            file.write_text(
+                "exporters::sink:\nservice::pipelines::logs::exporters: [sink]\n"
+                f"service::telemetry::metrics::readers: [{reader}]"
+            )
+            await running.service.reload()
+            assert running.component("exporter", "sink")
+        assert "the new pipelines run, but service::telemetry::metrics cannot be applied" in caplog.text
+        with pytest.raises(OSError, match="in use"):
+            async with collector(IDLE, f"file:{file}", is_measured=True):
+                pass
