@@ -78,6 +78,12 @@ class LogsConfig(Config, frozen=True):
         if self.level.lower() not in levels:
             raise ValueError(f'unrecognized level: "{self.level}" (valid values: {levels})')
 
+    @property
+    def python_level(self) -> str:
+        """The ``level`` under the lower-case name that ``logging`` has for it."""
+        level = self.level.lower()
+        return {"warn": "warning", "dpanic": "critical", "panic": "critical", "fatal": "critical"}.get(level, level)
+
 
 class PrometheusReader(Config, frozen=True):
     """The address where the collector's self-metrics are served in Prometheus' text format.

@@ -188,10 +188,8 @@ class Otelcol:
             raise UsageError(f'invalid argument "{line.last("watch")}" for "--watch" flag: {error}') from None
         log = self._load(line, gates).service.telemetry.logs
         config = SourceConfig(tuple(line.uris), ",".join(line.flags.get("feature-gates", [])), watch)
-        level = {"warn": "warning", "dpanic": "critical", "panic": "critical", "fatal": "critical"}
-        wanted = log.level.lower()
         log_format = "json" if log.encoding == "json" else "text"
-        return serve({"telemetry": config}, log_format=log_format, level=level.get(wanted, wanted))
+        return serve({"telemetry": config}, log_format=log_format, level=log.python_level)
 
     def _validate(self, line: ParsedArguments, gates: Gates) -> None:
         logs.configure(level="warning")

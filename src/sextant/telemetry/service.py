@@ -16,7 +16,7 @@ from sextant.foundation.registry import Deps, Factory, Registry
 from sextant.telemetry.catalog import Catalog
 from sextant.telemetry.collector import VERSION, Collector
 from sextant.telemetry.component import ComponentID
-from sextant.telemetry.config import CollectorConfig
+from sextant.telemetry.config import CollectorConfig, LogsConfig
 from sextant.telemetry.config_loader import load_config
 from sextant.telemetry.feature_gates import Gates
 from sextant.telemetry.meter import Instruments
@@ -62,6 +62,7 @@ class TelemetryService:
         self._host = host
         measure_process(self.instruments, Uptime(host.clock.monotonic))
         config = await load_config(self._config.uris, self._catalog, self._gates.on)
+        _warn_of_unused_level(config.service.telemetry.logs, host.logger)
         self.collector = Collector(host.clock, self._on_crash, self.instruments, self._gates.on, self._catalog)
         settings = self.collector.settings("service", ComponentID("telemetry"), frozenset((Signal.METRICS,)))
         self.measurements = MetricReaders(self.instruments, self._about, host, settings)
@@ -167,6 +168,14 @@ class TelemetryService:
             if now != before:
                 before = now
                 self._wanted.set()
+
+
+def _warn_of_unused_level(config: LogsConfig, logger: logging.Logger) -> None:
+    """Warn if a level other than the default is configured but not in force: the program sets it, not the service."""
+    in_force = logger.getEffectiveLevel()
+    if config.python_level not in ("info", logging.getLevelName(in_force).lower()):
+        text = "service::telemetry::logs::level has an effect only in otelcol: use --log-level"
+        logger.log(max(logging.WARNING, in_force), text)
 
 
 def _stamps(files: list[Path]) -> list[tuple[int, int, int]]:

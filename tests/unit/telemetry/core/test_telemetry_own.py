@@ -128,3 +128,13 @@ async def test_a_reload_to_a_busy_metrics_port_says_that_the_new_pipelines_run(t
         with pytest.raises(OSError, match="in use"):
             async with collector(IDLE, f"file:{file}", is_measured=True):
                 pass
+
+
+@pytest.mark.parametrize(
+    ("threshold", "level", "is_named"),
+    [("INFO", "debug", True), ("ERROR", "warn", True), ("WARNING", "warn", False), ("DEBUG", "info", False)],
+)
+async def test_a_log_level_that_is_not_in_force_is_named(caplog, threshold, level, is_named) -> None:
+    caplog.set_level(threshold, "sextant")
+    async with collector(IDLE, f"service::telemetry::logs::level: {level}"):
+        assert ("use --log-level" in caplog.text) == is_named
