@@ -172,6 +172,18 @@ def test_delete_by_selector(kube, manifest):
     assert kube("delete", "cm", "-l", "t=sel").err == "No resources found\n"
 
 
+def test_delete_takes_from_a_file_only_what_the_labels_select(kube, manifest):
+    text = "{apiVersion: v1, kind: ConfigMap, metadata: {name: part-%s, labels: {part: %s}}}\n"
+    path = manifest("---\n".join([text % ("a", "a"), text % ("b", "b"), CONFIG_MAP % ("part-c", "x")]))
+    kube("apply", "-f", path)
+    assert "may not specify resource arguments" in kube("delete", "-f", path, "cm", "part-a").err
+    assert kube("delete", "-f", path, "-l", "part in").err.startswith("error: invalid label selector")
+    assert "has no effect" in kube("delete", "-f", path, "--field-selector", "a=b", "--dry-run=client").err
+    assert kube("delete", "-f", path, "-l", "part=z").err == "No resources found\n"
+    assert kube("delete", "-f", path, "-l", "part=a", "-o", "name").out == "configmap/part-a\n"
+    assert kube("get", "cm", "part-b", "part-c").code == 0
+
+
 def test_delete_wants_to_know_what(kube):
     assert kube("delete", "cm").err == "error: resource(s) were provided, but no name was specified\n"
     assert "name cannot be provided" in kube("delete", "cm", "x", "--all").err

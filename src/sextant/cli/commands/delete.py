@@ -19,7 +19,7 @@ from sextant.cli.options import Connection, ResourceCommand, connection_options
     help="Delete the objects in these manifests; - is standard input.",
 )
 @click.option("-R", "--recursive", is_flag=True, help="Process directories recursively.")
-@click.option("-l", "--selector", default="", help="Label selector; ignored with -f.")
+@click.option("-l", "--selector", default="", help="Label selector; with -f, for the labels in the manifests.")
 @click.option("--field-selector", default="", help="Field selector; ignored with -f.")
 @click.option("--all", is_flag=True, help="Every object of the type.")
 @click.option("-A", "--all-namespaces", is_flag=True, help="With a selector or --all: in every namespace.")

@@ -4,6 +4,8 @@ from dataclasses import dataclass
 
 import click
 
+from sextant.apimachinery import meta
+from sextant.apimachinery.labels import SelectorError, parse_selector
 from sextant.apimachinery.status import StatusError
 from sextant.cli.errors import report
 from sextant.cli.kubectl.apply import locate
@@ -72,6 +74,10 @@ class Deleter:
         self._failed = False
 
     async def run(self, session: Session, words: tuple[str, ...]) -> int:
+        if words and self._request.files:
+            raise click.ClickException(
+                "when paths, URLs, or stdin is provided as input, you may not specify resource arguments as well"
+            )
         victims = await (self._from_files(session) if self._request.files else self._from_words(session, words))
         if self._request.force and self._request.grace_seconds == 0:
             show(FORCE_WARNING, err=True)
@@ -84,8 +90,17 @@ class Deleter:
         return exit_codes.FAILURE if self._failed else exit_codes.OK
 
     async def _from_files(self, session: Session) -> list[DeletionTarget]:
+        """Return the objects of the manifests. As in kubectl, -l is matched with a manifest's own labels."""
+        try:
+            selector = parse_selector(self._request.selector)
+        except SelectorError as error:
+            raise click.ClickException(f"invalid label selector {self._request.selector!r}: {error}") from error
+        if self._request.field_selector:
+            show("warning: --field-selector has no effect with -f", err=True)
         found = []
         for manifest in await fetch_manifests(self._request.files, recursive=self._request.recursive):
+            if not selector.matches(meta.labels(manifest.obj)):
+                continue
             try:
                 resource, obj = await locate(session, manifest)
             except UnknownResourceError as error:
