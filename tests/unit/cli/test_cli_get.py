@@ -153,6 +153,16 @@ def test_acting_as_somebody_else(kube):
     assert kube("get", "secrets", "--as", "bob", "--as-group", "system:masters").code == 0
 
 
+def test_a_group_is_impersonated_only_with_a_user(kube, cluster, tmp_path):
+    result = kube("get", "secrets", "--as-group", "viewers")
+    assert (result.code, result.err) == (1, "error: --as-group needs --as\n")
+    document = yamlio.load(cluster.kubeconfig.read_bytes())
+    document["users"][0]["user"]["as"] = "bob"
+    (path := tmp_path / "as-bob").write_text(yamlio.dump(document))
+    assert "Forbidden" in kube("get", "secrets", "--kubeconfig", path).err
+    assert kube("get", "secrets", "--kubeconfig", path, "--as-group", "system:masters").code == 0
+
+
 def test_names_need_one_namespace(kube):
     assert "across all namespaces" in kube("get", "cm", "x", "-A").err
 

@@ -10,6 +10,8 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+import click
+
 from sextant.cli.kubectl.server_warnings import WarningTransport
 from sextant.cli.options import Connection
 from sextant.client.discovery import Discovery
@@ -64,6 +66,10 @@ def client_config(connection: Connection, *, allow_exec: bool = True) -> ClientC
         config = replace(config, server=connection.server)
     if connection.user:
         config = replace(config, impersonate=connection.user, impersonate_groups=connection.groups)
+    elif connection.groups:
+        if not config.impersonate:
+            raise click.ClickException("--as-group needs --as")
+        config = replace(config, impersonate_groups=connection.groups)
     return config
 
 
