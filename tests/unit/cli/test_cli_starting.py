@@ -167,6 +167,24 @@ def test_the_doctor_names_what_containers_can_do_without_and_ends_well(monkeypat
     assert "apt-get install slirp4netns" in result.output
 
 
+@pytest.mark.parametrize(
+    ("flags", "warning"),
+    [
+        (["--only", "control-plane", "--without", "node"], "warning: --without has no effect beside --only"),
+        (["--ha", "--advertise-address", ""], "warning: --advertise-address '' has no effect with --ha"),
+    ],
+)
+def test_a_flag_without_effect_is_warned_of(flags, warning, tmp_path, monkeypatch):
+    def stop(settings):
+        raise click.Abort
+
+    monkeypatch.setattr("sextant.cluster.ha.options.with_managed_etcd", lambda layout, wanted, store: wanted)
+    monkeypatch.setattr("sextant.cluster.supervision.etcd_preflight.require_etcd_ports", lambda settings: None)
+    monkeypatch.setattr(preflight, "require_extras", stop)
+    assert warning in CliRunner().invoke(up, [*flags, "--data-dir", str(tmp_path)]).output
+    assert "warning" not in CliRunner().invoke(up, [*flags[:-2], "--data-dir", str(tmp_path)]).output
+
+
 def test_a_missing_extra_is_told_before_the_choice_is_kept(tmp_path, monkeypatch):
     monkeypatch.setitem(sys.modules, extras.EXTRAS["wasm"], None)
     result = CliRunner().invoke(up, ["--only", "policies", "--data-dir", str(tmp_path)])

@@ -177,6 +177,7 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, ha: bool = 
         from sextant.cluster.supervision.etcd_preflight import install_etcd
 
         install_etcd()
+    _tell_idle_choices(choices, has_etcd=has_etcd)
     _prepare_alertmanager(last, choices, install=install)
     is_converting = ha and not last.ha
     if not is_converting and (pid := supervisor_pid(layout)) is not None:
@@ -205,6 +206,14 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, ha: bool = 
     set_up(layout, settings, stop_containers)
     warn_of_host_conflicts(layout, settings)
     return (startup.start_detached if detach else startup.supervise)(layout, settings)
+
+
+def _tell_idle_choices(choices: dict[str, Any], *, has_etcd: bool) -> None:
+    """Warn of the flags that another choice overrides."""
+    if choices.get("only") is not None and choices.get("without"):
+        click.echo("warning: --without has no effect beside --only", err=True)
+    if has_etcd and choices.get("advertise_address") == "":
+        click.echo("warning: --advertise-address '' has no effect with --ha: an etcd member needs an address", err=True)
 
 
 def _prepare_alertmanager(last: ClusterSettings, choices: dict[str, Any], *, install: bool) -> None:
