@@ -61,7 +61,7 @@ class ProgramCommand(click.Command):
 def system_command(factory: Factory[Any, Any]) -> click.Command:
     """Build the ``sextant run`` subcommand of a component.
 
-    It takes a configuration file, and an option for each scalar or list field.
+    It takes a configuration file, and an option for each scalar, list or mapping field.
     """
     default = factory.default_config()
     paths = [path for path, _ in config.fields_of(type(default))] if config.is_configuration(type(default)) else []
@@ -109,13 +109,14 @@ def read_configuration(factory: Factory[Any, Any], default: Any, file: Path | No
 
 
 def _field_options(default: Any) -> dict[str, Callable[[Any], Any]]:
-    """Return a click option decorator, by flag, for each scalar or list field of the configuration ``default``."""
+    """Return a click option decorator, by flag, for each scalar, list or mapping field of ``default``."""
     if not config.is_configuration(type(default)):
         return {}
     options = {}
     for path, declared in config.fields_of(type(default)):
         kind, text = _described(declared)
-        is_list = get_origin(kind) in (tuple, list) and set(get_args(kind)) - {...} <= _SCALARS
+        is_mapping = get_origin(kind) in (dict, Mapping)
+        is_list = get_origin(kind) in (tuple, list, set, frozenset) and set(get_args(kind)) - {...} <= _SCALARS
         kinds = set(get_args(kind)) - {type(None)} if get_args(kind) and not is_list else {kind}
         if not is_list and not kinds <= _SCALARS:
             continue
@@ -125,11 +126,19 @@ def _field_options(default: Any) -> dict[str, Callable[[Any], Any]]:
             f"{flag}/--no-{flag[2:]}" if is_switch else flag,
             _parameter(path),
             default=None,
-            multiple=is_list,
-            metavar=None if is_switch else "VALUE",
+            multiple=is_list or is_mapping,
+            callback=_pairs if is_mapping else None,
+            metavar=None if is_switch else "NAME=VALUE" if is_mapping else "VALUE",
             help=text or f"Sets the configuration field {path}.",
         )
     return options
+
+
+def _pairs(_context: click.Context, _option: click.Parameter, given: tuple[str, ...]) -> dict[str, str] | None:
+    """Return the mapping in the values of a repeated ``NAME=VALUE`` option. Return None if it was not given."""
+    if malformed := [pair for pair in given if "=" not in pair]:
+        raise click.BadParameter(f"{malformed[0]!r} is not of the form NAME=VALUE")
+    return dict(pair.partition("=")[::2] for pair in given) or None
 
 
 def _parameter(path: str) -> str:

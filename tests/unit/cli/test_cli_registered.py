@@ -2,9 +2,13 @@
 
 import subprocess
 import sys
+from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+
+from sextant.cli.registered import system_command
+from sextant.foundation.registry import Factory
 
 PACKAGE = '''
 """A third party's package: a program and a system."""
@@ -100,6 +104,21 @@ def test_a_system_takes_a_file_variables_and_flags(run, tmp_path, monkeypatch):
         1,
         "error: configuration key 'listen.port': Expected `int`, got `str` (from flag --listen-port)\n",
     )
+
+
+def test_a_mapping_is_given_as_pairs(run, tmp_path):
+    run("run", "lighthouse", "--out", "y", "--labels", "a=b=c", "--labels", "d=")
+    assert "labels={'a': 'b=c', 'd': ''}" in (tmp_path / "y").read_text()
+    assert "'a' is not of the form NAME=VALUE" in run("run", "lighthouse", "--labels", "a").stderr
+
+
+def test_a_set_is_given_like_a_list():
+    @dataclass(frozen=True)
+    class Config:
+        ports: frozenset[int] = frozenset()
+
+    command = system_command(Factory("system", "harbour", Config, lambda config, requires: None))
+    assert command.make_context("harbour", ["--ports", "1", "--ports", "2"]).params["field_ports"] == ("1", "2")
 
 
 def test_a_system_may_take_its_file_as_it_is(run, tmp_path):
