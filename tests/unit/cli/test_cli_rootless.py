@@ -3,10 +3,15 @@
 import os
 import subprocess
 import sys
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
-from sextant.cluster.rootless import support
+from sextant.cluster.layout import Layout
+from sextant.cluster.rootless import node, support
+from sextant.cluster.settings import ClusterSettings, save_settings
+from sextant.foundation.errors import SextantError
 from sextant.foundation.privileges import is_in_user_namespace
 
 
@@ -45,3 +50,20 @@ def test_ids_that_are_all_mapped_are_no_user_namespace(tmp_path):
     (tmp_path / "uid_map").write_text("         0          0 4294967295\n")
     assert not is_in_user_namespace(tmp_path / "uid_map")
     assert not is_in_user_namespace(tmp_path / "missing")
+
+
+def test_the_listeners_use_the_kubeconfig_of_the_node(cli, tmp_path, monkeypatch):
+    def listeners(layout, settings, api, sockets):
+        raise SextantError(f"listening to {api.server}")
+
+    save_settings(Layout(tmp_path).create(), ClusterSettings())
+    (tmp_path / "other").write_text(
+        "{current-context: c, contexts: [{name: c, context: {cluster: c}}],"
+        " clusters: [{name: c, cluster: {server: 'https://other.invalid'}}]}"
+    )
+    monkeypatch.setattr("sextant.cli.commands.run.os", SimpleNamespace(geteuid=lambda: 1000))
+    monkeypatch.setattr(node, "ensure_keeper", lambda layout: 0)
+    monkeypatch.setattr(node, "sockets_inside", lambda keeper: Mock())
+    monkeypatch.setattr(node, "_listeners", listeners)
+    result = cli("run", "node", "--data-dir", tmp_path, "--kubeconfig", tmp_path / "other")
+    assert result.err == "error: listening to https://other.invalid\n"

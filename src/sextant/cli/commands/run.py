@@ -361,7 +361,7 @@ def node(
     if os.geteuid() != 0:
         from sextant.cluster.rootless.node import run_node
 
-        return run_node(layout, settings, sys.argv[1:], has_listeners=not separate_listeners)
+        return run_node(layout, settings, sys.argv[1:], has_listeners=not separate_listeners, kubeconfig=kubeconfig)
     if settings.joined and settings.node_number == 1:  # a further node has its certificates from the control plane
         from sextant.cluster.balancer.kubeconfigs import redirect_worker
         from sextant.cluster.wiring.join import keep_certificates

@@ -85,14 +85,23 @@ def _own_ids() -> list[tuple[int, str]]:
     return [(os.getuid(), "subuid"), (os.getgid(), "subgid")]
 
 
-def run_node(layout: Layout, settings: ClusterSettings, arguments: Sequence[str], *, has_listeners: bool = True) -> int:
+def run_node(
+    layout: Layout,
+    settings: ClusterSettings,
+    arguments: Sequence[str],
+    *,
+    has_listeners: bool = True,
+    kubeconfig: Path | None = None,
+) -> int:
     """Run ``sextant ARGUMENTS`` in the namespaces until it exits or a signal arrives, and pass on its exit status.
 
-    With ``has_listeners``, this process serves the node's DNS and published ports meanwhile.
+    With ``has_listeners``, this process serves the node's DNS and published ports meanwhile, with ``kubeconfig`` or
+    else the node's own.
     """
     from sextant.cluster.serve import run_loop
 
-    code = run_loop(_run(ensure_keeper(layout), layout, settings, arguments, has_listeners=has_listeners))
+    for_listeners = (kubeconfig or node_kubeconfig(layout)) if has_listeners else None
+    code = run_loop(_run(ensure_keeper(layout), layout, settings, arguments, for_listeners))
     if code < 0:
         os.kill(os.getpid(), -code)  # the supervisor tells how a part ended
     return code
@@ -128,12 +137,12 @@ class _KeeperWatch:
 
 
 async def _run(
-    keeper: int, layout: Layout, settings: ClusterSettings, arguments: Sequence[str], *, has_listeners: bool
+    keeper: int, layout: Layout, settings: ClusterSettings, arguments: Sequence[str], listeners_kubeconfig: Path | None
 ) -> int:
     sockets = sockets_inside(keeper)
     components: list[Component] = list(_node_forwarders(settings, sockets))
-    if has_listeners:
-        components += _listeners(layout, settings, load_file(node_kubeconfig(layout)).client_config(), sockets).values()
+    if listeners_kubeconfig is not None:
+        components += _listeners(layout, settings, load_file(listeners_kubeconfig).client_config(), sockets).values()
     async with AsyncExitStack() as stack:
         host = await stack.enter_async_context(StandaloneHost("rootless node", SystemClock()))
         for component in components:
