@@ -108,8 +108,6 @@ def discovery(serve: Serve, /, **options: Any) -> int:
     for field in _FLAGS.values():
         if (value := options[field]) is not None:
             fields[field] = value if _TYPES[field][0] is str else Path(value) if value else None
-    if options["mesh_config"] and not fields["mesh_config"].exists():
-        click.echo(f"warning: {options['mesh_config']} does not exist; using the default mesh configuration", err=True)
     if options["registries"] == "Kubernetes" and fields.get("config_dir") and not fields.get("kubeconfig"):
         raise click.UsageError("--registries Kubernetes beside --configDir needs --kubeconfig")
     levels = dict(part.rpartition(":")[::2] for part in options["log_output_level"].split(","))

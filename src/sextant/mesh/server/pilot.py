@@ -105,6 +105,8 @@ class Pilot:
         if self._client is not None:
             host.spawn(closing(self._client), name="client")
         raise_open_files()
+        if (file := self._config.mesh_config) and not file.exists():
+            logger.warning("%s does not exist; using the default mesh configuration", file)
         self._read_settings()
         if self._config.config_dir and not self._config.config_dir.is_dir():
             raise ConfigError(f"{self._config.config_dir} is not a directory")
