@@ -69,6 +69,14 @@ def test_settings_stand_before_or_after_and_the_last_counts(store, cli, server, 
     assert cli("store", "-w", "simple", "--hex", "get", "a").out == "\\x61\n\\x31\n"
 
 
+def test_the_variable_of_the_transport_asks_for_tls_unless_a_flag_does_not(store, monkeypatch):
+    monkeypatch.setenv("ETCDCTL_INSECURE_TRANSPORT", "false")
+    assert store("get", "a", "--command-timeout=200ms", code=1)
+    assert store("put", "a", "1", "--insecure-transport") == "OK\n"
+    monkeypatch.setenv("ETCDCTL_INSECURE_TRANSPORT", "true")
+    assert store("get", "a") == "a\n1\n"
+
+
 def test_words_may_be_shortened_while_one_is_meant(store):
     assert store("lea", "li") == "found 0 leases\n"
     assert store("e", "health", code=1).startswith('Error: unknown command "e" for "sextant store"\n')

@@ -156,7 +156,10 @@ def settings_options(*, hidden: bool) -> list[click.Parameter]:
         given = attributes | {"default": None, "envvar": None if hidden else variables}
         made.append(click.Option(names, hidden=hidden, expose_value=False, callback=remember, **given))
     transport = "--insecure-transport/--secure-transport"
-    made.append(click.Option([transport], default=None, hidden=True, expose_value=False, callback=remember))
+    variable = None if hidden else "ETCDCTL_INSECURE_TRANSPORT"
+    made.append(
+        click.Option([transport], default=None, envvar=variable, hidden=True, expose_value=False, callback=remember)
+    )
     return made + [click.Option([name], hidden=True, expose_value=False) for name in _SILENT]
 
 
