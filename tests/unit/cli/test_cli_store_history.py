@@ -7,6 +7,7 @@ import pytest
 
 from sextant.store.local import FileLog
 from sextant.store.log import PUT, TOMBSTONE, LogBatch, Row
+from sextant.store.migration_marker import mark_migrated
 from sextant.store.mvcc import row_id
 
 
@@ -54,6 +55,14 @@ def test_a_part_as_json(cli, cluster, options, places):
         assert documents[0]["type"] == "PUT"
         assert documents[0]["kv"]["lease"] == 255
         assert base64.b64decode(documents[0]["kv"]["value"]) == b"one"
+
+
+def test_a_store_that_was_migrated_is_said_to_be_stale(cli, cluster):
+    before = cli("store", "history", "--data-dir", cluster)
+    mark_migrated(cluster / "store", "etcd://127.0.0.1:2379")
+    after = cli("store", "history", "--data-dir", cluster)
+    assert (before.err, after.code, after.out) == ("", 0, before.out)
+    assert "was migrated to etcd://127.0.0.1:2379" in after.err
 
 
 def test_where_no_store_is(cli, tmp_path):

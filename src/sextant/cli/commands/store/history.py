@@ -16,6 +16,7 @@ from sextant.store.etcd_proto.convert import kv_fields
 from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.store.log import TOMBSTONE, Row
 from sextant.store.log_reader import read_rows
+from sextant.store.migration_marker import migrated_to
 from sextant.store.mvcc import MAX_SUB
 
 HEADER = ["REVISION", "PLACE", "KIND", "VERSION", "LEASE", "SIZE", "KEY"]
@@ -54,7 +55,10 @@ def history(settings: Settings, data_dir: Path, prefix: str, revision: int, limi
     if settings.write_out not in {"simple", "table", "json"}:
         settings.output.refuse()
     start = os.fsencode(prefix)
-    rows = read_rows(_store_in(data_dir))
+    store = _store_in(data_dir)
+    if store.is_dir() and (target := migrated_to(store)):
+        click.echo(f"warning: {store} was migrated to {target}: the changes made there are not shown", err=True)
+    rows = read_rows(store)
     wanted = (row for row in rows if row.revision >= revision and row.key.startswith(start))
     _show(islice(wanted, limit or None), settings.write_out)
     return exit_codes.OK
