@@ -183,6 +183,15 @@ async def test_services_keep_their_addresses(addresses):
             await change(copy, balanced | {"metadata": {"name": "second"}})
 
 
+async def test_a_pod_certificate_is_assumed_to_be_issued():
+    certificate = {"signerName": "example.com/signer", "keyType": "ED25519", "credentialBundlePath": "bundle.pem"}
+    volume = {"name": "identity", "projected": {"sources": [{"podCertificate": certificate}]}}
+    mount = {"volumeMounts": [{"name": "identity", "mountPath": "/identity"}]}
+    async with rehearsal(await snapshot_of()) as copy:
+        await change(copy, deployment("web", 2, mount, volumes=[volume]))
+        assert len(ready(copy)) == 2
+
+
 async def test_an_autoscaler_enforces_its_bounds():
     target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
     bounds = {"scaleTargetRef": target, "minReplicas": 3, "maxReplicas": 5}

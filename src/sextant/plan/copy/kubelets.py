@@ -155,6 +155,8 @@ class Kubelets(StandIn):
         pod = copy(pod)
         for field in ("readinessGates", "os", "runtimeClassName", "imagePullSecrets", "resourceClaims"):
             pod["spec"].pop(field, None)
+        for projected in _certificate_projections(pod):
+            projected["sources"] = [source for source in projected["sources"] if "podCertificate" not in source]
         self._assumptions.relax_references(pod["spec"], meta.namespace(pod))
         if "helm.sh/hook" in meta.annotations(pod) and pod["spec"].get("restartPolicy") != "Always":
             pod["metadata"]["annotations"].setdefault(f"{ANNOTATION_PREFIX}run-for", "0")
@@ -174,6 +176,8 @@ class Kubelets(StandIn):
         note = self._assumptions.note
         for gate in pod["spec"].get("readinessGates") or ():
             note(f"New pods are assumed to pass the readiness gate {gate['conditionType']}.")
+        if _certificate_projections(pod):
+            note("No signer was run: the certificates that new pods mount are assumed to be issued.")
         if pod["spec"].get("resourceClaims"):
             note("Devices were not allocated: resource claims are assumed to be met on any node.")
         if (scheduler := pod["spec"]["schedulerName"]) != "default-scheduler":
@@ -201,3 +205,9 @@ def _owner(pod: JSONObject) -> str:
 
 def _was_scheduled(pod: JSONObject) -> bool:
     return any(condition["type"] == "PodScheduled" for condition in pod["status"].get("conditions") or ())
+
+
+def _certificate_projections(pod: JSONObject) -> list[JSONObject]:
+    """Return the pod's projected volume sources that include a podCertificate."""
+    projections = (volume.get("projected") or {} for volume in pod["spec"].get("volumes") or ())
+    return [one for one in projections if any("podCertificate" in source for source in one.get("sources") or ())]
