@@ -51,6 +51,7 @@ def test_a_diff_names_the_changed_fields(old, new, expected):
         obj(metadata={"annotations": {"kubectl.kubernetes.io/last-applied-configuration": HIDDEN, "a": "b"}}),
         obj(spec={"manifests": [{"kind": "Secret", "stringData": {"a": HIDDEN}}]}),
         obj(spec={"adminPassword": HIDDEN}),
+        obj("ConfigMap", data={"tls.key": HIDDEN}),
         obj(args=["--password", HIDDEN, f"--api-key={HIDDEN}"]),
         obj(data={"app.yaml": f"user: a\npassword: {HIDDEN}\n"}),
         obj(data={"tls": f"-----BEGIN PRIVATE KEY-----\n{HIDDEN}\n"}),

@@ -34,7 +34,7 @@ _IGNORED_ANNOTATIONS: Final = re.compile(
 )
 _PUBLIC_IN_SECRET: Final = re.compile(r"(type|immutable|metadata\.(labels|finalizers|ownerReferences))(?!\w)")
 _WORDS: Final = r"passw(?:or)?d|passphrase|(?<![a-z])pass|pwd|secret|token|credentials?|(?:api|access|private)[_-]?key"
-_SECRET_NAME: Final = re.compile(rf"(?i)(?:{_WORDS}|[_-]key|authorization)(?:[_-]?(?:key|base|value|data|hash))*$")
+_SECRET_NAME: Final = re.compile(rf"(?i)(?:{_WORDS}|[_.-]key|authorization)(?:[_-]?(?:key|base|value|data|hash))*$")
 _ASSIGNMENT: Final = re.compile(
     rf"""(?i)((?:{_WORDS}|authorization)(?:[_-]?key)?["']?[ \t]{{0,9}}[:=][ \t]{{0,9}}|requirepass )\S.*"""
 )
