@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import errno
 import logging
 import os
 import shutil
@@ -9,17 +10,19 @@ import socket
 import tarfile
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from sextant.cluster.layout import Layout
 from sextant.cluster.sparse_tar import add_file
 from sextant.foundation.errors import SextantError
+from sextant.foundation.trees import walk
 from sextant.store import snapshot
 from sextant.store.embedded import EmbeddedEngine
 from sextant.store.engine import StoreError
 
 SOCKET_NAME = "snapshot.sock"
 ANSWER_SECONDS = 300.0
+_DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
 
 logger = logging.getLogger("sextant.backup")
 
@@ -89,11 +92,75 @@ def add_changing(
     walk. Entries are added in reverse name order, so that a registry's tags come before its manifests, and those before
     its blobs. Holes in files take no room.
     """
-    parent = os.open(path.parent, os.O_PATH | os.O_DIRECTORY)
-    try:
-        _add_entry(tar, parent, path.name, name, adjust or (lambda member: member), {})
-    finally:
-        os.close(parent)
+    archived: dict[tuple[int, int, int], str] = {}
+    with contextlib.closing(_Position(path.parent)) as position:
+        position.levels[0].unvisited.append(path.name)
+        while entry := position.next_entry():
+            member = f"{position.levels[-1].member}/{entry}" if len(position.levels) > 1 else name
+            if _add_entry(tar, position.directory, entry, member, adjust or (lambda header: header), archived):
+                position.enter(entry, member)
+
+
+class _Level(NamedTuple):
+    entry: str
+    member: str
+    status: os.stat_result
+    unvisited: list[str]
+
+
+class _Position:
+    """A walk's place in a tree of any depth. It holds two descriptors, and goes on if directories are moved."""
+
+    def __init__(self, top: Path) -> None:
+        self._top = os.open(top, os.O_PATH | os.O_DIRECTORY)
+        self.directory = os.dup(self._top)
+        self.levels = [_Level("", "", os.fstat(self._top), [])]
+
+    def close(self) -> None:
+        os.close(self._top)
+        os.close(self.directory)
+
+    def enter(self, entry: str, member: str) -> None:
+        """Visit the contents of the directory ``entry`` next, unless it is empty or has vanished."""
+        with contextlib.suppress(FileNotFoundError), contextlib.ExitStack() as stack:
+            stack.callback(os.close, opened := os.open(entry, _DIRECTORY, dir_fd=self.directory))
+            if children := sorted(os.listdir(opened)):  # noqa: PTH208 - by descriptor
+                self._move(os.dup(opened))
+                self.levels.append(_Level(entry, member, os.fstat(opened), children))
+
+    def next_entry(self) -> str:
+        """Return the next name, which is in ``directory``, or "" at the end."""
+        while not self.levels[-1].unvisited:
+            if len(self.levels) == 1:
+                return ""
+            self.levels.pop()
+            if not self._step("..", self.levels[-1]):
+                self._descend_again()
+        return self.levels[-1].unvisited.pop()
+
+    def _descend_again(self) -> None:
+        """Find the current level from the top. Levels that are no longer in their place count as vanished."""
+        self._move(os.dup(self._top))
+        for depth, level in enumerate(self.levels[1:], 1):
+            if not self._step(level.entry, level):
+                del self.levels[depth:]
+                return
+
+    def _step(self, entry: str, level: _Level) -> bool:
+        """Move to ``entry`` if it is the directory of ``level``, and return whether it is."""
+        try:
+            opened = os.open(entry, os.O_PATH | os.O_NOFOLLOW, dir_fd=self.directory)
+        except FileNotFoundError:
+            return False
+        if not os.path.samestat(os.fstat(opened), level.status):
+            os.close(opened)
+            return False
+        self._move(opened)
+        return True
+
+    def _move(self, opened: int) -> None:
+        os.close(self.directory)
+        self.directory = opened
 
 
 def _add_entry(
@@ -103,49 +170,45 @@ def _add_entry(
     name: str,
     adjust: Callable[[tarfile.TarInfo], tarfile.TarInfo],
     archived: dict[tuple[int, int, int], str],
-) -> None:
-    """Add an entry of the directory ``parent``. ``archived`` names the hard-linked files by device, inode and ctime.
+) -> bool:
+    """Add an entry of the directory ``parent``, and return whether it is a directory, whose contents are still to add.
 
-    tarfile's own table of hard links is not used: it also holds files that vanished before they were read, and inode
-    numbers that have been reused since.
+    ``archived`` names the hard-linked files by device, inode and ctime. tarfile's own table of hard links is not used:
+    it also holds files that vanished before they were read, and inode numbers that have been reused since.
     """
     with contextlib.suppress(FileNotFoundError), contextlib.ExitStack() as stack:
         member: tarfile.TarInfo | None = tar.gettarinfo(f"/proc/self/fd/{parent}/{entry}", name)
         if member is None:  # a socket
-            return
-        if not (member.isreg() or member.islnk() or member.isdir()):
+            return False
+        if not (member.isreg() or member.islnk()):
             tar.addfile(adjust(member))
-            return
+            return member.isdir()
         descriptor = os.open(entry, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=parent)
         stack.callback(os.close, descriptor)
-        if not member.isdir():
-            status = os.fstat(descriptor)
-            identity = (status.st_dev, status.st_ino, status.st_ctime_ns)
-            if identity in archived:
-                member.type, member.linkname, member.size = tarfile.LNKTYPE, archived[identity], 0
-                tar.addfile(adjust(member))
-                return
-            member.type, member.linkname, member.size = tarfile.REGTYPE, "", status.st_size
-            add_file(tar, adjust(member), descriptor)
-            if status.st_nlink > 1:
-                archived[identity] = name
-            return
-        tar.addfile(adjust(member))
-        for child in sorted(os.listdir(descriptor), reverse=True):  # noqa: PTH208 - by descriptor
-            _add_entry(tar, descriptor, child, f"{name}/{child}", adjust, archived)
+        status = os.fstat(descriptor)
+        identity = (status.st_dev, status.st_ino, status.st_ctime_ns)
+        if identity in archived:
+            member.type, member.linkname, member.size = tarfile.LNKTYPE, archived[identity], 0
+            tar.addfile(adjust(member))
+            return False
+        member.type, member.linkname, member.size = tarfile.REGTYPE, "", status.st_size
+        add_file(tar, adjust(member), descriptor)
+        if status.st_nlink > 1:
+            archived[identity] = name
+    return False
 
 
 def written_since(volumes: Path, moment_ns: int) -> list[str]:
     """Return the names of the volumes that contain a file with a ctime at or after ``moment_ns``."""
 
-    def has_changed(path: Path) -> bool:
+    def has_changed(volume: Path) -> bool:
         try:
-            return path.lstat().st_ctime_ns >= moment_ns
-        except FileNotFoundError:
+            return volume.stat().st_ctime_ns >= moment_ns or any(
+                entry.status.st_ctime_ns >= moment_ns for entry in walk(volume.resolve())
+            )
+        except OSError as error:
+            if error.errno not in (errno.ENOENT, errno.ESTALE):
+                raise
             return True
 
-    return [
-        volume.name
-        for volume in sorted(volumes.glob("*"))
-        if any(has_changed(Path(directory, name)) for directory, _, files in os.walk(volume) for name in ("", *files))
-    ]
+    return [volume.name for volume in sorted(volumes.glob("*")) if volume.is_dir() and has_changed(volume)]

@@ -14,7 +14,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from sextant.cluster.layout import Layout
-from sextant.cluster.live_backup import add_changing
+from sextant.cluster.live_backup import add_changing, written_since
 from sextant.cluster.sdnotify import DUMP_SIGNAL
 from sextant.cluster.settings import ClusterSettings, save_settings
 from sextant.cluster.supervision import backup_schedule
@@ -23,6 +23,7 @@ from sextant.cluster.supervision.supervisor import START_SECONDS, ProcessSpec
 from sextant.foundation import scratch
 from sextant.foundation.clock import VirtualClock
 from sextant.foundation.errors import SextantError
+from sextant.foundation.trees import remove_tree
 
 
 class CountingClock(VirtualClock):
@@ -188,3 +189,32 @@ async def test_lowering_keep_makes_room_on_a_full_backup_disk(tmp_path, monkeypa
     with pytest.raises(SextantError, match="no room"):
         await on_day(4, keep=3)
     assert await on_day(4, keep=2) == [3, 4]
+
+
+def test_a_volume_of_any_depth_is_archived(tmp_path):
+    deepest = volume = tmp_path / "volumes/pvc-1"
+    volume.mkdir(parents=True)
+    for _ in range(1100):
+        (deepest := deepest / "d").mkdir()
+    try:
+        with tarfile.open(tmp_path / "backup.tar", "w") as tar:
+            add_changing(tar, volume, "v", None)
+            assert tar.getnames()[-1] == "v" + "/d" * 1100
+        assert written_since(volume.parent, volume.stat().st_ctime_ns + 10**12) == []
+    finally:
+        remove_tree(volume)
+
+
+@pytest.mark.parametrize(("moved", "rest"), [(["b/z"], ["v/b/a", "v/a"]), (["b/z", "b"], ["v/a"])])
+def test_a_backup_stays_in_its_volume_when_directories_are_moved_out(tmp_path, moved, rest):
+    def move(member):
+        for name in moved if member.name == "v/b/z/file" else ():
+            (volume / name).rename(tmp_path / Path(name).name)
+        return member
+
+    ((volume := tmp_path / "volume") / "b/z").mkdir(parents=True)
+    for name in ("a", "b/a", "b/z/file"):
+        (volume / name).touch()
+    with tarfile.open(tmp_path / "backup.tar", "w") as tar:
+        add_changing(tar, volume, "v", move)
+        assert tar.getnames() == ["v", "v/b", "v/b/z", "v/b/z/file", *rest]
