@@ -11,6 +11,7 @@ import pytest
 from sextant.client.kubeconfig import load_file
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, SupervisorLock, load_settings, save_settings
+from sextant.cluster.supervision import backups
 from sextant.cluster.wiring.identity import ensure_identity
 from sextant.runtime.system import mounts
 
@@ -205,3 +206,22 @@ def test_a_second_restore_empties_no_disk_that_was_mounted_since(cli, half, tmp_
 def test_half_a_restore_can_be_forgotten(cli, half):
     assert cli("forget", "--yes", "--data-dir", half.root).code == 0
     assert not half.root.exists()
+
+
+@pytest.mark.parametrize("name", ["store", "node", "node/volumes", "node/volumes/pvc-1", "nodes/2/node/volumes"])
+def test_forgetting_names_what_stays_behind_a_link(tmp_path, capsys, name):
+    root, disk = tmp_path / "linked", tmp_path / "disk"
+    (disk / "volumes").mkdir(parents=True)
+    (root / name).parent.mkdir(parents=True)
+    (root / name).symlink_to(disk)
+    backups.forget(Layout(root))
+    assert (root.exists(), (disk / "volumes").exists()) == (False, True)
+    assert f"{disk} is not deleted" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("name", ["store", "node/volumes"])
+def test_forgetting_asks_to_unmount_a_disk_before_it_deletes_anything(layout, monkeypatch, name):
+    monkeypatch.setattr(mounts, "mount_points", lambda: [layout.root.resolve() / name])
+    with pytest.raises(backups.BackupError, match=f"{name} is still mounted: unmount it"):
+        backups.forget(layout)
+    assert layout.run.exists()

@@ -298,12 +298,23 @@ def _make_durable(layout: Layout, members: list[tarfile.TarInfo]) -> None:
 
 
 def forget(layout: Layout) -> None:
-    """Delete all of the cluster's files. The directory stays if it contains anything else."""
+    """Delete all of the cluster's files. The directory stays if it contains anything else.
+
+    No link is followed: the targets of links that stand for the cluster's files stay, and a warning names each.
+    """
+    own = [layout.root.resolve() / name for name in (*KNOWN, *_configurations())]
     nodes = [layout.root.resolve() / name for name in ("node", "nodes")]
-    if inside := [path for path in mounts.mount_points() if any(map(path.is_relative_to, nodes))]:
-        raise BackupError(f"{inside[0]} is still mounted: '{to_type('down', layout=layout)}' first")
-    for name in (*KNOWN, *_configurations()):
-        delete_path(layout.root / name)
+    if inside := [path for path in mounts.mount_points() if path in own or any(map(path.is_relative_to, nodes))]:
+        down = to_type("down", layout=layout)
+        raise BackupError(f"{inside[0]} is still mounted: unmount it if you mounted it, else '{down}' first")
+    volumes = [layout.root / archives.VOLUMES, *layout.further_nodes.glob(f"*/{archives.VOLUMES}")]
+    places = [*own, *volumes, *(volume for directory in volumes for volume in directory.glob("*"))]
+    targets = {os.path.realpath(path): path for path in places if path.is_symlink()}
+    for path in own:
+        delete_path(path)
+    for target, link in targets.items():
+        if os.path.lexists(target):
+            click.echo(f"warning: {target} is not deleted: only the link {link} led to it", err=True)
     layout.restore_journal.unlink(missing_ok=True)
     # Path.is_mount misses a bind mount within one file system
     is_mounted = layout.root.is_mount() or layout.root.resolve() in mounts.mount_points()
