@@ -32,6 +32,10 @@ def assemble(
     built = {name: artifact.process for name, artifact in release.artifacts.items()}
     node = target.local_node
     release.warnings = complete(release.project.contents.compose, objects, built, release.pulled_configs, node)
+    if not target.is_local and any(map(workloads.publishes_at_localhost, objects)):
+        # Another cluster's load balancer would open them to its network.
+        objects = [obj for obj in objects if not workloads.publishes_at_localhost(obj)]
+        release.warnings.append(workloads.PORTS_LEFT_OUT)
     if node:
         keep_together(release.project.contents.compose, objects, node, has_images=bool(target.pinned_node))
     servers = _use_artifacts(release, objects, options, target)

@@ -47,7 +47,7 @@ def export_manifests(project: Project, options: DevOptions, registry: str = "") 
         notes.append(f"build and push the image {images} from {os.path.relpath(source.directory)}{remedy}")
     workloads.confine_services(objects, project.manifest_names, "app.kubernetes.io/part-of", options.name)
     notes += _omissions(objects)
-    objects = [obj for obj in objects if workloads.PUBLISHES_ANNOTATION not in _annotations(obj)]
+    objects = [obj for obj in objects if not workloads.publishes_at_localhost(obj)]
     for obj in (obj for obj in objects if _annotations(obj)):
         if obj["kind"] == "Job" and _annotations(obj).get(DEPENDS_ON_ANNOTATION):
             obj["spec"].pop("backoffLimit", None)  # it may have to try until its dependencies are up
@@ -62,7 +62,7 @@ def _omissions(objects: list[JSONObject]) -> Iterator[str]:
     if any(obj["kind"] == "Secret" for obj in objects):
         yield "the output has Secrets, with their values"
     if any(obj["kind"] == "Service" for obj in objects):
-        yield "ports at localhost are left out: add an Ingress or a LoadBalancer for what others shall reach"
+        yield workloads.PORTS_LEFT_OUT
 
 
 def _annotations(obj: JSONObject) -> JSONObject:

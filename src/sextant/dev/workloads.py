@@ -23,6 +23,7 @@ HOME_LABEL = "sextant.dev/project-namespace"
 """A label with the project's namespace, which finds those of its objects that are in other namespaces."""
 PULLED_ANNOTATION = "sextant.dev/pulled"
 """Marks a workload that keeps its image even if a built one has the same name."""
+PORTS_LEFT_OUT = "ports at localhost are left out: add an Ingress or a LoadBalancer for what others shall reach"
 PUBLISHES_ANNOTATION = "sextant.dev/publishes"
 """Marks a LoadBalancer that publishes a port of the named Compose service, and may move to a free port."""
 SERVERS = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet")
@@ -87,6 +88,11 @@ def generate_workload(name: str, port: int | None) -> list[JSONObject]:
 def service(name: str, selector: JSONObject, port: int, target_port: int | str) -> JSONObject:
     spec = {"selector": dict(selector), "ports": [{"port": port, "targetPort": target_port}]}
     return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec}
+
+
+def publishes_at_localhost(obj: JSONObject) -> bool:
+    """Whether ``obj`` is the LoadBalancer of a Compose service's port, which only the local cluster may get."""
+    return PUBLISHES_ANNOTATION in (obj["metadata"].get("annotations") or {})
 
 
 def use_image(obj: JSONObject, container: JSONObject, image: str, node: str) -> None:

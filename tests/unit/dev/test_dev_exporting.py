@@ -3,6 +3,10 @@
 import pytest
 
 from sextant.cli.commands.dev import dev
+from sextant.dev.assembly import assemble
+from sextant.dev.options import DevOptions
+from sextant.dev.release import Release, read_project
+from sextant.dev.target import Target
 from sextant.foundation import yamlio
 from tests.support.cli_runner import CliRunner
 
@@ -88,3 +92,14 @@ def test_only_a_generated_dockerfile_is_printed(run):
 @pytest.mark.parametrize("flags", [("--once", "--debug"), ("--print", "--delete"), ("--volumes",)])
 def test_flags_that_do_not_go_together_are_refused(run, flags):
     assert run({}, *flags).exit_code == 2
+
+
+async def test_another_cluster_is_not_asked_to_publish_the_ports_of_localhost(tmp_path):
+    (tmp_path / "compose.yaml").write_text("services: {db: {image: postgres, ports: ['127.0.0.1:5432:5432']}}")
+    options = DevOptions(tmp_path, "shop")
+    release = Release(await read_project(options, "default", is_local=False), {}, {})
+    objects, _ = assemble(release, {}, options, Target(None, None, "default", is_local=False))
+    assert [(obj["metadata"]["name"], obj["spec"].get("type")) for obj in objects if obj["kind"] == "Service"] == [
+        ("db", None)
+    ]
+    assert any("ports at localhost are left out" in warning for warning in release.warnings)
