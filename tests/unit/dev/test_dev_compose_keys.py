@@ -419,3 +419,11 @@ def test_a_server_that_restarts_against_its_policy_is_warned_of(project, policy,
     assert (
         warnings == ["service a: restart is approximated: a container that exits with 0 is started again"] * is_warned
     )
+
+
+@pytest.mark.parametrize(
+    ("policy", "limit"), [("max_attempts: 3", 3), ("delay: 1s", 6), ("condition: none, max_attempts: 3", 0)]
+)
+def test_the_condition_of_a_restart_policy_is_any_by_default(project, policy, limit):
+    project.read(f"a: {{image: x, restart: 'no', deploy: {{mode: replicated-job, restart_policy: {{{policy}}}}}}}")
+    assert project["job/a"]["spec"]["backoffLimit"] == limit

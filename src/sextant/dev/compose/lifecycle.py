@@ -63,7 +63,8 @@ def take_workload(service: Service, services: Mapping[str, Service], replicas: i
 def _take_restart(service: Service) -> tuple[str, int | None]:
     """Return the restart policy, or "" if none is given, and its limit of retries."""
     policy, _, limit = (text := service.take("restart", "")).partition(":")
-    if condition := service.take("deploy.restart_policy.condition"):
+    if (service.unread.get("deploy") or {}).get("restart_policy"):
+        condition = service.take("deploy.restart_policy.condition") or "any"
         policy, limit, text = condition, "", condition
     policy = _SYNONYMS.get(policy, policy)
     if policy not in ("", *_POLICIES) or (limit and not limit.isdecimal()):
