@@ -17,9 +17,14 @@ _DEPENDENCY_FILE = re.compile("|".join(map(fnmatch.translate, " ".join(_DEPENDEN
 _PACKAGE = r"""["']?\w[\w.,=<>~!\[\]-]*["']?"""
 _INSTALLER = re.compile(
     r"(npm (ci|install|i|cache)|pnpm (install|i)|yarn (install|global|cache)|bundle install|go mod download)( .*)?"
+    r"|corepack (prepare|install|use)( .*)?"
     rf"|yarn( -\S+)*|(python[\d.]* -m )?pip3? install( (-r|--requirement) \S+\.txt| -(?!e|-editable)\S+| {_PACKAGE})+"
 )
-_SETUP = re.compile(r"(apt-get|apt|apk|adduser|addgroup|useradd|groupadd|mkdir|chown|corepack|set|rm -rf /var)\b.*")
+_SETUP = re.compile(
+    r"(apt(-get|-key|-mark|-cache)?|apk|adduser|addgroup|useradd|groupadd|mkdir|chown|corepack (en|dis)able|set)( .*)?"
+    r"|rm -rf /var\b.*"
+)
+_THROUGH_COREPACK = re.compile(r"^corepack (npm|pnpm|yarn)(@\S+)?")
 
 
 def is_dependency_file(path: str) -> bool:
@@ -33,7 +38,7 @@ def may_consume(script: str, path: str) -> bool:
     if re.search(r"[|<>`(]", re.sub(r"""(["'])[\w.,=<>~!\[\]-]*\1""", "", script)):
         return True
     for command in filter(None, (" ".join(part.split()) for part in re.split(r"&&|;", script))):
-        if _INSTALLER.fullmatch(command):
+        if _INSTALLER.fullmatch(_THROUGH_COREPACK.sub(r"\1", command)):
             if is_dependency_file(path) or posixpath.basename(path) in command:
                 return True
         elif not _SETUP.fullmatch(command) and not command.startswith("chmod "):
