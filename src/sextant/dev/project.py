@@ -27,7 +27,8 @@ _NOT_SERVICES = frozenset({"docs", "doc", "tests", "test", "examples", "node_mod
 _PACKAGING = frozenset({"docker", "deploy", "deployment", "deployments", "ci", "scripts", "tools", "hack", "infra"})
 _SITES = (*FRONT_ENDS, "site", "website", "www")
 _FINISHED = ("complete", "finish", "final", "solution")
-"""The folder of a tutorial's result. Those beside it are its starting points and variants."""
+"""The folder of a tutorial's result. If there is a starting point too, the others are variants."""
+_STARTING_POINT = re.compile(r"initial|start|begin|exercise|step")
 _MAX_GENERATED = 6
 _LACKING = {
     ".go": "run 'go mod init NAME' and 'go mod tidy'",
@@ -77,7 +78,8 @@ def find_sources(root: Path, name: str) -> list[Source]:
     """Find the folders that can be built into images: ``root`` itself, under ``name``, and then its subfolders."""
     below = [source for folder in _subfolders(root, _MAX_DEPTH) for source in _sources_in(folder, root)]
     generated = list(filter(_is_guessed, below))
-    finished = [source for source in generated if source.directory.name in _FINISHED]
+    is_tutorial = any(_STARTING_POINT.match(source.directory.name) for source in generated)
+    finished = [source for source in generated if is_tutorial and source.directory.name in _FINISHED]
     below = [source for source in below if source not in generated or source in (finished or generated)]
     if kind := _build_kind(root):
         return [Source(name, root, kind), *below]

@@ -206,6 +206,7 @@ def test_how_a_java_project_is_packaged(tmp_path, files, goal, command, port):
         (JAR_IMAGE | {"target/a.jar": ""}, "root:dockerfile"),
         (JAR_IMAGE | {"Dockerfile": "FROM a\nRUN mvn package\nARG JAR=target/a.jar"}, "root:dockerfile"),
         (below("complete", GO) | below("initial", GO), "complete:generated"),
+        (below("api", GO) | below("final", GO), "api:generated final:generated"),
     ],
 )
 def test_what_is_built_of_a_mixed_repository(tmp_path, files, expected):
