@@ -405,6 +405,9 @@ def test_a_program_may_write_in_and_beside_its_folder(tmp_path, files):
         ("docs/swagger.json", True),
         ("_sql/1.sql", True),
         ("docs/a.md", False),
+        ("NOTES.md", False),
+        ("store/README.md", False),
+        ("posts/a.md", True),
         ("testdata/a", False),
     ],
 )

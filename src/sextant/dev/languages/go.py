@@ -23,7 +23,9 @@ from sextant.dev.languages.template import (
 MAIN_PACKAGE = re.compile(r"^package main\b", re.MULTILINE)
 BUILD_IGNORED = re.compile(r"^//(go:| \+)build (ignore|tools|mage)\b", re.MULTILINE)
 _NOT_PROGRAMS = re.compile(r"[._].*|node_modules|vendor|testdata|tests?|examples?|hack|tools|scripts|docs?")
-_NOT_DATA = re.compile(r"(.*/)?(\.(?!env$).*|.*\.(go|md)|go\.(mod|sum|work.*)|LICEN[CS]E.*|Makefile)")
+_NOT_DATA = re.compile(
+    r"(.*/)?(\.(?!env$).*|.*\.go|go\.(mod|sum|work.*)|LICEN[CS]E.*|Makefile|(?i:readme).*\.md)|([^/]*|docs?/.*)\.md"
+)
 _WITHOUT_DATA = re.compile(r"\..*|node_modules|vendor|testdata")
 _TASK_FILES = ("Makefile", "Procfile", ".air.toml", "Taskfile.yml", "justfile")
 _TOOL = re.compile(r"migrat|seed|gen|worker|cli$|ctl$|tool|test")
