@@ -1,11 +1,11 @@
 """Builds a source folder's container image, and works out which files can be synced without a rebuild."""
 
 import asyncio
+import hashlib
 import json
 import os
 import platform
 import re
-import ssl
 import sys
 import tempfile
 from collections.abc import Callable, Mapping
@@ -37,6 +37,7 @@ from sextant.images.building.python import PACKAGES, bytecode_of, pip_command, s
 from sextant.images.building.recipe import SCRATCH, FromHost, Recipe, load_recipe
 from sextant.images.building.steps import UNCONFINED, BuildError, Launcher, run_step
 from sextant.images.local import LocalImage
+from sextant.wire.trust import system_roots
 
 _APP = "/app"
 """The folder of a project that runs on this machine's Python."""
@@ -267,10 +268,9 @@ def _source_tree(project: PythonProject, files: Snapshot) -> Tree:
 
 
 async def _host_python(cache: BuildCache) -> LocalImage:
-    inputs = [
-        Path(path) for path in (sys.executable, ssl.get_default_verify_paths().cafile, "/etc/ld.so.cache") if path
-    ]
-    key = f"python {__version__} {sys.version} {sorted(snapshot_of_files(inputs).values())}"
+    inputs = [Path(sys.executable), Path("/etc/ld.so.cache")]
+    roots = hashlib.sha256(b"".join(sorted(await asyncio.to_thread(system_roots, os.environ)))).hexdigest()
+    key = f"python {__version__} {sys.version} {sorted(snapshot_of_files(inputs).values())} {roots}"
     async with cache.making(key, "the Python base image"):
         if image := cache.image(key):
             return image

@@ -4,11 +4,13 @@ import asyncio
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import MagicMock
 
 import pytest
 
 from sextant.cli.main import cli
 from sextant.client.kubeconfig import single_user, write
+from sextant.dev.building import _host_python
 from sextant.dev.errors import DevError
 from sextant.dev.manifests import find_manifests
 from sextant.dev.options import DevOptions
@@ -18,6 +20,7 @@ from sextant.dev.release import read_project
 from sextant.dev.scaffold import create_project
 from sextant.dev.watching import changed_files, take_snapshot
 from sextant.images.building.dockerignore import DockerIgnore
+from tests.support.certificates import Authority
 from tests.support.cli_runner import CliRunner
 
 POD = "apiVersion: v1\nkind: Pod\nmetadata: {name: p}\nspec: {containers: [{name: c, image: 'ghcr.io/x/worker:1'}]}"
@@ -280,3 +283,14 @@ def test_manifests_on_one_line_are_found(tmp_path, encoding):
     for name, text in files.items():
         (tmp_path / name).write_text(text, encoding)
     assert [path.name for path in find_manifests([tmp_path])] == ["a.json", "b.json", "broken.json", "flow.yaml"]
+
+
+async def test_the_python_base_image_is_cached_by_the_trusted_authorities(tmp_path, monkeypatch):
+    monkeypatch.setenv("SSL_CERT_DIR", str(tmp_path))
+    cache = MagicMock()
+    await _host_python(cache)
+    await _host_python(cache)
+    Authority(tmp_path)
+    await _host_python(cache)
+    first, same, other = cache.image.call_args_list
+    assert first == same != other
