@@ -1,5 +1,6 @@
 """Single-file OCI artifacts, such as WebAssembly modules and models."""
 
+import logging
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
@@ -17,6 +18,8 @@ WASM_TYPES = (
     "application/vnd.module.wasm.content.layer.v1+wasm",
 )
 TITLE = "org.opencontainers.image.title"
+
+logger = logging.getLogger("sextant.images.policy")
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +43,8 @@ async def fetch_artifact(
 ) -> Artifact:
     """Fetch the artifact's single layer (of ``media_types``, if given) after ``policies`` accept its digest.
 
-    ``name`` may begin with ``oci://`` or ``registry://``. A tag is resolved once.
+    ``name`` may begin with ``oci://`` or ``registry://``. A tag is resolved once. A failed policy in the mode
+    ``warn`` is logged.
 
     Raises:
         VerificationError: a policy rejects it, or none matches although ``must_be_covered`` is set.
@@ -52,6 +56,8 @@ async def fetch_artifact(
         top, data = await repository.manifest(reference.target)
         pinned = reference.with_digest(top.digest)
         verdict = await verify_image(pinned, repository, policies, must_be_covered=must_be_covered)
+        for warning in verdict.warnings:
+            logger.warning("%s", warning)
         manifest = parse_manifest(data, top.media_type)
         if isinstance(manifest, Index):
             entries = [descriptor for descriptor in manifest.manifests if descriptor.platform.get("os") != "unknown"]

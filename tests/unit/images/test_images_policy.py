@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.images.artifacts import WASM_TYPES, fetch_artifact
+from sextant.images.artifacts import WASM_TYPES, fetch_artifact, push_artifact
 from sextant.images.errors import ImageError, InvalidArgumentError, VerificationError
 from sextant.images.oci.documents import to_base64
 from sextant.images.oci.manifest import Descriptor
@@ -208,3 +208,13 @@ def test_an_empty_file_is_not_taken_for_no_policy(tmp_path):
     (file := tmp_path / "policy.yaml").write_text("# cut short\n")
     with pytest.raises(InvalidArgumentError, match="the file is empty"):
         load_policies(file)
+
+
+async def test_an_artifact_that_fails_a_policy_that_only_warns_is_fetched_with_a_warning(served, caplog):
+    async with served.open("m:1") as repository:
+        await push_artifact(repository, b"module", WASM_TYPES[0])
+    document = policy(FAIL)
+    document["spec"]["mode"] = "warn"
+    found = await fetch_artifact(f"{served.address}/m:1", [parse_policy(document)])
+    (warning,) = found.verdict.warnings
+    assert (found.data, warning in caplog.messages) == (b"module", True)
