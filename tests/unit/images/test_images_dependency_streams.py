@@ -26,6 +26,7 @@ from tests.support.package_indexes import PackageIndex
 from tests.support.peers import peer
 from tests.support.registries import serving
 from tests.support.registry_mocks import basic, mock_registry
+from tests.support.waits import until
 from tests.unit.images.test_images_dependencies import pip_download, records
 
 JSON = "application/vnd.pypi.simple.v1+json"
@@ -209,3 +210,19 @@ async def test_a_link_that_spells_the_upstream_differently_gets_its_login(upstre
     finally:
         await client.close()
     assert upstream.server.authorizations == {basic("me:secret")}
+
+
+@pytest.mark.parametrize(("name", "path"), [WHEEL, ZIP], ids=["wheel", "module"])
+async def test_a_mismatch_is_recorded_although_no_client_follows_the_file(
+    upstream, proxy, monkeypatch, caplog, name, path
+):
+    monkeypatch.setattr(cache, "_QUIET_SECONDS", 0)
+    upstream.slow = name
+    upstream.index.write(name, upstream.read(name).replace(b"# ", b"#!", 1))
+    client = HttpClient(f"http://{proxy.address}")
+    async with contextlib.AsyncExitStack() as stack:
+        stack.push_async_callback(client.close)
+        assert (await client.request("HEAD", f"/{path.lstrip('/')}")).status == 200
+    upstream.resumed.set()
+    await until(lambda: "is not cached" in caplog.text)
+    assert len(records(proxy, "rejected")) == 1

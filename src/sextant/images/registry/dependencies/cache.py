@@ -12,7 +12,7 @@ from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.files import fsync_dir
 from sextant.images.registry.dependencies.download import Download, write_pieces
-from sextant.images.registry.dependencies.errors import MissingError, ProxyError
+from sextant.images.registry.dependencies.errors import ChecksumError, MissingError, ProxyError
 
 __all__ = ["FRESH_SECONDS", "DependencyCache", "Fill", "Receive", "write_pieces"]
 
@@ -114,6 +114,8 @@ class DependencyCache:
             problem = None
         except Exception as error:  # noqa: BLE001 - raised in the requests that wait for it
             problem = error
+            if isinstance(error, ChecksumError):
+                self._host.logger.warning("%s is not cached: %s", key, error)
         finally:
             del self._downloads[key]
             download.end(problem)

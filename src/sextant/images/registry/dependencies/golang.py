@@ -51,7 +51,9 @@ class GoProxy:
         if kind in ("mod", "zip"):
             if not is_fixed:
                 raise MissingError(f"{version!r} is not a canonical version")
-            file = await self._cache.streamed(f"go/{path}", partial(self._download, found, retrieval))
+            file = await self._cache.streamed(
+                f"go/{path}", retrieval.audited(partial(self._download, found, retrieval))
+            )
             if isinstance(file, Path) and file not in self._verified:
                 await self._verify_cached(found, file)
             if kind == "zip":

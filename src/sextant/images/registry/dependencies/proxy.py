@@ -46,7 +46,7 @@ class DependencyProxy:
             served = await self.ecosystems[name].answer(_path_of(request, PREFIXES[name]), retrieval)
         except ProxyError as refusal:
             if isinstance(refusal, ChecksumError):
-                retrieval.record("rejected", reason=str(refusal))
+                retrieval.record_rejection(refusal)
             return _text(refusal.status, str(refusal))
         headers = [("content-type", served.content_type)]
         if isinstance(served.content, Path):
@@ -63,7 +63,7 @@ async def _follow(download: Download, retrieval: Retrieval) -> AsyncIterator[byt
         async for piece in download.pieces():
             yield piece
     except ChecksumError as refusal:
-        retrieval.record("rejected", reason=str(refusal))
+        retrieval.record_rejection(refusal)
         raise
 
 

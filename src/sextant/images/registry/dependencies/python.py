@@ -54,7 +54,8 @@ class PythonProxy:
         if not (version := _version_of(project, name.removesuffix(_METADATA))):
             raise MissingError(f"{name!r:.200} is neither a wheel nor a source distribution")
         retrieval.require(project, version)
-        file = await self._cache.streamed(f"pypi/{project}/{name}", partial(self._download, project, name, retrieval))
+        receive = retrieval.audited(partial(self._download, project, name, retrieval))
+        file = await self._cache.streamed(f"pypi/{project}/{name}", receive)
         if not name.endswith(_METADATA):
             retrieval.record("pull", file=name)
         return Served(file, "application/octet-stream")

@@ -5,8 +5,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from sextant.images.registry.audit import AuditLog
+from sextant.images.registry.dependencies.cache import Receive
 from sextant.images.registry.dependencies.download import Download
-from sextant.images.registry.dependencies.errors import DeniedError
+from sextant.images.registry.dependencies.errors import ChecksumError, DeniedError
 from sextant.images.registry.dependencies.rules import Rules
 
 
@@ -30,6 +31,7 @@ class Retrieval:
         self._rules = rules
         self._audit = audit
         self._details = details | {"ecosystem": ecosystem}
+        self._is_rejected = False
 
     def refusal(self, name: str, version: str) -> str:
         return self._rules.refusal(self._ecosystem, name, version)
@@ -43,6 +45,24 @@ class Retrieval:
 
     def record(self, action: str, **details: str) -> None:
         self._audit.append(f"dependency-{action}", self._details | details, durable=False)
+
+    def record_rejection(self, refusal: ChecksumError) -> None:
+        """Record a mismatch, once for this request."""
+        if not self._is_rejected:
+            self.record("rejected", reason=str(refusal))
+            self._is_rejected = True
+
+    def audited(self, receive: Receive) -> Receive:
+        """Return a ``receive`` whose mismatch is recorded even if the client has left by then."""
+
+        async def receive_audited(download: Download) -> None:
+            try:
+                await receive(download)
+            except ChecksumError as refusal:
+                self.record_rejection(refusal)
+                raise
+
+        return receive_audited
 
     async def record_fetch(self, **details: str) -> None:
         """Durably record that a file is about to enter the cache."""
