@@ -7,9 +7,11 @@ import json
 import socket
 import threading
 import tracemalloc
+from unittest.mock import Mock
 
 import pytest
 
+from sextant.addons.pipelines.cluster import Cluster as PipelinesCluster
 from sextant.addons.pipelines.controller import PipelinesConfig
 from sextant.addons.pipelines.model.kinds import TASKRUNS
 from sextant.addons.pipelines.model.params import as_pairs, values_of
@@ -308,3 +310,13 @@ def test_values_are_written_as_tekton_writes_them():
     values = templates.bind(as_pairs({"o": "$(body.o)", "m": "$(body.message)", "k": "team"}), {}, event, {})
     template = {"resourcetemplates": [{"x/$(tt.params.k)": ["$(tt.params.o)", "$(tt.params.m) $(params.own)"]}]}
     assert templates.render(template, values) == [{"x/team": ['{"a":1e-7,"b":2}', "use $$(TOKEN) $(params.own)"]}]
+
+
+async def test_a_login_for_a_host_without_a_scheme_is_for_https_alone(cluster):
+    login = {"type": "kubernetes.io/basic-auth", "stringData": {"username": "ci", "password": "sesame"}}
+    metadata = {"name": "login", "annotations": {"tekton.dev/git-0": "git.example"}}
+    await create(cluster, SECRETS, "", metadata=metadata, **login)
+    poller = {"metadata": {"name": "p", "namespace": "default"}, "spec": {"serviceAccountName": "hooks"}}
+    remote_of = PipelinesCluster(cluster.client(), {}, Mock()).remote_of
+    urls = ("https://git.example/a", "http://git.example/a", "https://git.example.other/a")
+    assert [(await remote_of(poller, url)).login for url in urls] == ["ci:sesame", "", ""]

@@ -130,12 +130,15 @@ class Cluster:
         return Access(credentials, clock=self.client.clock, egress=self.egress_of(run))
 
     async def remote_of(self, source: JSONObject, url: str) -> GitRemote:
-        """Return the repository ``url`` with the login in the basic-auth Secrets of ``source``'s service account."""
+        """Return the repository ``url`` with the login in the basic-auth Secrets of ``source``'s service account.
+
+        As for steps, an annotation without a scheme means HTTPS.
+        """
         for secret in await self.secrets_of(source, "secrets"):
             annotations = secret["metadata"].get("annotations") or {}
             places = (place.rstrip("/") for name, place in annotations.items() if name.startswith("tekton.dev/git-"))
             if secret.get("type") == "kubernetes.io/basic-auth" and any(
-                f"{url}/".startswith(f"{one}/") for one in places
+                f"{url}/".startswith(f"{one}/" if "://" in one else f"https://{one}/") for one in places
             ):
                 parts = ((secret.get("data") or {}).get(name, "") for name in ("username", "password"))
                 login = ":".join(base64.b64decode(part).decode(errors="replace") for part in parts)
