@@ -144,3 +144,21 @@ def test_pipeline_init_neither_reads_nor_writes_outside_the_repository(tmp_path,
     assert str(CliRunner().invoke(cli, words).exception).endswith(f"add --allow-path {private / outside}")
     assert not (private / "pipeline.yaml").exists()
     assert CliRunner().invoke(cli, [*words, "--allow-path", str(private)]).exit_code == 0
+
+
+@pytest.mark.parametrize(
+    ("kubeconfig", "flags", "namespace"),
+    [
+        ("current-context: c\ncontexts: [{name: c, context: {namespace: team}}]", [], "team"),
+        ("current-context: c\ncontexts: [{name: c, context: {namespace: team}}]", ["-n", "own"], "own"),
+        ("contexts: [{name: c, context: {namespace: team}}]", ["--context", "c"], "team"),
+        ("", [], "default"),
+        ("[not a kubeconfig]", [], "default"),
+    ],
+)
+def test_pipeline_init_writes_the_namespace_of_the_context_without_a_cluster(tmp_path, kubeconfig, flags, namespace):
+    (tmp_path / "config").write_text(kubeconfig)
+    git(shop := fill(tmp_path / "shop", PYTHON), "init", "--initial-branch=main")
+    words = ["pipeline", "init", str(shop), "--no-install", "--url", "https://git.example/shop", *flags]
+    assert CliRunner().invoke(cli, [*words, "--kubeconfig", str(tmp_path / "config")]).exit_code == 0
+    assert f"namespace: {namespace}\n" in "".join(file.read_text() for file in (shop / ".tekton").glob("*.yaml"))

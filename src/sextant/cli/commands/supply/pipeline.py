@@ -113,8 +113,21 @@ def init(connection: Connection, install: bool, **options: Any) -> int:
 
     if install:
         return session.run(connection, with_cluster)
-    asyncio.run(initialize(Options(**options), connection.namespace or "default", None, show))
+    asyncio.run(initialize(Options(**options), connection.namespace or _context_namespace(connection), None, show))
     return exit_codes.OK
+
+
+def _context_namespace(connection: Connection) -> str:
+    """Return the namespace of the kubeconfig's context, or ``default``. It needs no cluster and no credentials."""
+    from sextant.cli.kubectl.session import kubeconfig_paths
+    from sextant.client.kubeconfig import KubeconfigError, load
+
+    try:
+        config = load(kubeconfig_paths(connection))
+    except (KubeconfigError, OSError) as problem:
+        show(f"warning: the files name the namespace default: {problem}", err=True)
+        return "default"
+    return str(config.contexts.get(connection.context or config.current_context, {}).get("namespace") or "default")
 
 
 @pipeline.command()
