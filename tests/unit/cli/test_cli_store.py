@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from sextant.cli.commands.store import check
+from sextant.cli.commands.store.client import Client
 from sextant.cli.commands.store.endpoints import size_text
 from sextant.cli.commands.store.errors import CommandError, telling
 from sextant.cli.commands.store.keys import range_request
@@ -19,12 +20,15 @@ from sextant.store.engine import (
     CompareResult,
     CompareTarget,
     DeleteRangeRequest,
+    LeaseStatus,
     PutRequest,
     RangeRequest,
     SortOrder,
     SortTarget,
     TxnRequest,
 )
+from sextant.store.errors import Code, Reason, RefusedError
+from sextant.store.etcd_client.errors import UnavailableError
 from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.store.factory import StoreServerConfig, create_server
 
@@ -248,6 +252,23 @@ def test_a_command_under_a_lock(store, tmp_path):
     assert store("get", "l/", "--prefix") == ""
     assert store("lease", "list") == "found 0 leases\n"
     assert "terminated" in store("lock", "l", "--", "sh", "-c", "kill $$", code=143).lower()
+
+
+@pytest.mark.parametrize(("ttls", "code"), [([1, None, 1], 0), ([1, None, None, None], 1), ([None], 1)])
+def test_keep_alive_outlasts_an_outage_while_the_lease_may_live(store, monkeypatch, ttls, code):
+    answers = iter(ttls)
+
+    async def renew(_, lease):
+        ttl = next(answers, 0)
+        if ttl is None:
+            raise UnavailableError(Code.UNAVAILABLE, "nobody answers")
+        if not ttl:
+            raise RefusedError(Reason.LEASE_NOT_FOUND)
+        return LeaseStatus(lease, ttl, ttl)
+
+    monkeypatch.setattr(Client, "lease_keep_alive", renew)
+    told = store("lease", "keep-alive", "1f", code=code)
+    assert told.endswith("Error: nobody answers\n" if code else "expired or revoked.\n")
 
 
 def test_check_perf(store, cli):

@@ -13,8 +13,11 @@ from sextant.cli.commands.store.settings import Group, Settings
 from sextant.foundation.clock import SystemClock
 from sextant.store.engine import LeaseStatus, StoreError
 from sextant.store.errors import Reason, RefusedError
+from sextant.store.etcd_client.errors import UnavailableError
 from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.wire.proto.codec import Fields
+
+MIN_PAUSE_SECONDS = 0.5
 
 
 @click.group(cls=Group)
@@ -108,22 +111,33 @@ def list_leases(settings: Settings) -> int:
 @click.option("--once", is_flag=True, help="Renew it once only.")
 @click.pass_obj
 def keep_alive(settings: Settings, lease: str, once: bool) -> int:
-    """Renew a lease until it is gone. Fails if no server answers within --command-timeout."""
+    """Renew a lease until it is gone or the command is interrupted.
+
+    After the first renewal, an outage is an error only if it outlasts the lease's TTL.
+    """
     wanted, clock = lease_id(lease), SystemClock()
 
     async def work(client: Client) -> None:
+        ends_at = clock.monotonic()
         while True:
             try:
                 status = await client.lease_keep_alive(wanted)
+                ends_at = clock.monotonic() + status.remaining
+                await _show_renewed(settings, client, status)
+            except UnavailableError as error:
+                if once or clock.monotonic() >= ends_at:
+                    raise
+                click.echo(f"Warning: trying lease {wanted:016x} again ({error})", err=True)
+                await clock.sleep(MIN_PAUSE_SECONDS)
+                continue
             except RefusedError as error:
                 if once or error.reason is not Reason.LEASE_NOT_FOUND:
                     raise CommandError(str(error), BAD_CONNECTION) from error
                 click.echo(f"lease {wanted:016x} expired or revoked.")
                 return
-            await _show_renewed(settings, client, status)
             if once:
                 return
-            await clock.sleep(max(status.remaining / 3, 0.5))
+            await clock.sleep(max(status.remaining / 3, MIN_PAUSE_SECONDS))
 
     return settings.run(work)
 
