@@ -112,6 +112,15 @@ def test_an_error_is_one_line_with_etcdctls_code(store, words, code, text):
     assert told.count("\n") == 1
 
 
+def test_surplus_arguments_are_ignored_with_a_warning(store, cli):
+    warning = "Warning: arguments after the {} are ignored; quote an argument that contains spaces\n"
+    result = cli("store", "put", "h", "hello", "world")
+    assert (result.code, result.out, result.err) == (0, "OK\n", warning.format("value"))
+    result = cli("store", "get", "h", "i", "j")
+    assert (result.code, result.out, result.err) == (0, "h\nhello\n", warning.format("range end"))
+    assert cli("store", "put", "h", "hello world").err == cli("store", "get", "h", "i").err == ""
+
+
 def test_nobody_there(cli):
     result = cli("store", "get", "a", "--endpoints=127.0.0.1:1", "--command-timeout=100ms")
     assert (result.code, result.out, result.err.count("\n")) == (1, "", 1)

@@ -56,6 +56,14 @@ def key_range(words: Sequence[str], *, prefix: bool, from_key: bool) -> tuple[by
     return key, prefix_end(key) if prefix else os.fsencode(words[1]) if len(words) > 1 else b""
 
 
+def _warn_of_surplus(words: Sequence[str], second: str) -> None:
+    """Warn of arguments after the second, which etcdctl accepts and ignores."""
+    if len(words) > 2:
+        click.echo(
+            f"Warning: arguments after the {second} are ignored; quote an argument that contains spaces", err=True
+        )
+
+
 # get
 
 
@@ -127,6 +135,7 @@ def range_request(words: Sequence[str], **given: Any) -> RangeRequest:
         low, high = given[f"min_{kind}_rev"], given[f"max_{kind}_rev"]
         if high and low > high:
             raise CommandError(f"--min-{kind}-rev={low} is greater than --max-{kind}-rev={high}", BAD_FEATURE)
+    _warn_of_surplus(words, "range end")
     return RangeRequest(
         start,
         end,
@@ -187,6 +196,7 @@ def put_request(words: Sequence[str], *, lease: str, ignore_value: bool, **given
     value = b"" if ignore_value else os.fsencode(words[1]) if len(words) > 1 else sys.stdin.buffer.read()
     if len(words) == 1 and not value and not ignore_value:
         raise click.UsageError("put command needs 1 argument and input from stdin or 2 arguments")
+    _warn_of_surplus(words, "value")
     return PutRequest(os.fsencode(words[0]), value, lease_id(lease), ignore_value=ignore_value, **given)
 
 
