@@ -1,5 +1,6 @@
 """``sextant store`` beyond what etcdctl shares with it: forms of output, settings, errors, typed transactions."""
 
+import io
 import json
 import os
 from contextlib import asynccontextmanager
@@ -238,6 +239,15 @@ def test_what_is_no_transaction(parse, line, text):
     with pytest.raises(CommandError, match=text) as refused:
         parse(line)
     assert refused.value.code == 3
+
+
+@pytest.mark.parametrize(
+    ("typed", "outcome"), [("\n{}\nget a\n\n", "SUCCESS"), ('mod("a") = "1"\n\nget a\n\n{}\n', "FAILURE")]
+)
+def test_a_transaction_prints_counts(store, monkeypatch, typed, outcome):
+    requests = "put a 1\nget a --count-only\nget b --count-only\nget a\n"
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(typed.format(requests).encode())))
+    assert store("txn") == f"{outcome}\n\nOK\n\n1\n\n0\n\na\n1\n"
 
 
 def test_an_empty_prefix_is_every_key():

@@ -25,7 +25,7 @@ from sextant.cli.commands.store.keys import (
 from sextant.cli.commands.store.printers import Line, Output
 from sextant.cli.commands.store.quoting import unquote, words_of
 from sextant.cli.commands.store.settings import Command, Settings
-from sextant.store.engine import Compare, CompareResult, CompareTarget, Operation, TxnRequest
+from sextant.store.engine import Compare, CompareResult, CompareTarget, Operation, RangeRequest, TxnRequest
 from sextant.wire.proto.codec import Fields
 
 T = TypeVar("T")
@@ -84,7 +84,7 @@ def txn(settings: Settings, interactive: bool) -> int:
 
     async def work(client: Client) -> None:
         await client.txn(request)
-        settings.show(client, txn_lines(settings.output, client.reply.fields))
+        settings.show(client, txn_lines(settings.output, request, client.reply.fields))
 
     return settings.run(work)
 
@@ -143,12 +143,15 @@ def operation(line: str) -> Operation:
     return request(**given)
 
 
-def txn_lines(output: Output, reply: Fields) -> Iterator[Line]:
+def txn_lines(output: Output, request: TxnRequest, reply: Fields) -> Iterator[Line]:
     yield "SUCCESS" if reply.get("succeeded") else "FAILURE"
-    for response in reply.get("responses", ()):
+    operations = request.success if reply.get("succeeded") else request.failure
+    for asked, response in zip(operations, reply.get("responses", ()), strict=True):
         yield ""
         ((kind, inner),) = response.items()
-        if kind == "response_range":
+        if isinstance(asked, RangeRequest) and asked.count_only:
+            yield str(inner.get("count", 0))
+        elif kind == "response_range":
             yield from range_lines(output, inner)
         elif kind == "response_put":
             yield from put_lines(output, inner)
