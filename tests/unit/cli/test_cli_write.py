@@ -8,6 +8,8 @@ from http.server import HTTPServer, SimpleHTTPRequestHandler
 
 import pytest
 
+from sextant.cli.kubectl.delete import DeletionRequest
+
 CONFIG_MAP = "{apiVersion: v1, kind: ConfigMap, metadata: {name: %s}, data: {greeting: %s}}\n"
 
 
@@ -182,6 +184,21 @@ def test_delete_takes_from_a_file_only_what_the_labels_select(kube, manifest):
     assert kube("delete", "-f", path, "-l", "part=z").err == "No resources found\n"
     assert kube("delete", "-f", path, "-l", "part=a", "-o", "name").out == "configmap/part-a\n"
     assert kube("get", "cm", "part-b", "part-c").code == 0
+
+
+@pytest.mark.parametrize(
+    ("flags", "seconds"),
+    [
+        ({}, None),
+        ({"grace_period": 0}, 1),
+        ({"grace_period": 0, "force": True}, 0),
+        ({"force": True}, 0),
+        ({"now": True, "force": True}, 1),
+        ({"grace_period": 5, "force": True}, 5),
+    ],
+)
+def test_only_force_deletes_without_a_grace_period(flags, seconds):
+    assert DeletionRequest(**flags).grace_seconds == seconds
 
 
 def test_delete_wants_to_know_what(kube):

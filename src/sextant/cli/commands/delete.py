@@ -34,7 +34,7 @@ from sextant.cli.options import Connection, ResourceCommand, connection_options
     "--grace-period",
     default=-1,
     metavar="SECONDS",
-    help="Seconds allowed for graceful termination; negative uses the object's default.",
+    help="Seconds allowed for graceful termination; negative uses the object's default, and 0 is 1 without --force.",
 )
 @click.option("--now", is_flag=True, help="The same as --grace-period=1.")
 @click.option(

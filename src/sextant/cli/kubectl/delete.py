@@ -50,10 +50,11 @@ class DeletionRequest:
 
     @property
     def grace_seconds(self) -> int | None:
+        """The grace period to send. As in kubectl, it is 0 only with --force."""
+        if self.now or (self.grace_period == 0 and not self.force):
+            return 1
         if self.force and self.grace_period < 0:
             return 0
-        if self.now:
-            return 1
         return self.grace_period if self.grace_period >= 0 else None
 
 
