@@ -146,6 +146,24 @@ def test_raw(kube):
     assert "NotFound" in kube("get", "--raw", "/nope").err
 
 
+@pytest.mark.parametrize(
+    "words",
+    [
+        "get ns default -l a=b",
+        "get ns/default --field-selector metadata.name=b",
+        "describe ns default -l a=b",
+        "wait ns default -l a=b --for=create",
+    ],
+)
+def test_a_name_and_a_selector_exclude_each_other(kube, words):
+    result = kube(*words.split())
+    assert (result.code, result.err) == (1, "error: name cannot be provided when a selector is specified\n")
+
+
+def test_a_watch_says_that_it_does_not_sort(kube):
+    assert "warning: --sort-by has no effect" in kube("get", "ns", "-w", "--sort-by=.kind", "--as", "bob").err
+
+
 def test_acting_as_somebody_else(kube):
     result = kube("get", "secrets", "--as", "bob")
     assert result.code == 1

@@ -24,8 +24,8 @@ if TYPE_CHECKING:
         "custom-columns-file=."
     ),
 )
-@click.option("-l", "--selector", default="", help="Label selector (app=hello,tier!=db); ignored with a name.")
-@click.option("--field-selector", default="", help="Field selector (status.phase=Running); ignored with a name.")
+@click.option("-l", "--selector", default="", help="Label selector (app=hello,tier!=db).")
+@click.option("--field-selector", default="", help="Field selector (status.phase=Running).")
 @click.option("-w", "--watch", is_flag=True, help="After listing, watch for changes.")
 @click.option("--watch-only", is_flag=True, help="Watch for changes without listing first.")
 @click.option("--output-watch-events", is_flag=True, help="With -w, also print the event type.")

@@ -14,7 +14,7 @@ from sextant.cli.kubectl.describe.pod import describe_pod
 from sextant.cli.kubectl.describe.text import Lines
 from sextant.cli.kubectl.describe.workloads import describe_deployment, describe_workload
 from sextant.cli.kubectl.session import Session
-from sextant.cli.kubectl.targets import Target, resolve, scope
+from sextant.cli.kubectl.targets import Target, refuse_names_with_selectors, resolve, scope
 from sextant.cli.output import show
 from sextant.client.lookup import find
 from sextant.client.resources import CORE_EVENTS, ENDPOINTSLICES, LEASES, PODS, REPLICASETS
@@ -44,6 +44,7 @@ async def describe_words(
     """Describe the objects named in the arguments. As in kubectl, a name without an exact match is used as a prefix."""
     code, texts = exit_codes.OK, []
     targets = await resolve(session, words)
+    refuse_names_with_selectors(targets, selection.labels)
     for target in targets:
         try:
             found = await _objects(session, target, selection, all_namespaces=all_namespaces)

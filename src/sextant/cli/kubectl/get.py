@@ -10,7 +10,7 @@ from sextant.cli.kubectl.printing.formats import Printer, items_of, printer_for,
 from sextant.cli.kubectl.printing.server_table import ACCEPT_TABLE, TableOptions, TableWriter, table_of
 from sextant.cli.kubectl.printing.sorting import sort_key
 from sextant.cli.kubectl.session import Session
-from sextant.cli.kubectl.targets import Target, resolve, scope
+from sextant.cli.kubectl.targets import Target, refuse_names_with_selectors, resolve, scope
 from sextant.client.rest import JSON
 from sextant.client.watch import Watch, WatchEvent
 from sextant.foundation import exit_codes
@@ -62,6 +62,7 @@ class Getter:
 
     async def run(self, session: Session, words: tuple[str, ...]) -> int:
         targets = await resolve(session, words)
+        refuse_names_with_selectors(targets, self._options.selector, self._options.field_selector)
         if self._options.watch or self._options.watch_only:
             return await self._watch(session, targets)
         if self._printer is None:
@@ -181,6 +182,8 @@ class Getter:
             raise click.ClickException(
                 "you may only specify a single resource type, and at most one name, with --watch"
             )
+        if self._options.sort_by:
+            click.echo("warning: --sort-by has no effect with --watch", err=True)
         target = targets[0]
         accept = JSON if self._printer else ACCEPT_TABLE
         namespace = scope(target, session.namespace, all_namespaces=self._options.all_namespaces)

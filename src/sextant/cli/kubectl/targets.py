@@ -40,6 +40,12 @@ async def resolve(session: Session, words: Sequence[str]) -> list[Target]:
     return found
 
 
+def refuse_names_with_selectors(targets: Sequence[Target], *selectors: str) -> None:
+    """Raise if objects are both named and selected, as kubectl does."""
+    if any(selectors) and any(target.names for target in targets):
+        raise click.ClickException("name cannot be provided when a selector is specified")
+
+
 async def _find(session: Session, text: str) -> list[APIResource]:
     mapper = await session.discovery.mapper()
     if members := [resource for resource in mapper.in_category(text) if "list" in resource.verbs]:

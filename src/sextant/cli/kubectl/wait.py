@@ -9,7 +9,7 @@ import click
 from sextant.apimachinery import jsonpath
 from sextant.apimachinery.status import StatusError
 from sextant.cli.kubectl.session import Session
-from sextant.cli.kubectl.targets import Target, qualified, resolve, scope
+from sextant.cli.kubectl.targets import Target, qualified, refuse_names_with_selectors, resolve, scope
 from sextant.cli.output import show
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import Selection
@@ -87,7 +87,9 @@ class WaitRequest:
 
 async def wait_for(session: Session, words: tuple[str, ...], request: WaitRequest) -> int:
     deadline = session.clock.monotonic() + request.timeout
-    found = [obj for target in await resolve(session, words) for obj in await _named(session, target, request)]
+    targets = await resolve(session, words)
+    refuse_names_with_selectors(targets, request.selector, request.field_selector)
+    found = [obj for target in targets for obj in await _named(session, target, request)]
     if not found and request.wish is not _is_gone:
         raise click.ClickException("no matching resources found")
     for target, namespace, name in found:
