@@ -21,6 +21,7 @@ _MAX_SECRET_BYTES = 1 << 20
 _SHORTEST_SCRUBBED = 8
 _LONGEST_ANNOTATION = 128
 _PUBLIC_ANNOTATIONS = ("helm.sh/", "meta.helm.sh/", "kubernetes.io/service-account.")
+_SECRET_FIELDS = frozenset({"apiVersion", "kind", "metadata", "type", "immutable", "data", "stringData"})
 _DOCUMENT_SEPARATOR = re.compile(r"^(---)(?!-)", re.MULTILINE)
 _MAY_BE_SECRET = re.compile(r"\bSecret(List)?\b")
 
@@ -117,13 +118,16 @@ class Redactor:
         """Redact a copy of the Secret or of one of its ``values``. A long annotation may be a compressed copy."""
         if not isinstance(text, str) or key.startswith(_PUBLIC_ANNOTATIONS):
             return text
-        copy = _json_object(text.encode())
+        copy, kept = _json_object(text.encode()), text
         if copy and (copy.get("kind") == "Secret" or copy.keys() & {"data", "stringData"}):
-            return orjson.dumps(self.secret(copy), option=orjson.OPT_SORT_KEYS | orjson.OPT_APPEND_NEWLINE).decode()
-        has_value = text in values or any(value in text for value in values if len(value) >= _SHORTEST_SCRUBBED)
-        if has_value or len(text) > _LONGEST_ANNOTATION:
+            kept = orjson.dumps(self.secret(copy), option=orjson.OPT_SORT_KEYS | orjson.OPT_APPEND_NEWLINE).decode()
+        unknown = kept
+        if copy and copy.get("kind") == "Secret":  # its name may well contain a value, such as a user's name
+            unknown = orjson.dumps(only(copy, *sorted(copy.keys() - _SECRET_FIELDS))).decode()
+        has_value = text in values or any(value in unknown for value in values if len(value) >= _SHORTEST_SCRUBBED)
+        if has_value or len(unknown) > _LONGEST_ANNOTATION:
             return self._placeholder(text.encode(), []).decode()
-        return text
+        return kept
 
     def _manifest(self, manifest: str) -> str:
         parts = _DOCUMENT_SEPARATOR.split(manifest)

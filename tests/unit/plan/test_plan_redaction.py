@@ -66,3 +66,20 @@ def test_an_annotation_that_is_a_short_value_is_redacted():
     secret = {"metadata": {"annotations": {"copy": "pin", "team": "shipping"}}, "stringData": {"a": "pin"}}
     redacted = Redactor().secret(secret)
     assert redacted["metadata"]["annotations"] == {"copy": redacted["stringData"]["a"], "team": "shipping"}
+
+
+@pytest.mark.parametrize(
+    "copy",
+    [
+        {"data": {}, "password": "hunter2hunter2"},
+        {"stringData": {"a": "pin"}, "type": "hunter2hunter2"},
+        {"stringData": {"a": "pin"}},
+        {"kind": "Secret", "password": "hunter2hunter2"},
+    ],
+)
+def test_an_annotation_that_only_resembles_a_secret_keeps_no_value(copy):
+    annotations = {"copy": orjson.dumps(copy).decode()}
+    redacted = Redactor().secret({"metadata": {"annotations": annotations}, "stringData": {"a": "hunter2hunter2"}})
+    assert "hunter2" not in str(redacted)
+    assert "pin" not in str(redacted)
+    assert Redactor().secret(redacted) == redacted
