@@ -12,9 +12,11 @@ from sextant.cli.commands.store.client import Client
 from sextant.cli.commands.store.endpoints import size_text
 from sextant.cli.commands.store.errors import CommandError, telling
 from sextant.cli.commands.store.keys import range_request
+from sextant.cli.commands.store.mirror import Mirror
 from sextant.cli.commands.store.quoting import quote, unquote, words_of
 from sextant.cli.commands.store.txn import comparison, operation
 from sextant.cli.main import main
+from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
 from sextant.store.engine import (
     Compare,
@@ -288,6 +290,26 @@ def test_keep_alive_outlasts_an_outage_while_the_lease_may_live(store, monkeypat
     monkeypatch.setattr(Client, "lease_keep_alive", renew)
     told = store("lease", "keep-alive", "1f", code=code)
     assert told.endswith("Error: nobody answers\n" if code else "expired or revoked.\n")
+
+
+@pytest.mark.parametrize("is_copied", [True, False])
+def test_a_mirror_skips_the_key_that_is_only_the_stripped_prefix(store, cli, beside, tmp_path, monkeypatch, is_copied):
+    first = json.loads(store("put", "/c/", "0", "-w", "json"))["header"]["revision"]
+    store("del", "/c/")
+    store("put", "/c/", "0")
+    store("put", "/c/a", "1")
+
+    async def until_one_is_written(mirror):
+        while not mirror.count:
+            await SystemClock().sleep(0.01)
+
+    monkeypatch.setattr(Mirror, "report", until_one_is_written)
+    with beside(lambda: serving(tmp_path / "other")) as other:
+        result = cli(
+            "store", "make-mirror", other, "--prefix=/c/", "--no-dest-prefix", f"--rev={0 if is_copied else first}"
+        )
+        assert store("get", "", "--prefix", f"--endpoints={other}") == "a\n1\n"
+    assert result.err.startswith('Warning: skipping the key "/c/"')
 
 
 def test_check_perf(store, cli):

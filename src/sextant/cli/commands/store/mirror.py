@@ -11,6 +11,7 @@ import click
 from sextant.cli.commands.store.client import Client
 from sextant.cli.commands.store.errors import CommandError
 from sextant.cli.commands.store.keys import key_range
+from sextant.cli.commands.store.quoting import quote
 from sextant.cli.commands.store.settings import Command, Settings
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.tasks import first_of
@@ -46,8 +47,9 @@ class Mirror:
         while True:
             page = await source.range(RangeRequest(start, end, limit=PAGE_KEYS, revision=revision))
             revision = revision or page.revision
-            await asyncio.gather(*(self._target.put(PutRequest(self._rename(kv.key), kv.value)) for kv in page.kvs))
-            self.count += len(page.kvs)
+            kvs = [kv for kv in page.kvs if self._admit(kv.key)]
+            await asyncio.gather(*(self._target.put(PutRequest(self._rename(kv.key), kv.value)) for kv in kvs))
+            self.count += len(kvs)
             if not page.more:
                 return revision
             start = page.kvs[-1].key + b"\0"
@@ -59,11 +61,18 @@ class Mirror:
         """
         async for batch in await source.watch(request):
             for _, events in groupby(batch.events, lambda event: event.kv.mod_revision):
-                changes = [self._operation(event) for event in events]
+                changes = [self._operation(event) for event in events if self._admit(event.kv.key)]
                 for at in range(0, len(changes), self._max_ops):
                     part = tuple(changes[at : at + self._max_ops])
                     await self._target.txn(TxnRequest(success=part))
                     self.count += len(part)
+
+    def _admit(self, key: bytes) -> bool:
+        """Return whether ``key`` has a name in the destination, and warn if not: no store takes an empty key."""
+        if self._rename(key):
+            return True
+        click.echo(f"Warning: skipping the key {quote(key)}, which is empty without its prefix", err=True)
+        return False
 
     def _operation(self, event: Event) -> PutRequest | DeleteRangeRequest:
         key = self._rename(event.kv.key)
@@ -80,7 +89,9 @@ class Mirror:
 @click.argument("destination", metavar="HOST:PORT")
 @click.option("--prefix", default="", metavar="KEY", help="Only keys that start with KEY.")
 @click.option("--dest-prefix", default="", metavar="KEY", help="Replace the prefix with this one in the destination.")
-@click.option("--no-dest-prefix", is_flag=True, help="Strip the prefix in the destination.")
+@click.option(
+    "--no-dest-prefix", is_flag=True, help="Strip the prefix in the destination; a key equal to it is skipped."
+)
 @click.option("--rev", default=0, help="Replicate changes from this revision on, without the initial copy.")
 @click.option(
     "--max-txn-ops",
