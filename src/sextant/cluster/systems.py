@@ -152,8 +152,9 @@ def _metrics(layout: Layout) -> list[str]:
     blocks, kubeconfig = layout.root / "metrics", _kubeconfig("metrics", layout)
     has_kube_state = KUBE_STATE_METRICS not in (load_settings(layout) or ClusterSettings()).disabled
     has_alertmanager = (load_settings(layout) or ClusterSettings()).runs_optional(ALERTMANAGER)
+    file = metrics_configuration(layout, has_kube_state=has_kube_state, has_credentials=kubeconfig != layout.kubeconfig)
     return [
-        *("run", "prometheus", f"--config.file={metrics_configuration(layout, has_kube_state=has_kube_state)}"),
+        *("run", "prometheus", f"--config.file={file}"),
         *(f"--storage.tsdb.path={blocks}", f"--web.listen-address={ADDRESS}"),
         *([f"--kube-state.kubeconfig={kubeconfig}"] if has_kube_state else []),
         f"--monitors.kubeconfig={kubeconfig}",

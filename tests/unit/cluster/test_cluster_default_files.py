@@ -13,6 +13,7 @@ from sextant.cluster.defaults import config_files
 from sextant.cluster.layout import Layout
 from sextant.cluster.pod_logs import pod_logs_configuration, pod_logs_warning
 from sextant.cluster.settings import ClusterSettings, save_settings
+from sextant.cluster.systems import SYSTEMS
 
 WRITE = """
 import pathlib, sys
@@ -99,3 +100,10 @@ def test_pods_output_is_configured_beside_an_edited_file_and_can_be_turned_off(l
     assert (generated(), (layout.root / POD_LOGS_FILE).exists()) == (None, False)
     assert "pods' output is not stored" in pod_logs_warning(layout, ClusterSettings())
     assert pod_logs_warning(layout, ClusterSettings(disabled=("pod-logs",))) == ""
+
+
+@pytest.mark.parametrize(("without", "name"), [((), "run/credentials/metrics/"), (("control-plane",), "")])
+def test_pods_are_discovered_with_the_metrics_servers_own_kubeconfig_if_it_gets_one(layout, without, name):
+    save_settings(layout, ClusterSettings(without=without))
+    next(system for system in SYSTEMS if system.name == "metrics").command(layout)
+    assert f"kubeconfig_file: {name}kubeconfig\n" in (layout.root / "metrics.yaml").read_text()

@@ -97,7 +97,7 @@ scrape_configs:
   - job_name: pods
     kubernetes_sd_configs:
       - role: pod
-        kubeconfig_file: kubeconfig
+        kubeconfig_file: run/credentials/metrics/kubeconfig
     relabel_configs:
       - {source_labels: [__meta_kubernetes_pod_annotation_prometheus_io_scrape], regex: "true", action: keep}
       - {source_labels: [__meta_kubernetes_pod_phase], regex: Running, action: keep}
@@ -183,7 +183,8 @@ def _quoted(path: Path) -> str:
     return json.dumps(str(path).replace("$", "$$"), ensure_ascii=False)
 
 
-def metrics_configuration(layout: Layout, *, has_kube_state: bool = True) -> Path:
+def metrics_configuration(layout: Layout, *, has_kube_state: bool = True, has_credentials: bool = True) -> Path:
+    """Write the metrics server's files. Without ``has_credentials`` of its own, it uses the data directory's."""
     settings = load_settings(layout)
     assert settings is not None, "written by 'up' before anything starts"
     configs = cluster_jobs(layout, settings.port, has_kube_state=has_kube_state)
@@ -191,7 +192,8 @@ def metrics_configuration(layout: Layout, *, has_kube_state: bool = True) -> Pat
     (layout.root / "metrics").mkdir(mode=0o700, exist_ok=True)
     write_if_changed(layout.root / "metrics" / "cluster-jobs.json", jobs)
     _written(layout.root / "metrics" / "cluster-alerts.yaml", ALERTS_FILE.read_text(encoding="utf-8"))
-    return _written(layout.root / "metrics.yaml", METRICS)
+    text = METRICS if has_credentials else METRICS.replace("run/credentials/metrics/", "")
+    return _written(layout.root / "metrics.yaml", text)
 
 
 def put_back_previous(layout: Layout) -> list[str]:
