@@ -179,7 +179,10 @@ def run_console(
         _stand_by(port)
     from sextant.cluster.serve import serve
 
-    directory = directory or console_directory(Layout(default_data_dir()))
+    if directory is None:
+        directory = console_directory(layout := Layout(default_data_dir()))
+        for parent in (layout.root, layout.run):  # mkdir gives its mode to no parent
+            parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     config = _configuration(port, sources, str(directory.absolute()), descriptor)
     return serve([lambda: {"console": config}], log_format=log_format, level=log_level)
