@@ -40,7 +40,12 @@ METRICS: Final = (
     _EVENTS,
     _EGRESS_POLICY,
 )
-TELEMETRY: Final = (f"{_READ} | core | namespaces pods", f"{_READ} | apps | replicasets", "get | core | pods/log")
+TELEMETRY: Final = (
+    f"{_READ} | core | namespaces pods",
+    f"{_READ} | apps | replicasets",
+    "get | core | pods/log",
+    _EGRESS_POLICY,
+)
 MESH: Final = (
     *_election("sextant-mesh"),
     f"{_READ} | core | configmaps namespaces nodes pods secrets services",
