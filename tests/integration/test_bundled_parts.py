@@ -441,3 +441,17 @@ async def test_an_add_on_stores_no_crd_and_leaves_a_users_alone(up, system, kind
         users = await cluster.admin.create(CUSTOMRESOURCEDEFINITIONS, users_crd(resource, resource.version))
         await operator.install(cluster.system(system))
         assert (await cluster.admin.get(CUSTOMRESOURCEDEFINITIONS, meta.name(users)))["spec"] == users["spec"]
+
+
+async def test_a_control_plane_without_a_node_serves_its_workers(up):
+    async def reasons():
+        return [event["reason"] for event in (await cluster.admin.list(resources.EVENTS, "default"))["items"]]
+
+    backend = {"defaultBackend": {"service": {"name": "web", "port": {"number": 80}}}}
+    async with up() as cluster:
+        assert await find(cluster.admin, resources.ENDPOINTSLICES, *DNS)
+    async with up("bundled-objects", node=False, advertise_address="127.0.0.2") as cluster:
+        await cluster.admin.patch(SERVICES, DNS[0], {"spec": {"selector": {"k8s-app": "kube-dns"}}}, DNS[1])
+        await create(cluster.admin, resources.INGRESSES, "web", "default", spec=backend)
+        await becomes(reasons, ["NoIngressController"])
+        await becomes(lambda: names(cluster.admin, resources.ENDPOINTSLICES, "kube-system"), [])

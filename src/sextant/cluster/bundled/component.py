@@ -42,6 +42,10 @@ class BundledConfig:
     has_ingress: bool = True
     node_name: str = ""
     """The node of this control plane's machine, which gets the role label."""
+    has_node: bool = True
+    """Whether pods can reach this machine's systems. If not, the Services that lead to systems are left alone."""
+    has_inference: bool = False
+    """Whether an inference server runs, though it may have no ``inference_address``."""
 
 
 class BundledObjects:
@@ -71,12 +75,12 @@ class BundledObjects:
                     await self._campaign(host, service.lease, partial(self._lead, service))
                 else:
                     jobs[service.name] = partial(service.withdraw, client, config.shared_address)
-        else:
+        elif config.has_node:
             for service, address in addresses:
                 jobs[service.name] = (
                     partial(service.point_at, client, address) if address else partial(service.delete, client)
                 )
-        if config.inference_address:
+        if config.inference_address or config.has_inference:
             jobs["model access"] = partial(grant_model_access, client)
         if config.node_name:
             jobs["node role"] = partial(keep_role_label, client, config.node_name)
@@ -95,7 +99,7 @@ class BundledObjects:
         await candidacy.start(host)
 
     async def _install_ingress(self) -> None:
-        await IngressInstaller(self._client, has_mesh=self._config.has_mesh).run()
+        await IngressInstaller(self._client, has_mesh=self._config.has_mesh, has_node=self._config.has_node).run()
 
     async def _lead(self, service: SystemService) -> None:
         """Point the Service at this machine until cancelled. Repeating that undoes a former leader's late write."""

@@ -32,9 +32,10 @@ _CLASS_GRACE_SECONDS = 5.0  # a chart may create an Ingress just before its clas
 class IngressInstaller:
     """Watches Ingresses and creates the IngressClass and the gateway that they need."""
 
-    def __init__(self, client: RestClient, *, has_mesh: bool) -> None:
+    def __init__(self, client: RestClient, *, has_mesh: bool, has_node: bool = True) -> None:
         self._client = client
         self._has_mesh = has_mesh
+        self._has_node = has_node
         self._events = EventRecorder(client, "ingress-installer")
         self._ingresses = SharedInformer(client, resources.INGRESSES)
         self._runner = Runner("ingress-installer", self._sync, client.clock)
@@ -102,6 +103,8 @@ class IngressInstaller:
     def _problem(self) -> str:
         if not self._has_mesh:
             return "the cluster runs without its mesh system"
+        if not self._has_node:
+            return "the control plane runs without a node, so a gateway cannot reach its mesh system"
         from sextant.mesh.inject.image import ImageError, find_envoy
 
         try:

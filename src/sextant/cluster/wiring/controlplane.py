@@ -77,17 +77,21 @@ def control_plane_chores(layout: Layout, settings: ClusterSettings) -> list[Chor
 def _bundled(layout: Layout, settings: ClusterSettings) -> dict[str, Any]:
     """Return the configuration of the system that creates the built-in API objects.
 
-    It is empty unless the cluster was started by ``sextant up`` and has a node.
+    It is empty unless the cluster was started by ``sextant up`` and has a node, or other machines can join it.
     """
-    if not settings.node or load_settings(layout) is None:
+    if not (settings.node or settings.advertise_address) or load_settings(layout) is None:
         return {}
     from sextant.cluster.bundled.component import BundledConfig
 
     running = {system.name for system in chosen(settings)}
+    has_metrics, has_ingress = "metrics" in running, INGRESS not in settings.disabled
+    if not settings.node:
+        config = BundledConfig(has_mesh="mesh" in running, has_metrics=has_metrics, has_node=False)
+        has_ingress = has_ingress and not settings.is_shared  # another control plane may have a node
+        return {"bundled-objects": replace(config, has_ingress=has_ingress, has_inference="inference" in running)}
     collector = settings.gateway if "telemetry" in running else ""
     shared = settings.gateway if settings.is_shared else ""
     inference = settings.gateway if "inference" in running else ""
-    has_metrics, has_ingress = "metrics" in running, INGRESS not in settings.disabled
     config = BundledConfig(collector, "mesh" in running, shared, has_metrics, inference, has_ingress)
     return {"bundled-objects": replace(config, node_name=settings.effective_node_name)}
 
