@@ -7,6 +7,7 @@ import pytest
 from sextant.client import resources as r
 from sextant.cluster.layout import Layout
 from sextant.cluster.wiring.nodeconfig import kubelet_configuration
+from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.config import ConfigError
 from sextant.node.eviction.ranking import PodUsage, pressure_rejection, rank
 from sextant.node.kubeletconfig import read_kubelet_configuration
@@ -248,3 +249,14 @@ async def test_a_run_stopped_for_a_new_image_is_followed_across_a_restart_of_the
     world.runtime.failures.clear()
     await world.start()
     await world.until(lambda: world.running("main"), 60)
+
+
+def test_the_limits_of_a_cgroup_above_the_nodes_own_cap_its_capacity(configured, tmp_path):
+    for path, memory, pids in (("chosen", 64 * MI, 500), ("chosen/own", "max", "max")):
+        (tmp_path / path).mkdir()
+        files = {"memory.max": memory, "pids.max": pids, "memory.current": 0, "pids.current": 0}
+        for name, value in (files | {"memory.stat": "anon 0", "cpu.stat": "usage_usec 0"}).items():
+            (tmp_path / path / name).write_text(f"{value}\n")
+    (tmp_path / "cgroup.controllers").write_text("cpu memory pids\n")
+    capacity = NodeCapacity(configured("cgroupRoot: /chosen/own"), tmp_path, CgroupTree(tmp_path)).capacity()
+    assert (capacity["memory"], capacity["pid"]) == (64 * MI, 500)

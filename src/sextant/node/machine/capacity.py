@@ -5,7 +5,8 @@ Upstream counterparts: kubelet's node container manager and the node part of its
 
 import os
 from collections.abc import Mapping
-from pathlib import Path
+from functools import reduce
+from pathlib import Path, PurePosixPath
 
 from sextant.foundation.cgroups import UNLIMITED, CgroupTree, Limits
 from sextant.foundation.config import ConfigError
@@ -21,7 +22,7 @@ _PROC = Path("/proc")
 class NodeCapacity:
     """Computes the node's capacity, allocatable resources and eviction signals.
 
-    It measures the machine, or the cgroup ``cgroupRoot`` where that has lower limits. Its methods read files.
+    It measures the machine, or the cgroup ``cgroupRoot`` or an ancestor with lower limits. Its methods read files.
     """
 
     def __init__(self, config: KubeletConfiguration, data_dir: Path, tree: CgroupTree | None) -> None:
@@ -97,7 +98,12 @@ class NodeCapacity:
     def _memory(self) -> Observation:
         fields = dict(line.split()[:2] for line in (_PROC / "meminfo").read_text().splitlines())
         machine = Observation(int(fields["MemAvailable:"]) << 10, int(fields["MemTotal:"]) << 10)
-        return _tighter(machine, self._group_memory(self._config.cgroup_root))
+        return reduce(_tighter, map(self._group_memory, self._limiting_groups()), machine)
+
+    def _limiting_groups(self) -> list[str]:
+        """Return ``cgroupRoot`` and its ancestors below the hierarchy's root."""
+        root = self._config.cgroup_root
+        return [root, *(str(parent) for parent in PurePosixPath(root).parents if parent.name)]
 
     def _group_memory(self, path: str) -> Observation | None:
         """Return a cgroup's available memory and its limit; None if the cgroup is missing or has no memory limit."""
@@ -112,13 +118,13 @@ class NodeCapacity:
     def _pids(self) -> Observation:
         most = min(int((_PROC / "sys/kernel" / name).read_text()) for name in ("pid_max", "threads-max"))
         tasks = int((_PROC / "loadavg").read_text().split()[3].partition("/")[2])
-        return _tighter(Observation(most - tasks, most), self._group_pids())
+        return reduce(_tighter, map(self._group_pids, self._limiting_groups()), Observation(most - tasks, most))
 
-    def _group_pids(self) -> Observation | None:
+    def _group_pids(self, path: str) -> Observation | None:
         if self._tree is None:
             return None
         root = self._tree.root if self._tree.version == 2 else self._tree.root / "pids"
-        group = root / self._config.cgroup_root.lstrip("/")
+        group = root / path.lstrip("/")
         try:
             limit, current = ((group / name).read_text().strip() for name in ("pids.max", "pids.current"))
         except FileNotFoundError:
