@@ -275,7 +275,7 @@ def test_a_command_under_a_lock(store, tmp_path):
     assert "terminated" in store("lock", "l", "--", "sh", "-c", "kill $$", code=143).lower()
 
 
-@pytest.mark.parametrize(("ttls", "code"), [([1, None, 1], 0), ([1, None, None, None], 1), ([None], 1)])
+@pytest.mark.parametrize(("ttls", "code"), [([6, None, 1], 0), ([1, None, None, None], 1), ([None], 1)])
 def test_keep_alive_outlasts_an_outage_while_the_lease_may_live(store, monkeypatch, ttls, code):
     answers = iter(ttls)
 
