@@ -6,6 +6,7 @@ import random
 import shutil
 import struct
 import subprocess
+import tarfile
 
 import pytest
 
@@ -146,3 +147,42 @@ def test_an_attribute_whose_name_is_no_text_does_not_stop_a_backup(attributed, t
     os.setxattr(attributed.node / "volumes/pvc-1/plain", b"user.\xff", b"1")
     backups.save(attributed, tmp_path / "b.tar")
     assert r"plain: the attribute 'user.\udcff' is not saved" in capsys.readouterr().err
+
+
+def linked(tmp_path, name):
+    """Return a new data directory in which ``name`` is a link to an empty disk, and the disk."""
+    new, disk = Layout(tmp_path / "new"), tmp_path / "disk"
+    disk.mkdir()
+    (new.root / name).parent.mkdir(parents=True)
+    (new.root / name).symlink_to(disk)
+    return new, disk
+
+
+@pytest.mark.parametrize("name", ["store", "node/volumes"])
+def test_a_backup_is_restored_to_a_linked_disk_that_is_empty(tmp_path, name):
+    old, (new, disk) = Layout(tmp_path / "old").create(), linked(tmp_path, name)
+    (old.root / name).mkdir(exist_ok=True)
+    (old.root / name / "data").write_text("kept")
+    backups.save(old, tmp_path / "backup.tar")
+    (disk / "data").write_text("other")
+    with pytest.raises(backups.BackupError, match=r"there is a cluster|disk, which is not empty"):
+        backups.restore(new, tmp_path / "backup.tar")
+    assert (disk / "data").read_text() == "other"
+    (disk / "data").unlink()
+    backups.restore(new, tmp_path / "backup.tar")
+    assert (disk / "data").read_text() == "kept"
+
+
+@pytest.mark.parametrize(("link", "error"), [("node/volumes", "would replace"), ("node/volumes/up", "leads out")])
+def test_an_archive_does_not_lead_beyond_a_linked_disk(tmp_path, link, error):
+    new, disk = linked(tmp_path, "node/volumes")
+    with tarfile.open(tmp_path / "backup.tar", "w") as tar:
+        for name, kind in (("store", tarfile.DIRTYPE), (link, tarfile.SYMTYPE), (f"{link}/out", tarfile.REGTYPE)):
+            member = tarfile.TarInfo(name)
+            member.type, member.mode, member.linkname = kind, 0o755, str(tmp_path)
+            tar.addfile(member)
+    with pytest.raises(backups.BackupError, match=error):
+        backups.restore(new, tmp_path / "backup.tar")
+    with pytest.raises(backups.BackupError, match=f"{error}|not empty"):
+        backups.restore(new, tmp_path / "backup.tar")
+    assert ((new.node / "volumes").resolve(), (tmp_path / "out").exists()) == (disk, False)

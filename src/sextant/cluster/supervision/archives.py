@@ -10,7 +10,7 @@ import os
 import re
 import tarfile
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -136,14 +136,19 @@ def reading(archive: Path) -> Iterator[tuple[tarfile.TarFile, Manifest]]:
         raise BackupError(f"{archive} is no backup of a cluster: {error}") from error
 
 
-def extract(tar: tarfile.TarFile, root: Path, archive: Path) -> None:
-    """Extract all members but the manifest into ``root``, and check the blobs of images against their digests."""
+def extract(tar: tarfile.TarFile, root: Path, archive: Path, disks: Mapping[Path, Path] | None = None) -> None:
+    """Extract all members but the manifest into ``root``, and check the blobs of images against their digests.
+
+    ``disks`` maps the user's links in ``root``, through which members may lead out of it, to their targets.
+    """
     tar.extraction_filter = staticmethod(lambda member, _path: member)  # owners and modes are part of the data
     links: set[Path] = set()
     for member in tar:
-        require_inside(root, member, archive)
+        require_inside(root, member, archive, disks)
         if (path := (root / member.name).parent.resolve() / Path(member.name).name) in links:  # tarfile follows it
             raise BackupError(f"{archive}: {member.name!r} has the name of an earlier link")
+        if path in (disks or ()) and not member.isdir():
+            raise BackupError(f"{archive}: {member.name!r} would replace the link {path}")
         if not IN_VOLUMES.match(str(Path(member.name).parent)):  # the cluster's own files are its new owner's
             member.uid, member.gid = os.geteuid(), os.getegid()
         if member.name != MANIFEST:
@@ -154,8 +159,8 @@ def extract(tar: tarfile.TarFile, root: Path, archive: Path) -> None:
             _require_digest(root, member, archive)
     for member in tar:  # last: a chown drops capabilities, and new files inherit their directory's default ACL
         if IN_VOLUMES.match(member.name):
-            require_inside(root, member, archive)
-            xattrs.apply(root / member.name, member.pax_headers)
+            require_inside(root, member, archive, disks)
+            xattrs.apply((disks or {}).get(root / member.name, root / member.name), member.pax_headers)
 
 
 def _require_digest(root: Path, member: tarfile.TarInfo, archive: Path) -> None:
@@ -178,9 +183,12 @@ def _require_whole(tar: tarfile.TarFile) -> None:
         pass
 
 
-def require_inside(root: Path, member: tarfile.TarInfo, archive: Path) -> None:
-    """Reject an archive member that would escape ``root``, by its name or through an earlier link."""
+def require_inside(
+    root: Path, member: tarfile.TarInfo, archive: Path, disks: Mapping[Path, Path] | None = None
+) -> None:
+    """Reject a member that would escape ``root`` and the targets of ``disks``, by its name or through a link."""
+    allowed = [root.resolve(), *(disks or {}).values()]
     target = root / member.name
     names = [target.parent.resolve(), *([(root / member.linkname).resolve()] if member.islnk() else [])]
-    if ".." in Path(member.name).parts or not all(name.is_relative_to(root.resolve()) for name in names):
+    if ".." in Path(member.name).parts or not all(any(map(name.is_relative_to, allowed)) for name in names):
         raise BackupError(f"{archive}: {member.name!r} leads out of the data directory")

@@ -216,8 +216,9 @@ def restore(layout: Layout, archive: Path) -> None:
         require_vacant(layout)  # reading the archive may have taken minutes
         _undo_unfinished(layout)
         members = [member for member in tar.getmembers() if member.name != archives.MANIFEST]
-        _write_journal(layout, members, archive)
-        archives.extract(tar, layout.root, archive)
+        disks = _empty_disks(layout, members)
+        _write_journal(layout, members, archive, disks)
+        archives.extract(tar, layout.root, archive, disks)
         if manifest.origin:
             relocate_telemetry(Layout(Path(manifest.origin)), layout)
         _make_durable(layout, members)
@@ -249,6 +250,24 @@ def require_vacant(layout: Layout) -> None:
         raise BackupError(f"there is a cluster in {layout.root}: choose another --data-dir, or '{forget}' first")
 
 
+def _linked_disks(layout: Layout) -> dict[Path, Path]:
+    """Return the ``KEPT`` directories that are links out of the data directory, with their targets."""
+    root = layout.root.resolve()
+    links = {path: path.resolve() for path in map(root.joinpath, KEPT) if path.is_symlink() and path.is_dir()}
+    return {link: target for link, target in links.items() if not target.is_relative_to(root)}
+
+
+def _empty_disks(layout: Layout, members: list[tarfile.TarInfo]) -> dict[Path, Path]:
+    """Return the linked disks that a restore may fill. It overwrites nothing outside the data directory."""
+    root, disks = layout.root.resolve(), {}
+    for link, target in _linked_disks(layout).items():
+        if all(path.name == "lost+found" for path in target.iterdir()):
+            disks[link] = target
+        elif any(member.name.startswith(f"{link.relative_to(root)}/") for member in members):
+            raise BackupError(f"{link} is a link to {target}, which is not empty: empty it, or remove the link")
+    return disks
+
+
 def _undo_unfinished(layout: Layout) -> None:
     if not layout.restore_journal.exists():
         return
@@ -257,8 +276,10 @@ def _undo_unfinished(layout: Layout) -> None:
         journal = msgspec.json.decode(layout.restore_journal.read_bytes(), type=_Journal)
     except msgspec.DecodeError as error:
         raise BackupError(f"{layout.restore_journal} cannot be read: {error}: '{forget}' first") from error
-    root, points = layout.root.resolve(), mounts.mount_points()
+    root, points, disks = layout.root.resolve(), mounts.mount_points(), _linked_disks(layout)
     for name in map(os.fsdecode, journal.paths):
+        if not disks.keys().isdisjoint((root / name).parents):  # the user empties what is outside
+            continue
         archives.require_inside(root, tarfile.TarInfo(name), layout.restore_journal)
         if inside := [point for point in points if point.is_relative_to(root / name)]:
             raise BackupError(f"{inside[0]} is mounted over an unfinished restore: unmount it and '{forget}' first")
@@ -267,14 +288,14 @@ def _undo_unfinished(layout: Layout) -> None:
         delete_path(path)
 
 
-def _write_journal(layout: Layout, members: list[tarfile.TarInfo], archive: Path) -> None:
+def _write_journal(layout: Layout, members: list[tarfile.TarInfo], archive: Path, disks: dict[Path, Path]) -> None:
     """Write the restore journal: the paths that extracting ``members`` will create, so that a retry can delete them.
 
     A new directory stands for all its contents; existing directories are not listed.
     """
     paths = set()
     for member in members:
-        archives.require_inside(layout.root, member, archive)
+        archives.require_inside(layout.root, member, archive, disks)
         name = Path(member.name)
         if new := next((path for path in (*reversed(name.parents), name) if not (layout.root / path).is_dir()), None):
             paths.add(os.fsencode(new))
