@@ -3,7 +3,6 @@
 import asyncio
 import logging
 import os
-import re
 import shutil
 import subprocess
 import tempfile
@@ -28,7 +27,6 @@ logger = logging.getLogger("sextant.dev")
 
 _REPOSITORY = "sextant.local/toolbox"
 _PACKAGE = preflight.EXAMPLE_PROGRAMS["busybox"]
-_DYNAMIC_LOADER = re.compile(rb"/ld[-.\w]*\.so")
 
 
 async def find_busybox(cache: BuildCache, *, may_install: bool) -> Path | None:
@@ -87,12 +85,7 @@ async def load_toolbox(layout: Layout, server: str, progress: Progress, *, may_i
 
 
 def _first_static(unpacked: Path) -> Path | None:
-    for path in (Path(find_program("busybox")), unpacked):
-        if path.is_file():
-            with path.open("rb") as file:
-                if (header := file.read(4096)).startswith(b"\x7fELF") and not _DYNAMIC_LOADER.search(header):
-                    return path
-    return None
+    return next(filter(preflight.is_static_program, (Path(find_program("busybox")), unpacked)), None)
 
 
 def _unpack_package(target: Path) -> None:

@@ -6,7 +6,7 @@ import os
 import click
 import pytest
 
-from sextant.cluster.supervision import apt
+from sextant.cluster.supervision import apt, preflight
 
 STEPS = ["-q", "--download-only", "runc"]
 """The last words of the commands that update, download and install."""
@@ -77,3 +77,12 @@ def test_dpkg_has_no_timeout(monkeypatch):
     monkeypatch.setattr(apt, "_run", lambda arguments, timeout: timeouts.update({arguments[-1]: timeout}) or True)
     apt.install(["runc"])
     assert timeouts == {"-q": 600, "--download-only": 600, "runc": None}
+
+
+@pytest.mark.parametrize("loader", [b"", b"/lib64/ld-linux-x86-64.so.2"])
+def test_a_dynamic_busybox_is_reported_and_not_replaced(tmp_path, monkeypatch, capsys, loader):
+    (busybox := tmp_path / "busybox").write_bytes(b"\x7fELF" + loader)
+    monkeypatch.setattr(preflight, "find_program", lambda _name: str(busybox))
+    monkeypatch.setattr(apt, "install", pytest.fail)
+    preflight.install_programs()
+    assert ("apt-get install busybox-static" in capsys.readouterr().err) == bool(loader)

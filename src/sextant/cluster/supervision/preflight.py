@@ -1,7 +1,9 @@
 """Preflight checks before a cluster starts: programs, ports and disk space. Failures suggest a fix."""
 
 import os
+import re
 import shutil
+from pathlib import Path
 from pkgutil import resolve_name
 
 import click
@@ -27,6 +29,7 @@ BUILD_PROGRAMS = {"buildah": "buildah"}
 """The Dockerfile builder and its package."""
 _COMPANIONS = {"buildah": "?exact-name(netavark)"}
 """What a package only recommends but cannot work without, as an apt pattern, which may match nothing."""
+_DYNAMIC_LOADER = re.compile(rb"/ld[-.\w]*\.so")
 LEAST_FREE_BYTES = 64 << 20
 _API_FILES = {
     "admission.yaml": "admission.config:read_admission_settings",
@@ -37,13 +40,26 @@ _API_FILES = {
 }
 
 
+def is_static_program(path: Path) -> bool:
+    """Whether ``path`` is an ELF program that needs no dynamic loader."""
+    if not path.is_file():
+        return False
+    with path.open("rb") as file:
+        header = file.read(4096)
+    return header.startswith(b"\x7fELF") and not _DYNAMIC_LOADER.search(header)
+
+
 def install_programs(
     wanted: dict[str, str] | None = None, purpose: str = "for running containers and building images"
 ) -> None:
     """As root, install the missing programs with apt-get, and say so; elsewhere do nothing.
 
     ``wanted`` maps programs to their packages. By default they are those of a node, of builds and of the examples.
+    A dynamically linked busybox is only reported, because the static one's package would remove it.
     """
+    if not wanted and (busybox := find_program("busybox")) and not is_static_program(Path(busybox)):
+        remedy = f"apt-get install {EXAMPLE_PROGRAMS['busybox']}"
+        click.echo(f"the examples need a static busybox, which {busybox} is not: '{remedy}' replaces it", err=True)
     wanted = wanted or NODE_PROGRAMS | BUILD_PROGRAMS | EXAMPLE_PROGRAMS
     missing = [package for program, package in wanted.items() if not find_program(program)]
     if not missing or os.geteuid() != 0 or shutil.which("apt-get") is None:
