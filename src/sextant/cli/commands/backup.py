@@ -107,7 +107,9 @@ def restore(archive: str | Path, data_dir: Path, identity: Path | None = None) -
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @data_dir_option
 def forget(yes: bool, data_dir: Path) -> int:
-    """Delete the stopped cluster with its objects, images, volumes and snapshots. Objects in an outside etcd stay.
+    """Delete the stopped cluster with its objects, images, volumes and snapshots.
+
+    Objects in an outside etcd stay, and so do the targets of symbolic links.
 
     \b
     Examples:

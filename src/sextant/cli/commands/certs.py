@@ -13,7 +13,7 @@ from sextant.foundation.clock import SystemClock
 
 @click.group()
 def certs() -> None:
-    """Check certificate expiry and rotate the cluster CA. Certificates are renewed automatically.
+    """Check certificate expiry and rotate the cluster CA. Certificates are renewed automatically, but copies are not.
 
     \b
     Examples:
@@ -24,7 +24,9 @@ def certs() -> None:
 @certs.command("check-expiration")
 @data_dir_option
 def check_expiration(data_dir: Path) -> int:
-    """List the certificates pki/*.crt and their expiry. Exits with 1 if an expired one keeps clients from connecting.
+    """List the certificates pki/*.crt and their expiry.
+
+    Exits with 1 if ca.crt, apiserver.crt or admin.crt has expired.
 
     \b
     Examples:
@@ -53,7 +55,7 @@ def check_expiration(data_dir: Path) -> int:
     help="Stop trusting the previous CA, for example after its key has leaked. It needs the embedded store.",
 )
 def rotate_ca(data_dir: Path, revoke: bool) -> int:
-    """Replace the stopped cluster's CA and certificates.
+    """Replace the CA pki/ca.crt and its certificates, in a stopped cluster with one control plane.
 
     Copies of the kubeconfig must be made again, and other machines must join again.
 

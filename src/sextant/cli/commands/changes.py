@@ -14,13 +14,16 @@ from sextant.cli.options import Connection, ResourceCommand, connection_options
 @click.option("--since", type=AGE, default=0.0, metavar="TIME", help="Only changes newer than this (30m, 2d).")
 @click.option("--events", is_flag=True, help="Show events too.")
 @click.option("--automatic", is_flag=True, help="Show the control plane's own writes too; the default with a TYPE.")
-@click.option("--limit", type=click.IntRange(1, 5000), default=100, show_default=True, help="Show this many, at most.")
+@click.option(
+    "--limit", type=click.IntRange(1, 5000), default=100, show_default=True, help="Show only this many, the newest."
+)
 @click.option("-o", "--output", type=click.Choice(["text", "json"]), default="text", help="The output format.")
 @connection_options
 def changes(words: tuple[str, ...], connection: Connection, **options: Any) -> int:
     """Show who changed which object and how, oldest first.
 
-    By default the history keeps up to a week and 64 MiB, also of deleted objects. It has no values of Secrets.
+    By default the history keeps up to a week and 64 MiB, also of deleted objects. It has no values of Secrets,
+    and leaves out Leases and changes of status.
 
     \b
     Examples:

@@ -41,7 +41,7 @@ class Finding:
 def doctor(data_dir: Path | None = None) -> int:
     """Check this machine's prerequisites and its cluster's network, and suggest fixes.
 
-    The exit code is 3 if containers cannot run here or a running node's test of Services has failed, else 0.
+    The exit code is 3 if an essential prerequisite is missing or a running node's test of Services has failed, else 0.
 
     \b
     Example:

@@ -50,7 +50,7 @@ def explain() -> None:
 @config_option
 @connection_options
 def pod(name: str, connection: Connection, output: str, config: Path | None) -> int:
-    """Show each node's filter results and scores for a pending or running pod.
+    """Show each node's filter results and scores for a pending or running pod, as if it were scheduled now.
 
     \b
     Examples:
@@ -67,7 +67,7 @@ def pod(name: str, connection: Connection, output: str, config: Path | None) -> 
 def whatif() -> None:
     """Simulate scheduling without changing the cluster.
 
-    This asks only the scheduler. 'sextant plan' also rehearses admission, rollouts and disruption budgets.
+    'sextant plan' also rehearses rollouts and disruption budgets.
 
     \b
     Examples:
@@ -96,7 +96,7 @@ def drain(nodes: tuple[str, ...], connection: Connection, config: Path | None) -
 
 @whatif.command("add-nodes", cls=ResourceCommand)
 @click.argument("count", type=click.IntRange(1, 10_000), metavar="N")
-@click.option("--like", default="", metavar="NODE", help="The node to use as a template. [default: the first one]")
+@click.option("--like", default="", metavar="NODE", help="The node to use as a template. [default: the first by name]")
 @config_option
 @connection_options
 def add_nodes(count: int, connection: Connection, like: str, config: Path | None) -> int:

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 @click.option("--show-managed-fields", is_flag=True, help="Keep managedFields in json and yaml.")
 @click.option("--ignore-not-found", is_flag=True, help="Exit with 0 when a name does not exist.")
 @click.option("--chunk-size", default=500, show_default=True, help="The page size of list requests; 0 disables paging.")
-@click.option("--raw", default="", metavar="PATH", help="GET this API path and print the raw response.")
+@click.option("--raw", default="", metavar="PATH", help="GET this API path and print the response as text.")
 @connection_options
 def get(words: tuple[str, ...], connection: Connection, raw: str, **options: Any) -> int:
     """Show one or many resources.

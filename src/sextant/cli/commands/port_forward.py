@@ -10,7 +10,7 @@ from sextant.cli.options import Connection, ResourceCommand, connection_options
 @click.argument("ports", nargs=-1, required=True, metavar="[LOCAL:]PORT...")
 @connection_options
 def port_forward(target: str, ports: tuple[str, ...], connection: Connection) -> int:
-    """Forward local ports to a pod, or to one of a Service or workload, ready if possible, until interrupted.
+    """Forward local ports to a pod until interrupted. For a Service or workload it picks one pod, ready if possible.
 
     \b
     Examples:

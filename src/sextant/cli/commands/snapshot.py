@@ -15,7 +15,7 @@ from sextant.foundation import exit_codes
 
 @click.group()
 def snapshot() -> None:
-    """Save the cluster's objects, keys, configuration, volumes and images under a name, and return to them.
+    """Save the objects and this machine's keys, configuration, volumes and images under a name, and return to them.
 
     \b
     Examples:
@@ -65,7 +65,8 @@ def save(name: str, state_only: bool, data_dir: Path) -> int:
 def restore(name: str, no_wait: bool, data_dir: Path) -> int:
     """Return the running or stopped cluster to NAME. Later changes to what it holds are lost.
 
-    Watches end, and pods restart if they differ or their volume is replaced. It needs the embedded store.
+    Settings such as ports stay. Watches end, and pods restart if they differ or their volume is replaced.
+    It needs the embedded store.
 
     \b
     Examples:
@@ -193,7 +194,7 @@ def export(name: str, archive: str, data_dir: Path) -> int:
 @click.argument("archive", type=click.Path(path_type=Path, dir_okay=False, exists=True))
 @data_dir_option
 def import_archive(name: str, archive: Path, data_dir: Path) -> int:
-    """Add the exported snapshot or backup ARCHIVE as the snapshot NAME. It may be another cluster's.
+    """Add the exported snapshot or unencrypted backup ARCHIVE as the snapshot NAME. It may be another cluster's.
 
     \b
     Examples:

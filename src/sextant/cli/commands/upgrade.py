@@ -25,6 +25,7 @@ def upgrade(data_dir: Path, rollback: bool, force: bool) -> int:
     """Restart this machine's systems on the installed version, after a snapshot without volumes. Pods keep running.
 
     Install the new package first. With several machines, upgrade one at a time, control planes first.
+    A stopped cluster is not started.
 
     \b
     Examples:

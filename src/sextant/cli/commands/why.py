@@ -13,7 +13,7 @@ _HOST_AND_PORT = re.compile(r"[\w.-]+:\d+(/|$)")
 @click.command(cls=ResourceCommand)
 @click.argument("words", nargs=-1, metavar="[TYPE/NAME | URL]")
 @click.option(
-    "-A", "--all-namespaces", is_flag=True, help="Look at every namespace; the default without -n or TYPE/NAME."
+    "-A", "--all-namespaces", is_flag=True, help="Look at every namespace; the default without -n or an argument."
 )
 @click.option("-o", "--output", type=click.Choice(["text", "json"]), default="text", help="The output format.")
 @click.option("--prometheus", default="", metavar="URL", help="Read alerts here.  [default: the local cluster's]")
