@@ -115,7 +115,7 @@ class RootGroup(LazyGroup):
 
 
 EPILOG = (
-    "The options, except --version, may come before or after the verb of a resource command. Without --kubeconfig, "
+    "The options, except --version, may come before or after a resource command. Without --kubeconfig, "
     "$KUBECONFIG is read (a list of files, merged), else ~/.kube/config, else the kubeconfig of the cluster in the "
     "default data directory. Most of kubectl's other verbs, such as scale, rollout and top, are passed to kubectl with "
     "that kubeconfig."

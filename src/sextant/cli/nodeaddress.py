@@ -58,8 +58,8 @@ publish_option = click.option(
     "--publish",
     metavar="ADDRESS",
     callback=checked_published_address,
-    help="Also serve LoadBalancers and Ingresses at this address of the machine, on their own ports; 0.0.0.0 is "
-    "every address, '' none.  [default: the last one, else none]",
+    help="As root, also serve LoadBalancers and Ingresses at this address of the machine, on their own ports; "
+    "0.0.0.0 is every address, '' none.  [default: the last one, else none]",
 )
 
 

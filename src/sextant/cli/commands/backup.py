@@ -31,7 +31,8 @@ _FILE = click.Path(path_type=Path, dir_okay=False, exists=True)
 def backup(archive: str | Path, data_dir: Path, recipients: tuple[str, ...] = (), keep: int | None = None) -> int:
     """Back up the cluster's objects, keys and persistent volume data to ARCHIVE, a file or an s3:// URL.
 
-    It has only this machine's volumes. On a worker, or after 'up --store', it does not have the objects.
+    It has only the volumes that Sextant provisioned on this machine. On a worker, or after 'up --store', it does not
+    have the objects.
 
     \b
     Examples:

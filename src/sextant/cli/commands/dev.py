@@ -95,7 +95,7 @@ class _RepeatableCommand(click.Command):
 @build_arg_option
 @click.option("--target", "stage", default="", metavar="STAGE", help="Build this stage of each Dockerfile.")
 @click.option("--timeout", default="3m", show_default=True, metavar="TIME", help="The rollout timeout.")
-@click.option("--no-sync", is_flag=True, help="Rebuild the image for every change.")
+@click.option("--no-sync", is_flag=True, help="Rebuild the image instead of syncing changed files.")
 @click.option(
     "--no-instrument",
     is_flag=True,
@@ -124,9 +124,9 @@ def dev(directory: Path, once: bool, delete: bool, data_dir: Path, connection: C
 
     It builds from a Compose file, a Dockerfile, or sources such as Python, Node, Go or Java, also in subfolders. The
     folder's manifests, kustomization or Helm chart are deployed, or its compose.yaml if they are missing or cannot run
-    what it builds; without any, a Deployment and, for a port, a Service are generated. The local cluster is started
-    if it does not run; there, without -n, a new project whose names are taken gets a namespace of its own. The options
-    -n, --context and --kubeconfig work as for 'get'.
+    what it builds; without any, a Deployment and, for a port, a Service are generated. The options -n, --context and
+    --kubeconfig work as for 'get'. Unless the context is another cluster's, the local one is used, and started if it
+    does not run; there, without -n, a new project whose names are taken gets a namespace of its own.
 
     \b
     Examples:

@@ -54,7 +54,8 @@ _EXCLUSIVE = (_CHANGES, ("save", "saved"), ("reuse_values", "reset_values"))
     "--namespace",
     "namespaces",
     multiple=True,
-    help="As for kubectl or helm, and copy only this namespace. Repeat it to copy more; the first is the default.",
+    help="As for kubectl or helm, and limit the copy to this namespace and those named in -f or -k. Repeat it "
+    "to copy more; the first is the default.",
 )
 @click.option("--save", type=_FILE, help="Write the copy to this file, without the values of Secrets.")
 @click.option("--from", "saved", type=_FILE, help="Plan on a saved copy, without access to the cluster.")

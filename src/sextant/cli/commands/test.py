@@ -41,7 +41,10 @@ class _CommandOrVerb(click.Group):
 )
 @click.option("--envtest", is_flag=True, help="Start no cluster; give one to each envtest.Environment of a Go suite.")
 @click.option(
-    "--controllers", default="*", metavar="NAME,...", help="Built-in controllers to run: '*' for all, '-NAME' for not."
+    "--controllers",
+    default="*",
+    metavar="NAME,...",
+    help="Built-in controllers to run: '*' for all, '*,-NAME' for all but one.",
 )
 @test_explore.explore_options
 @click.pass_context

@@ -102,7 +102,7 @@ def _part_names(_context: click.Context, _option: click.Parameter, given: tuple[
     "--mtu",
     type=int,
     callback=checked_mtu,
-    help="The MTU of new pods; 0 follows the uplink, up to 1500.  [default: the last one, else 0]",
+    help="The MTU of new pods; 0 picks one that fits the uplink, up to 1500.  [default: the last one, else 0]",
 )
 @click.option(
     "--store",
@@ -120,7 +120,7 @@ def _part_names(_context: click.Context, _option: click.Parameter, given: tuple[
     "--node/--no-node",
     "with_node",
     default=None,
-    help="Run a node for containers. [default: the last setting, else yes]",
+    help="Run a node for containers. [default: the last setting, else yes if this machine can]",
 )
 @click.option(
     "--nodes",
