@@ -217,13 +217,17 @@ class Deployer:
         return own
 
     async def adopt_claims(self) -> None:
-        """Make the volume claims of the project's StatefulSets its own objects, so that they are found without them."""
+        """Make the volume claims of the project's StatefulSets its own objects, so that they are found without them.
+
+        A claim that is older than its StatefulSet was made by somebody else, and is left alone.
+        """
         for stateful_set in await self._items(STATEFULSETS, self._selection):
             templates = stateful_set["spec"].get("volumeClaimTemplates") or ()
             prefixes = {f"{template['metadata']['name']}-{stateful_set['metadata']['name']}" for template in templates}
             for claim in await self._items(PERSISTENTVOLUMECLAIMS, Selection(labels=f"!{PROJECT_LABEL}")):
                 prefix, _, ordinal = (name := claim["metadata"]["name"]).rpartition("-")
-                if prefix in prefixes and ordinal.isdigit():
+                is_older = claim["metadata"]["creationTimestamp"] < stateful_set["metadata"]["creationTimestamp"]
+                if prefix in prefixes and ordinal.isdigit() and not is_older:
                     metadata = {"name": name, "namespace": self._namespace, "labels": {PROJECT_LABEL: self._project}}
                     obj = {"apiVersion": "v1", "kind": _CLAIM, "metadata": metadata}
                     await self._client.apply(PERSISTENTVOLUMECLAIMS, obj, field_manager=FIELD_MANAGER, force=True)

@@ -141,6 +141,8 @@ async def test_volumes_are_deleted_only_on_request_and_include_those_of_stateful
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
     stateful_set = {**workloads.generate_workload("db", None)[0], "kind": "StatefulSet"}
     stateful_set["spec"]["volumeClaimTemplates"] = [{"metadata": {"name": "data"}, "spec": spec}]
+    await client.create(PERSISTENTVOLUMECLAIMS, {"metadata": {"name": "data-db-1"}, "spec": spec}, "default")
+    await client.clock.sleep(1)  # the resolution of creationTimestamp
     await deploy_without_record(client, "shop", stateful_set)
     for name in ("data-db-0", "data-db-other-0"):
         await client.create(PERSISTENTVOLUMECLAIMS, {"metadata": {"name": name}, "spec": spec}, "default")
