@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 @click.option("--show-managed-fields", is_flag=True, help="Keep managedFields in json and yaml.")
 @click.option("--ignore-not-found", is_flag=True, help="Exit with 0 when a name does not exist.")
 @click.option("--chunk-size", default=500, show_default=True, help="The page size of list requests; 0 disables paging.")
-@click.option("--raw", default="", metavar="PATH", help="GET this API path and print the response as text.")
+@click.option("--raw", default="", metavar="PATH", help="GET this API path and print the response.")
 @connection_options
 def get(words: tuple[str, ...], connection: Connection, raw: str, **options: Any) -> int:
     """Show one or many resources.
@@ -70,7 +70,7 @@ def _raw(path: str) -> "Callable[[Session], Awaitable[int]]":
         from urllib.parse import parse_qsl
 
         response = await session.client.request("GET", path_only, parse_qsl(query), accept="application/json, */*")
-        click.echo(response.body.decode("utf-8", "replace"), nl=False)
+        click.echo(response.body, nl=False)
         return 0
 
     return work

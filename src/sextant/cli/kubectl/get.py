@@ -225,7 +225,8 @@ class Getter:
         if self._printer is not None:
             obj = self._clean(target, document)
             event = {"type": type_, "object": obj}
-            click.echo(self._printer(event if self._options.output_watch_events else obj), nl=False)
+            shows_event = self._options.output_watch_events and self._options.output != "name"
+            click.echo(self._printer(event if shows_event else obj), nl=False)
             return
         if self._options.output_watch_events:
             document = _with_event_column(type_, document)
