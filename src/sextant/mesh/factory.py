@@ -37,7 +37,7 @@ def load_patch(name: str) -> "mesh.Patch":
 
 
 def create(config: MeshConfig, _deps: Deps) -> Component:
-    """Create the mesh control plane, which serves xDS, certificates, sidecar injection and validation."""
+    """Run the mesh control plane, which serves xDS, certificates, sidecar injection and validation."""
     patches = [load_patch(name) for name in config.patch]
     client = None
     if config.kubeconfig or not config.config_dir:

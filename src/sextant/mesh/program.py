@@ -120,7 +120,7 @@ def discovery(serve: Serve, /, **options: Any) -> int:
 
 
 def pilot_discovery(arguments: Sequence[str], serve: Serve) -> int:
-    """Run the mesh control plane with istiod's flags, and return the exit code."""
+    """Run the mesh control plane with istiod's flags."""
     try:
         return int(_root.main(list(arguments) or ["--help"], "pilot-discovery", standalone_mode=False, obj=serve) or 0)
     except click.ClickException as error:

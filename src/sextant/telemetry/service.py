@@ -35,7 +35,7 @@ class SourceConfig(msgspec.Struct, frozen=True):
 
     uris: Annotated[tuple[str, ...], msgspec.Meta(description="A configuration URI; repeatable.")] = ()
     feature_gates: Annotated[str, msgspec.Meta(description="Feature gates, as for otelcol.")] = ""
-    watch_seconds: Annotated[float, msgspec.Meta(description="Poll the files at this interval and reload.")] = 0.0
+    watch_seconds: Annotated[float, msgspec.Meta(description="Poll the files this often; reload changes.")] = 0.0
 
 
 class TelemetryService:

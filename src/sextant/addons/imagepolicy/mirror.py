@@ -86,7 +86,7 @@ class PolicyMirror:
 
 
 def create(config: MirrorConfig, requires: Deps) -> PolicyMirror:
-    """Keep the cluster's ClusterImagePolicies in a file; 'sextant run node' does so for its runtime."""
+    """Keep the cluster's ClusterImagePolicies in a file; 'sextant run node' does so for the built-in runtime."""
     if not config.file:
         raise ConfigError("image-policy needs --file, the place for its copy")
     return PolicyMirror(client_for(requires["apiserver"], "system:image-policy", ("system:nodes",)), Path(config.file))

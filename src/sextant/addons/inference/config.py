@@ -79,7 +79,7 @@ class InferenceConfig(Struct, frozen=True, forbid_unknown_fields=True):
         int, Meta(description="The default number of concurrent executions of a model; one per CPU.", ge=0)
     ] = 0
     max_queue: Annotated[
-        int, Meta(description="The queued requests of a model whose config.pbtxt sets no limit; 256 by default.", ge=0)
+        int, Meta(description="Queued requests per model and priority, unless in config.pbtxt; 256 by default.", ge=0)
     ] = 256
     max_request_bytes: Annotated[int, Meta(description="The maximum request size; 64 MiB by default.", gt=0)] = 64 << 20
     kubeconfig: Annotated[
@@ -108,7 +108,8 @@ class InferenceConfig(Struct, frozen=True, forbid_unknown_fields=True):
     provider_options: dict[str, dict[str, str]] = field(default_factory=dict)
     """By execution provider, its options."""
     pod_address: Annotated[
-        str, Meta(description="Also serve pods, and only pods, at this ADDRESS/PREFIX of the pod network.")
+        str,
+        Meta(description="Also serve pods at this ADDRESS/PREFIX; only pods, unless --address covers that address."),
     ] = ""
     serve_pods: Annotated[bool, Meta(description="Whether --pod-address applies; true by default.")] = True
 

@@ -69,7 +69,7 @@ class PipelinesConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     keep_runs: Annotated[
         int,
         Meta(
-            description="Finished runs of each kind that a namespace keeps; 0, the default, for all. "
+            description="Finished top-level runs of each kind that a namespace keeps; 0, the default, for all. "
             "The annotation sextant.dev/keep-runs overrides it.",
             ge=0,
         ),

@@ -66,7 +66,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def kube_controller_manager(arguments: Sequence[str], serve: Serve) -> int:
-    """Run the controller manager with kube-controller-manager's flags, and return the exit code."""
+    """Run the controller manager with kube-controller-manager's flags."""
     parser = _parser()
     try:
         flags = parser.parse_args(arguments)

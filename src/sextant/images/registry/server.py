@@ -54,7 +54,7 @@ class RegistryConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         ReadPath[str], Meta(description="Require basic authentication against this htpasswd file (bcrypt).")
     ] = ""
     anonymous_pull: Annotated[bool, Meta(description="With --htpasswd, allow anonymous reads.")] = False
-    read_only: Annotated[bool, Meta(description="Reject all writes.")] = False
+    read_only: Annotated[bool, Meta(description="Refuse pushes and deletions.")] = False
     allow_delete: Annotated[bool, Meta(description="Let clients delete tags, manifests and blobs.")] = False
     insecure: Annotated[bool, Meta(description="Listen beyond loopback without both TLS and --htpasswd.")] = False
     max_blob_bytes: Annotated[int, Meta(description="The maximum blob size; 16 GiB by default.", gt=0)] = 16 << 30

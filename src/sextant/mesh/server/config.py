@@ -35,7 +35,7 @@ class MeshConfig(Struct, frozen=True):
     https_address: Annotated[str, Meta(description="The address for the admission webhooks.")] = "127.0.0.1:15017"
     http_address: Annotated[str, Meta(description="A second address for /ready and /debug.")] = ""
     discovery_address: Annotated[
-        str, Meta(description="Where pods reach the TLS port; by default the Service istiod.")
+        str, Meta(description="Where pods reach the TLS port; by default --bridge-address, else the Service istiod.")
     ] = ""
     webhook_url: Annotated[
         str, Meta(description="Register the webhooks, which the API server reaches at this URL.")
@@ -44,7 +44,9 @@ class MeshConfig(Struct, frozen=True):
     bridge_address: Annotated[
         str, Meta(description="Serve a cluster on this machine, whose pods reach it at this IP address.")
     ] = ""
-    certificate_seconds: Annotated[float, Meta(ge=1, description="The lifetime of workload certificates.")] = 86400.0
+    certificate_seconds: Annotated[
+        float, Meta(ge=1, description="The lifetime of workload certificates whose request names none.")
+    ] = 86400.0
     patch: Annotated[
         tuple[str, ...],
         PathAccess.PYTHON_CLASS,

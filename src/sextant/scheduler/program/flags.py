@@ -33,7 +33,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def kube_scheduler(arguments: Sequence[str], serve: Serve) -> int:
-    """Run the scheduler with kube-scheduler's flags and configuration file, and return the exit code."""
+    """Run the scheduler with kube-scheduler's flags and configuration file."""
     parser = _parser()
     try:
         flags = parser.parse_args(arguments)

@@ -36,7 +36,7 @@ def pipeline() -> None:
     "--image",
     required=True,
     metavar="NAME",
-    help="The steps' image, which needs sh, git and sextant, and for some tasks ruff, pytest, pip, go or buildah.",
+    help="The steps' image, with sh, git, sextant and each task's tools, such as python3, ruff, pip, go or buildah.",
 )
 def catalogue(image: str) -> None:
     """Print Tasks that fetch, lint, test, build, make SBOMs, sign, verify and deploy, for 'sextant apply -f -'."""
@@ -95,10 +95,10 @@ def catalogue(image: str) -> None:
 def init(connection: Connection, install: bool, **options: Any) -> int:
     """Write and install the pipeline of a Python or Go project, which deploys one branch to staging.
 
-    A commit is checked for its format, vetted, tested and built. Its image gets an SBOM and a signature, is verified,
-    and is deployed. The files go to .tekton in the project's folder, which is DIRECTORY or lies below it; those that
-    exist are kept. An object in pipeline.yaml or triggers.yaml is installed if init itself writes that kind in that
-    namespace.
+    A commit is checked for its format, vetted, tested and built; init says which checks it leaves out or does not
+    enforce. The image gets an SBOM and a signature, is verified, and is deployed. The files go to .tekton in the
+    project's folder, which is DIRECTORY or lies below it; those that exist are kept. An object in pipeline.yaml or
+    triggers.yaml is installed only if init itself writes that kind in that namespace.
     """
     import asyncio
 

@@ -16,7 +16,9 @@ if TYPE_CHECKING:
     from sextant.images.signing.attach import Form
     from sextant.images.signing.keys import PrivateKey
 
-_key_option = click.option("--key", type=FILE, required=True, help="The private key; its password is $COSIGN_PASSWORD.")
+_key_option = click.option(
+    "--key", type=FILE, required=True, help="The private key; its password is $COSIGN_PASSWORD, else it is asked for."
+)
 _form_option = click.option(
     "--form",
     type=click.Choice(["referrers", "tag"]),
@@ -31,7 +33,7 @@ _form_option = click.option(
     "--output-key-prefix", "prefix", default="cosign", show_default=True, help="The prefix of the .key and .pub files."
 )
 def generate_key_pair(prefix: str) -> None:
-    """Write a new key pair in cosign's format, the private key encrypted with $COSIGN_PASSWORD."""
+    """Write a new key pair in cosign's format. Its password is $COSIGN_PASSWORD, else it is asked for."""
     from sextant.foundation.files import write_atomic
     from sextant.images.signing.keys import PrivateKey
 
