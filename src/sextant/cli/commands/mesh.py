@@ -236,7 +236,7 @@ def validate(files: Sequence[str]) -> int:
 @_address
 @connection_options
 def proxy_status(name: str, output: str, address: str, connection: Connection) -> None:
-    """Show whether each proxy has acknowledged its configuration."""
+    """Show whether each connected proxy has acknowledged its configuration."""
     pattern = f"{name.rpartition('/')[2]}*"
     found = [
         entry
@@ -318,7 +318,7 @@ def proxy_config(
 )
 @connection_options
 def envoy_stats(proxy: str, kind: str, connection: Connection) -> int:
-    """Show the counters of the Envoy in [TYPE/]NAME[.NAMESPACE]."""
+    """Show the statistics of the Envoy in [TYPE/]NAME[.NAMESPACE]."""
     return _ask_envoy(connection, proxy, "GET /clusters" if kind == "clusters" else "GET /stats?usedonly")
 
 
@@ -335,7 +335,7 @@ def _is_wanted(columns: Sequence[str], row: Sequence[object], wanted: dict[str, 
     "--from",
     "source",
     default="",
-    help="The pod, application or gateway that sends the request. [default: any sidecar]",
+    help="The pod, application or gateway that sends the request. [default: a sidecar without labels]",
 )
 @click.option("-X", "--method", default="GET", help="The request's method.")
 @click.option("-H", "--header", "headers", multiple=True, metavar="'NAME: VALUE'", help="A header of the request.")
@@ -393,7 +393,7 @@ def _explain_files(files: Sequence[str], question: JSONObject) -> Any:
 @_address
 @connection_options
 def plan(files: Sequence[str], delete: bool, diff: bool, output: str, address: str, connection: Connection) -> int:
-    """Show how applying manifests would change each proxy's configuration. Exits with 3 on new errors."""
+    """Show how applying manifests would change each connected proxy's configuration. Exits with 3 on new errors."""
     found = _ask(
         address, "plan", {"documents": _documents(files), "namespace": _namespace(connection), "delete": delete}
     )

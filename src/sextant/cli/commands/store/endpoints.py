@@ -38,7 +38,7 @@ def cluster_option(*, hidden: bool = False) -> Callable[[Any], Any]:
         hidden=hidden,
         expose_value=False,
         callback=remember,
-        help="Query all cluster members, not only --endpoints.",
+        help="Use all cluster members instead of --endpoints.",
     )
 
 

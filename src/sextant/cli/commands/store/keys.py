@@ -96,8 +96,8 @@ def _warn_of_surplus(words: Sequence[str], second: str) -> None:
     default="l",
     help="Linearizable, or serializable (cheaper, but possibly stale).",
 )
-@click.option("--min-mod-rev", default=0, help="Only keys changed at this revision or later.")
-@click.option("--max-mod-rev", default=0, help="Only keys changed at this revision or before.")
+@click.option("--min-mod-rev", default=0, help="Only keys last changed at this revision or later.")
+@click.option("--max-mod-rev", default=0, help="Only keys last changed at this revision or before.")
 @click.option("--min-create-rev", default=0, help="Only keys created at this revision or later.")
 @click.option("--max-create-rev", default=0, help="Only keys created at this revision or before.")
 @click.pass_obj

@@ -113,7 +113,7 @@ def list_leases(settings: Settings) -> int:
 def keep_alive(settings: Settings, lease: str, once: bool) -> int:
     """Renew a lease until it is gone or the command is interrupted.
 
-    After the first renewal, an outage is an error only if it outlasts the lease's TTL.
+    After the first renewal, it retries through an outage until the lease is due to expire.
     """
     wanted, clock = lease_id(lease), SystemClock()
 

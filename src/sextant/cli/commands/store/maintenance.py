@@ -82,7 +82,7 @@ def compaction(settings: Settings, revision: int, physical: bool) -> int:
 @cluster_option()
 @click.pass_obj
 def defrag(settings: Settings) -> int:
-    """Defragment a server's storage to release free space. Meanwhile writes wait, and in etcd reads too.
+    """Defragment each endpoint's storage to release free space. Meanwhile writes wait, and reads may too.
 
     \b
     Examples:

@@ -121,12 +121,15 @@ _DECLARED: tuple[tuple[tuple[str, ...], dict[str, Any]], ...] = (
     (("--cert",), {"type": _File, "help": "The client certificate."}),
     (("--key",), {"type": _File, "help": "The certificate's key."}),
     (("--insecure-skip-tls-verify",), {"is_flag": True, "help": "Skip server verification; for tests only."}),
-    (("--command-timeout",), {"type": DURATION, "help": "Give up on a request after this time.  [default: 5s]"}),
-    (("--dial-timeout",), {"type": DURATION, "help": "Give up on a connection after this time.  [default: 2s]"}),
-    (("-w", "-o", "--write-out"), {"type": click.Choice(FORMS), "help": "Form of the output.  [default: simple]"}),
+    (("--command-timeout",), {"type": DURATION, "help": "The timeout of ordinary reads and writes.  [default: 5s]"}),
+    (("--dial-timeout",), {"type": DURATION, "help": "The timeout of one attempt to connect.  [default: 2s]"}),
+    (
+        ("-w", "-o", "--write-out"),
+        {"type": click.Choice(FORMS), "help": "Form of the output, where the command supports it.  [default: simple]"},
+    ),
     (
         ("--hex",),
-        {"is_flag": True, "help": "Hexadecimal keys and values (-w simple), ids (fields) or member lists' ids (json)."},
+        {"is_flag": True, "help": "Print key-value pairs (-w simple) or some ids (fields, json) in hexadecimal."},
     ),
     (("--debug",), {"is_flag": True, "help": "Enable debug logging."}),
 )

@@ -99,7 +99,7 @@ def status(settings: Settings, file: Path) -> int:
     help="Do not check an etcd database's checksum; a copy of member/snap/db has none.",
 )
 def restore_command(file: Path, data_dir: Path, bump_revision: int, *, skip_hash_check: bool) -> int:
-    """Restore a snapshot of Sextant's store or of etcd into a new data directory."""
+    """Restore a snapshot, Sextant's or etcd's, into a new data directory for Sextant's store."""
 
     def move(directory: Path) -> None:
         advance_revision(FileLog(directory), bump_revision)

@@ -58,12 +58,12 @@ def split_command(args: Sequence[str]) -> tuple[list[str], tuple[str, ...]]:
 @click.option("--rev", default=0, help="From this revision on.  [default: from now on]")
 @click.option("--prev-kv", is_flag=True, help="Also print the previous key-value pair.")
 @click.option("--progress-notify", is_flag=True, help="Print periodic progress notifications.")
-@click.option("-i", "--interactive", is_flag=True, help="Read watch commands from standard input.")
+@click.option("-i", "--interactive", is_flag=True, help="Read watches from standard input, not from the command line.")
 @click.pass_obj
 def watch(settings: Settings, /, words: tuple[str, ...], interactive: bool, **given: Any) -> int:
     """Watch keys and print their changes until interrupted. COMMAND runs for each change; its failure ends the watch.
 
-    KEY defaults to ETCDCTL_WATCH_KEY, and RANGE_END to ETCDCTL_WATCH_RANGE_END. COMMAND receives the event in
+    ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END can be set instead of KEY and RANGE_END. COMMAND receives the event in
     ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and ETCD_WATCH_VALUE, all quoted. ETCD_WATCH_REVISION is the last revision of
     the changes that arrived together.
 
