@@ -236,7 +236,7 @@ def validate(files: Sequence[str]) -> int:
 @_address
 @connection_options
 def proxy_status(name: str, output: str, address: str, connection: Connection) -> None:
-    """Show whether each connected proxy has acknowledged its configuration."""
+    """Show whether each proxy has acknowledged its configuration. Only connected proxies are listed."""
     pattern = f"{name.rpartition('/')[2]}*"
     found = [
         entry
