@@ -77,6 +77,33 @@ def test_pruning_spares_what_an_unfinished_call_left_out_and_what_a_timer_applie
         assert [secret["metadata"]["name"] for secret in cluster.call("GET", SECRETS)["items"]] == ["backup", expected]
 
 
+def test_pruning_knows_a_child_in_any_api_version(cluster):
+    app = Operator("versions")
+    owned = r.ResourceType("autoscaling", "v1", "horizontalpodautoscalers", "HorizontalPodAutoscaler")
+    spec = {"maxReplicas": 2, "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "d"}}
+    uids = {}
+
+    async def apply(ctx, name):
+        (child,) = await ctx.apply({**core(owned.kind, name), "apiVersion": "autoscaling/v2", "spec": spec})
+        if uids.setdefault(name, child["metadata"]["uid"]) != child["metadata"]["uid"]:
+            raise TerminalError("the child was deleted")
+
+    @app.reconciler(r.CONFIGMAPS, labels=MINE, owns=[owned], prune=True)
+    async def reconcile(config, ctx):
+        await apply(ctx, config["data"]["child"])
+
+    @app.timer(r.CONFIGMAPS, labels=MINE, every=3600)
+    async def back_up(_config, ctx):
+        await apply(ctx, "backup")
+
+    operator = cluster.start(app)
+    for child in ("first", "second"):
+        cluster.apply({**core("ConfigMap", "c", labels=MINE), "data": {"child": child}})
+        operator.settle()
+        found = cluster.call("GET", owned.path("default"))["items"]
+        assert [item["metadata"]["uid"] for item in found] == [uids["backup"], uids[child]]
+
+
 def test_pruning_without_owned_kinds_is_reported():
     with pytest.warns(UserWarning, match="no effect without owns"):
         Operator("idle").reconciler(r.CONFIGMAPS, prune=True)

@@ -48,8 +48,8 @@ class OperatorDependencies:
     """The only namespace that the caches hold, or "" for all."""
     wall_clock: Callable[[], float] | None = None
     """The source of the Unix time, if it is not the client's clock."""
-    pruned: frozenset[tuple[ResourceType, ResourceType]] = frozenset()
-    """The pairs of an owner's kind and a kind of its children that a reconciler prunes."""
+    pruned: frozenset[tuple[str, str]] = frozenset()
+    """The pairs of an owner's kind and a kind of its children that a reconciler prunes, each as ``group_resource``."""
 
     def now(self) -> float:
         return (self.wall_clock or self.client.clock.now)()
@@ -115,7 +115,7 @@ class Context(Generic[C]):
     def __init__(self, surroundings: OperatorDependencies, definition: Definition, raw: JSONObject) -> None:
         self._in = surroundings
         self._definition = definition
-        self._intended: set[tuple[ResourceType, str]] = set()
+        self._intended: set[tuple[str, str]] = set()  # by group_resource: an object is the same in every version
         self.retries = 0
         """How many calls in a row have failed for this object."""
         self.previous: JSONObject | None = None
@@ -214,7 +214,7 @@ class Context(Generic[C]):
             informer.store.add_index("pruned-by", _by_controller)
             for obj in informer.store.by_index("pruned-by", self._raw["metadata"]["uid"]):
                 is_exempt = annotations(obj).get(PRUNE_ANNOTATION) == "false" or deletion_timestamp(obj)
-                if (informer.resource, key_of(obj)) not in self._intended and not is_exempt:
+                if (informer.resource.group_resource, key_of(obj)) not in self._intended and not is_exempt:
                     metadata = obj["metadata"]
                     options = DeleteOptions("Background", uid=metadata["uid"])
                     await self._delete(informer.resource, metadata["name"], metadata.get("namespace", ""), options)
@@ -263,7 +263,7 @@ class Context(Generic[C]):
         found = (await self._in.discovery.resource_of(obj)).type
         wanted = self._owned(found, obj)
         key = key_of(wanted)
-        self._intended.add((found, key))
+        self._intended.add((found.group_resource, key))
         digest = hashlib.blake2b(orjson.dumps(wanted, option=orjson.OPT_SORT_KEYS), digest_size=16).digest()
         informer = self._in.informer_for(found, wanted["metadata"].get("namespace", ""))
         cached = informer.store.get(key) if informer else None
@@ -293,7 +293,7 @@ class Context(Generic[C]):
                 "blockOwnerDeletion": True,
             }
             metadata.setdefault("ownerReferences", [reference])
-        if not self.prunes and (owner, resource) in self._in.pruned:
+        if not self.prunes and (owner.group_resource, resource.group_resource) in self._in.pruned:
             metadata["annotations"] = {PRUNE_ANNOTATION: "false", **annotations(obj)}
         return {**obj, "metadata": metadata}
 
