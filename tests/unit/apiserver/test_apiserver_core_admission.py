@@ -197,6 +197,18 @@ async def test_node_ports_have_a_range(api, port):
     assert "provided port is not in the valid range. The range of valid ports is 30000-32767" in reply.message
 
 
+@pytest.mark.parametrize("asked", [(0, 0), (30053, 0), (0, 30053), (30053, 30054)])
+async def test_the_protocols_of_a_new_port_share_a_node_port(api, asked):
+    ports = [
+        {"name": protocol.lower(), "port": 53, "protocol": protocol, **({"nodePort": number} if number else {})}
+        for protocol, number in zip(("TCP", "UDP"), asked, strict=True)
+    ]
+    created = (await api.post(SERVICES, service(type="NodePort", ports=[*ports, {"name": "web", "port": 80}]))).json
+    tcp, udp, web = (port["nodePort"] for port in created["spec"]["ports"])
+    assert (tcp, udp) == (asked if all(asked) else (max(asked) or tcp,) * 2)
+    assert web not in (tcp, udp)
+
+
 async def test_node_ports(api):
     created = (await api.post(SERVICES, service(type="NodePort"))).json
     number = created["spec"]["ports"][0]["nodePort"]

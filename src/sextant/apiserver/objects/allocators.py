@@ -93,7 +93,7 @@ class ServiceAllocation(WriteHooks):
             return  # it needs no address, or validation refuses those that it names
         key = meta.uid(new)
         errors = self._address(spec, key, set(values_of(old)))
-        errors += self._ports(spec, key, set(values_of(old)))
+        errors += self._ports(spec, key, set(values_of(old)), is_new=old is None)
         if errors:
             self._release(values_of(new) - values_of(old), key)
             raise status.invalid(SERVICE, meta.name(new), errors)
@@ -167,20 +167,24 @@ class ServiceAllocation(WriteHooks):
             return False
         return is_outside or len(self._taken) >= default.num_addresses - 2
 
-    def _ports(self, spec: JSONObject, key: str, own: set[str | int]) -> list[FieldError]:
+    def _ports(self, spec: JSONObject, key: str, own: set[str | int], *, is_new: bool) -> list[FieldError]:
+        """Allocate node ports. In a new Service, a port without one shares that of the same port number."""
         ports = spec.get("ports") or []
         wanted = spec.get("type") in _PORT_TYPES and (
             spec.get("type") == "NodePort" or spec.get("allocateLoadBalancerNodePorts", True)
         )
         errors: list[FieldError] = []
+        shared = {port.get("port"): port["nodePort"] for port in reversed(ports) if port.get("nodePort")}
         for index, port in enumerate(ports):
             number = port.get("nodePort") or 0
             if spec.get("type") not in _PORT_TYPES:
                 continue  # validation refuses a node port
             if number:
                 errors += self._take_port(number, f"spec.ports[{index}].nodePort", key, own)
+            elif wanted and is_new and port.get("port") in shared:
+                port["nodePort"] = shared[port.get("port")]
             elif wanted:
-                port["nodePort"] = self._free_port(key)
+                port["nodePort"] = shared[port.get("port")] = self._free_port(key)
         if spec.get("externalTrafficPolicy") == "Local" and spec.get("type") == "LoadBalancer":
             errors += self._health_port(spec, key, own)
         return errors
