@@ -109,6 +109,21 @@ async def test_policies_are_compiled_and_checked_against_the_types_they_match():
         )
 
 
+async def test_an_audit_annotation_is_a_string_or_null():
+    def policy(source):
+        rule = {"apiGroups": ["apps"], "apiVersions": ["v1"], "operations": ["*"], "resources": ["deployments"]}
+        notes = [{"key": "k", "valueExpression": source}]
+        spec = {"matchConstraints": {"resourceRules": [rule]}, "auditAnnotations": notes}
+        body = {"metadata": {"generateName": "p"}, "spec": spec}
+        return cluster.client().call("POST", f"{ADMISSION}/validatingadmissionpolicies", body=body)
+
+    async with bare_cluster() as cluster:
+        for source in ("'a'", "null", "object.metadata.name"):
+            await policy(source)
+        with pytest.raises(StatusError, match=r"must evaluate to one of \[string null_type\] but got int"):
+            await policy("1")
+
+
 async def test_a_failing_conversion_webhook_costs_only_its_kind_and_only_while_it_fails(tmp_path):
     async def convert(request):
         assert request.path == "/convert"

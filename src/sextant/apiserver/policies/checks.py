@@ -11,15 +11,15 @@ from sextant.apiserver.admission.matching import GROUP
 from sextant.apiserver.policies.compiled import MUTATION, CompiledPolicy
 from sextant.foundation.jsonio import JSONObject
 
-# The lists that hold expressions, the expression's path in an item, and its type ("" for any).
-_PLACES = (
-    ("matchConditions", "expression", "bool"),
-    ("variables", "expression", ""),
-    ("validations", "expression", "bool"),
-    ("validations", "messageExpression", "string"),
-    ("auditAnnotations", "valueExpression", ""),
-    ("mutations", "applyConfiguration.expression", ""),
-    ("mutations", "jsonPatch.expression", ""),
+# The lists that hold expressions, the expression's path in an item, and the types that it may have (none for any).
+_PLACES: tuple[tuple[str, str, tuple[str, ...]], ...] = (
+    ("matchConditions", "expression", ("bool",)),
+    ("variables", "expression", ()),
+    ("validations", "expression", ("bool",)),
+    ("validations", "messageExpression", ("string",)),
+    ("auditAnnotations", "valueExpression", ("string", "null_type")),
+    ("mutations", "applyConfiguration.expression", ()),
+    ("mutations", "jsonPatch.expression", ()),
 )
 
 
@@ -51,8 +51,9 @@ def _check(holder: JSONObject, path: str, compiled: Callable[[str], Program]) ->
         for position, item in enumerate(holder.get(key) or ()):
             source, at = ((item.get(outer) or {}) if outer else item).get(inner), f"{path}.{key}[{position}].{place}"
             try:
-                if source and (found := compiled(source).type).name not in {wanted, "dyn"} and wanted:
-                    yield field.invalid(at, source, f"must evaluate to {wanted} but got {found}")
+                if source and (found := compiled(source).type).name not in {*wanted, "dyn"} and wanted:
+                    expected = wanted[0] if len(wanted) == 1 else f"one of [{' '.join(wanted)}]"
+                    yield field.invalid(at, source, f"must evaluate to {expected} but got {found}")
             except CompileError as error:
                 yield field.invalid(at, source, f"compilation failed: {error}")
             if not source and place == "expression":
