@@ -15,6 +15,7 @@ from sextant.wire.http.basic_auth import parse_basic_header
 from sextant.wire.http.dispatch import plain
 from sextant.wire.http.messages import Reply, Request, TLSIdentity
 from sextant.wire.http.passwords import PasswordVerifier
+from sextant.wire.tls import ServerTLS
 
 logger = logging.getLogger(__name__)
 
@@ -22,12 +23,14 @@ logger = logging.getLogger(__name__)
 class Access:
     """Middleware that applies the web configuration's basic authentication and response headers.
 
-    The file is reloaded when it changes. While it is invalid, all requests fail.
+    The file is reloaded when it changes. While it is invalid, all requests fail. The listener keeps the TLS settings
+    that it started with, ``tls``: requests also fail while the file demands client certificates that it does not check.
     """
 
     def __init__(self, path: Path) -> None:
         self._path = path
         self.config, self.tls = read_web_config(path)
+        self._last_tls = self.tls
         self._text = b""
         self._verifier = PasswordVerifier()
         self._bucket: TokenBucket | None = None
@@ -51,8 +54,14 @@ class Access:
 
     def _refresh(self) -> None:
         text = self._path.read_bytes()
-        if text != self._text:
-            self.config, self._text, self._bucket = read_web_config(self._path)[0], text, None
+        if text == self._text:
+            return
+        config, tls = read_web_config(self._path)
+        if tls is not None and not _checks_clients(self.tls, tls):
+            raise SettingsError(f"{self._path}: restart the server to check client certificates as the file demands")
+        if tls not in (self.tls, self._last_tls):
+            logger.warning("%s: restart the server to apply the changed tls_server_config", self._path)
+        self.config, self._last_tls, self._text, self._bucket = config, tls, text, None
 
     def _take_token(self, now: float) -> bool:
         limit = self.config.rate_limit
@@ -68,6 +77,13 @@ class Access:
         except ValueError:
             return False
         return await self._verifier.verify(self.config.basic_auth_users, user, password)
+
+
+def _checks_clients(running: ServerTLS | None, wanted: ServerTLS) -> bool:
+    """Whether a listener with the ``running`` settings requires the client certificates that ``wanted`` requires."""
+    if not wanted.requires_client_cert:
+        return True
+    return running is not None and running.requires_client_cert and running.client_ca_file == wanted.client_ca_file
 
 
 def _has_name(identity: TLSIdentity | None, allowed: Sequence[str]) -> bool:
