@@ -375,6 +375,15 @@ async def test_the_error_for_a_token_with_a_line_break_does_not_show_it():
         await WebClient(settings.http, SystemClock(), "test").request("GET", writer["url"], timeout_seconds=60)
 
 
+@pytest.mark.parametrize("name", ["min_version", "max_version"])
+def test_tls_versions_of_kubernetes_discovery_are_warned_of(name):
+    section = {"role": "pod", "api_server": "https://cluster.invalid", "tls_config": {name: "TLS13"}}
+    config = parse(json.dumps({"scrape_configs": [{"job_name": "a", "kubernetes_sd_configs": [section]}]}))
+    assert config_warnings(config, config.scrape_configs) == [
+        f'scrape job "a": kubernetes_sd_configs: tls_config.{name} has no effect'
+    ]
+
+
 def test_warnings_name_missing_extras_and_settings_without_effect(monkeypatch):
     job = {
         "job_name": "a",

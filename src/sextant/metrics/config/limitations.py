@@ -8,6 +8,7 @@ from sextant.metrics.config.sections import RemoteWrite
 from sextant.prometheus.config.decode import DiscoveryConfigs
 from sextant.prometheus.config.fields import Settings, declared
 from sextant.prometheus.discovery.catalog import discovery_problem
+from sextant.prometheus.discovery.settings import KubernetesDiscovery
 from sextant.prometheus.scrape.config import ScrapeConfig
 from sextant.prometheus.textparse.formats import Protocol
 
@@ -66,6 +67,9 @@ def _problems(section: Settings, discovery: DiscoveryConfigs) -> Iterator[str]:
         for settings in mechanisms:
             yield from filter(None, [discovery_problem(key, settings)])
             yield from _secret_references(settings)
+            if isinstance(settings, KubernetesDiscovery):
+                ignored = _without_effect(settings.http.tls_config, "min_version", "max_version")
+                yield from (f"{key}: tls_config.{text}" for text in ignored)
 
 
 def _secret_references(section: Settings) -> Iterator[str]:
