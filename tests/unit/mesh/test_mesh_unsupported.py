@@ -10,7 +10,7 @@ from sextant.mesh.debug.explain import RequestToExplain, explain
 from sextant.mesh.generate.authn import NOBODYS_KEY
 from sextant.mesh.generate.config_generator import snapshot_for
 from sextant.mesh.model.kinds import definitions
-from sextant.mesh.model.policies import applying_to
+from sextant.mesh.model.policies import applying_to, mtls_mode
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.workloads import GATEWAY_NAME, Workload
 from sextant.mesh.sources.files import apply, configs_of
@@ -175,6 +175,17 @@ def test_a_target_of_the_wrong_group_closes_only_the_gateway_of_that_name(form, 
 def test_a_policy_with_malformed_targets_fails_closed_in_its_namespace(targets):
     [kept] = with_invalid(obj("AuthorizationPolicy", f"targetRefs: {targets}")).all("AuthorizationPolicy")
     assert kept.spec == {"rules": []}
+
+
+def test_a_peer_authentication_with_a_malformed_selector_outranks_an_older_one_until_it_is_mended():
+    world = world_of(obj("PeerAuthentication", "mtls: {mode: PERMISSIVE}", "a"))
+    for spec, mode in (
+        ("mtls: {mode: strict}", "PERMISSIVE"),  # it would lose if it were valid
+        ("selector: {matchLabels: [a]}, mtls: {mode: STRICT}", "STRICT"),
+        ("mtls: {mode: STRICT}", "PERMISSIVE"),
+    ):
+        apply(world, configs_of([obj("PeerAuthentication", spec, "b")]))
+        assert mtls_mode(world, Workload(), 80) == mode
 
 
 def test_a_stored_object_keeps_what_istio_applies_to_sidecars():

@@ -45,12 +45,14 @@ def _has_target(config: Config, kind: str, name: str) -> bool:
 def hierarchy(world: World, kind: str, workload: Workload) -> Sequence[Config]:
     """Return the mesh-wide, namespace-wide and workload-specific policy of ``kind``, in that order.
 
-    At each level the oldest policy wins.
+    At each level the oldest policy wins, unless a PeerAuthentication with a malformed selector fails closed there.
     """
     levels: dict[tuple[bool, bool], Config] = {}
     for config in applying_to(world, kind, workload):
         is_local, is_specific = config.namespace == workload.namespace, bool(config.selector or config.targets)
-        if is_local or not config.selector:
+        if kind == "PeerAuthentication" and world.is_widened(config):
+            levels[is_local, is_specific] = config
+        elif is_local or not config.selector:
             levels.setdefault((is_local, is_specific), config)
     return [levels[level] for level in sorted(levels)]
 

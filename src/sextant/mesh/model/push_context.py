@@ -9,6 +9,8 @@ from sextant.mesh.model.graph import Graph, derived
 from sextant.mesh.model.settings import MeshSettings
 
 SERVICE_NAME: Final = "kubernetes.io/service-name"
+SCOPE: Final = ("selector", "targetRef", "targetRefs")
+"""The fields that narrow a policy to some workloads."""
 Key = tuple[str, str, str]
 
 
@@ -46,6 +48,13 @@ class World(Graph):
         """Return an object, or None, without recording it as a dependency of the value being computed."""
         return self._objects.get((kind, namespace, name))
 
+    def is_widened(self, config: Config) -> bool:
+        """Whether an object stands in, for its whole namespace, for one whose selector or targets are malformed."""
+        self.read(*config.key)
+        if config.key not in self.stand_ins or (rejection := self.rejected.get(config.key)) is None:
+            return False
+        return any(rejection[0].spec.get(key) for key in SCOPE) and not any(key in config.spec for key in SCOPE)
+
     def all(self, kind: str, index: str = "") -> Sequence[Config]:
         """Return the objects of a kind, oldest first.
 
@@ -60,7 +69,9 @@ class World(Graph):
         return sorted(self._shelves.get((kind, index), {}).values(), key=attrgetter("seniority"))
 
     def put(self, config: Config) -> None:
-        self.stand_ins.discard(config.key)
+        if config.key in self.stand_ins:
+            self.stand_ins.remove(config.key)
+            self.touch(*config.key)  # an object may equal its stand-in, but is not widened
         if self._objects.get(config.key) == config:
             return
         self.remove(config.key)

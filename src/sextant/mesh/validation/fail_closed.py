@@ -7,9 +7,9 @@ from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.generate.authn import NOBODYS_KEY
 from sextant.mesh.model.config import walk
 from sextant.mesh.model.kinds import GATEWAY_API
+from sextant.mesh.model.push_context import SCOPE
 from sextant.mesh.validation.unsupported import without_ignored
 
-_SCOPE: Final = ("selector", "targetRef", "targetRefs")
 _KEY_SOURCES: Final = ("jwks", "jwksUri", "jwks_uri")
 _SIDECAR_FIELDS: Final = frozenset(
     {"egress", "inboundConnectionPool", "ingress", "outboundTrafficPolicy", "workloadSelector"}
@@ -39,7 +39,7 @@ def _closed(kind: str, spec: JSONMapping, is_valid: IsValid) -> JSONObject | Non
         return _destination_rule(spec, is_valid)
     if kind not in _STRICT or spec.get("action") == "AUDIT":
         return None
-    scope = {key: spec[key] if key == "selector" else _regrouped(spec[key]) for key in _SCOPE if key in spec}
+    scope = {key: spec[key] if key == "selector" else _regrouped(spec[key]) for key in SCOPE if key in spec}
     return (scope if is_valid(scope | _REQUIRED.get(kind, {})) else {}) | _STRICT[kind](spec, is_valid)
 
 
@@ -68,7 +68,7 @@ def _authorization(spec: JSONMapping, is_valid: IsValid) -> JSONObject:
     An ALLOW policy keeps only the rules that pass ``is_valid``. A policy that may have been meant as DENY denies all
     requests.
     """
-    if spec.get("action") == "ALLOW" or spec.keys() <= {*_SCOPE, "rules"}:
+    if spec.get("action") == "ALLOW" or spec.keys() <= {*SCOPE, "rules"}:
         valid = [rule for rule in _rules(spec, "rules") if is_valid({**spec, "rules": [rule]})]
         return {"rules": valid if is_valid({"rules": valid}) else []}
     is_idle = not spec.get("rules") and spec.get("action") in ("DENY", "CUSTOM") and is_valid({**spec, "rules": [{}]})
