@@ -169,6 +169,7 @@ class TelemetryConfig(Config, frozen=True):
             "traces": self.traces,
             "metrics::views": self.metrics.views,
             "logs::initial_fields": self.logs.initial_fields,
+            "logs::error_output_paths": set(self.logs.error_output_paths) - {"stderr"},
         }
         return [key for key, value in given.items() if value]
 
