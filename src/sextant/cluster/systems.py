@@ -361,7 +361,7 @@ SYSTEMS = (
 )
 BALANCER = System(
     API_BALANCER,
-    "relays this machine's API connections to a healthy API server; only with 'up --ha' or several machines",
+    "relays this machine's API connections to a healthy API server; only where there can be several",
     ports=start_ports(API_BALANCER),
     arguments=_api_balancer,
 )

@@ -19,3 +19,10 @@ def test_a_watch_event_is_named_after_its_object(capsys):
     target = SimpleNamespace(type=SimpleNamespace(api_version="v1", kind="Pod"))
     getter._show_event("ADDED", target, {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web"}}, None)
     assert capsys.readouterr().out == "pod/web\n"
+
+
+def test_a_value_keeps_its_ansi_sequences_in_a_pipe(capsys):
+    getter = Getter(GetOptions(output="jsonpath={.data.k}"))
+    target = SimpleNamespace(type=SimpleNamespace(api_version="v1", kind="ConfigMap"))
+    getter._show_event("ADDED", target, {"metadata": {"name": "x"}, "data": {"k": "v\x1b[31mw"}}, None)
+    assert capsys.readouterr().out == "v\x1b[31mw"

@@ -15,7 +15,7 @@ from sextant.cli.errors import report
 from sextant.cli.kubectl.printing.formats import printer_for
 from sextant.cli.kubectl.session import Session
 from sextant.cli.kubectl.targets import qualified
-from sextant.cli.output import show
+from sextant.cli.output import show, show_exactly
 from sextant.client.discovery import UnknownResourceError
 from sextant.client.lookup import find
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
@@ -63,7 +63,7 @@ async def apply_files(session: Session, files: tuple[str, ...], options: ApplyOp
             code = exit_codes.FAILURE
         else:
             if printer:
-                click.echo(printer(result), nl=False)
+                show_exactly(printer(result))
             else:
                 show(f"{qualified(resource, manifest.name)} {verdict}{options.suffix}")
     return code

@@ -11,6 +11,7 @@ from sextant.cli.kubectl.printing.server_table import ACCEPT_TABLE, TableOptions
 from sextant.cli.kubectl.printing.sorting import sort_key
 from sextant.cli.kubectl.session import Session
 from sextant.cli.kubectl.targets import Target, refuse_names_with_selectors, resolve, scope
+from sextant.cli.output import show_exactly
 from sextant.client.rest import JSON
 from sextant.client.watch import Watch, WatchEvent
 from sextant.foundation import exit_codes
@@ -125,7 +126,7 @@ class Getter:
             text = "".join(printer(obj) for obj in found)
         else:
             text = printer({"apiVersion": "v1", "kind": "List", "metadata": {"resourceVersion": ""}, "items": found})
-        click.echo(text, nl=False)
+        show_exactly(text)
         self._report(errors)
 
     def _clean(self, target: Target, obj: JSONObject) -> JSONObject:
@@ -226,7 +227,7 @@ class Getter:
             obj = self._clean(target, document)
             event = {"type": type_, "object": obj}
             shows_event = self._options.output_watch_events and self._options.output != "name"
-            click.echo(self._printer(event if shows_event else obj), nl=False)
+            show_exactly(self._printer(event if shows_event else obj))
             return
         if self._options.output_watch_events:
             document = _with_event_column(type_, document)
