@@ -186,3 +186,22 @@ def test_an_archive_does_not_lead_beyond_a_linked_disk(tmp_path, link, error):
     with pytest.raises(backups.BackupError, match=f"{error}|not empty"):
         backups.restore(new, tmp_path / "backup.tar")
     assert ((new.node / "volumes").resolve(), (tmp_path / "out").exists()) == (disk, False)
+
+
+def test_a_second_restore_empties_no_store_that_was_linked_since(tmp_path, monkeypatch):
+    old, new, disk = Layout(tmp_path / "old").create(), Layout(tmp_path / "new"), tmp_path / "disk"
+    (old.store / "data").write_text("kept")
+    backups.save(old, tmp_path / "backup.tar")
+    with monkeypatch.context() as patch:
+        patch.setattr(backups, "_make_durable", lambda *_: os.close(-1))
+        with pytest.raises(OSError, match="Bad file descriptor"):
+            backups.restore(new, tmp_path / "backup.tar")
+    shutil.rmtree(new.store)
+    disk.mkdir()
+    (disk / "other").write_text("the user's")
+    new.store.symlink_to(disk)
+    with pytest.raises(backups.BackupError, match="disk, which is not empty"):
+        backups.restore(new, tmp_path / "backup.tar")
+    (disk / "other").unlink()
+    backups.restore(new, tmp_path / "backup.tar")
+    assert (disk / "data").read_text() == "kept"

@@ -284,8 +284,9 @@ def _undo_unfinished(layout: Layout) -> None:
         if inside := [point for point in points if point.is_relative_to(root / name)]:
             raise BackupError(f"{inside[0]} is mounted over an unfinished restore: unmount it and '{forget}' first")
         delete_path(root / name)
-    for path in layout.store.glob("*"):  # it was empty, and opening it has added files that the journal lacks
-        delete_path(path)
+    if root / layout.store.name not in disks:
+        for path in layout.store.glob("*"):  # it was empty, and opening it has added files that the journal lacks
+            delete_path(path)
 
 
 def _write_journal(layout: Layout, members: list[tarfile.TarInfo], archive: Path, disks: dict[Path, Path]) -> None:
