@@ -73,7 +73,7 @@ def remove(name: str, data_dir: Path) -> int:
 def reset(advertise_address: str | None, yes: bool, data_dir: Path) -> int:
     """Make this machine the only member, after the quorum is lost for good. The others must join again.
 
-    Writes that had not reached this member are lost. Its pods keep running.
+    Writes that this member had not committed are lost. Its pods keep running.
 
     \b
     Examples:
