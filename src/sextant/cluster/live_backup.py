@@ -121,8 +121,8 @@ class _Position:
         os.close(self.directory)
 
     def enter(self, entry: str, member: str) -> None:
-        """Visit the contents of the directory ``entry`` next, unless it is empty or has vanished."""
-        with contextlib.suppress(FileNotFoundError), contextlib.ExitStack() as stack:
+        """Visit the contents of the directory ``entry`` next, unless it is empty, has vanished or is one no more."""
+        with contextlib.suppress(FileNotFoundError, NotADirectoryError), contextlib.ExitStack() as stack:
             stack.callback(os.close, opened := os.open(entry, _DIRECTORY, dir_fd=self.directory))
             if children := sorted(os.listdir(opened)):  # noqa: PTH208 - by descriptor
                 self._move(os.dup(opened))

@@ -10,6 +10,7 @@ import tarfile
 
 import pytest
 
+from sextant.cluster import live_backup
 from sextant.cluster.defaults import config_files
 from sextant.cluster.layout import Layout
 from sextant.cluster.supervision import backups
@@ -205,3 +206,18 @@ def test_a_second_restore_empties_no_store_that_was_linked_since(tmp_path, monke
     (disk / "other").unlink()
     backups.restore(new, tmp_path / "backup.tar")
     assert (disk / "data").read_text() == "kept"
+
+
+def test_a_directory_that_turns_into_a_link_after_its_header_does_not_stop_a_backup(tmp_path):
+    (tmp_path / "volume/data").mkdir(parents=True)
+    (tmp_path / "volume/a").touch()
+
+    def replace(member):
+        if member.name == "volume/data":
+            (tmp_path / member.name).rmdir()
+            (tmp_path / member.name).symlink_to(tmp_path)
+        return member
+
+    with tarfile.open(tmp_path / "backup.tar", "w") as tar:
+        live_backup.add_changing(tar, tmp_path / "volume", "volume", replace)
+        assert tar.getnames() == ["volume", "volume/data", "volume/a"]
