@@ -96,7 +96,9 @@ class Recorder:
         if self._queued_bytes > MAX_QUEUED_BYTES // (2 if commit.key in self._queued_keys else 1):
             self._dropped = [self._extended(next(iter(self._dropped), None), "writes came faster than the archive")]
             return
-        is_encrypted = self._is_encrypted(commit.resource.group, commit.resource.plural)
+        group, plural = commit.resource.group, commit.resource.plural
+        is_core_too = group == "events.k8s.io"  # its events are stored as the core group's
+        is_encrypted = self._is_encrypted(group, plural) or (is_core_too and self._is_encrypted("", plural))
         self._queue.append(Write(commit, author, self._clock.now(), is_encrypted))
         self._queued_keys.add(commit.key)
         self._queued_bytes += len(commit.old or b"") + len(commit.new or b"") + _WRITE_BYTES
