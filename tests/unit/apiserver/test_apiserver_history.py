@@ -112,11 +112,11 @@ async def test_no_secret_or_encrypted_value_reaches_the_disk_or_a_shared_store(e
         await client.create(SECRETS, secret, "default")
         await merge(client, SECRETS.path("default", "db"), {"data": {"user": None, "login": HIDDEN}})
         await client.create(CONFIGMAPS, named("sealed", data={"colour": HIDDEN}), "default")
-        _, edit, sealed = (await list_changes(client, namespace="default")).items
         event = named("e", regarding={"kind": "Pod", "name": "p", "namespace": "default"}, note=HIDDEN, type="Normal")
         event |= {"reason": "R", "action": "A", "reportingController": "a.test/b", "reportingInstance": "i"}
         event |= {"apiVersion": "events.k8s.io/v1", "kind": "Event", "eventTime": "2026-01-01T00:00:00.000000Z"}
         await client.call("POST", "/apis/events.k8s.io/v1/namespaces/default/events", (), event)
+        _, edit, sealed = (await list_changes(client, namespace="default")).items
         assert any(change.event for change in (await list_changes(client, events=True)).items)
     assert list(diff_lines(edit)) == ["- data.user (value not recorded)", "+ data.login (value not recorded)"]
     assert list(diff_lines(sealed)) == ["+ data.colour (value not recorded)"]
