@@ -93,3 +93,21 @@ async def test_a_yarn_project_keeps_its_own_registry(tmp_path, monkeypatch, yarn
     text = (work / "Dockerfile").read_text()
     assert "COREPACK_NPM_REGISTRY" in text
     assert ("YARN_NPM_REGISTRY_SERVER" in text) == is_overridden
+
+
+@pytest.mark.parametrize("before", ["", "https://a.example,", "a.example:8080|"])
+@pytest.mark.parametrize("login", ["u:secret", "secret", "u:secret,secret", "u:secret@secret"])
+def test_the_login_of_a_go_proxy_without_a_scheme_is_in_no_variable(tmp_path, before, login):
+    environment = {"HOME": str(tmp_path), "GOPROXY": f"{before}{login}@go.corp.example,direct"}
+    settings = tool_settings("golang", environment, with_logins=False)
+    assert settings.variables == {"GOPROXY": f"{before}https://go.corp.example,direct"}
+    if login == "u:secret":
+        netrc = tool_settings("golang", environment, with_logins=True).files["netrc"]
+        assert netrc == b"machine go.corp.example\nlogin u password secret\n"
+
+
+def test_a_public_scope_beside_a_private_registry_is_kept_without_its_login(tmp_path):
+    (tmp_path / ".npmrc").write_text(NPMRC + "@pub:registry=https://u:public-secret@registry.npmjs.org/\n")
+    npmrc = tool_settings("node", {"HOME": str(tmp_path)}, with_logins=True).files["npmrc"]
+    assert b"@pub:registry=https://registry.npmjs.org/\n" in npmrc
+    assert b"public-secret" not in npmrc

@@ -28,6 +28,8 @@ _PUBLIC_NPM = ("registry.npmjs.org", "registry.yarnpkg.com")
 _GO_DEFAULTS = {"GOPROXY": "https://proxy.golang.org,direct", "GOSUMDB": "sum.golang.org"}
 _GO_VARIABLES = (*_GO_DEFAULTS, "GOPRIVATE", "GONOPROXY", "GONOSUMDB", "GOINSECURE")
 _URL_LOGIN = re.compile(r"(?<=://)[^/]*@")
+# the scheme and login of one entry of GOPROXY; a comma or bar belongs to the password unless it follows a port
+_GO_LOGIN = re.compile(r"(?<![^,|])\s*(\w+://)?([^/,|:]*(?::(?!\d+[,|])[^/]*?)?@)")
 _STORE_PASSWORD = "changeit"  # noqa: S105 - Java's default, and the store holds no secret
 
 
@@ -88,10 +90,13 @@ def _add_npm(settings: ToolSettings, environment: Mapping[str, str], home: Path,
     given = {key: re.sub(r"\$\{(\w+)\}", lambda name: environment.get(name[1], ""), one) for key, one in given.items()}
     given |= {"registry": variables["npm_config_registry"]} if "npm_config_registry" in variables else {}
     registries = {key: url for key, url in given.items() if re.fullmatch(r"(@.+:)?registry", key)}
-    registries = {key: url for key, url in registries.items() if urlsplit(url).hostname not in _PUBLIC_NPM}
+    public = {key: url for key, url in registries.items() if urlsplit(url).hostname in _PUBLIC_NPM}
+    registries = {key: url for key, url in registries.items() if key not in public}
     if not registries:
         return
     chosen = {key: url if with_logins else _URL_LOGIN.sub("", url) for key, url in registries.items()}
+    if "registry" in registries:  # which would otherwise be asked for the public scopes too
+        chosen |= {key: _URL_LOGIN.sub("", url) for key, url in public.items()}
     hosts = tuple(f"//{urlsplit(url).netloc.rpartition('@')[2]}/" for url in registries.values())
     chosen |= {
         key: value for key, value in given.items() if with_logins and (key.startswith(hosts) or key == "always-auth")
@@ -106,6 +111,7 @@ def _add_go(settings: ToolSettings, environment: Mapping[str, str], home: Path, 
     file = environment.get("GOENV") or Path(environment.get("XDG_CONFIG_HOME") or home / ".config") / "go/env"
     saved = _assignments(Path(file))
     given = {name: environment.get(name) or saved.get(name, "") for name in _GO_VARIABLES}
+    given["GOPROXY"] = _GO_LOGIN.sub(lambda entry: (entry[1] or "https://") + entry[2], given["GOPROXY"])  # as Go does
     proxies = [urlsplit(url) for url in re.split(r"[,|]", given["GOPROXY"])]
     if any(proxy.scheme == "file" for proxy in proxies):  # a folder of this machine
         given["GOPROXY"] = ""
