@@ -165,3 +165,10 @@ def test_an_environment_without_pip_borrows_one_or_names_the_remedy(tmp_path, mo
     assert pip_command()[:3] == [str(tmp_path / "pip3"), "--python", sys.executable]
     write({tmp_path / "ensurepip/_bundled/pip-25.0-py3-none-any.whl": ""})
     assert pip_command()[2].endswith(".whl/pip")
+
+
+def test_a_bill_has_the_nested_packages_of_an_old_npm_lock():
+    inner = {"b": {"version": "2", "dependencies": {"a": {"version": "3"}}}}
+    lock = {"lockfileVersion": 1, "dependencies": {"a": {"version": "1", "dependencies": inner}}}
+    found = find_packages({"package-lock.json": json.dumps(lock).encode()})
+    assert [one.purl for one in found] == ["pkg:npm/a@1", "pkg:npm/a@3", "pkg:npm/b@2"]

@@ -2,6 +2,7 @@
 
 import re
 import tomllib
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from email.parser import HeaderParser
@@ -79,7 +80,11 @@ def _toml_lock(kind: str, text: str) -> Iterator[Package]:
 
 def _npm_lock(text: str) -> Iterator[Package]:
     document = orjson.loads(text)
-    for path, one in (document.get("packages") or document.get("dependencies") or {}).items():
+    pending = deque((document.get("packages") or document.get("dependencies") or {}).items())
+    while pending:
+        path, one = pending.popleft()
+        if not document.get("packages"):  # version 1 is a tree
+            pending += (one.get("dependencies") or {}).items()
         if path and "version" in one:
             name = one.get("name") or path.rpartition("node_modules/")[2]
             yield Package("npm", str(name), str(one["version"]), str(one.get("license", "")))
