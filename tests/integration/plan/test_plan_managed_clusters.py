@@ -334,3 +334,21 @@ async def test_a_stricter_rule_alone_refuses_the_next_pod_of_an_unchanged_worklo
     report = await plan(snapshot, *policy if by == "policy" else [namespace])
     problems = [(problem.object.name, problem.message) for problem in report.problems]
     assert problems == [("agent", f"its next pod will be refused ({by})")]
+
+
+@pytest.mark.parametrize(
+    ("kind", "strategy", "replicas"),
+    [
+        ("StatefulSet", "OnDelete", 1),
+        ("StatefulSet", "OnDelete", 2),
+        ("StatefulSet", "RollingUpdate", 1),
+        ("DaemonSet", "OnDelete", 1),
+    ],
+)
+async def test_a_changed_template_that_is_refused_is_one_problem(plan, kind, strategy, replicas):
+    namespace = manifest("v1", "Namespace", "default")
+    namespace["metadata"]["labels"] = {"pod-security.kubernetes.io/enforce": "baseline"}
+    given = {"kind": kind, "spec": {"updateStrategy": {"type": strategy}}}
+    snapshot = await snapshot_of(namespace, deployment("agent", 1, **given), nodes=1)
+    [problem] = (await plan(snapshot, deployment("agent", replicas, hostPID=True, **given))).problems
+    assert "Pod Security" in problem.message

@@ -1,4 +1,4 @@
-"""Pods that admission will refuse after the rehearsal: those of CronJobs, and replacements under a stricter rule."""
+"""Pods that admission will refuse after the rehearsal: of CronJobs, under OnDelete, or under a stricter rule."""
 
 from collections.abc import Iterable
 
@@ -10,7 +10,7 @@ from sextant.console.diagnosis.findings import ObjectRef
 from sextant.console.diagnosis.pods import template_of
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.changes.refusals import refusal_of
-from sextant.plan.consequences.restarts import desired_pods
+from sextant.plan.consequences.restarts import changed_fields, desired_pods
 from sextant.plan.consequences.transition import Transition, remaining
 from sextant.plan.rehearsal import rehearsal
 from sextant.plan.report import Entry
@@ -25,7 +25,7 @@ _CREATORS = {
 
 
 async def refused(client: RestClient, transition: Transition) -> list[Entry]:
-    """Dry-run a pod of each written CronJob, and of each workload whose admission rules the change has written."""
+    """Dry-run a pod of each written CronJob, changed OnDelete workload, and workload with written admission rules."""
     written = transition.applied.written
     is_everywhere = any("AdmissionPolicy" in ref.kind for ref in written)
     rules = (ref for ref in written if ref.kind in {"Namespace", "LimitRange", "ResourceQuota"})
@@ -37,8 +37,15 @@ async def refused(client: RestClient, transition: Transition) -> list[Entry]:
         if is_everywhere
         or meta.namespace(workload) in namespaces
         or (kind == "CronJob" and ObjectRef.of(workload) in written)
+        or _awaits_deletion(transition, workload)
     )
     return await _refused(client, workloads) if written else []
+
+
+def _awaits_deletion(transition: Transition, workload: JSONObject) -> bool:
+    """Whether the workload has a changed template that its controller applies only to pods that somebody deletes."""
+    strategy = workload["spec"].get("updateStrategy") or {}
+    return strategy.get("type") == "OnDelete" and bool(changed_fields(transition, ObjectRef.of(workload)))
 
 
 async def newly_refused(entries: list[Entry], transition: Transition) -> list[Entry]:
