@@ -8,7 +8,7 @@ import pytest
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
 from sextant.store.engine import WatchRequest
-from sextant.store.errors import Code, code_of
+from sextant.store.errors import Code, Reason, code_of
 from sextant.store.etcd_client import (
     ClientClosedError,
     ClientTLS,
@@ -471,3 +471,20 @@ async def test_who_was_never_reached_is_given_up_soon():
 @pytest.mark.parametrize("status", [Status.UNAVAILABLE, Status.RESOURCE_EXHAUSTED, Status.PERMISSION_DENIED])
 def test_an_error_keeps_the_servers_code(status):
     assert code_of(store_error(GrpcError(status, "anything"))) is Code(status)
+
+
+async def test_a_user_who_may_not_ask_for_the_status_can_watch(client, monkeypatch):
+    call = client._calls.call
+
+    async def refusing_status(method, *args, **kwargs):
+        if method.endswith("/Status"):
+            raise RefusedError(Reason.PERMISSION_DENIED)
+        return await call(method, *args, **kwargs)
+
+    monkeypatch.setattr(client._calls, "call", refusing_status)
+    async with client.watch(b"a") as watch:
+        await client.put(b"a", b"1")
+        assert (await watch.next()).events[0].kv.value == b"1"
+        watch.request_progress()
+        assert not (await watch.next()).events
+        assert watch.hears_all

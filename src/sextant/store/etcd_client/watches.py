@@ -20,7 +20,7 @@ from typing import Any, Self
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import timeout
 from sextant.store.engine import CompactedError, Event, StoreError, WatchBatch, WatchClosedError, WatchRequest
-from sextant.store.errors import Code, CodedError, Reason
+from sextant.store.errors import Code, CodedError, Reason, RefusedError
 from sextant.store.etcd_client.calls import RetryingCaller
 from sextant.store.etcd_client.errors import UnavailableError, is_transient, store_error
 from sextant.store.etcd_client.tasks import Spawn
@@ -366,12 +366,20 @@ class WatchSession:
         return {"create_request": fields}
 
     async def _learn_version(self) -> None:
-        """Check the server's version to learn whether its progress notifications are reliable."""
+        """Check the server's version to learn whether its progress notifications are reliable.
+
+        They are not relied on if the server tells its version only to root.
+        """
         try:
             reply = await self._calls.call(f"/{_STATUS}", messages_of(_STATUS), {}, is_read=True)
         except UnavailableError as error:
             # as if the stream had broken
             raise GrpcError(Status.UNAVAILABLE, str(error)) from error
+        except RefusedError as error:
+            if error.reason is not Reason.PERMISSION_DENIED:
+                raise
+            self._version, self._tells_early = "unknown", True
+            return
         self._version = reply.get("version", "") or "unknown"
         self._tells_early = tells_progress_early(self._version)
 
