@@ -4,6 +4,7 @@ import io
 import json
 import os
 from contextlib import asynccontextmanager
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -14,7 +15,9 @@ from sextant.cli.commands.store.errors import CommandError, telling
 from sextant.cli.commands.store.keys import range_request
 from sextant.cli.commands.store.mirror import Mirror
 from sextant.cli.commands.store.quoting import quote, unquote, words_of
+from sextant.cli.commands.store.settings import Settings
 from sextant.cli.commands.store.txn import comparison, operation
+from sextant.cli.commands.store.watch import InteractiveWatches
 from sextant.cli.main import main
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
@@ -347,3 +350,28 @@ def test_a_snapshot_is_examined(store, tmp_path):
     data[len(data) // 2] ^= 1
     file.write_bytes(data)
     assert "is damaged" in store("snapshot", "status", str(file), code=1)
+
+
+@pytest.mark.parametrize(("timeout", "attempt"), [(1, 1), (5, 3), (60, 30)])
+def test_several_endpoints_share_the_command_timeout(timeout, attempt):
+    assert Settings("a:1,b:1", command_timeout=timeout).options().attempt_seconds == attempt
+
+
+def test_a_mirrors_destination_has_the_command_timeout(store, server, monkeypatch):
+    timeouts, options = [], Settings.options
+    monkeypatch.setattr(Settings, "options", lambda self: timeouts.append(self.command_timeout) or options(self))
+    monkeypatch.setattr(Mirror, "report", AsyncMock())
+    store("make-mirror", server, "--command-timeout=40s", code=1)
+    assert timeouts == [40, 40]
+
+
+@pytest.mark.parametrize("words", [(), ("a",), ("--rev=1",), ("--", "true")])
+def test_an_interactive_watch_warns_of_what_it_ignores(store, cli, monkeypatch, words):
+    monkeypatch.setattr(InteractiveWatches, "take", AsyncMock(return_value=None))
+    assert ("ignores" in cli("store", "watch", "-i", *words).err) == bool(words)
+
+
+def test_a_watch_prints_json_for_a_user_who_may_not_ask_for_the_status(store, cli, monkeypatch):
+    revision = json.loads(store("put", "a", "1", "-w=json"))["header"]["revision"]
+    monkeypatch.setattr(Client, "status", AsyncMock(side_effect=RefusedError(Reason.PERMISSION_DENIED)))
+    assert '"Events"' in cli("store", "watch", "a", f"--rev={revision}", "-w=json", "--", "false").out

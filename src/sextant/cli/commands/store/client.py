@@ -1,6 +1,7 @@
 """The etcd client that the ``store`` commands use."""
 
 from sextant.cli.commands.store.printers import Reply
+from sextant.store.errors import Reason, RefusedError
 from sextant.store.etcd_client import EtcdClient
 from sextant.store.etcd_proto.messages import messages_of
 from sextant.wire.proto.codec import Fields
@@ -15,3 +16,12 @@ class Client(EtcdClient):
         answer = await super().call(path, fields, is_read=is_read)
         self.reply = Reply(messages_of(path)[1], answer)
         return answer
+
+    async def learn_header(self) -> None:
+        """Put a response header in ``reply``: an empty one if the server tells its status only to root."""
+        try:
+            await self.status()
+        except RefusedError as error:
+            if error.reason is not Reason.PERMISSION_DENIED:
+                raise
+            self.reply = Reply(messages_of("etcdserverpb.Maintenance/Status")[1], {"header": {}})

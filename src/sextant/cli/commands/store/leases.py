@@ -145,7 +145,7 @@ def keep_alive(settings: Settings, lease: str, once: bool) -> int:
 async def _show_renewed(settings: Settings, client: Client, status: LeaseStatus) -> None:
     if settings.write_out != "simple":
         # renewals come on a stream, without what is printed of a reply
-        await client.status()
+        await client.learn_header()
     header = client.reply.fields.get("header", {}) if settings.write_out != "simple" else {}
     reply = Reply(SCHEMA["LeaseKeepAliveResponse"], {"header": header, "ID": status.id, "TTL": status.remaining})
     line = f"lease {status.id:016x} keepalived with TTL({status.remaining})"

@@ -120,7 +120,9 @@ def make_mirror(settings: Settings, /, destination: str, prefix: str, rev: int, 
     old = os.fsencode(prefix)
     new = b"" if given["no_dest_prefix"] else os.fsencode(given["dest_prefix"]) or old
     there = {name: given[f"dest_{name}"] for name in ("user", "password", "cacert", "cert", "key")}
-    target = Settings(destination, dial_timeout=settings.dial_timeout, **there)
+    target = Settings(
+        destination, command_timeout=settings.command_timeout, dial_timeout=settings.dial_timeout, **there
+    )
 
     async def work(client: Client) -> None:
         start, end = key_range([prefix], prefix=True, from_key=False)

@@ -62,8 +62,8 @@ class Settings:
         timeout = self.command_timeout
         return EtcdOptions(
             dial_seconds=self.dial_timeout,
-            # with nobody else to ask, one attempt has all the time
-            attempt_seconds=timeout if len(self.targets) == 1 else min(timeout, 3.0),
+            # the endpoints share the time, so that a silent one leaves some for the others
+            attempt_seconds=min(timeout, max(3.0, timeout / (len(self.targets) or 1))),
             total_seconds=timeout,
             tls=self._tls(),
             credentials=Credentials(self.user, self.password or "") if self.user else None,

@@ -74,6 +74,8 @@ def watch(settings: Settings, /, words: tuple[str, ...], interactive: bool, **gi
       sextant store watch /config/ --prefix -- systemctl reload proxy
     """
     if interactive:
+        if words or any(given.values()):
+            click.echo("Warning: --interactive ignores a key, watch options and a command given beside it", err=True)
         return settings.run(lambda client: InteractiveWatches(settings, client).take())
     wanted = watch_of(words, **given)
     return settings.run(lambda client: _follow(settings, client, wanted))
@@ -108,7 +110,7 @@ def _from_environment(words: Sequence[str]) -> list[str]:
 async def _follow(settings: Settings, client: Client, wanted: WatchSpec) -> None:
     if settings.write_out != "simple":
         # events come on a stream, without the header that is printed with them
-        await client.status()
+        await client.learn_header()
     await _print(settings, client, await client.watch(wanted.request), wanted.command)
     raise CommandError("watch is canceled by the server", INTERRUPTED)
 
@@ -172,7 +174,7 @@ class InteractiveWatches:
     async def take(self) -> None:
         """Read watch commands from standard input and run them, until EOF or an output error."""
         if self._settings.write_out != "simple":
-            await self._client.status()
+            await self._client.learn_header()
         try:
             async with asyncio.TaskGroup() as tasks:
                 await self._follow(typed_lines(), tasks)
