@@ -219,7 +219,7 @@ def analyze(
 @mesh.command()
 @_files
 def validate(files: Sequence[str]) -> int:
-    """Validate each mesh object in isolation. Runs the webhook's checks, and those of the kind's schema."""
+    """Validate each mesh object in isolation. Runs the webhook's checks, and the schema's without its CEL rules."""
     from sextant.mesh.sources.files import configs_of
     from sextant.mesh.validation.checks import file_problems
 

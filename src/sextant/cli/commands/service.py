@@ -47,7 +47,7 @@ def install(data_dir: Path, name: str, dry_run: bool) -> int:
     """Install, enable and start a unit for 'sextant up' with its last settings; without root, a user unit.
 
     If the cluster runs already, the unit is not started. A user unit starts at boot only after 'loginctl
-    enable-linger'. Proxy and CA variables that are set are saved with the cluster, for its next start.
+    enable-linger'. Valid proxy and CA variables that are set are saved with the cluster, for its next start.
 
     \b
     Examples:
