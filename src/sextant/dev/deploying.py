@@ -30,6 +30,7 @@ logger = logging.getLogger("sextant.dev")
 
 FIELD_MANAGER = "sextant-dev"
 _CLAIM = "PersistentVolumeClaim"
+_SURVIVE_ROLLBACK = (_CLAIM, "PersistentVolume", "Namespace")
 _RUNS_ONCE = ("Job", "Pod")
 _POLL_SECONDS, _POLLS = 0.1, 600
 
@@ -146,11 +147,12 @@ class Deployer:
         return Applied(resource, stored, before, replaced)
 
     async def roll_back(self, applied: Sequence[Applied]) -> None:
-        """Undo a deployment: restore the objects that it changed and delete those that it created, except volumes."""
+        """Undo a deployment: restore what it changed and delete what it created, except volumes and namespaces."""
         for change in reversed(applied):
-            if change.before is None and change.resource.kind == _CLAIM:
+            if change.before is None and change.resource.kind in _SURVIVE_ROLLBACK:
                 continue
             if change.before is None:
+                await self._release_claims(change.resource, change.obj["metadata"])
                 await self._delete(change.resource, change.name, change.namespace)
                 await self._recreate(change.resource, change.replaced)
             elif change.before["metadata"]["resourceVersion"] != change.obj["metadata"]["resourceVersion"]:
@@ -187,7 +189,11 @@ class Deployer:
         """
         uids = {change.obj["metadata"]["uid"] for change in keep}
         deleted, kept = [], []
-        for resource, metadata in await self.own_objects(everywhere=everywhere):
+        own = await self.own_objects(everywhere=everywhere)
+        released = [await self._release_claims(*one) for one in own if not volumes and one[1]["uid"] not in uids]
+        if any(released):  # without an owner, they may be the project's own objects
+            own = await self.own_objects(everywhere=everywhere)
+        for resource, metadata in own:
             if metadata["uid"] in uids:
                 continue
             if resource.kind in DATA_KINDS and not volumes:
@@ -196,6 +202,28 @@ class Deployer:
                 await self._delete(resource, metadata["name"], metadata["namespace"])
                 deleted.append(f"{resource.kind.lower()}/{metadata['name']}")
         return deleted, kept
+
+    async def _release_claims(self, resource: ResourceType, metadata: JSONObject) -> bool:
+        """Make the claims of a StatefulSet with ``whenDeleted: Delete`` outlive it. Return whether it is one."""
+        if (resource.group, resource.kind) != (STATEFULSETS.group, STATEFULSETS.kind):
+            return False
+        name, namespace, policy = metadata["name"], metadata["namespace"], "persistentVolumeClaimRetentionPolicy"
+        live = await find(self._client, STATEFULSETS, name, namespace)
+        if live is None or (live["spec"].get(policy) or {}).get("whenDeleted") != "Delete":
+            return False
+        live = await self._client.patch(STATEFULSETS, name, {"spec": {policy: {"whenDeleted": "Retain"}}}, namespace)
+        for _ in range(_POLLS):  # until its controller has seen that, it would put the owner references back
+            if (live.get("status") or {}).get("observedGeneration", 0) >= live["metadata"]["generation"]:
+                break
+            await self._client.clock.sleep(_POLL_SECONDS)
+            live = await self._client.get(STATEFULSETS, name, namespace)
+        claims = (await self._client.list(PERSISTENTVOLUMECLAIMS, namespace))["items"] or ()
+        for claim in claims:
+            owners = claim["metadata"].get("ownerReferences") or []
+            if (others := [owner for owner in owners if owner["uid"] != live["metadata"]["uid"]]) != owners:
+                patch = {"metadata": {"ownerReferences": others or None}}
+                await self._client.patch(PERSISTENTVOLUMECLAIMS, claim["metadata"]["name"], patch, namespace)
+        return True
 
     async def own_objects(self, *, everywhere: bool) -> list[tuple[ResourceType, JSONObject]]:
         """Return the type and metadata of the project's namespaced objects."""

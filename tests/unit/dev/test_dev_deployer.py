@@ -3,11 +3,12 @@
 import pytest
 
 from sextant.apimachinery.status import StatusError
-from sextant.client.resources import SECRETS, SERVICES
+from sextant.client.resources import NAMESPACES, PERSISTENTVOLUMECLAIMS, PODS, SECRETS, SERVICES
 from sextant.dev import workloads
 from sextant.dev.deploying import Deployer
 from sextant.dev.errors import DevError
 from sextant.testing.cluster import Cluster, ClusterOptions
+from tests.support.waits import becomes
 
 
 @pytest.fixture
@@ -63,3 +64,46 @@ async def test_a_kind_that_may_not_be_listed_does_not_stop_the_pruning(client, m
     monkeypatch.setattr(type(client), "list", restricted)
     assert await Deployer(client, "shop", "default").prune([], everywhere=False) == (["service/db"], [])
     assert "none of them is deleted: Secret" in caplog.text
+
+
+CLAIM_SPEC = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+
+
+async def test_a_rollback_keeps_the_new_namespace_of_a_new_claim(client):
+    namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "new"}}
+    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "spec": CLAIM_SPEC}
+    applied = await deploy(client, "shop", namespace)
+    applied += await deploy(client, "shop", {**claim, "metadata": {"name": "data", "namespace": "new"}})
+    await Deployer(client, "shop", "default").roll_back(applied)
+    assert "deletionTimestamp" not in (await client.get(NAMESPACES, "new"))["metadata"]
+
+
+@pytest.mark.parametrize("way", ["delete", "prune", "rollback", "volumes"])
+async def test_the_claims_of_a_stateful_set_go_only_with_the_volumes_whatever_its_policy(way):
+    spec = {
+        "selector": {"matchLabels": {"app": "db"}},
+        "persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Delete"},
+        "template": {"metadata": {"labels": {"app": "db"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}},
+        "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": CLAIM_SPEC}],
+    }
+    metadata = {"name": "db", "namespace": "default"}
+    async with Cluster(ClusterOptions(scheduler=False)) as cluster:
+        client = cluster.client()
+        deployer = Deployer(client, "shop", "default")
+        obj = {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": metadata, "spec": spec}
+        applied = await deploy(client, "shop", obj)
+
+        async def remaining():
+            lists = [await client.list(kind, "default") for kind in (PERSISTENTVOLUMECLAIMS, PODS)]
+            found = [item["metadata"] for listed in lists for item in listed["items"] or ()]
+            return {one["name"]: bool(one.get("ownerReferences")) for one in found if "deletionTimestamp" not in one}
+
+        await becomes(remaining, {"data-db-0": True, "db-0": True})
+        if way in ("delete", "volumes"):
+            await deployer.adopt_claims()
+        if way == "rollback":
+            await deployer.roll_back(applied)
+        else:
+            _, kept = await deployer.prune([], everywhere=True, volumes=way == "volumes")
+            assert kept == (["persistentvolumeclaim/data-db-0"] if way == "delete" else [])
+        await becomes(remaining, {} if way == "volumes" else {"data-db-0": False})
