@@ -31,6 +31,7 @@ async def fetch_file(
 
     If an ``image_policy`` file is given, the content is returned only if one of its policies accepts it.
     ``media_types`` restricts an OCI artifact's layer type, and ``egress`` the addresses that may be contacted.
+    A location with ``egress`` is a tenant's, and is never pulled with the user's ``docker login``.
     """
     scheme = location.partition("://")[0].lower() if "://" in location else ""
     if scheme in ("oci", "registry"):
@@ -42,7 +43,7 @@ async def fetch_file(
             media_types=media_types,
             max_bytes=max_bytes,
             must_be_covered=bool(image_policy),
-            access=Access(user_credentials(), egress=egress),
+            access=Access(user_credentials()) if egress is None else Access(egress=egress),
         )
         return artifact.data
     if image_policy:

@@ -8,11 +8,14 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from sextant.addons.inference.kserve.storage import Storage
 from sextant.cli.main import cli
 from sextant.cluster.images import NodeImageStore
 from sextant.cluster.layout import Layout
+from sextant.foundation.errors import SextantError
 from sextant.images.content import ContentStore
 from sextant.images.errors import InvalidArgumentError, PermissionDeniedError
+from sextant.images.locations import fetch_file
 from sextant.images.oci.platform import host_platform
 from sextant.images.remote import access
 from sextant.images.remote.auth import Credentials
@@ -23,6 +26,7 @@ from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.image.store import ImageStore
 from sextant.runtime.image.transfer import Transfer
 from sextant.runtime.system.records import RecordStore
+from sextant.wire.egress import EgressPolicy
 from sextant.wire.http.messages import Response
 from tests.support.cli_runner import CliRunner
 from tests.support.registries import sextant
@@ -197,3 +201,15 @@ async def test_digests_are_labelled(registry, node, tmp_path):
     pushed = await asyncio.to_thread(CliRunner().invoke, cli, ["image", "push", "--artifact-type=a/b", str(file), name])
     repository, _, digest = pushed.stdout.strip().partition("@")
     assert (repository, pushed.stderr) == (f"{registry.host}/app", f"pushed {name} (manifest digest {digest})\n")
+
+
+async def test_what_a_namespace_names_is_not_pulled_with_the_users_login(registry, tmp_path):
+    login = {"auths": {registry.host: {"auth": base64.b64encode(b"me:secret").decode()}}}
+    (tmp_path / "config.json").write_text(json.dumps(login))
+    location, egress = f"oci://{registry.host}/app:1", EgressPolicy().trusting(registry.host)
+    with pytest.raises(SextantError, match="layer"):  # it was let in, and the image is no artifact
+        await fetch_file(location, 1 << 20)
+    with pytest.raises(PermissionDeniedError):
+        await fetch_file(location, 1 << 20, egress=egress)
+    with pytest.raises(PermissionDeniedError):
+        await Storage(Mock(), "tenant", egress=egress).load(location)

@@ -23,7 +23,7 @@ from sextant.images.artifacts import fetch_artifact
 from sextant.images.locations import fetch_file
 from sextant.images.oci.reference import Reference, parse_reference
 from sextant.images.policy.model import load_policies
-from sextant.images.remote.access import Access, secret_credentials, user_credentials
+from sextant.images.remote.access import Access, secret_credentials
 from sextant.node.volumes.claims import host_directory
 from sextant.wire.egress import EgressPolicy
 
@@ -81,7 +81,7 @@ class Storage:
             load_policies(Path(self.image_policy)) if self.image_policy else [],
             max_bytes=MAX_MODEL_BYTES,
             must_be_covered=bool(self.image_policy),
-            access=Access(user_credentials() | secret_credentials(pull_secrets), egress=self.egress),
+            access=Access(secret_credentials(pull_secrets), egress=self.egress),
         )
         return Fetched(await asyncio.to_thread(_load_download, artifact.data, self.backend), artifact.reference.digest)
 
