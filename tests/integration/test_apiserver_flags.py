@@ -267,6 +267,13 @@ async def test_a_level_borrows_only_what_others_lend():
             await seats.take(seats.levels[name], "")
 
 
+async def test_image_volumes_are_always_pulled_too(tmp_path):
+    async with serving(tmp_path, "--enable-admission-plugins=AlwaysPullImages") as (client, _):
+        volumes = [{"name": "a", "emptyDir": {}}, {"name": "b", "image": {"reference": "i:1", "pullPolicy": "Never"}}]
+        made = await client.create(PODS, pod("p", volumes=volumes), "default")
+        assert made["spec"]["volumes"][1]["image"]["pullPolicy"] == "Always"
+
+
 async def test_pod_security_and_the_plugins_that_flags_enable(tmp_path):
     enabled = "AlwaysPullImages,PodNodeSelector,DenyServiceExternalIPs,OwnerReferencesPermissionEnforcement"
     async with serving(tmp_path, f"--enable-admission-plugins={enabled}", "--allow-privileged=false") as (client, _):

@@ -9,19 +9,22 @@ from sextant.foundation.jsonio import JSONObject
 
 
 class AlwaysPullImages(BasePlugin):
-    """Forces imagePullPolicy Always, so that a pod cannot use an image pulled with another user's credentials."""
+    """Has containers and image volumes always pull, so that no pod uses an image that another's login fetched."""
 
     name = "AlwaysPullImages"
 
     async def mutate(self, request: AdmissionRequest) -> None:
         for container in _new_containers(request).values():
             container["imagePullPolicy"] = "Always"
+        for source in _new_image_volumes(request).values():
+            source["pullPolicy"] = "Always"
 
     async def validate(self, request: AdmissionRequest) -> None:
-        for path, container in _new_containers(request).items():
-            if container.get("imagePullPolicy") != "Always":
-                error = field.not_supported(f"{path}.imagePullPolicy", container.get("imagePullPolicy"), ["Always"])
-                raise status.forbidden(request.group_resource, request.name, field.aggregate([error]))
+        for key, found in (("imagePullPolicy", _new_containers(request)), ("pullPolicy", _new_image_volumes(request))):
+            for path, one in found.items():
+                if one.get(key) != "Always":
+                    error = field.not_supported(f"{path}.{key}", one.get(key), ["Always"])
+                    raise status.forbidden(request.group_resource, request.name, field.aggregate([error]))
 
 
 class DenyPrivileged(BasePlugin):
@@ -89,6 +92,14 @@ def _new_containers(request: AdmissionRequest) -> dict[str, JSONObject]:
         return {}
     old, new = _containers(request.old), _containers(request.new)
     return {path: one for path, one in new.items() if path not in old or old[path].get("image") != one.get("image")}
+
+
+def _new_image_volumes(request: AdmissionRequest) -> dict[str, JSONObject]:
+    """Return the sources of a new pod's image volumes, by path. No update can change a pod's volumes."""
+    if not request.concerns("", "pods") or request.old is not None:
+        return {}
+    volumes = enumerate(((request.new or {}).get("spec") or {}).get("volumes") or ())
+    return {f"spec.volumes[{position}].image": one["image"] for position, one in volumes if one.get("image")}
 
 
 def _containers(pod: JSONObject | None) -> dict[str, JSONObject]:
