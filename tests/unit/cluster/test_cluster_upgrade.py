@@ -130,3 +130,11 @@ def test_a_start_whose_failure_was_shown_is_not_repeated(tmp_path, monkeypatch, 
     assert not launcher.start()
     assert capfd.readouterr().err == "error\n"
     assert not launcher.layout.supervisor_log.exists()
+
+
+def test_a_rollback_names_the_protections_that_the_first_release_lacks(tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr(procedure, "launcher_of", Mock())
+    monkeypatch.setattr(procedure, "_stop_systems", Mock())
+    procedure.prepare_rollback(Layout(tmp_path), ClusterSettings(), force=False)
+    told = capsys.readouterr().err
+    assert all(words in told for words in ("warning: 0.1.0", "Ingress", "16686", "removed nodes"))

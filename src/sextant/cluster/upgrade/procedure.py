@@ -28,6 +28,11 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
 
 _tell = partial(click.echo, err=True)
+_LOST_PROTECTIONS = """\
+warning: 0.1.0 lacks these protections:
+  - it serves Ingress paths with a password or another access restriction to everybody: delete such Ingresses first
+  - it shows injected instrumentation's traces and logs to every local user at port 16686: delete telemetry/explorer.db*
+  - it accepts the certificates of removed nodes again"""
 
 
 def upgrade_machine(layout: Layout, settings: ClusterSettings, *, force: bool) -> int:
@@ -83,6 +88,7 @@ def prepare_rollback(layout: Layout, settings: ClusterSettings, *, force: bool) 
         _tell(line)
     if "alertmanager" in settings.added:
         _tell("warning: a version without '--with alertmanager' drops that flag, and alerts then reach nobody")
+    _tell(_LOST_PROTECTIONS)
     _tell("the systems are stopped; pods keep running, but without cluster DNS")
     _tell(f"now install the earlier package, and run '{launcher.start_command}'")
 
