@@ -75,7 +75,8 @@ def replacing(archive: Path) -> Iterator[IO[bytes]]:
     """Yield a file that only its owner can read. It becomes ``archive``, durably, unless the block raises."""
     temporary = archive.with_name(f".{archive.name}.part")
     try:
-        with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+        temporary.unlink(missing_ok=True)  # an existing file would keep its owner and mode
+        with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
             yield file
             file.flush()
             os.fsync(file.fileno())
