@@ -15,8 +15,12 @@ from sextant.cluster.snapshots.copying import make_durable
 from sextant.foundation.files import fsync_dir
 from sextant.foundation.trees import remove_tree
 from sextant.runtime.system.mounts import mount_points
+from sextant.store.disk.segment import OLDER_STORE, SCRATCH_PREFIX
+from sextant.store.migration_marker import MARKER
 
 _NEVER_MOVED = (SCRATCH, "lost+found")
+_OF_THE_STORE = ("*.log", "*.new", "lock", "mark", MARKER, f"{OLDER_STORE}*", f"{SCRATCH_PREFIX}*")
+"""The patterns of the store's own files, as in ``docs/format/store.md``."""
 
 
 class Place(msgspec.Struct):
@@ -79,7 +83,7 @@ def carry_out(root: Path, places: Iterable[Place]) -> None:
         directory = root / place.directory
         old, new = directory / SCRATCH / "old", directory / SCRATCH / "new"
         if old.exists():
-            names = place.names if place.names is not None else [path.name for path in directory.iterdir()]
+            names = place.names if place.names is not None else _contents(root, place)
             for name in (name for name in names if name not in _NEVER_MOVED):
                 _move_out(directory / name, old)
             fsync_dir(directory)
@@ -89,6 +93,12 @@ def carry_out(root: Path, places: Iterable[Place]) -> None:
             if path.name not in _NEVER_MOVED:
                 path.rename(directory / path.name)
         fsync_dir(directory)
+
+
+def _contents(root: Path, place: Place) -> list[str]:
+    """Return the names of a directory's entries. Of a disk that holds the store, only the store's own files count."""
+    patterns = _OF_THE_STORE if place.directory == "store" else ("*",)
+    return [path.name for path in (root / place.directory).iterdir() if any(map(path.match, patterns))]
 
 
 def _move_out(path: Path, old: Path) -> None:
