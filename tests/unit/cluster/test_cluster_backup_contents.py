@@ -3,11 +3,12 @@
 import re
 import tarfile
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ClusterSettings, save_settings
+from sextant.cluster.settings import ClusterSettings, load_settings, save_settings
 from sextant.cluster.snapshots import copying, revisions
 from sextant.cluster.snapshots.restoring import restore_snapshot
 from sextant.cluster.snapshots.saving import save_snapshot
@@ -17,6 +18,7 @@ from sextant.cluster.wiring.identity import node_kubeconfig
 
 PAGE = Path(__file__).parents[3] / "docs/reference/layout-on-disk.md"
 LOGINS, PROFILE = "node/config.json", "node/seccomp/audit.json"
+ETCD = "etcd://192.0.2.1:2379"
 
 
 @pytest.fixture(autouse=True)
@@ -74,3 +76,73 @@ def test_a_snapshot_carries_seccomp_profiles_and_no_logins(tmp_path, is_backup):
     assert not (ours.snapshots / "copy" / LOGINS).exists()
     restore_snapshot(ours, "copy", lambda _layout: None)
     assert contents(ours) == ["ours", "theirs"]
+
+
+@pytest.mark.parametrize("name", ["manifests/checkout", "images/a/b", "registry/disk", "store/disk"])
+def test_forget_deletes_nothing_while_something_is_mounted_in_the_clusters_folders(tmp_path, monkeypatch, name):
+    layout = cluster(tmp_path / "data")
+    (point := layout.root / name).mkdir(parents=True)
+    monkeypatch.setattr(backups.mounts, "mount_points", lambda: [layout.root, layout.root / "backups", point])
+    with pytest.raises(backups.BackupError, match=f"{name} is still mounted"):
+        backups.forget(layout)
+    assert point.exists()
+    assert contents(layout) == ["data", "data"]
+
+
+@pytest.mark.parametrize("settings", [ClusterSettings(joined="https://192.0.2.1:6443"), ClusterSettings(store=ETCD)])
+def test_a_machine_whose_objects_are_elsewhere_is_not_restored_over(tmp_path, settings):
+    save_settings(layout := Layout(tmp_path / "data").create(), settings)
+    (data := layout.node / "volumes/pvc/data").parent.mkdir(parents=True)
+    data.write_text("saved")
+    backups.save(layout, archive := tmp_path / "backup.tar")
+    data.write_text("later")
+    with pytest.raises(backups.BackupError, match="there is a cluster"):
+        backups.restore(layout, archive)
+    assert data.read_text() == "later"
+
+
+def test_a_workers_failed_restore_can_be_repeated(tmp_path, monkeypatch):
+    save_settings(lost := Layout(tmp_path / "lost").create(), settings := ClusterSettings(joined="https://192.0.2.1"))
+    backups.save(lost, archive := tmp_path / "backup.tar")
+    rebuilt = Layout(tmp_path / "rebuilt")
+    with monkeypatch.context() as patch:
+        patch.setattr(backups, "_make_durable", Mock(side_effect=OSError("full")))
+        with pytest.raises(OSError, match="full"):
+            backups.restore(rebuilt, archive)
+    backups.restore(rebuilt, archive)
+    assert load_settings(rebuilt) == settings
+
+
+def test_other_files_on_the_stores_disk_outlast_the_restore_of_a_snapshot(tmp_path):
+    layout, disk = cluster(tmp_path / "data"), tmp_path / "disk"
+    layout.store.rename(disk)
+    layout.store.symlink_to(disk)
+    save_snapshot(layout, "good")
+    (disk / "photos").mkdir()
+    for name in ("photos/one", "notes.txt", "00000099.log"):
+        (disk / name).write_text("later")
+    restore_snapshot(layout, "good", lambda _layout: None)
+    assert [(disk / name).read_text() for name in ("photos/one", "notes.txt")] == ["later", "later"]
+    assert not (disk / "00000099.log").exists()
+    revisions.read_store(layout.store)
+
+
+def test_a_backup_warns_of_a_volume_that_is_a_link(tmp_path, capsys):
+    layout = cluster(tmp_path / "data")
+    (layout.node / "volumes/plain").mkdir(parents=True)
+    (disk := tmp_path / "disk").mkdir()
+    for name in ("moved", "plain/inner"):
+        (layout.node / "volumes" / name).symlink_to(disk)
+    backups.save(layout, tmp_path / "backup.tar")
+    assert capsys.readouterr().err == f"warning: volume moved is a link: its data, in {disk}, is not included\n"
+
+
+@pytest.mark.parametrize("is_link", [False, True])
+def test_an_archive_is_private_whatever_has_its_temporary_name(tmp_path, is_link):
+    (other := tmp_path / "other").write_text("kept")
+    other.chmod(0o644)
+    part = tmp_path / ".backup.tar.part"
+    (part.symlink_to if is_link else part.hardlink_to)(other)
+    backups.save(cluster(tmp_path / "data"), archive := tmp_path / "backup.tar")
+    assert archive.stat().st_mode & 0o777 == 0o600
+    assert other.read_text() == "kept"

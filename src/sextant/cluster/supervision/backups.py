@@ -151,8 +151,17 @@ def write_archive(layout: Layout, file: IO[bytes], *, compress: bool) -> None:
             # the blocks and write-ahead log of metrics fit together only while the server is stopped
             if (layout.root / name).exists() and not (is_running and name == "metrics"):
                 archives.add_tree(tar, store_copy if name == "store" else layout.root / name, name)
+                _warn_of_linked_volumes(layout, name)
         if is_running and (layout.root / _ALERT_RULES).exists():
             live_backup.add_changing(tar, layout.root / _ALERT_RULES, _ALERT_RULES, None)
+
+
+def _warn_of_linked_volumes(layout: Layout, name: str) -> None:
+    """If ``name`` is a directory of volumes, name those that are links, since only the link is archived."""
+    if archives.IN_VOLUMES.match(name):
+        for link in filter(Path.is_symlink, sorted((layout.root / name).glob("*"))):
+            target = os.path.realpath(link)
+            click.echo(f"warning: volume {link.name} is a link: its data, in {target}, is not included", err=True)
 
 
 def kept_paths(layout: Layout) -> list[str]:
@@ -245,9 +254,20 @@ def _bump_revision(layout: Layout) -> None:
 def require_vacant(layout: Layout) -> None:
     if layout.restore_scratch.exists():
         require_restore_finished(layout)
-    if layout.store.exists() and any(layout.store.iterdir()) and not layout.restore_journal.exists():
+    if not layout.restore_journal.exists() and _is_occupied(layout):
         forget = to_type("forget", layout=layout)
         raise BackupError(f"there is a cluster in {layout.root}: choose another --data-dir, or '{forget}' first")
+
+
+def _is_occupied(layout: Layout) -> bool:
+    """Whether the directory has a store, or belongs to a machine whose objects are elsewhere, such as a worker."""
+    if layout.store.exists() and any(layout.store.iterdir()):
+        return True
+    try:
+        settings = load_settings(layout) or ClusterSettings()
+    except msgspec.DecodeError:  # it may be a worker's
+        return True
+    return bool(settings.joined or settings.store or member_file(layout).exists())
 
 
 def _linked_disks(layout: Layout) -> dict[Path, Path]:
@@ -325,8 +345,7 @@ def forget(layout: Layout) -> None:
     No link is followed: the targets of links that stand for the cluster's files stay, and a warning names each.
     """
     own = [layout.root.resolve() / name for name in (*KNOWN, *_configurations())]
-    nodes = [layout.root.resolve() / name for name in ("node", "nodes")]
-    if inside := [path for path in mounts.mount_points() if path in own or any(map(path.is_relative_to, nodes))]:
+    if inside := [path for path in mounts.mount_points() if any(map(path.is_relative_to, own))]:
         down = to_type("down", layout=layout)
         raise BackupError(f"{inside[0]} is still mounted: unmount it if you mounted it, else '{down}' first")
     volumes = [layout.root / archives.VOLUMES, *layout.further_nodes.glob(f"*/{archives.VOLUMES}")]
