@@ -146,3 +146,13 @@ def test_an_archive_is_private_whatever_has_its_temporary_name(tmp_path, is_link
     backups.save(cluster(tmp_path / "data"), archive := tmp_path / "backup.tar")
     assert archive.stat().st_mode & 0o777 == 0o600
     assert other.read_text() == "kept"
+
+
+def test_an_etcds_data_in_a_linked_store_does_not_outlast_the_restore_of_a_snapshot(tmp_path):
+    layout, disk = cluster(tmp_path / "data"), tmp_path / "disk"
+    save_snapshot(layout, "good")
+    backups.delete_path(layout.store)
+    (disk / "member/snap").mkdir(parents=True)
+    layout.store.symlink_to(disk)
+    restore_snapshot(layout, "good", lambda _layout: None)
+    assert not (disk / "member").exists(), "the next start would import it over the restored objects"

@@ -17,10 +17,11 @@ from sextant.foundation.trees import remove_tree
 from sextant.runtime.system.mounts import mount_points
 from sextant.store.disk.segment import OLDER_STORE, SCRATCH_PREFIX
 from sextant.store.migration_marker import MARKER
+from sextant.store.snapshot import ETCD_MEMBER
 
 _NEVER_MOVED = (SCRATCH, "lost+found")
-_OF_THE_STORE = ("*.log", "*.new", "lock", "mark", MARKER, f"{OLDER_STORE}*", f"{SCRATCH_PREFIX}*")
-"""The patterns of the store's own files, as in ``docs/format/store.md``."""
+_OF_THE_STORE = ("*.log", "*.new", "lock", "mark", MARKER, ETCD_MEMBER, f"{OLDER_STORE}*", f"{SCRATCH_PREFIX}*")
+"""The patterns of the store's own files, as in ``docs/format/store.md``, and of what a start would import."""
 
 
 class Place(msgspec.Struct):
