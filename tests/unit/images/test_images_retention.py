@@ -44,6 +44,19 @@ async def test_a_running_registry_keeps_the_last_manifests_of_each_tag(tmp_path)
     assert not Storage(served.directory).unused_blobs()
 
 
+async def test_a_tag_named_after_its_own_digest_protects_the_image(tmp_path):
+    async with serving(tmp_path) as served:
+        digest = (await served.push("app:latest", "0")).digest
+        tag = digest.replace(":", "-")
+        assert (await served.push(f"app:{tag}", "0")).digest == digest
+        pushed = [(await served.push("app:latest", text)).digest for text in "123"]
+    with Storage(served.directory) as storage:
+        repository = storage.repository("app")
+        assert repository.superseded(1) == pushed[:1]
+        storage.collect_garbage(delete_untagged=True)
+        assert repository.manifest(tag).digest == digest
+
+
 def test_the_audit_chain_is_verifiable_across_rotations(tmp_path):
     path = tmp_path / "audit.jsonl"
     for _ in range(3):

@@ -210,7 +210,9 @@ class StoredRepository:
 
     def _unreachable(self, candidates: set[str], roots: set[str]) -> list[str]:
         present = self._manifests()
-        tagged = {self.manifest(tag).digest for tag in self.tags() if _signed_by(tag) not in present}
+        targets = ((self.manifest(tag).digest, _signed_by(tag)) for tag in self.tags())
+        # no manifest is its own signature, so a tag named after its own digest protects it like any other
+        tagged = {digest for digest, signed in targets if signed == digest or signed not in present}
         doomed = candidates - self._reachable(roots | tagged)
         return sorted(doomed, key=lambda digest: self.manifest(digest).media_type not in INDEX_TYPES)
 
