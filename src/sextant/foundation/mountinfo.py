@@ -17,20 +17,41 @@ class MountInfo(NamedTuple):
     root: Path
     point: Path
     is_shared: bool
+    options: tuple[str, ...]
+    file_system: str
+    source: str
 
 
 def mount_table() -> list[MountInfo]:
     """Return the mounts, with the kernel's octal escapes in paths decoded."""
-    lines = _MOUNTINFO.read_bytes().split(b"\n")
-    rows = [[_unescape(field) for field in line.partition(b" - ")[0].split(b" ")] for line in lines if line]
-    return [
-        MountInfo(row[0], row[1], row[2], Path(row[3]), Path(row[4]), any(tag.startswith("shared:") for tag in row[6:]))
-        for row in rows
-    ]
+    return parse_mounts(os.fsdecode(_MOUNTINFO.read_bytes()))
 
 
-def _unescape(field: bytes) -> str:
-    return os.fsdecode(re.sub(rb"\\([0-7]{3})", lambda code: bytes([int(code[1], 8)]), field))
+def parse_mounts(text: str) -> list[MountInfo]:
+    """Parse a mountinfo file. Only a newline ends a line and only a space a field: paths hold other white space."""
+    return [_parse_line(line) for line in text.split("\n") if line]
+
+
+def _parse_line(line: str) -> MountInfo:
+    before, _, after = line.partition(" - ")
+    mount_id, parent, device, root, point, options, *tags = map(_unescape, before.split(" "))
+    file_system, _, rest = after.partition(" ")
+    return MountInfo(
+        mount_id,
+        parent,
+        device,
+        Path(root),
+        Path(point),
+        is_shared=any(tag.startswith("shared:") for tag in tags),
+        options=tuple(options.split(",")),
+        file_system=_unescape(file_system),
+        source=_unescape(rest.partition(" ")[0]),
+    )
+
+
+def _unescape(field: str) -> str:
+    r"""Decode octal escapes, such as ``\040`` for a space. The kernel escapes only ASCII characters."""
+    return re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), field)
 
 
 def mount_of(path: Path) -> MountInfo | None:

@@ -343,6 +343,14 @@ def test_network_file_systems_are_refused(tmp_path):
         refuse_network(tmp_path / "store", mounts)
 
 
+@pytest.mark.parametrize("name", ["données", "line\u2028break", "form\ffeed", "re\rturn", os.fsdecode(b"latin\xe9")])
+def test_network_file_systems_are_refused_whatever_their_mount_point(tmp_path, name):
+    mounts = tmp_path / "mountinfo"
+    mounts.write_bytes(os.fsencode(f"{MOUNTS}50 22 0:50 / {tmp_path / name} rw - nfs4 server:/ rw\n"))
+    with pytest.raises(NetworkFileSystemError, match=r"network file system \(nfs4\)"):
+        refuse_network(tmp_path / name / "store", mounts)
+
+
 @pytest.mark.parametrize("durability", list(Durability))
 async def test_relaxed_durability_is_an_option(tmp_path, durability):
     with FaultyDisk(tmp_path) as disk:

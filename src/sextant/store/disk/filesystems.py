@@ -5,6 +5,7 @@ from pathlib import Path
 
 from sextant.foundation.aio import PAGE_BYTES
 from sextant.foundation.errors import SextantError
+from sextant.foundation.mountinfo import parse_mounts
 
 MOUNTINFO = Path("/proc/self/mountinfo")
 NETWORK = frozenset(
@@ -45,11 +46,10 @@ def file_system_of(directory: Path, mounts: str) -> str:
     """Return the type of the file system that holds ``directory``; ``mounts`` is the text of a mountinfo file."""
     best, kind = -1, ""
     path = str(directory)
-    for line in mounts.splitlines():
-        before, _, after = line.partition(" - ")
-        point = before.split(" ")[4].encode().decode("unicode_escape")
+    for mount in parse_mounts(mounts):
+        point = str(mount.point)
         if (path == point or path.startswith(point.rstrip("/") + "/")) and len(point) >= best:
-            best, kind = len(point), after.split(" ")[0]
+            best, kind = len(point), mount.file_system
     return kind
 
 
@@ -58,7 +58,7 @@ def supports_async_overwrite(directory: Path, mountinfo: Path = MOUNTINFO) -> bo
     # of larger blocks a page is a part, which some disks refuse
     if not mountinfo.exists() or os.statvfs(directory).f_bsize > PAGE_BYTES:
         return False
-    return file_system_of(directory.resolve(), mountinfo.read_text()) in OVERWRITES_ASIDE
+    return file_system_of(directory.resolve(), os.fsdecode(mountinfo.read_bytes())) in OVERWRITES_ASIDE
 
 
 def refuse_network(directory: Path, mountinfo: Path = MOUNTINFO) -> None:
@@ -70,7 +70,7 @@ def refuse_network(directory: Path, mountinfo: Path = MOUNTINFO) -> None:
     """
     if not mountinfo.exists():
         return
-    kind = file_system_of(directory.resolve(), mountinfo.read_text())
+    kind = file_system_of(directory.resolve(), os.fsdecode(mountinfo.read_bytes()))
     if kind in NETWORK:
         raise NetworkFileSystemError(
             f"{directory} is on a network file system ({kind}): its locks and fsync cannot be relied on; "

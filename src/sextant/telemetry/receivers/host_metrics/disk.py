@@ -8,7 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from sextant.foundation.clock import Clock
-from sextant.foundation.regex import Regex
+from sextant.foundation.mountinfo import parse_mounts
 from sextant.telemetry.receivers.host_metrics.base import NameMatch, ScraperConfig, chooser
 from sextant.telemetry.receivers.host_metrics.cpu import SCOPE
 from sextant.telemetry.receivers.host_metrics.files import HostFiles
@@ -18,7 +18,6 @@ from sextant.telemetry.receivers.scraping.controller import ScrapeError
 
 _SECTOR: Final = 512
 _MILLISECONDS: Final = 1000
-_ESCAPED: Final = Regex(r"\\([0-7]{3})")
 
 
 class DeviceMatch(NameMatch, frozen=True):
@@ -187,11 +186,9 @@ class FilesystemScraper:
         with_device = {
             line.strip() for line in self._files.text("/proc/filesystems").splitlines() if not line.startswith("nodev")
         } | {"zfs"}
-        for line in text.splitlines():
-            left, _, right = line.partition(" - ")
-            place, options = left.split()[4:6]
-            type_, device, *_ = right.split()
-            mount = Mount(_plain(device), _plain(place), type_, tuple(options.split(",")))
+        for entry in parse_mounts(text):
+            type_, device = entry.file_system, entry.source
+            mount = Mount(device, str(entry.point), type_, entry.options)
             is_wanted = self._takes_virtual or (type_ in with_device and device != "none")
             if is_wanted and self._devices(mount.device) and self._types(type_) and self._places(mount.place):
                 yield mount
@@ -199,8 +196,3 @@ class FilesystemScraper:
     def _place(self, place: str) -> str:
         root = self._files.root
         return place if f"{place}/".startswith(f"{root}/") else f"{root}{place}"
-
-
-def _plain(text: str) -> str:
-    r"""Decode the octal escapes in a mountinfo field, such as ``\040`` for a space."""
-    return _ESCAPED.replace_each(text, lambda octal: chr(int(octal[1:], 8))) if "\\" in text else text
