@@ -67,10 +67,10 @@ class LogWriter:
     def values(self, after=0):
         return [request["put"].get("value", b"") for request in self.read(after).requests]
 
-    def save_snapshot(self, index, voters):
+    def save_snapshot(self, index, voters, v2_store=b""):
         """Write who votes at ``index``, as etcd does now and then."""
         conf_state = b"".join(b"\x08" + encode_varint(voter) for voter in voters)
         state = b"\x0a" + encode_varint(len(conf_state)) + conf_state + b"\x10" + encode_varint(index) + b"\x18\x02"
-        data = b"\x12" + encode_varint(len(state)) + state
+        data = b"\x0a" + encode_varint(len(v2_store)) + v2_store + b"\x12" + encode_varint(len(state)) + state
         file = numbers(checksum(data)) + b"\x12" + encode_varint(len(data)) + data
         (self.snapshots / f"{2:016x}-{index:016x}.snap").write_bytes(file)

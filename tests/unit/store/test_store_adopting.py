@@ -188,3 +188,12 @@ async def test_the_wal_is_read_from_wal_dir_if_it_is_there(member, open_store, t
         pass
     async with open_store() as store:
         assert [kv.value for kv in (await store.range(RangeRequest(b"k"))).kvs] == [b"1"]
+
+
+@pytest.mark.parametrize(("path", "warns"), [(b"/1/old", True), (b"/0/version", False)])
+def test_v2_keys_are_left_out_with_a_warning(member, caplog, path, warns):
+    member.log.entry(b"\x08\x05\x12\x03PUT\x1a" + bytes([len(path)]) + path)
+    member.log.entry(b"\x08\x05\x12\x04SYNC\x1a\x00\x22\x02/1")
+    member.save(index=member.log.index)
+    adopt(member.directory)
+    assert ("v2 API and are not imported" in caplog.text) is warns

@@ -20,13 +20,17 @@ _SCHEMA: Final = Schema(
     Mark: 1 index uint64, 2 term uint64
     ConfState: 1 voters *uint64
     SnapshotMetadata: 1 conf_state ConfState, 2 index uint64, 3 term uint64
-    Snapshot: 2 metadata SnapshotMetadata
+    Snapshot: 1 data bytes, 2 metadata SnapshotMetadata
     SnapshotFile: 1 crc uint32, 2 data bytes
-    OldRequest: 2 method bytes
+    OldRequest: 2 method bytes, 3 path bytes
     """
 )
 _NORMAL, _CHANGE = range(2)
 _ADD_VOTER, _UPDATE = 0, 2
+_V2_KEYS: Final = b"/1"
+"""The v2 store's directory of clients' keys. etcd's own records of members and version are under ``/0``."""
+_V2_KEY_NODE: Final = b'"Path":"/1/'
+"""Marks a key in the JSON of a v2 store. No value can hold it, since quotes in values are escaped."""
 
 
 class RaftLog(NamedTuple):
@@ -38,6 +42,8 @@ class RaftLog(NamedTuple):
     """Whether the member is the only voting member."""
     requests: list[Fields]
     """The fields of each ``InternalRaftRequest``, in order."""
+    has_v2_keys: bool = False
+    """Whether the snapshot or the log shows keys written through the v2 API. They may have been deleted since."""
 
 
 def read_raft_log(wal: Path, snapshots: Path, after: int) -> RaftLog:
@@ -51,7 +57,7 @@ def read_raft_log(wal: Path, snapshots: Path, after: int) -> RaftLog:
         CorruptLogError: the log is damaged or does not match the database.
 
     """
-    index, voters = _newest_snapshot(snapshots)
+    index, voters, v2_store = _newest_snapshot(snapshots)
     paths, first = _files_from(wal, min(index, after))
     entries = _Entries(after, first - 1)
     try:
@@ -59,7 +65,8 @@ def read_raft_log(wal: Path, snapshots: Path, after: int) -> RaftLog:
             entries.take(path, record)
     except ProtoError as exc:
         raise CorruptLogError(f"{wal} is not the log of an etcd: {exc}") from exc
-    return entries.result(wal, index, voters)
+    log = entries.result(wal, index, voters)
+    return log._replace(has_v2_keys=True) if _V2_KEY_NODE in v2_store else log
 
 
 class _Entries:
@@ -72,6 +79,7 @@ class _Entries:
         self._changes: list[tuple[int, Fields]] = []
         self._metadata: Fields = {}
         self._commit = 0
+        self._has_v2_keys = False
 
     def take(self, path: Path, record: Record) -> None:
         fields = _FORMS[record.kind].decode(record.data)
@@ -100,6 +108,8 @@ class _Entries:
             self._changes.pop()
         if kind == _CHANGE:
             self._changes.append((index, _SCHEMA["ConfChange"].decode(data)))
+        elif _writes_v2_key(data):
+            self._has_v2_keys = True
         if index > self._after:
             self._data[index - self._after - 1 :] = [data if kind == _NORMAL else b""]
         else:
@@ -114,7 +124,7 @@ class _Entries:
         is_alone = _changed(voters, changes) == {member}
         committed = self._data if is_alone else self._data[: known - self._after]
         requests = [request for data in committed if data and (request := _request(wal, data)) is not None]
-        return RaftLog(self._metadata.get("cluster_id", 0), member, is_alone, requests)
+        return RaftLog(self._metadata.get("cluster_id", 0), member, is_alone, requests, self._has_v2_keys)
 
 
 _FORMS: Final[dict[int, Message]] = {
@@ -128,7 +138,7 @@ _LEAST_FIELDS: Final = {METADATA: 2, ENTRY: 3, STATE: 3, SNAPSHOT: 2}
 
 
 def _request(wal: Path, data: bytes) -> Fields | None:
-    """Decode a raft entry's ``data`` as an InternalRaftRequest; None for an etcd v2 request, which affects no keys.
+    """Decode a raft entry's ``data`` as an InternalRaftRequest; None for an etcd v2 request, which affects no v3 keys.
 
     ``wal`` is the path to name in errors.
     """
@@ -138,6 +148,18 @@ def _request(wal: Path, data: bytes) -> Fields | None:
     if not fields.keys() - {"header", "ID"}:
         raise CorruptLogError(f"{wal} holds a request of a kind that is not known: it was written by a newer etcd")
     return fields
+
+
+def _writes_v2_key(data: bytes) -> bool:
+    """Whether a raft entry's ``data`` is a v2 request that sets a client's key."""
+    if _V2_KEYS not in data:
+        return False
+    request = _SCHEMA["OldRequest"].decode(data)
+    if "path" not in request:
+        # an InternalRaftRequest holds a v2 request in the field that is otherwise the method
+        request = _SCHEMA["OldRequest"].decode(request.get("method", b""))
+    path: bytes = request.get("path", b"")
+    return request.get("method") in (b"PUT", b"POST") and (path + b"/").startswith(_V2_KEYS + b"/")
 
 
 def _changed(voters: Iterable[int], changes: Iterable[Fields]) -> set[int]:
@@ -177,15 +199,16 @@ def _numbers(path: Path) -> tuple[int, int, Path]:
     return number, index, path
 
 
-def _newest_snapshot(directory: Path) -> tuple[int, Sequence[int]]:
-    """Return the index and the voters of the newest intact raft snapshot; 0 and no voters if there is none."""
+def _newest_snapshot(directory: Path) -> tuple[int, Sequence[int], bytes]:
+    """Return the index, voters and v2 store of the newest intact raft snapshot; 0 and nothing if there is none."""
     for path in sorted(directory.glob("*.snap"), reverse=True):
         try:
             file = _SCHEMA["SnapshotFile"].decode(path.read_bytes())
             if file.get("data") and checksum(file["data"]) == file.get("crc"):
-                metadata = _SCHEMA["Snapshot"].decode(file["data"])["metadata"]
-                return metadata["index"], metadata["conf_state"].get("voters", [])
+                snapshot = _SCHEMA["Snapshot"].decode(file["data"])
+                metadata = snapshot["metadata"]
+                return metadata["index"], metadata["conf_state"].get("voters", []), snapshot.get("data", b"")
         except (ProtoError, KeyError):
             # as etcd does, which keeps some of them for that
             continue
-    return 0, []
+    return 0, [], b""
