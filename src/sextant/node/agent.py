@@ -36,7 +36,7 @@ from sextant.node.lifecycle.freezer import Freezer
 from sextant.node.lifecycle.images import ImageManager
 from sextant.node.lifecycle.logins import read_logins
 from sextant.node.lifecycle.metrics import probe_lines
-from sextant.node.lifecycle.pod_workers import PodWorkers
+from sextant.node.lifecycle.pod_workers import PodWorkers, is_mirror
 from sextant.node.lifecycle.shared import PodServices
 from sextant.node.lifecycle.status_manager import StatusManager
 from sextant.node.lifecycle.userns import UserNamespaces
@@ -361,9 +361,12 @@ class NodeAgent:
     def _pod_informer(self) -> SharedInformer:
         return self._informers.informer(PODS, selection=self._mine)
 
+    def _runnable_pods(self) -> list[JSONObject]:
+        return [pod for pod in self._pod_informer().lister.list() if not is_mirror(pod)]
+
     def _pods(self) -> list[JSONObject]:
         """Return this node's pods, each with the latest status from the status manager."""
-        return [self._services.statuses.current(pod) for pod in self._pod_informer().lister.list()]
+        return [self._services.statuses.current(pod) for pod in self._runnable_pods()]
 
     def _pod_addresses(self) -> list[str]:
         return [
@@ -411,7 +414,7 @@ class NodeAgent:
             self._workers[uid].evict(reason)
 
     def _known_uids(self) -> set[str]:
-        return {pod["metadata"]["uid"] for pod in self._pod_informer().lister.list()} | self._workers.keys()
+        return {pod["metadata"]["uid"] for pod in self._runnable_pods()} | self._workers.keys()
 
     def _uids_with_logs(self) -> set[str]:
         return self._known_uids() | self._lingering_logs

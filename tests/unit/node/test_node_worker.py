@@ -568,3 +568,15 @@ async def test_a_sidecar_does_not_wait_for_a_debug_container(world: World) -> No
     await world.delete("web")
     await world.until_gone("web")
     assert main.finished <= sidecar.finished < debug.finished
+
+
+@pytest.mark.parametrize("phase", ["Pending", "Running"])
+async def test_a_mirror_pod_is_never_run(world: World, phase: str) -> None:
+    pod = world.pod_of("mirror", containers=[world.container("mirrored")])
+    pod["metadata"]["annotations"] = {"kubernetes.io/config.mirror": ""}
+    await world.client.update_status(r.PODS, await world.create(pod) | {"status": {"phase": phase}})
+    await world.start()
+    await world.create(world.pod_of("web"))
+    await world.until_ready("web")
+    await world.pass_time(5)
+    assert started_names(world) == ["main"]

@@ -7,6 +7,7 @@ import logging
 from collections import UserDict
 from collections.abc import Awaitable, Callable
 
+from sextant.apimachinery import meta
 from sextant.client.cache.informer import Deleted, EventHandler, last_state
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.jsonio import JSONObject
@@ -15,6 +16,11 @@ from sextant.node.lifecycle.shared import PodServices
 from sextant.node.lifecycle.worker import PodWorker
 
 logger = logging.getLogger("sextant.node")
+
+
+def is_mirror(pod: JSONObject) -> bool:
+    """Whether a pod only stands for a static pod. Any node's identity may create one, so it must never be run."""
+    return "kubernetes.io/config.mirror" in meta.annotations(pod)
 
 
 class PodWorkers(UserDict[str, PodWorker]):
@@ -43,6 +49,8 @@ class PodWorkers(UserDict[str, PodWorker]):
 
     def sync(self, pod: JSONObject) -> None:
         """Pass a pod to its worker. A new worker waits for that of an older pod with the same name."""
+        if is_mirror(pod):
+            return
         worker = self.get(pod["metadata"]["uid"])
         if worker is not None:
             worker.update(pod)
