@@ -14,8 +14,11 @@ from sextant.mesh.ca.identity import Authenticator, Identity
 from sextant.mesh.ca.issuer import Issuer
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.workloads import Workload
+from sextant.mesh.server.control import PushController
+from sextant.mesh.xds.discovery_server import Caller
+from sextant.mesh.xds.messages import Node
 from sextant.wire.grpc.framing import GrpcError
-from sextant.wire.http.messages import Peer
+from sextant.wire.http.messages import Peer, TLSIdentity
 
 NOW = 1.7e9
 ROOT, OTHER = Authority.create("root", NOW), Authority.create("other", NOW)
@@ -66,6 +69,32 @@ def test_revocations_go_to_proxies_with_the_roots():
     assert revoked in issuer.secrets(Workload(), NOW)["ROOTCA"].body
 
 
+async def test_a_revoked_certificate_gets_no_new_one_and_loses_its_stream():
+    name, then = "spiffe://cluster.local/ns/a/sa/b", dt.datetime.fromtimestamp(NOW, dt.UTC)
+    leaves = [x509.load_pem_x509_certificate(ROOT.issue([name], NOW).chain.encode()) for _ in range(2)]
+    bad, good = (
+        Peer("in-process", True, TLSIdentity(uris=(name,), der=leaf.public_bytes(serialization.Encoding.DER)))
+        for leaf in leaves
+    )
+    entries = [x509.RevokedCertificateBuilder(leaf.serial_number, then).build() for leaf in leaves]
+    lists = [
+        signed(x509.CertificateRevocationListBuilder(issuer, then, then).add_revoked_certificate(entry))
+        for issuer, entry in ((x509.Name.from_rfc4514_string("O=other"), entries[1]), (ROOT_NAME, entries[0]))
+    ]
+    world, node = World(), Node("sidecar~10.0.0.1~p.a~a.svc.cluster.local")
+    issuer = Issuer(world, Authority(ROOT.files | {"ca-crl.pem": b"".join(lists)}), Authenticator())
+    control = PushController(world, issuer)
+    with pytest.raises(GrpcError, match="revoked"):
+        await issuer.create_certificate(b"", SimpleNamespace(peer=bad, metadata=()))
+    with pytest.raises(GrpcError, match="revoked"):
+        await control.identify(Caller(node, bad, ()))
+    assert (await control.identify(Caller(node, good, ())))[1] == Identity("a", "b")
+    ended = {bad: [], good: []}
+    control.discovery.members[""] = [SimpleNamespace(peer=peer, end=ended[peer].append) for peer in ended]
+    control.end_revoked_streams()
+    assert (len(ended[bad]), ended[good]) == (1, [])
+
+
 async def test_a_tls_secret_is_plugged_in_and_outlives_its_deletion(monkeypatch, tmp_path):
     files = {"tls.crt": intermediate(), "tls.key": OTHER.files["ca-key.pem"], "ca.crt": ROOT.roots.encode()}
     answers = [{"metadata": {"name": "cacerts"}, "data": {key: base64.b64encode(files[key]) for key in files}}, None]
@@ -81,7 +110,7 @@ async def test_a_tls_secret_is_plugged_in_and_outlives_its_deletion(monkeypatch,
 
 
 async def test_a_certificate_of_another_trust_domain_proves_nothing():
-    peer = Peer("in-process", is_tls=True, identity=SimpleNamespace(uris=["spiffe://partner/ns/a/sa/b"]))
+    peer = Peer("in-process", is_tls=True, identity=TLSIdentity(uris=("spiffe://partner/ns/a/sa/b",)))
     assert await Authenticator().identify(peer, (), ["cluster.local", "partner"]) == Identity("a", "b")
     with pytest.raises(GrpcError, match="UNAUTHENTICATED"):
         await Authenticator().identify(peer, (), ["cluster.local"])

@@ -1,6 +1,7 @@
 """The mesh's certificate authority. Times are Unix seconds."""
 
 import datetime as dt
+import re
 from collections.abc import Mapping, Sequence
 from ipaddress import ip_address
 from typing import Final, NamedTuple, Self
@@ -53,8 +54,7 @@ class Authority:
                 x509.load_pem_x509_certificates(files.get(name) or files["ca-cert.pem"]) for name in FILES[2:4]
             )
             self.revoked = files.get("ca-crl.pem", b"").decode()
-            if self.revoked:
-                x509.load_pem_x509_crl(files["ca-crl.pem"])
+            self._revoked_serials = _revoked_serials(self.revoked)
         except (KeyError, ValueError, TypeError, UnsupportedAlgorithm) as error:
             raise AuthorityError(
                 f"the certificate authority needs ca-cert.pem and ca-key.pem, and valid PEM in every file: {error}"
@@ -103,6 +103,13 @@ class Authority:
         """Raise ``AuthorityError`` if the CA certificate is not currently valid."""
         if (end := self._certificate.not_valid_after_utc).timestamp() <= now:
             raise AuthorityError(f"ca-cert.pem has expired at {end:%Y-%m-%dT%H:%M:%SZ}")
+
+    def is_revoked(self, der: bytes) -> bool:
+        """Whether a list in ``ca-crl.pem`` names this DER certificate. Its issuers are not looked up."""
+        if not (der and self._revoked_serials):
+            return False
+        certificate = x509.load_der_x509_certificate(der)
+        return (certificate.issuer, certificate.serial_number) in self._revoked_serials
 
     def issue(self, names: Sequence[str], now: float, seconds: float = DAY, *, peer: str = "") -> KeyPair:
         """Generate a private key and issue a certificate for SPIFFE IDs, host names or IP addresses.
@@ -155,6 +162,13 @@ class Authority:
                     x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(extension.value), critical=False
                 )
         return [_pem(builder.sign(self._key, hashes.SHA256())), *self._intermediates]
+
+
+def _revoked_serials(pem: str) -> frozenset[tuple[x509.Name, int]]:
+    """Return the issuer and serial number of each entry of each list in ``pem``, which is empty or has a list."""
+    blocks = re.findall(r"-----BEGIN X509 CRL-----.*?-----END X509 CRL-----", pem, re.DOTALL) or [pem]
+    lists = [x509.load_pem_x509_crl(block.encode()) for block in blocks if block]
+    return frozenset((revoked.issuer, entry.serial_number) for revoked in lists for entry in revoked)
 
 
 def _path_to_root(

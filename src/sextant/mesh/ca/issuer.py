@@ -15,6 +15,7 @@ from sextant.mesh.model.workloads import Workload
 from sextant.mesh.xds.resources import Resource
 from sextant.wire.grpc.calls import UnaryCall
 from sextant.wire.grpc.framing import GrpcError, Status
+from sextant.wire.http.messages import Peer
 from sextant.wire.proto.codec import ProtoError, Schema
 
 CREATE_CERTIFICATE: Final = "/istio.v1.auth.IstioCertificateService/CreateCertificate"
@@ -67,11 +68,17 @@ class Issuer:
         for name in due:
             del self._issued[name]
 
+    def check_not_revoked(self, peer: Peer) -> None:
+        """Raise ``GrpcError`` if the caller presented a revoked certificate, whatever other credentials it has."""
+        if peer.identity is not None and self.authority.is_revoked(peer.identity.der):
+            raise GrpcError(Status.UNAUTHENTICATED, "the client certificate is revoked")
+
     async def create_certificate(self, message: bytes, call: UnaryCall) -> bytes:
         """Handle Istio's CreateCertificate RPC: authenticate the caller and sign its CSR for its own identity.
 
         A CSR that was already signed is rejected.
         """
+        self.check_not_revoked(call.peer)
         identity = await self.authenticator.identify(call.peer, call.metadata, self._world.settings.trust_domains)
         if identity is None:
             raise GrpcError(Status.UNAUTHENTICATED, "request authenticate failure")

@@ -112,6 +112,7 @@ class PushController:
             GrpcError: the node is malformed, or does not match the identity.
 
         """
+        self.issuer.check_not_revoked(caller.peer)
         identity = await self.issuer.authenticator.identify(
             caller.peer, caller.metadata, self.world.settings.trust_domains
         )
@@ -134,12 +135,21 @@ class PushController:
             raise GrpcError(Status.UNAVAILABLE, f"pod {name} is not known yet")
         return replace(workload, service_account=account, is_authenticated=True), identity
 
+    def end_revoked_streams(self) -> None:
+        """End the streams that were opened with a certificate that is now revoked, so that they get no new one."""
+        for client in self.discovery.clients:
+            try:
+                self.issuer.check_not_revoked(client.peer)
+            except GrpcError as error:
+                client.end(error)
+
     async def _admit(self, caller: Caller) -> str:
         if not self.is_synced:
             raise GrpcError(Status.UNAVAILABLE, "server is not ready to serve discovery information")
         workload, identity = await self.identify(caller)
         if identity and await self.issuer.authenticator.may_read_secrets(identity):
             workload = replace(workload, may_read_secrets=True)
+        self.issuer.check_not_revoked(caller.peer)  # the CA may have been reloaded meanwhile
         if self._has_node_labels != depends_on_nodes(self.world):  # it may change back before the next round
             self._changed_pods.add(proxy_name(caller.node))
         return self._group(self._current(workload, caller.node))

@@ -252,6 +252,7 @@ class Pilot:
                     self.control.changed()
                 if (authority := await self._load(issuer.authority)).files != issuer.authority.files:
                     issuer.authority = authority
+                    self.control.end_revoked_streams()
                     issuer.expire(self._host.clock.now())
                     self._write_certificate()
                     self.control.changed()

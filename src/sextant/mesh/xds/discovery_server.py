@@ -354,6 +354,10 @@ class Client:
         self.exchange = Exchange(discovery.planner, self._refused, is_delta=is_delta)
 
     @property
+    def peer(self) -> Peer:
+        return self._call.peer
+
+    @property
     def is_open(self) -> bool:
         return not self._call.is_done
 
