@@ -301,3 +301,10 @@ async def test_insisting_on_a_dockerfile_that_is_not_built_is_noted(tmp_path, fi
     options, said = Options(directory=project(tmp_path, GO | files), uses_dockerfile=True), []
     await initialize(options, "default", None, said.append)
     assert f"--dockerfile is ignored, as {reason}" in "\n".join(said)
+
+
+@pytest.mark.parametrize(("namespace", "warnings"), [("staging", 1), ("default", 0)])
+async def test_runs_in_the_staging_namespace_are_warned_of(tmp_path, namespace, warnings):
+    said = []
+    await initialize(Options(directory=project(tmp_path, GO)), namespace, None, said.append)
+    assert sum(line.startswith("warning:") and "signing key" in line for line in said) == warnings

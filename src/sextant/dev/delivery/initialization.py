@@ -97,6 +97,11 @@ async def initialize(options: Options, namespace: str, client: RestClient | None
         say(f"added .tekton to {options.directory / '.gitignore'} as an exception: runs need its files in the commit")
     for note in flow.stages.notes:
         say(f"note: {note}")
+    if namespace == options.staging:
+        say(
+            f"warning: runs and staging share the namespace {namespace}, so whoever can push can take the signing key "
+            "and the trigger's token: give -n or --staging another namespace"
+        )
     if installation is None:
         return
     images = ToolImages(registry, user_access(), say, options.force)
