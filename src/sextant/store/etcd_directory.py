@@ -94,11 +94,6 @@ def _write_store(contents: Contents, log: RaftLog, scratch: Path, directory: Pat
         made = asyncio.run(_replayed(made, log))
     made.replace(directory / _LOG)
     fsync_dir(directory)
-    if log.has_v2_keys:
-        logging.getLogger("sextant.store").warning(
-            "keys were written to this etcd through its v2 API and are not imported; "
-            "keep the etcd's files if you need them"
-        )
 
 
 def _refuse_two_stores(directory: Path) -> Path:

@@ -118,19 +118,22 @@ def test_requests_without_keys(log):
         (b"PUT", b"/0/members/1a/attributes", False),
     ],
 )
-def test_v2_keys_in_the_log_are_noticed_applied_or_not(log, method, path, is_key, is_nested):
+def test_v2_keys_in_the_log_are_noticed_applied_or_not(log, caplog, method, path, is_key, is_nested):
     request = numbers(5) + b"\x12" + encode_varint(len(method)) + method + b"\x1a" + encode_varint(len(path)) + path
     log.entry(numbers(5) + b"\x12" + encode_varint(len(request)) + request if is_nested else request)
     log.put(b"/1/value")
     log.save()
-    assert [log.read(after).has_v2_keys for after in (0, log.index)] == [is_key, is_key]
+    for after in (0, log.index):
+        log.read(after)
+    assert caplog.text.count("v2 API") == 2 * is_key
 
 
 @pytest.mark.parametrize(("path", "is_key"), [(b"/1/old", True), (b"/1", False), (b"/0/version", False)])
-def test_v2_keys_in_the_snapshot_are_noticed(log, path, is_key):
+def test_v2_keys_in_the_snapshot_are_noticed(log, caplog, path, is_key):
     log.save()
     log.save_snapshot(1, [MEMBER], b'{"Root":{"Path":"/","Children":{"x":{"Path":"%s"}}}}' % path)
-    assert log.read(after=1).has_v2_keys is is_key
+    log.read(after=1)
+    assert ("v2 API" in caplog.text) is is_key
 
 
 def test_a_log_that_ends_before_what_was_committed(log):

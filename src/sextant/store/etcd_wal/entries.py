@@ -1,5 +1,6 @@
 """Extracts from WAL records the raft entries that the database has not applied."""
 
+import logging
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
 from pathlib import Path
@@ -42,8 +43,6 @@ class RaftLog(NamedTuple):
     """Whether the member is the only voting member."""
     requests: list[Fields]
     """The fields of each ``InternalRaftRequest``, in order."""
-    has_v2_keys: bool = False
-    """Whether the snapshot or the log shows keys written through the v2 API. They may have been deleted since."""
 
 
 def read_raft_log(wal: Path, snapshots: Path, after: int) -> RaftLog:
@@ -66,7 +65,12 @@ def read_raft_log(wal: Path, snapshots: Path, after: int) -> RaftLog:
     except ProtoError as exc:
         raise CorruptLogError(f"{wal} is not the log of an etcd: {exc}") from exc
     log = entries.result(wal, index, voters)
-    return log._replace(has_v2_keys=True) if _V2_KEY_NODE in v2_store else log
+    if entries.has_v2_keys or _V2_KEY_NODE in v2_store:  # they may have been deleted since
+        logging.getLogger("sextant.store").warning(
+            "keys were written to this etcd through its v2 API and are not imported; "
+            "keep the etcd's files if you need them"
+        )
+    return log
 
 
 class _Entries:
@@ -79,7 +83,7 @@ class _Entries:
         self._changes: list[tuple[int, Fields]] = []
         self._metadata: Fields = {}
         self._commit = 0
-        self._has_v2_keys = False
+        self.has_v2_keys = False
 
     def take(self, path: Path, record: Record) -> None:
         fields = _FORMS[record.kind].decode(record.data)
@@ -109,7 +113,7 @@ class _Entries:
         if kind == _CHANGE:
             self._changes.append((index, _SCHEMA["ConfChange"].decode(data)))
         elif _writes_v2_key(data):
-            self._has_v2_keys = True
+            self.has_v2_keys = True
         if index > self._after:
             self._data[index - self._after - 1 :] = [data if kind == _NORMAL else b""]
         else:
@@ -124,7 +128,7 @@ class _Entries:
         is_alone = _changed(voters, changes) == {member}
         committed = self._data if is_alone else self._data[: known - self._after]
         requests = [request for data in committed if data and (request := _request(wal, data)) is not None]
-        return RaftLog(self._metadata.get("cluster_id", 0), member, is_alone, requests, self._has_v2_keys)
+        return RaftLog(self._metadata.get("cluster_id", 0), member, is_alone, requests)
 
 
 _FORMS: Final[dict[int, Message]] = {
