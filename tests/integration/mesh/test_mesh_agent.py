@@ -87,7 +87,11 @@ async def test_both_sides_report_a_request_with_istios_labels(mesh):
     assert (seen["reporter"], seen["connection_security_policy"]) == ("destination", "mutual_tls")
     assert "client;" not in str(answer.received)
     for name in ("request_duration_milliseconds", "request_bytes", "response_bytes"):
-        assert (await one(mesh, "client", f"istio_{name}_bucket", response_code="201", le="+Inf"))["value"] == 1
+
+        async def observed(metric=f"istio_{name}_bucket"):
+            return (await one(mesh, "client", metric, response_code="201", le="+Inf"))["value"]
+
+        await becomes(observed, 1, pause=0.2)  # Envoy can show a histogram before it has merged the first sample
     assert (await one(mesh, "client", "istio_request_bytes_sum", response_code="201"))["value"] > 0
 
 
