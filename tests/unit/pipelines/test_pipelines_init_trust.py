@@ -287,7 +287,8 @@ async def test_staging_keeps_its_labels_if_the_runs_share_it(repository):
     await repository.init("staging")
     labels = (await repository.client.get(NAMESPACES, "staging"))["metadata"]["labels"]
     assert labels.items() >= {ENFORCE: "baseline", "policy.sigstore.dev/include": "true"}.items()
-    assert repository.warnings() == ""
+    warnings = {line.partition(",")[0] for line in repository.warnings().splitlines()}
+    assert warnings == {"warning: runs and staging share the namespace staging"}
 
 
 async def test_a_namespace_without_pod_security_needs_approval(repository):
