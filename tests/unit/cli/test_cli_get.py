@@ -146,6 +146,13 @@ def test_quantities_are_sorted_by_amount(ordered):
     assert sorted(backwards, key=lambda size: key({"size": size})) == ordered
 
 
+@pytest.mark.parametrize("ordered", [[None, "", "500Mi", "1Ti"], ["1.2.3", "1.9", "1.10.1", "2.0"], [1, "25%", 30]])
+def test_amounts_are_compared_only_between_quantities(ordered):
+    key = sort_key(".size")
+    backwards = ordered[::-1]
+    assert sorted(backwards, key=lambda size: key({"size": size})) == ordered
+
+
 def test_small_pages_make_the_same_table(kube):
     whole = [line.split()[:2] for line in kube("get", "clusterroles").out.splitlines()]
     assert [line.split()[:2] for line in kube("get", "clusterroles", "--chunk-size=7").out.splitlines()] == whole

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 import click
@@ -15,11 +16,23 @@ else:
     jsonpath = DeferredModule("sextant.apimachinery.jsonpath")
     quantity = DeferredModule("sextant.apimachinery.quantity")
 
-Key = tuple[int, float, list[tuple[int, int | str]]]
+
+@dataclass(frozen=True, slots=True)
+class Key:
+    """A field's place in the order. As in kubectl, amounts count only if both fields have one."""
+
+    is_present: bool
+    amount: float | None
+    words: list[tuple[int, int | str]]
+
+    def __lt__(self, other: "Key") -> bool:
+        if self.amount is not None and other.amount is not None:
+            return (self.amount, self.words) < (other.amount, other.words)
+        return (self.is_present, self.words) < (other.is_present, other.words)
 
 
 def sort_key(path: str) -> Callable[[JSONObject], Key]:
-    """Return a sort key function: missing fields first, numbers and quantities by amount, text in natural order."""
+    """Return a sort key function: missing fields first, two numbers or quantities by amount, else natural order."""
     try:
         template = jsonpath.compile_template(path if "{" in path else jsonpath.relaxed(path))
     except jsonpath.JSONPathError as error:
@@ -28,14 +41,14 @@ def sort_key(path: str) -> Callable[[JSONObject], Key]:
     def key(obj: JSONObject) -> Key:
         values = [value for found in template.results(obj) for value in found]
         if not values or values[0] is None:
-            return (0, 0.0, [])
-        if isinstance(values[0], int | float):
-            return (1, float(values[0]), [])
+            return Key(False, None, [])
         text = jsonpath.to_text(values[0])
+        if isinstance(values[0], int | float):
+            return Key(True, float(values[0]), _natural(text))
         try:
-            return (1, quantity.Quantity.parse(text).as_float(), _natural(text))
+            return Key(True, quantity.Quantity.parse(text).as_float(), _natural(text))
         except quantity.QuantityError:
-            return (2, 0.0, _natural(text))
+            return Key(True, None, _natural(text))
 
     return key
 
