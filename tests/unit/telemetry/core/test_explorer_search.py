@@ -137,6 +137,16 @@ def test_a_pair_in_the_text_is_matched_as_a_whole(stores, kind):
     assert stores.numbers(kind, query="user:ann*") == [1, 2, 3, 4, 5, 6, 7, 8]
 
 
+@pytest.mark.parametrize("kind", KINDS)
+def test_where_the_value_of_a_pair_in_the_text_ends(stores, kind):
+    texts = ["path=/api?x=1", "code=500(Internal)", "<b>user=ann</b>", "msg=connection refused"]
+    texts += ["cause=connection refused", "cause=connected retry=refused"]
+    stores.add(kind, [(f"got {text}", {}, 0) for text in texts])
+    expected = {"path=/api": [1], "code=500": [2], "code=50": [], "user=ann": [3], "cause=conn*refused": [5]}
+    assert {query: stores.numbers(kind, query=query) for query in expected} == expected
+    assert 4 in stores.numbers(kind, query="msg=conn*refused")
+
+
 @pytest.mark.parametrize("value", ["ü" * 4000, "a(b [c+ $"], ids=["long", "punctuation"])
 def test_any_value_of_a_pair_in_the_text_is_found(stores, value):
     stores.add("logs", [(f"user={value}", {}, 0)])
