@@ -69,3 +69,18 @@ def test_a_host_stays_with_whoever_served_it_first(host, rival, is_ingress_first
 )
 def test_a_gateway_loses_only_what_would_take_the_host_from_its_owner(rival, names):
     assert names_of_gateways(*site(), *rival, record_of(*site())) == names
+
+
+@pytest.mark.parametrize(
+    ("section", "names", "tls"),
+    [("tls", "sniHosts: ['*.test'],", "mode: PASSTHROUGH"), ("tcp", "", "mode: SIMPLE, credentialName: rival")],
+)
+def test_a_gateway_ignores_subnets_which_envoy_would_match_before_the_host(section, names, tls):
+    (gateway,) = gate(hosts="'*'", tls=tls)
+    gateway["spec"]["servers"][0]["port"]["protocol"] = "TLS"
+    route = f"{{match: [{{{names} destinationSubnets: [10.0.0.0/8]}}], route: [{{destination: {{host: web}}}}]}}"
+    rules = obj("VirtualService", f"hosts: ['*.test'], gateways: [gate], {section}: [{route}]", "red/site")
+    listeners = snapshot_for(world_of(*site(), gateway, rules, record_of(*site())), GATEWAY, ())[LISTENER].resources
+    (secure,) = (document_of(listener) for name, listener in listeners.items() if name.endswith("443"))
+    matches = [chain["filter_chain_match"] for chain in secure["filter_chains"]]
+    assert matches == [{"server_names": ["*.test"]}, {"server_names": ["a.test"]}]

@@ -241,7 +241,8 @@ def _add_server(layout: _Layout, gateway: Config, server: JSONMapping, socket: t
                 wanted = hosts if terminates else asked
                 granted = layout.names_open_to(config.namespace, socket, wanted)
                 if granted or (section == "tcp" and not wanted):
-                    layout.add_tcp(socket, where._replace(server_names=granted), transport)
+                    # Istio's gateways ignore subnets too. Envoy would match them before another chain's server name.
+                    layout.add_tcp(socket, where._replace(server_names=granted, subnets=()), transport)
 
 
 def _merge_routes(layout: _Layout, name: str, port: int, hosts: Sequence[str], routes: Sequence[Route]) -> None:
