@@ -40,6 +40,29 @@ async def test_pods_of_stateful_sets_carry_the_name_of_their_revision(world):
     assert status["updateRevision"].startswith("db-")
 
 
+async def test_a_stateful_set_whose_pod_is_refused_has_a_status_and_is_retried_with_back_off(world, caplog):
+    caplog.set_level("INFO", "sextant.controller.statefulset")
+    labels = {"pod-security.kubernetes.io/enforce": "restricted"}
+    await world.client.create(r.NAMESPACES, {"metadata": {"name": "strict", "labels": labels}})
+    spec = {"serviceName": "db", "selector": {"matchLabels": {"app": "db"}}, "template": TEMPLATE}
+    await world.client.create(r.STATEFULSETS, {"metadata": {"name": "db"}, "spec": spec}, "strict")
+
+    async def observed():
+        found = await world.client.get(r.STATEFULSETS, "db", "strict")
+        return found if (found.get("status") or {}).get("observedGeneration") == 1 else None
+
+    async def refusals():
+        return sum("trying again" in line and "PodSecurity" in line for line in caplog.messages)
+
+    written = await world.until(observed, 10)
+    await world.until(refusals)
+    await world.client.clock.sleep(1)
+    assert await refusals() < 20
+    assert await observed() == written
+    await world.client.patch(r.NAMESPACES, "strict", {"metadata": {"labels": dict.fromkeys(labels)}})
+    await world.until(lambda: world.items(r.PODS, "strict"))
+
+
 def test_revisions_are_written_as_go_writes_them():
     data = snapshot({"spec": {"template": {"spec": {"b": 1, "a": 2}, "metadata": {}}}})
     assert list(data["spec"]["template"]) == ["$patch", "metadata", "spec"]

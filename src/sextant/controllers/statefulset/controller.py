@@ -1,5 +1,7 @@
 """The StatefulSet controller's reconcile loop."""
 
+from contextlib import suppress
+
 from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.apimachinery.meta import key_of, labels
 from sextant.apimachinery.status import StatusError, suppress_status
@@ -75,14 +77,23 @@ class StatefulSetController:
         step = next_step(at)
         if any(self._has_stale_claim(at, number) for number in step.create):
             return Result(after=_STALE_CLAIM_SECONDS)
-        await self._take(key, at, step)
-        status = next_status(at)
-        if status != (stateful_set.get("status") or {}):
-            await self._client.update_status(STATEFULSETS, {**stateful_set, "status": status})
+        try:
+            await self._take(key, at, step)
+        except Exception:
+            with suppress(Exception):  # the first error is the one to report, and its retry writes the status again
+                await self._write_status(at)
+            raise
+        await self._write_status(at)
         used = {hash_of(update), hash_of(at.current), *(labels(pod).get(HASH_LABEL, "") for pod in owned)}
         await self._history.clean_up(stateful_set, used)
         await self._restore_claims(at)
         return Result(after=step.wait)
+
+    async def _write_status(self, at: StatefulSetState) -> None:
+        """Write the status only if it changed: each write queues the set again, regardless of its back-off."""
+        status = next_status(at)
+        if status != (at.stateful_set.get("status") or {}):
+            await self._client.update_status(STATEFULSETS, {**at.stateful_set, "status": status})
 
     def _sets_of_pod(self, pod: JSONObject) -> list[str]:
         """Return the key of the StatefulSet that a pod's name belongs to, if any.
