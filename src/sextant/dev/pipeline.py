@@ -191,9 +191,15 @@ class Pipeline:
         deleted, kept = await self._deployer.prune(release.applied if release else (), everywhere=self.target.is_local)
         for name in deleted:
             self.progress(f"deleted {name}")
+        claims = [name for name in kept if name.startswith("persistentvolumeclaim/")]
         if release and release.project.contents.compose_file:  # a changed name would else look like lost data
-            self._warn_once(f"{name} is not used by this version, and keeps its data" for name in kept)
+            self._warn_once(f"{name} is not used by this version, and keeps its data" for name in claims)
         if release:
+            self._warn_once(
+                f"{name} is not used by this version, but keeps running, as it owns a volume claim"
+                for name in kept
+                if name not in claims
+            )
             applied = (obj for change in release.applied for obj in (change.obj, change.before) if obj)
             images = [container["image"] for obj in applied for container in workloads.containers_of(obj)]
             await self.target.remove_unused_images(list(release.artifacts), keep=images)

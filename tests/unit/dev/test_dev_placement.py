@@ -180,6 +180,20 @@ async def test_a_volume_that_a_new_version_leaves_behind_is_named(client, tmp_pa
     assert lines == ["warning: persistentvolumeclaim/former-data is not used by this version, and keeps its data"]
 
 
+async def test_an_owner_of_a_claim_is_named_in_a_project_of_manifests_and_a_plain_claim_is_not(client, tmp_path):
+    await deploy_without_record(client, "shop", volumes.claim("plain"))
+    await deploy_without_record(client, "shop", {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "db"}})
+    uid, claim = (await client.get(CONFIGMAPS, "db", "default"))["metadata"]["uid"], volumes.claim("owned")
+    claim["metadata"]["ownerReferences"] = [{"apiVersion": "v1", "kind": "ConfigMap", "name": "db", "uid": uid}]
+    await client.create(PERSISTENTVOLUMECLAIMS, claim, "default")
+    (tmp_path / "web.yaml").write_text(SERVICE % "")
+    options, layout, lines = DevOptions(tmp_path, "shop"), Layout(tmp_path / ".data"), []
+    target = Target(layout, SimpleNamespace(server="in-process"), "default", is_local=False)
+    pipeline = Pipeline(options, target, client, BuildCache(layout.build_cache, layout.runtime, Access(), lines.append))
+    await pipeline.clean_up(Release(await read_project(options, "default"), {}, {}))
+    assert lines == ["warning: configmap/db is not used by this version, but keeps running, as it owns a volume claim"]
+
+
 def with_volume(placer, folder, definition):
     made = placer(folder.name, keys="volumes: ['data:/data']")
     with (folder / "compose.yaml").open("a") as file:
