@@ -10,6 +10,8 @@ FILLED_MOUNTS = "sextant.dev/filled-mounts"
 """A JSON list of container paths, whose volumes are filled from the image if they are empty."""
 SHARED_MOUNTS = "sextant.dev/shared-mounts"
 """A JSON object with the host's user and group id, by container path, that appear there as the container's."""
+TERMINATION_LOG = "io.kubernetes.container.terminationMessagePath"
+"""The container path of the termination log, under the key that Kubernetes uses."""
 EXTENDED_VARIABLES = "SEXTANT_EXTENDED_VARIABLES"
 """A container's variable that lists others, in each of which ``$(ITS_NAME)`` stands for the image's value."""
 

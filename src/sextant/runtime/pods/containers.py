@@ -11,7 +11,7 @@ from typing import Any
 
 import orjson
 
-from sextant.cri.annotations import FILLED_MOUNTS, SHARED_MOUNTS, log_limits
+from sextant.cri.annotations import FILLED_MOUNTS, SHARED_MOUNTS, TERMINATION_LOG, log_limits
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host
@@ -159,6 +159,7 @@ class ContainerService:
                 hostname=self._sandboxes.hostname(sandbox),
                 files=self._sandboxes.files(sandbox),
                 clamps=self._clamps,
+                annotations={TERMINATION_LOG: (container.config.get("annotations") or {}).get(TERMINATION_LOG, "")},
             )
         )
         await self._prepare_volumes(container, sandbox, spec, rootfs)  # first, as a device may replace a mount

@@ -5,6 +5,7 @@ import posixpath
 import sys
 from pathlib import Path
 
+from sextant.cri.annotations import TERMINATION_LOG
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.oci.platform import Platform
 from sextant.runtime.errors import InvalidArgumentError, UnimplementedError
@@ -37,7 +38,8 @@ class WasmHandler(Runc):
 
     def adapt(self, spec: JSONObject) -> JSONObject:
         image, process = Path(spec["root"]["path"]), spec["process"]
-        mounts, directories = _guest_mounts(image, spec["mounts"])
+        termination_log = (spec.get("annotations") or {}).get(TERMINATION_LOG, "")
+        mounts, directories = _guest_mounts(image, spec["mounts"], termination_log)
         module = _located(posixpath.join(process["cwd"], process["args"][0]), directories)
         runner = {
             "cwd": "/",
@@ -61,7 +63,9 @@ class WasmHandler(Runc):
         raise UnimplementedError("a WebAssembly container has no programs to execute")
 
 
-def _guest_mounts(image: Path, given: list[JSONObject]) -> tuple[list[JSONObject], dict[str, str]]:
+def _guest_mounts(
+    image: Path, given: list[JSONObject], termination_log: str
+) -> tuple[list[JSONObject], dict[str, str]]:
     """Return the container's mounts, and the WASI preopened directories by guest path.
 
     No mount point is behind a symbolic link or inside a volume, from where it could be redirected onto the interpreter.
@@ -80,7 +84,8 @@ def _guest_mounts(image: Path, given: list[JSONObject]) -> tuple[list[JSONObject
             files.append(place)
         else:
             raise InvalidArgumentError(f"cannot mount a file at {place}: in the image, that path has a symbolic link")
-    _refuse_hidden(files, directories)
+    exempt = posixpath.normpath("/" + termination_log.lstrip("/"))
+    _refuse_hidden([place for place in files if place != exempt], directories)
     return mounts, directories
 
 
