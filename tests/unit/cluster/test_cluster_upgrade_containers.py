@@ -34,6 +34,7 @@ def script(text):
     return ["sh", "-c", text.replace("UP", shlex.join(UP))]
 
 
+WAITED_FOR = "sh -c 'echo $$ >pid; exec sleep 60'; exit"
 ENDING = {
     "first process": UP,
     "init": under("/sbin/docker-init", *UP),
@@ -43,12 +44,16 @@ ENDING = {
     "script that waits": script("UP & wait"),
     "pipeline": script("UP | cat"),
     "script that has adopted a daemon": script("(sleep 0.1; setsid -f sleep 60) & UP; exit"),
+    "caller under an earlier job": script(
+        "(until [ -s pid ]; do sleep 0.1; done; UP $(cat pid); exit) & " + WAITED_FOR
+    ),
+    # This container would last, but its processes are related as in the previous one.
+    "orphan of the caller's script": script("( (sleep 60 & echo $!) | (read pid; UP $pid) ); exit"),
 }
 LASTING = {
     "script that goes on": script("UP & sleep 60; exit"),
     "script that became another program": script("UP & exec sleep 60"),
     "orphan of an init": under("tini", *script("(UP &); sleep 60")),
-    "orphan of the caller's script": script("( (sleep 60 & echo $!) | (read pid; UP $pid) ); exit"),
     "detached": script("sleep 60 & setsid -f UP; wait"),
     "shell with job control": ["bash", "-c", f"set -m; {shlex.join(UP)}; exit"],
     "service manager": under("supervisord", *UP),
@@ -57,10 +62,11 @@ LASTING = {
 
 
 @pytest.mark.parametrize("case", [*ENDING, *LASTING])
-def test_only_a_container_that_ends_with_the_supervisor_is_refused(case, monkeypatch):
+def test_only_a_container_that_ends_with_the_supervisor_is_refused(case, monkeypatch, tmp_path):
     if subprocess.run([*CONTAINER, "true"], check=False).returncode:
         pytest.skip("PID namespaces cannot be made here")
     monkeypatch.setenv("PYTHONEXECUTABLE", sys.executable)
+    monkeypatch.chdir(tmp_path)
     command = [*CONTAINER, *(ENDING | LASTING)[case]]
     with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True) as container:
         answer = container.stdout.readline()

@@ -47,10 +47,9 @@ def _exits_with(parent: _Process, child: _Process, siblings: list[_Process]) -> 
         return child == min(siblings)
     if parent.program not in _SHELLS or child.group != parent.group:  # a job of an interactive shell, or detached
         return False
-    commands = [other for other in siblings if other != child and other.group == parent.group]
-    if os.getpid() in descendants(other.pid for other in commands):  # the script is busy with the caller
+    later = [other for other in siblings if other > child and other.group == parent.group]
+    if os.getpid() in descendants(other.pid for other in later):  # the script is busy with the caller
         return False
-    later = [other for other in commands if other > child]
     return all(_input_pipe(other) not in ("", _input_pipe(parent)) for other in later)  # the rest of its pipeline
 
 
