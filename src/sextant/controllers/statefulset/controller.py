@@ -1,7 +1,5 @@
 """The StatefulSet controller's reconcile loop."""
 
-from contextlib import suppress
-
 from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.apimachinery.meta import key_of, labels
 from sextant.apimachinery.status import StatusError, suppress_status
@@ -79,9 +77,8 @@ class StatefulSetController:
             return Result(after=_STALE_CLAIM_SECONDS)
         try:
             await self._take(key, at, step)
-        except Exception:
-            with suppress(Exception):  # the first error is the one to report, and its retry writes the status again
-                await self._write_status(at)
+        except StatusError:  # as in Kubernetes, a refused pod does not hold back observedGeneration
+            await self._write_status(at)
             raise
         await self._write_status(at)
         used = {hash_of(update), hash_of(at.current), *(labels(pod).get(HASH_LABEL, "") for pod in owned)}
