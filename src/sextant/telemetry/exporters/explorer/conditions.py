@@ -29,8 +29,6 @@ _PAIR_START: Final = r"(?:^|[^\w.-]|\\[nrt]|\x1b\[[\d;]*m)[.-]*"
 """What may precede a name: also a JSON escape, a colour, or a flag's dashes."""
 _PAIR_END: Final = r"""[.:!]*(?:$|[\s,;&|?"'`()\[\]{}<>\\\x1b])"""
 """What may follow a value: a sentence's punctuation, then a separator."""
-_PAIR_ANY: Final = r'\S*(?: [^="\n]*)?'
-"""What ``*`` stands for in a value: also further words, but not the next pair."""
 _MAX_ALTERNATIVES: Final = 8
 _LIKE: Final = "LIKE ? ESCAPE '\\'"
 
@@ -236,7 +234,7 @@ def _pair(match: Match, table: Table) -> SQL:
     """Return the test for ``field=value`` in the text, where neither is only a part of a longer name or value."""
     pair = Match("", match.kind, f"{match.field}={match.value}")
     pieces = _WILDCARD_PIECE.findall(pair.value) if pair.kind == "wildcard" else [f"\\{c}" for c in pair.value]
-    text = "".join({"*": _PAIR_ANY, "?": "."}.get(piece) or f"\\x{{{ord(piece[-1]):x}}}" for piece in pieces)
+    text = "".join({"*": r"\S*", "?": "."}.get(piece) or f"\\x{{{ord(piece[-1]):x}}}" for piece in pieces)
     pattern = f"(?i){_PAIR_START}{text}{_PAIR_END}"
     is_whole = joined("OR", ((f"searches(?, {column})", (pattern,)) for column in table.texts))
     return joined("AND", [_in_text(pair, table.texts), is_whole])
