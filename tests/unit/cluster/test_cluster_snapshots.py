@@ -14,6 +14,7 @@ import warnings
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import click
 import pytest
 
 from sextant.apimachinery.meta import parse_rfc3339
@@ -446,6 +447,21 @@ def test_further_nodes_are_not_restored_into_a_rootless_cluster(tmp_path, monkey
     assert SupervisorLock(layout.keeper_lock).acquire()
     with pytest.raises(SnapshotError, match="has 2 nodes: further nodes need root"):
         restore_snapshot(layout, "good", no_containers)
+
+
+@pytest.mark.parametrize("contents", Contents)
+def test_a_restore_does_not_remove_a_node_with_host_path_data(tmp_path, contents):
+    save_snapshot(layout := cluster(tmp_path), "good", contents=contents)
+    before = state(cluster(tmp_path, "later", nodes=2))
+    save_settings(further := Layout(tmp_path / "nodes/2").create(), ClusterSettings(node_number=2, node_name="second"))
+    (rows := further.node / "daemon-state/var/lib/db/rows").parent.mkdir(parents=True)
+    rows.write_text("1")
+    with pytest.raises(click.ClickException, match="second cannot be removed, since pods have data"):
+        restore_snapshot(layout, "good", no_containers)
+    assert (state(layout), load_settings(layout).nodes, rows.read_text()) == (before, 2, "1")
+    rows.unlink()
+    restore_snapshot(layout, "good", no_containers)
+    assert load_settings(layout).nodes == 1
 
 
 def is_killed(work, step):

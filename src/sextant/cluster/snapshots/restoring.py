@@ -17,7 +17,7 @@ from sextant.cluster.defaults.config_files import relocate_telemetry
 from sextant.cluster.ha.member import member_file
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
-from sextant.cluster.nodes.members import require_cluster_directory
+from sextant.cluster.nodes.members import require_cluster_directory, surplus_nodes
 from sextant.cluster.settings import ClusterSettings, load_settings, require_restore_finished, supervisor_pid
 from sextant.cluster.snapshots import catalog, exchange, history, pods, revisions
 from sextant.cluster.snapshots.catalog import SnapshotError
@@ -115,6 +115,8 @@ def _restored_settings(layout: Layout, source: Layout, manifest: Manifest) -> Cl
         raise SnapshotError(f"the snapshot {source.root.name!r} has {settings.nodes} nodes: {cause}")
     if not manifest.has_volumes:  # it must not delete a node with its volumes
         node_setup.require_nodes(layout, settings, is_asked=False)
+    for node in surplus_nodes(layout, settings):  # no snapshot holds this data
+        node_setup.require_no_host_path_data(node)
     return settings
 
 

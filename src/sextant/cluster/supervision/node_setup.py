@@ -26,7 +26,7 @@ def require_nodes(layout: Layout, settings: ClusterSettings, *, is_asked: bool) 
     """Raise if the cluster cannot have ``settings.nodes`` nodes. ``is_asked`` means that the flag was given."""
     for node in surplus_nodes(layout, settings):
         _require_no_volumes(layout, node)
-        _require_no_host_path_data(node)
+        require_no_host_path_data(node)
     if settings.nodes == 1 or not (settings.node or is_asked):
         return
     if cause := obstacle(layout, settings) or _plan_problem(layout, settings):
@@ -74,7 +74,7 @@ def _require_no_volumes(layout: Layout, node: FurtherNode) -> None:
         )
 
 
-def _require_no_host_path_data(node: FurtherNode) -> None:
+def require_no_host_path_data(node: FurtherNode) -> None:
     """Raise if a file in the node's own ``/var/lib`` has content. Its ``/run`` holds nothing that must last."""
     directory = node.layout.node / "daemon-state/var/lib"
     for path in directory.rglob("*"):
