@@ -15,7 +15,7 @@ from sextant.cluster.ha.report import Report
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, save_settings
 from sextant.cluster.supervision import backups
-from sextant.cluster.upgrade import checks, procedure
+from sextant.cluster.upgrade import checks, containers, launchers, procedure
 from sextant.cluster.upgrade.checks import endangers_quorum
 from sextant.cluster.upgrade.launchers import Detached
 from sextant.foundation.errors import SextantError
@@ -138,3 +138,18 @@ def test_a_rollback_names_the_protections_that_the_first_release_lacks(tmp_path,
     procedure.prepare_rollback(Layout(tmp_path), ClusterSettings(), force=False)
     told = capsys.readouterr().err
     assert all(words in told for words in ("warning: 0.1.0", "Ingress", "16686", "removed nodes"))
+
+
+@pytest.mark.parametrize("command", [procedure.upgrade_machine, procedure.prepare_rollback])
+@pytest.mark.parametrize(
+    ("pid", "force", "outcome"),
+    [(7, False, "--force goes on regardless"), (7, True, "next check"), (1, True, "replace the container$")],
+)
+def test_force_overrides_only_the_guess_that_the_container_ends(tmp_path, monkeypatch, command, pid, force, outcome):
+    monkeypatch.setattr(procedure, "supervisor_pid", lambda _layout: pid)
+    processes = {1: containers._Process(1, 1, 0, 1, "sh"), 7: containers._Process(2, 7, 1, 1, "sextant")}
+    monkeypatch.setattr(containers, "_processes", lambda: processes)
+    monkeypatch.setattr(launchers, "_read_proc", lambda *_: "")
+    monkeypatch.setattr(checks, "require_same_place", Mock(side_effect=SextantError("next check")))
+    with pytest.raises(SextantError, match=outcome):
+        command(Layout(tmp_path).create(), ClusterSettings(), force=force)

@@ -11,10 +11,12 @@ SUPERVISOR = """
 import os, pathlib, sys, time
 from sextant.cluster.layout import Layout
 from sextant.cluster.upgrade.launchers import launcher_of
+from sextant.cluster.upgrade.procedure import _require_lasting_container
 from sextant.foundation.errors import SextantError
 time.sleep(0.2)  # the script reaches its next command
 pid = int(sys.argv[1]) if sys.argv[1:] else os.getpid()
 try:
+    _require_lasting_container(pid, force=False)
     print(type(launcher_of(Layout(pathlib.Path()), pid)).__name__, flush=True)
 except SextantError as error:
     print(error, flush=True)

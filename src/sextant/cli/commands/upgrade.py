@@ -19,7 +19,8 @@ from sextant.foundation.files import LockFile
 @click.option(
     "--force",
     is_flag=True,
-    help="Go on although this version runs already, the snapshot or standby DNS fails, or etcd would lose its quorum.",
+    help="Go on although this version runs already, the snapshot or standby DNS fails, etcd would lose its quorum, "
+    "or the container seems to end with the supervisor.",
 )
 def upgrade(data_dir: Path, rollback: bool, force: bool) -> int:
     """Restart this machine's systems on the installed version, after a snapshot without volumes. Pods keep running.

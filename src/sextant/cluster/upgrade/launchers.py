@@ -15,7 +15,6 @@ from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings, supervisor_pid
 from sextant.cluster.supervision.waiting import READY_SECONDS, wait_for_cluster
-from sextant.cluster.upgrade.containers import ends_container
 from sextant.foundation import exit_codes
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
@@ -111,7 +110,7 @@ def launcher_of(layout: Layout, pid: int | None) -> Launcher:
     """Return what starts the supervisor ``pid`` again. Raises if its pods would end with it."""
     if pid is None:
         return Detached(layout)
-    if ends_container(pid):
+    if pid == 1:
         raise SextantError("this container ends with the supervisor, and its pods with it: replace the container")
     cgroup = re.search(r"(?m)^\d+:(?:name=systemd)?:(.*)/([^/\n]+\.service)$", _read_proc(pid, "cgroup"))
     parent = re.search(r"(?m)^PPid:\s*(\d+)", _read_proc(pid, "status"))

@@ -21,6 +21,7 @@ from sextant.cluster.supervision.readiness import NotReadyError
 from sextant.cluster.supervision.running_code import runs_other_code
 from sextant.cluster.supervision.snapshot_lock import locked
 from sextant.cluster.upgrade import checks
+from sextant.cluster.upgrade.containers import ends_container
 from sextant.cluster.upgrade.launchers import Launcher, SystemdUnit, adopt_environment, launcher_of
 from sextant.cluster.upgrade.standby_dns import standby_dns
 from sextant.foundation import exit_codes
@@ -48,6 +49,7 @@ def upgrade_machine(layout: Layout, settings: ClusterSettings, *, force: bool) -
         _save_state(layout)
         _tell(f"the cluster is stopped: '{launcher.start_command}', or its systemd unit, starts it on this version")
         return exit_codes.OK
+    _require_lasting_container(pid, force=force)
     if not force and not runs_other_code(layout):
         asyncio.run(checks.require_upgraded(layout, missing_systems(layout.parts_file)))
         _tell("the cluster runs this version already; --force restarts its systems all the same")
@@ -80,6 +82,7 @@ def prepare_rollback(layout: Layout, settings: ClusterSettings, *, force: bool) 
     """Stop this machine's systems, and put back the configuration files that the installed code has replaced."""
     launcher = launcher_of(layout, pid := supervisor_pid(layout))
     if pid is not None:
+        _require_lasting_container(pid, force=force)
         checks.require_same_place(pid)
         with _safeguard(force=force):
             checks.require_other_members(layout, settings)
@@ -111,6 +114,15 @@ def _ignoring(number: signal.Signals) -> Iterator[None]:
         yield
     finally:
         signal.signal(number, previous)
+
+
+def _require_lasting_container(pid: int, *, force: bool) -> None:
+    """``force`` overrides this guess: what a script does after the supervisor cannot be seen."""
+    with _safeguard(force=force):
+        if ends_container(pid):
+            raise SextantError(
+                "this container seems to end with the supervisor, and its pods with it: if so, replace the container"
+            )
 
 
 def _require_shut_down(layout: Layout, launcher: Launcher) -> None:
