@@ -149,9 +149,11 @@ def machine(command: list[str], images: Images) -> Iterator[Machine]:
             init = int(subprocess.check_output(["pgrep", "-P", str(process.pid)]))
             with run_inside(Path(f"/proc/{init}/ns/net"), lambda: _mirror(images)) as mirror:
                 threading.Thread(target=mirror.serve_forever, daemon=True).start()
-                time.sleep(2)  # containerd listens before its CRI is ready
-                yield Machine(root / "cri.sock", init)
-                mirror.shutdown()
+                try:
+                    time.sleep(2)  # containerd listens before its CRI is ready
+                    yield Machine(root / "cri.sock", init)
+                finally:
+                    mirror.shutdown()  # on a closed socket its thread would spin, and no later scenario be recorded
         finally:
             process.kill()
             process.wait()
