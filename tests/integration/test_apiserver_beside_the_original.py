@@ -68,11 +68,13 @@ async def verdict(request):
         ]
 
 
-def without_types(judged):
-    """A verdict without the type that kube-apiserver 1.34 prints where an object or a list breaks a rule."""
-    if not isinstance(judged, list):
-        return judged
-    return sorted(re.sub(r'(Invalid value: )"(object|array)": ', r"\1", cause) for cause in judged)
+def differ_only_in_types(ours, theirs):
+    """For a broken rule, kube-apiserver 1.34 prints the type of the field, and 1.37 its value if that is a scalar."""
+    if not isinstance(ours, list) or not isinstance(theirs, list):
+        return False
+    value, kind = r'("[^"]*"|\d+|true|false)', '"(object|array|string|integer|number|boolean)"'
+    without_values = sorted(re.sub(f"(Invalid value: ){value}: ", r"\1", one) for one in {*ours} - {*theirs})
+    return without_values == sorted(re.sub(f"(Invalid value: ){kind}: ", r"\1", one) for one in {*theirs} - {*ours})
 
 
 async def kinds_with_rules(clients, definitions):
@@ -123,7 +125,7 @@ async def test_generated_objects_are_judged_alike(tmp_path):
         clients = ours.client(), theirs.client
         found, seen = await differences(clients, await kinds_with_rules(clients, definitions), OBJECTS)
         if int((await theirs.client.call("GET", "/version"))["minor"].rstrip("+")) < 37:
-            found = [one for one in found if without_types(one["ours"]) != without_types(one["theirs"])]
+            found = [one for one in found if not differ_only_in_types(one["ours"], one["theirs"])]
     (tmp_path / "differences.json").write_bytes(orjson.dumps({"taken": seen[dict], "differences": found}))
     assert min(seen[dict], seen[list]) > OBJECTS / 10
     assert not found, f"{len(found)} differ, see {tmp_path}"
