@@ -72,9 +72,10 @@ def differ_only_in_types(ours, theirs):
     """For a broken rule, kube-apiserver 1.34 prints the type of the field, and 1.37 its value if that is a scalar."""
     if not isinstance(ours, list) or not isinstance(theirs, list):
         return False
-    value, kind = r'("[^"]*"|\d+|true|false)', '"(object|array|string|integer|number|boolean)"'
-    without_values = sorted(re.sub(f"(Invalid value: ){value}: ", r"\1", one) for one in {*ours} - {*theirs})
-    return without_values == sorted(re.sub(f"(Invalid value: ){kind}: ", r"\1", one) for one in {*theirs} - {*ours})
+    ours, theirs = {*ours} - {*theirs}, {*theirs} - {*ours}
+    ours = [re.sub(r'(?<=Invalid value: )("[^"]*"|\d+|true|false): ', "SCALAR: ", one) for one in ours]
+    theirs = [re.sub('(?<=Invalid value: )"(string|integer|number|boolean)": ', "SCALAR: ", one) for one in theirs]
+    return sorted(ours) == sorted(re.sub('(?<=Invalid value: )"(object|array)": ', "", one) for one in theirs)
 
 
 async def kinds_with_rules(clients, definitions):
