@@ -30,15 +30,14 @@ class KeysHash(NamedTuple):
 def hash_keys(scan: Callable[[], Iterable[Row]], compact_revision: int, revision: int) -> int:
     """Compute etcd's HashKV: the CRC-32C of the changes up to ``revision`` that survive ``compact_revision``.
 
-    ``scan`` is called twice, and must yield the log's rows in order each time.
+    Of the changes up to ``compact_revision``, etcd counts only the current value of a key. If no key exists at
+    ``revision``, it counts all that the compaction has left.
+
+    ``scan`` is called up to three times, and must yield the log's rows in order each time.
     """
-    newest: dict[bytes, int] = {}
-    for row in scan():
-        if row.revision <= revision:
-            newest[row.key] = row.id
-    kept = set(newest.values())
-    kept_rows = (row for row in scan() if _counts(row, compact_revision, revision, kept))
-    return crc32c(_pieces(kept_rows))
+    kept = _live_rows(scan(), revision) or _live_rows(scan(), compact_revision)
+    counted = (row for row in scan() if compact_revision < row.revision <= revision or row.id in kept)
+    return crc32c(_pieces(counted))
 
 
 def crc32c(pieces: Iterable[bytes]) -> int:
@@ -49,13 +48,17 @@ def crc32c(pieces: Iterable[bytes]) -> int:
     return crc
 
 
-def _counts(row: Row, compact_revision: int, revision: int, kept: set[int]) -> bool:
-    if row.revision > revision:
-        return False
-    is_tombstone = row.kind == TOMBSTONE
-    if row.revision == compact_revision and is_tombstone:
-        return False
-    return row.revision > compact_revision or (row.id in kept and not is_tombstone)
+def _live_rows(rows: Iterable[Row], revision: int) -> set[int]:
+    """Return the ids of the rows that hold the keys' values at ``revision``."""
+    newest: dict[bytes, int] = {}
+    for row in rows:
+        if row.revision > revision:
+            continue
+        if row.kind == TOMBSTONE:
+            newest.pop(row.key, None)
+        else:
+            newest[row.key] = row.id
+    return set(newest.values())
 
 
 def _pieces(rows: Iterable[Row]) -> Iterator[bytes]:

@@ -124,6 +124,10 @@ class Requests:
             "failure": [self.operation(depth) for _ in range(self.rng.randrange(3))],
         }
 
+    def compaction(self):
+        # until etcd has removed the rows, they count in the hash of a store without keys
+        return {"revision": max(1, self.revision - self.rng.randrange(-1, 12)), "physical": True}
+
     def next(self, *, compacts):
         path = self.pick(
             *["/v3/kv/put"] * 5,
@@ -141,7 +145,7 @@ class Requests:
             "/v3/kv/range": self.range,
             "/v3/kv/deleterange": self.delete,
             "/v3/kv/txn": self.txn,
-            "/v3/kv/compaction": lambda: {"revision": max(1, self.revision - self.rng.randrange(-1, 12))},
+            "/v3/kv/compaction": self.compaction,
             "/v3/lease/grant": lambda: {"ID": self.pick(1, 2), "TTL": 1000},
             "/v3/lease/revoke": lambda: {"ID": self.pick(1, 2)},
             "/v3/lease/leases": dict,
@@ -277,6 +281,29 @@ async def test_every_field_of_random_replies_over_grpc(tmp_path, seed):
         hashes = [await ask(channel, "etcdserverpb.Maintenance/HashKV", {}) for channel in (etcd, ours)]
     assert len(seen) > 4
     assert bare(hashes[0]) == bare(hashes[1])
+
+
+@pytest.mark.parametrize("compact_revision", range(2, 8))
+async def test_the_hash_of_a_compacted_store_whose_keys_are_all_deleted(tmp_path, compact_revision):
+    requests = [
+        ("Put", {"key": b"a", "value": b"1"}),
+        ("Put", {"key": b"a", "value": b"2"}),
+        ("Put", {"key": b"b", "value": b"3"}),
+        ("DeleteRange", {"key": b"a"}),
+        ("DeleteRange", {"key": b"b"}),
+        ("Put", {"key": b"c", "value": b"4"}),
+        ("DeleteRange", {"key": b"c"}),
+        ("Compact", {"revision": compact_revision, "physical": True}),
+    ]
+    async with channels(tmp_path) as both:
+        for channel in both:
+            for method, fields in requests:
+                assert "header" in await ask(channel, f"etcdserverpb.KV/{method}", fields)
+        for revision in range(compact_revision + 1, 9):
+            theirs, mine = [
+                await ask(channel, "etcdserverpb.Maintenance/HashKV", {"revision": revision}) for channel in both
+            ]
+            assert mine["hash"] == theirs["hash"], revision
 
 
 async def replayed(directory, data):
