@@ -6,6 +6,7 @@ SEXTANT_EFFORT asks for more random requests.
 import asyncio
 import base64
 import random
+import shutil
 from contextlib import asynccontextmanager
 
 import orjson
@@ -36,6 +37,13 @@ ENDS = [b"", b"", b"a0", b"b", b"d", b"\0", b"A"]
 
 def b64(data):
     return base64.b64encode(data).decode()
+
+
+@pytest.fixture(autouse=True)
+def remove_etcds_data(tmp_path):
+    """Each etcd reserves over 120 MB for its log, and a long run starts more than a hundred."""
+    yield
+    shutil.rmtree(tmp_path / "m0")
 
 
 @pytest.fixture
@@ -281,6 +289,14 @@ async def test_every_field_of_random_replies_over_grpc(tmp_path, seed):
         hashes = [await ask(channel, "etcdserverpb.Maintenance/HashKV", {}) for channel in (etcd, ours)]
     assert len(seen) > 4
     assert bare(hashes[0]) == bare(hashes[1])
+
+
+async def test_of_two_invalid_puts_in_a_transaction_the_first_is_named(tmp_path):
+    puts = [{"key": b"a", "value": b"1", "ignore_value": True}, {"value": b"2"}]
+    async with channels(tmp_path) as both:
+        for channel in both:
+            reply = await ask(channel, "etcdserverpb.KV/Txn", {"success": [{"request_put": put} for put in puts]})
+            assert reply["message"] == "etcdserver: value is provided"
 
 
 @pytest.mark.parametrize("compact_revision", range(2, 8))

@@ -40,7 +40,8 @@ def decode_txn(message: bytes) -> TxnRequest:
         if at > end or size < 2 or message[start] != _REQUEST_PUT:
             break
         inner, begin = decode_varint(message, start + 1, at)
-        if begin + inner != at:
+        # decode_put would refuse a missing key before an earlier put's fault is seen
+        if begin + inner != at or inner < 2 or message[begin] != _KEY or message[begin + 1] == 0:
             break
         puts.append(decode_put(message[begin:at]))
     else:
