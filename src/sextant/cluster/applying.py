@@ -1,10 +1,13 @@
 """The steps that ``sextant dev`` and the folder ``manifests/`` share to apply a set of objects and prune it."""
 
 import contextlib
+from http import HTTPStatus
 
-from sextant.apimachinery.status import StatusError
+from sextant.apimachinery import meta
+from sextant.apimachinery.status import StatusError, suppress_status
 from sextant.client.discovery import Discovery, UnknownResourceError
-from sextant.client.resources import ResourceType
+from sextant.client.lookup import find
+from sextant.client.resources import PERSISTENTVOLUMECLAIMS, ResourceType
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import DeleteOptions, RestClient
 from sextant.foundation.clock import Clock
@@ -13,7 +16,7 @@ from sextant.foundation.jsonio import JSONObject
 FIRST_KINDS = ("Namespace", "CustomResourceDefinition")
 """The kinds that other objects need, and that are therefore applied before them."""
 DATA_KINDS = (*FIRST_KINDS, "PersistentVolumeClaim", "PersistentVolume")
-"""The kinds whose deletion loses data. Pruning spares them."""
+"""The kinds whose deletion loses data. Pruning and rollbacks spare them."""
 _POLL_SECONDS, _POLLS = 0.1, 100
 
 
@@ -38,6 +41,39 @@ async def allow_recreate_strategy(
 def _strategy(deployment: JSONObject) -> str:
     strategy = spec.get("strategy") if isinstance(spec := deployment.get("spec"), dict) else None
     return str(strategy.get("type", "")) if isinstance(strategy, dict) else ""
+
+
+async def claim_owners(client: RestClient, namespace: str) -> list[tuple[str, JSONObject]]:
+    """Return the owner references of the volume claims that are not being deleted, each after its claim's namespace."""
+    with suppress_status(HTTPStatus.FORBIDDEN):  # dev's pruning reports the kinds that cannot be listed
+        claims = (await client.list(PERSISTENTVOLUMECLAIMS, namespace))["items"] or ()
+        staying = (claim for claim in claims if not claim["metadata"].get("deletionTimestamp"))
+        return [(meta.namespace(claim), owner) for claim in staying for owner in meta.owner_references(claim)]
+    return []
+
+
+async def claim_holders(client: RestClient, discovery: Discovery, namespace: str) -> set[str]:
+    """Return the UIDs of the objects that own a volume claim, directly or through objects that can be read.
+
+    Such an object has to stay: its operator could restore a removed owner reference at any time. A pod does not
+    count, as its claims are meant to end with it. The ``namespace`` "", that of a cluster-wide object, stands for all.
+    """
+    holders: set[str] = set()
+    pending = await claim_owners(client, namespace)
+    while pending:
+        home, reference = pending.pop()
+        if reference["uid"] in holders or (reference["apiVersion"], reference["kind"]) == ("v1", "Pod"):
+            continue
+        holders.add(reference["uid"])
+        try:
+            resource = (await discovery.resource_of(reference)).type
+        except UnknownResourceError:  # the garbage collector cannot follow that reference either
+            continue
+        with suppress_status(HTTPStatus.FORBIDDEN):
+            owner = await find(client, resource, reference["name"], home if resource.namespaced else "")
+            if owner and meta.uid(owner) == reference["uid"]:
+                pending += [(home, further) for further in meta.owner_references(owner)]
+    return holders
 
 
 async def delete_object(client: RestClient, resource: ResourceType, name: str, namespace: str, uid: str = "") -> None:

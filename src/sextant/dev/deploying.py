@@ -6,13 +6,20 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
 
-from sextant.apimachinery.meta import owner_references
 from sextant.apimachinery.status import StatusError, suppress_status
 from sextant.client.discovery import Discovery, UnknownResourceError
 from sextant.client.lookup import ensure, find
 from sextant.client.resources import NAMESPACES, PERSISTENTVOLUMECLAIMS, PODS, STATEFULSETS, ResourceType
 from sextant.client.rest import RestClient, Selection
-from sextant.cluster.applying import DATA_KINDS, FIRST_KINDS, allow_recreate_strategy, delete_object, resource_type_of
+from sextant.cluster.applying import (
+    DATA_KINDS,
+    FIRST_KINDS,
+    allow_recreate_strategy,
+    claim_holders,
+    claim_owners,
+    delete_object,
+    resource_type_of,
+)
 from sextant.console.diagnosis.rollout import condition, is_rolled_out
 from sextant.dev.errors import DevError
 from sextant.dev.ordering import DEPENDS_ON_ANNOTATION
@@ -31,7 +38,6 @@ logger = logging.getLogger("sextant.dev")
 
 FIELD_MANAGER = "sextant-dev"
 _CLAIM = "PersistentVolumeClaim"
-_SURVIVE_ROLLBACK = (_CLAIM, "PersistentVolume", "Namespace")
 _RUNS_ONCE = ("Job", "Pod")
 _POLL_SECONDS, _POLLS = 0.1, 600
 
@@ -150,7 +156,7 @@ class Deployer:
     async def roll_back(self, applied: Sequence[Applied]) -> None:
         """Undo a deployment: restore what it changed and delete what it created, except what holds data."""
         for change in reversed(applied):
-            if change.before is None and change.resource.kind in _SURVIVE_ROLLBACK:
+            if change.before is None and change.resource.kind in DATA_KINDS:
                 continue
             if change.before is None:
                 try:
@@ -158,7 +164,7 @@ class Deployer:
                 except DevError as error:  # the rest is still rolled back
                     logger.warning("%s", error)
                     continue
-                if change.obj["metadata"]["uid"] in await self._claim_holders(change.namespace):
+                if change.obj["metadata"]["uid"] in await claim_holders(self._client, self.discovery, change.namespace):
                     continue
                 await self._delete(change.resource, change.name, change.namespace)
                 await self._recreate(change.resource, change.replaced)
@@ -202,7 +208,9 @@ class Deployer:
         if any(released):  # without an owner, they may be the project's own objects
             own = await self.own_objects(everywhere=everywhere)
         namespaces = {metadata["namespace"] for _, metadata in own if not volumes and metadata["uid"] not in uids}
-        holders = {uid for namespace in namespaces for uid in await self._claim_holders(namespace)}
+        holders = {
+            uid for namespace in namespaces for uid in await claim_holders(self._client, self.discovery, namespace)
+        }
         for resource, metadata in own:
             if metadata["uid"] in uids:
                 continue
@@ -226,7 +234,7 @@ class Deployer:
         if (live["spec"].get(policy) or {}).get("whenDeleted") == "Delete":
             retain = {"spec": {policy: {"whenDeleted": "Retain"}}}
             live = await self._client.patch(STATEFULSETS, name, retain, namespace)
-        elif all(owner["uid"] != live["metadata"]["uid"] for owner in await self._claim_owners(namespace)):
+        elif all(owner["uid"] != live["metadata"]["uid"] for _, owner in await claim_owners(self._client, namespace)):
             return False
         for _ in range(_POLLS):  # until its controller has seen that, it would put the owner references back
             if (live.get("status") or {}).get("observedGeneration", 0) >= live["metadata"]["generation"]:
@@ -245,37 +253,6 @@ class Deployer:
                 patch = {"metadata": {"ownerReferences": others or None}}
                 await self._client.patch(PERSISTENTVOLUMECLAIMS, claim["metadata"]["name"], patch, namespace)
         return True
-
-    async def _claim_owners(self, namespace: str) -> list[JSONObject]:
-        """Return the owner references of a namespace's volume claims, except of those that are being deleted."""
-        with suppress_status(HTTPStatus.FORBIDDEN):  # pruning reports the kinds that cannot be listed
-            claims = (await self._client.list(PERSISTENTVOLUMECLAIMS, namespace))["items"] or ()
-            staying = (claim for claim in claims if not claim["metadata"].get("deletionTimestamp"))
-            return [owner for claim in staying for owner in owner_references(claim)]
-        return []
-
-    async def _claim_holders(self, namespace: str) -> set[str]:
-        """Return the UIDs of the objects that own a volume claim, directly or through objects that can be read.
-
-        Such an object has to stay: its operator could restore a removed owner reference at any time. A pod does not
-        count, as its claims are meant to end with it.
-        """
-        holders: set[str] = set()
-        pending = await self._claim_owners(namespace) if namespace else []
-        while pending:
-            reference = pending.pop()
-            if reference["uid"] in holders or (reference["apiVersion"], reference["kind"]) == ("v1", "Pod"):
-                continue
-            holders.add(reference["uid"])
-            try:
-                resource = (await self.discovery.resource_of(reference)).type
-            except UnknownResourceError:  # the garbage collector cannot follow that reference either
-                continue
-            with suppress_status(HTTPStatus.FORBIDDEN):
-                owner = await find(self._client, resource, reference["name"], namespace)
-                if owner and owner["metadata"]["uid"] == reference["uid"]:
-                    pending += owner_references(owner)
-        return holders
 
     async def own_objects(self, *, everywhere: bool) -> list[tuple[ResourceType, JSONObject]]:
         """Return the type and metadata of the project's namespaced objects."""

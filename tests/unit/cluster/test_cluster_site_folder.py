@@ -235,3 +235,21 @@ async def test_a_tag_goes_back_to_the_archive_that_remains(tmp_path):
     for names in (["old.tar"], ["old.tar", "new.tar"], ["old.tar"]):
         assert await loader.sync(dict.fromkeys(names, (1, 1, 1))) == []
         assert [name for name, image in images.items() if image["repoTags"]] == names[-1:]
+
+
+@pytest.mark.parametrize("scope", ["Namespaced", "Cluster"])
+async def test_an_object_is_not_pruned_while_it_owns_a_claim(client, site, scope):
+    def owned_by(owner):
+        reference = {key: (owner | owner["metadata"])[key] for key in ("apiVersion", "kind", "name", "uid")}
+        return {"metadata": {"name": "data", "ownerReferences": [reference]}}
+
+    await site.sync({"a.yaml": WIDGET, "y.yaml": NAMESPACE, "z.yaml": DEFINITION.replace("Namespaced", scope)})
+    (widget,) = (await client.list(WIDGETS))["items"]
+    between = await client.create(r.CONFIGMAPS, owned_by(widget), "shop")
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
+    await client.create(r.PERSISTENTVOLUMECLAIMS, owned_by(between) | {"spec": spec}, "shop")
+    assert "is not deleted: it owns a volume claim" in await site.sync({"a.yaml": None})
+    assert (await client.list(WIDGETS))["items"] == [widget]
+    await client.delete(r.PERSISTENTVOLUMECLAIMS, "data", "shop")
+    assert await site.sync() == ""
+    assert not (await client.list(WIDGETS))["items"]

@@ -170,3 +170,17 @@ async def test_an_object_that_would_take_a_claim_with_it_goes_only_with_the_volu
         await deployer.roll_back(applied)
         assert await deployer.prune([], everywhere=True) == ([], ["service/db"])
     assert await deployer.prune([], everywhere=True, volumes=through != "Pod") == (["service/db"], [])
+
+
+async def test_a_rollback_keeps_the_definition_of_an_object_that_owns_a_claim(client):
+    version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}
+    spec = {"group": "a.example", "scope": "Namespaced", "names": {"plural": "dbs", "kind": "Db"}}
+    definition = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition"}
+    definition |= {"metadata": {"name": "dbs.a.example"}, "spec": spec | {"versions": [version]}}
+    database = {"apiVersion": "a.example/v1", "kind": "Db", "metadata": {"name": "db", "namespace": "default"}}
+    deployer, applied = Deployer(client, "shop", "default"), []
+    await deployer.apply([definition, database], applied)
+    await create_claim(client, "data", applied[1].obj)
+    await deployer.roll_back(applied)
+    for change in applied:
+        assert "deletionTimestamp" not in (await client.get(change.resource, change.name, change.namespace))["metadata"]

@@ -15,7 +15,14 @@ from sextant.client.discovery import Discovery, UnknownResourceError
 from sextant.client.lookup import find
 from sextant.client.resources import ResourceType
 from sextant.client.rest import RestClient, Selection
-from sextant.cluster.applying import DATA_KINDS, FIRST_KINDS, allow_recreate_strategy, delete_object, resource_type_of
+from sextant.cluster.applying import (
+    DATA_KINDS,
+    FIRST_KINDS,
+    allow_recreate_strategy,
+    claim_holders,
+    delete_object,
+    resource_type_of,
+)
 from sextant.cluster.site_folder.folders import MANIFESTS, Listing
 from sextant.cluster.site_folder.inventory import Entry, Inventory, ObjectId, read_inventories, write_inventory
 from sextant.cluster.site_folder.manifest_files import ManifestFiles, Wanted
@@ -194,6 +201,8 @@ class ManifestApplier:
             return ""
         if key.kind in DATA_KINDS:
             return f"it holds data: delete it yourself, or remove its label {LABEL}"
+        if meta.uid(live) in await claim_holders(self._client, self._discovery, key.namespace):
+            return f"it owns a volume claim: delete it yourself, with that data, or remove its label {LABEL}"
         with suppress_status(409):  # it was replaced by someone else's
             await delete_object(self._client, resource, key.name, key.namespace, meta.uid(live))
             logger.info("pruned %s", key)
