@@ -31,3 +31,8 @@ def _own_name() -> list[str]:
     if own.parent == here:
         return [f"./{_NAME}"]
     return [str(own.relative_to(here) if own.is_relative_to(here) and here != Path("/") else own)]
+
+
+def forget_advice(layout: Layout | None = None) -> str:
+    """Return the quoted command ``forget`` for a message that advises it, with the data that it costs."""
+    return f"'{to_type('forget', layout=layout)}' (which also deletes the machine's volumes and snapshots)"

@@ -17,7 +17,7 @@ from sextant.cluster.ha.member import Member, MemberError, load_member, store_ur
 from sextant.cluster.ha.options import require_member_name
 from sextant.cluster.ha.programs import find_etcd
 from sextant.cluster.ha.shared_keys import Bundle, JoinToken
-from sextant.cluster.invocation import to_type
+from sextant.cluster.invocation import forget_advice, to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings, require_restore_finished, supervisor_pid
 from sextant.cluster.supervision import preflight
@@ -85,7 +85,7 @@ def _require_same_cluster(layout: Layout, request: JoinRequest) -> None:
     if {pin.lower() for pin in request.pins}.isdisjoint(own):
         raise click.ClickException(
             f"{layout.root} holds a control plane of a cluster with another CA: choose another --data-dir, or run "
-            f"'{to_type('down', layout=layout)}' and '{to_type('forget', layout=layout)}' first"
+            f"'{to_type('down', layout=layout)}' and {forget_advice(layout)} first"
         )
 
 

@@ -62,7 +62,8 @@ def remove(name: str, data_dir: Path) -> int:
     removed = asyncio.run(remove_control_plane(Layout(data_dir.absolute()), name, partial(click.echo, err=True)))
     click.echo(f'member "{removed}" removed')
     click.echo("if that machine still exists, run 'sextant down' and 'sextant forget' there", err=True)
-    click.echo("until then its disk holds the cluster's private keys, which cannot be revoked", err=True)
+    click.echo("'forget' also deletes the machine's volumes and snapshots: copy what you need first", err=True)
+    click.echo("until it is forgotten, its disk holds the cluster's private keys, which cannot be revoked", err=True)
     return exit_codes.OK
 
 

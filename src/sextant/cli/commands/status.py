@@ -8,7 +8,7 @@ import click
 
 from sextant.cli.output import show
 from sextant.cli.tables import format_table
-from sextant.cluster.invocation import to_type
+from sextant.cluster.invocation import forget_advice, to_type
 from sextant.cluster.layout import Layout, data_dir_option
 from sextant.cluster.settings import ClusterSettings, load_settings, supervisor_pid
 from sextant.cluster.supervision.health import ANSWER_SECONDS, STALE_SECONDS, examine
@@ -99,7 +99,7 @@ def _why_stopped(layout: Layout, settings: ClusterSettings) -> str:
         from sextant.cluster.ha.member import load_member
 
         if (member := load_member(layout)) and member.phase == "removed":
-            return f"this machine was removed from its cluster: join again, or run '{to_type('forget', layout=layout)}'"
+            return f"this machine was removed from its cluster: join again, or run {forget_advice(layout)}"
         if member and member.phase == "joining" and not member.peers:
             return "this machine has not finished joining: repeat the 'join' command"
     return f"the cluster is stopped: start it with '{to_type('up', layout=layout)}'"

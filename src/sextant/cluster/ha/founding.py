@@ -18,7 +18,7 @@ from sextant.cluster.ha.certificates import EtcdPKI
 from sextant.cluster.ha.member import Member, MemberError, data_directory, has_data, member_file, save_member, store_url
 from sextant.cluster.ha.membership import connect_etcd
 from sextant.cluster.ha.programs import find_etcd, restore_snapshot
-from sextant.cluster.invocation import to_type
+from sextant.cluster.invocation import forget_advice, to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import LOOPBACK
 from sextant.foundation.clock import SystemClock
@@ -43,7 +43,7 @@ def require_seed(layout: Layout) -> None:
         raise MemberError(
             f"the cluster's objects are not in {layout.store} but in {target.partition('?')[0]}, and "
             f"{member_file(layout)} does not exist: restore a backup, or join again after "
-            f"'{to_type('forget', layout=layout)}'"
+            f"{forget_advice(layout)}"
         )
 
 

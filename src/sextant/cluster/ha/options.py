@@ -8,7 +8,7 @@ from sextant.apimachinery.validation import dns1123_subdomain
 from sextant.cluster.ha.founding import require_seed
 from sextant.cluster.ha.member import Member, MemberError, load_member, store_url
 from sextant.cluster.ha.programs import find_etcd, require_startable
-from sextant.cluster.invocation import to_type
+from sextant.cluster.invocation import forget_advice, to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
 
@@ -27,7 +27,7 @@ def with_managed_etcd(layout: Layout, wanted: ClusterSettings, store_flag: str |
     if wanted.joined:
         raise MemberError(
             f"this machine is a worker: to make it a control plane, run '{to_type('down', layout=layout)}' and "
-            f"'{to_type('forget', layout=layout)}', then 'sextant join --control-plane'"
+            f"{forget_advice(layout)}, then 'sextant join --control-plane'"
         )
     if store_flag is not None or (wanted.store and not wanted.ha and member is None):
         raise MemberError("--ha and --store exclude each other: with --ha, the objects are in an etcd of Sextant's own")

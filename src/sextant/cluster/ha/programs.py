@@ -10,7 +10,7 @@ from typing import NoReturn
 
 from sextant.cluster.ha.certificates import EtcdPKI
 from sextant.cluster.ha.member import Member, MemberError, client_url, data_directory, has_data, peer_url
-from sextant.cluster.invocation import to_type
+from sextant.cluster.invocation import forget_advice, to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.ports import ETCD_METRICS_PORT
 from sextant.cluster.settings import LOOPBACK
@@ -82,8 +82,8 @@ def require_startable(layout: Layout, member: Member) -> None:
     """Raise if the member was removed or has lost its data. Raft is unsafe if a voter forgets what it has promised."""
     again = f"run '{to_type('join', '--control-plane', '...', layout=layout)}' with a new token"
     if member.phase == "removed":
-        forget = to_type("forget", layout=layout)
-        raise MemberError(f"{member.name} was removed from its cluster: {again}, or delete its state with '{forget}'")
+        forget = forget_advice(layout)
+        raise MemberError(f"{member.name} was removed from its cluster: {again}, or delete its state with {forget}")
     if has_data(layout):
         return
     if member.phase == "member":

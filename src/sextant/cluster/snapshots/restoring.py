@@ -128,7 +128,8 @@ def _require_single(layout: Layout, settings: ClusterSettings, name: str) -> Non
         export, restore = to_type("snapshot", "export", name, "ARCHIVE", layout=layout), to_type("restore", "ARCHIVE")
         raise SnapshotError(
             f"several control planes cannot go back together in place: run '{export}', stop them all, "
-            f"'{restore}' into an empty data directory on one, and join the others again"
+            f"'{restore}' into an empty data directory on one, move node/volumes and registry there from that "
+            "machine's old one, and join the others again"
         )
     if backups.is_on_outside_etcd(layout):
         raise SnapshotError(

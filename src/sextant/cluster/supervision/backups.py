@@ -21,7 +21,7 @@ from sextant.cluster import live_backup
 from sextant.cluster.defaults.config_files import relocate_telemetry
 from sextant.cluster.ha.founding import REVISION_BUMP, export_running, export_stopped
 from sextant.cluster.ha.member import member_file
-from sextant.cluster.invocation import to_type
+from sextant.cluster.invocation import forget_advice, to_type
 from sextant.cluster.layout import RESTORE_SCRATCH, Layout
 from sextant.cluster.nodes.members import stored_nodes
 from sextant.cluster.settings import ClusterSettings, load_settings, require_restore_finished, supervisor_pid
@@ -255,8 +255,8 @@ def require_vacant(layout: Layout) -> None:
     if layout.restore_scratch.exists():
         require_restore_finished(layout)
     if not layout.restore_journal.exists() and _is_occupied(layout):
-        forget = to_type("forget", layout=layout)
-        raise BackupError(f"there is a cluster in {layout.root}: choose another --data-dir, or '{forget}' first")
+        forget = forget_advice(layout)
+        raise BackupError(f"there is a cluster in {layout.root}: choose another --data-dir, or {forget} first")
 
 
 def _is_occupied(layout: Layout) -> bool:
@@ -291,18 +291,18 @@ def _empty_disks(layout: Layout, members: list[tarfile.TarInfo]) -> dict[Path, P
 def _undo_unfinished(layout: Layout) -> None:
     if not layout.restore_journal.exists():
         return
-    forget = to_type("forget", layout=layout)
+    forget = forget_advice(layout)
     try:
         journal = msgspec.json.decode(layout.restore_journal.read_bytes(), type=_Journal)
     except msgspec.DecodeError as error:
-        raise BackupError(f"{layout.restore_journal} cannot be read: {error}: '{forget}' first") from error
+        raise BackupError(f"{layout.restore_journal} cannot be read: {error}: {forget} first") from error
     root, points, disks = layout.root.resolve(), mounts.mount_points(), _linked_disks(layout)
     for name in map(os.fsdecode, journal.paths):
         if not disks.keys().isdisjoint((root / name).parents):  # the user empties what is outside
             continue
         archives.require_inside(root, tarfile.TarInfo(name), layout.restore_journal)
         if inside := [point for point in points if point.is_relative_to(root / name)]:
-            raise BackupError(f"{inside[0]} is mounted over an unfinished restore: unmount it and '{forget}' first")
+            raise BackupError(f"{inside[0]} is mounted over an unfinished restore: unmount it and {forget} first")
         delete_path(root / name)
     if root / layout.store.name not in disks:
         for path in layout.store.glob("*"):  # it was empty, and opening it has added files that the journal lacks

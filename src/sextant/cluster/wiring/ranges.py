@@ -6,7 +6,7 @@ from ipaddress import IPv4Network
 import click
 from msgspec.structs import replace
 
-from sextant.cluster.invocation import to_type
+from sextant.cluster.invocation import forget_advice
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import CLUSTER_CIDR, SERVICE_CIDR, ClusterSettings
 from sextant.node.dns.resolvconf import read_resolv_conf
@@ -60,5 +60,5 @@ def _require_unchanged(layout: Layout, flag: str, own: str, given: str | None) -
     if given not in (None, own):
         raise click.ClickException(
             f"{flag} {given}: this cluster has {own}, and its objects hold such addresses; for other ranges, start a "
-            f"new cluster with another --data-dir, or delete this one with '{to_type('forget', layout=layout)}'"
+            f"new cluster with another --data-dir, or delete this one with {forget_advice(layout)}"
         )
