@@ -2,7 +2,6 @@
 
 import os
 import re
-import socket
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +19,7 @@ from sextant.cluster.settings import (
     save_settings,
     supervisor_pid,
 )
+from sextant.foundation.conntrack import local_addresses
 
 
 @click.command()
@@ -33,11 +33,12 @@ from sextant.cluster.settings import (
     metavar="sha256:HEX",
     help="The hash of the cluster CA's public key.",
 )
-@click.option("--node-name", default="", help="The node's name.  [default: the host's name]")
+@click.option("--node-name", default="", help="The node's name.  [default: the last one, else the host's name]")
 @click.option(
     "--advertise-address",
     callback=checked_address,
-    help="The address at which other nodes reach this one. [default: the source address towards the server]",
+    help="The address at which other nodes reach this one. "
+    "[default: the last one, else the source address towards the server]",
 )
 @publish_option
 @click.option("--control-plane", is_flag=True, help="Also run a control plane and an etcd member; see 'up --ha'.")
@@ -93,12 +94,18 @@ def join(
         raise click.ClickException(f"this machine runs a node: to join again, first '{to_type('down', layout=layout)}'")
     if supervisor_pid(layout) is not None or any(layout.store.iterdir()) or (last is not None and not last.joined):
         raise click.ClickException(f"{layout.root} holds a cluster or a running node: choose another --data-dir")
-    own = advertise_address or source_address(place[1], port)
+    saved, url = last or ClusterSettings(), f"https://{place[1]}:{port}"
+    if advertise_address is None and saved.joined == url and saved.advertise_address in local_addresses():
+        advertise_address = saved.advertise_address
     settings = ClusterSettings(
-        node_name=node_name or socket.gethostname().lower(),
-        advertise_address=own,
-        joined=f"https://{place[1]}:{port}",
-        publish=last.publish if last is not None and publish is None else publish or "",
+        node_name=node_name or saved.effective_node_name,
+        advertise_address=advertise_address or source_address(place[1], port),
+        joined=url,
+        publish=saved.publish if publish is None else publish,
+        port=saved.port,
+        kubelet_port=saved.kubelet_port,
+        node_ip=saved.node_ip,
+        mtu=saved.mtu,
     )
     preflight.require_node(settings, layout)
     preflight.require_ports(settings, layout)
