@@ -177,7 +177,7 @@ async def build_artifact(
         return Artifact(source, image, image.config().process, snapshot, destinations, dockerfile.exposed_port())
     elif source.kind is BuildKind.GENERATED:
         image, destinations = await _build_generated(
-            source, options, cache, with_logins=not (sandbox and sandbox.is_required)
+            source, snapshot, options, cache, with_logins=not (sandbox and sandbox.is_required)
         )
     else:
         recipe, directory = load_recipe(source.directory)
@@ -195,15 +195,18 @@ async def _build_dockerfile(
     workdir = image.config().process.get("WorkingDir") or "/"
     own_name = os.path.relpath(path, source.directory)  # noqa: ASYNC240 - no I/O
     inputs = {*_BUILD_FILES, own_name, f"{own_name}.dockerignore"}
-    return image, lambda name: None if name in inputs else dockerfile.destinations(name, workdir)
+    return image, lambda name: None if name in inputs else dockerfile.destinations(name, workdir, source.directory)
 
 
 async def _build_generated(
-    source: Source, options: BuildOptions, cache: BuildCache, *, with_logins: bool
+    source: Source, files: Snapshot, options: BuildOptions, cache: BuildCache, *, with_logins: bool
 ) -> tuple[LocalImage, Destinations]:
     generated = await asyncio.to_thread(generated_dockerfile, source, options)
     for note in filter(None, (*generated.notes, generated.substitution)):
         cache.progress(f"note: {note}")
+    found = await asyncio.to_thread(credential_files, source.directory, files)
+    if names := [name for name in found if f"!{name}" not in generated.ignored]:
+        cache.progress(f"warning: the image may get {', '.join(names)}: name files with secrets in .dockerignore")
     dockerfile = Dockerfile(source.directory, {**source.build_args, **options.build_args}, text=generated.text)
     try:
         image = await build_dockerfile(dockerfile, source.directory, cache, generated.ignored, with_logins=with_logins)
@@ -216,7 +219,7 @@ async def _build_generated(
             return None
         if generated.rebuilt_for:
             return None if generated.rebuilt_for.fullmatch(name) else [f"{APP}/{name}"]
-        return dockerfile.destinations(name, APP)
+        return dockerfile.destinations(name, APP, source.directory)
 
     return image, destinations
 

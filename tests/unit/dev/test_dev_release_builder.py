@@ -140,3 +140,16 @@ async def test_the_port_that_is_declared_first_comes_first(tmp_path, monkeypatch
     cache = BuildCache(tmp_path / "cache", tmp_path / "runtime", Access(), print)
     artifact = await building.build_artifact(Source("shop", tmp_path, kind), building.BuildOptions(), cache)
     assert artifact.ports == [8080, 443, 80]
+
+
+async def test_a_generated_build_warns_of_the_secrets_that_it_gets_unasked(tmp_path, monkeypatch):
+    image = SimpleNamespace(config=lambda: SimpleNamespace(process={}))
+    monkeypatch.setattr(building, "build_dockerfile", AsyncMock(return_value=image))
+    for name in ("index.html", ".env", ".env.local", ".env.staging", ".env.test", "credentials.json", "ca.pem"):
+        (tmp_path / name).touch()
+    (tmp_path / "tls.pem").write_text("-----BEGIN PRIVATE KEY-----")
+    (tmp_path / ".dockerignore").write_text(".env.test\n!.env.local")
+    lines = []
+    cache = BuildCache(tmp_path / "cache", tmp_path / "runtime", Access(), lines.append)
+    await building.build_artifact(Source("shop", tmp_path, BuildKind.GENERATED), building.BuildOptions(), cache)
+    assert lines[-1].startswith("warning: the image may get .env.staging, credentials.json, tls.pem: ")

@@ -114,6 +114,29 @@ def test_a_file_is_mapped_only_where_replacing_it_equals_a_rebuild(tmp_path, ste
     assert parse(tmp_path, "FROM a\n" + steps.replace("|", "\n")).destinations(name, "/base") == paths
 
 
+@pytest.mark.parametrize(
+    ("steps", "name", "paths"),
+    [
+        ("COPY . .|COPY prod/ ./", "a.js", None),
+        ("COPY . .|COPY prod/ ./", "b.js", ["/app/b.js"]),
+        ("COPY . .|COPY prod/ ./", "prod/a.js", ["/app/prod/a.js", "/app/a.js"]),
+        ("COPY . .|COPY prod/ ./", "prod/b.js", None),  # deleted
+        ("COPY . .|COPY prod/ /etc/", "a.js", ["/app/a.js"]),
+        ("COPY . .|COPY /prod/*.js /app/", "a.js", None),
+        ("COPY . .|COPY b.js .", "a.js", ["/app/a.js"]),
+        ("COPY a.js prod ./", "a.js", None),
+        ("COPY . .|ADD prod.tar.gz /", "a.js", None),
+        ("COPY . .|COPY --from=b /out .", "a.js", None),
+        ("COPY . .|COPY --from=b /out lib", "a.js", ["/app/a.js"]),
+    ],
+)
+def test_a_file_is_not_synced_over_another_that_the_image_has_in_its_place(tmp_path, steps, name, paths):
+    (tmp_path / "prod").mkdir()
+    for file in ("a.js", "b.js", "prod/a.js"):
+        (tmp_path / file).touch()
+    assert parse(tmp_path, "FROM a\n" + steps.replace("|", "\n")).destinations(name, "/app", tmp_path) == paths
+
+
 @given(at=st.integers(0, len(STAGES)), new=st.text(" \n\\\"'<$={}[]-#`aF", max_size=6))
 def test_a_damaged_dockerfile_is_read_or_refused(tmp_path_factory, at, new):
     with contextlib.suppress(InvalidArgumentError):

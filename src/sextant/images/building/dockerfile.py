@@ -6,12 +6,15 @@ Upstream counterpart: BuildKit's ``frontend/dockerfile/parser``.
 
 import copy
 import fnmatch
+import glob
 import json
+import os
 import posixpath
 import re
 import shlex
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from itertools import product
 from pathlib import Path
 
 from sextant.images.building.run_inputs import may_consume
@@ -33,6 +36,7 @@ _WORD = re.compile(r"""(?:"(?:\\.|[^"\\])*"|'[^']*'|\\.|\S)+""")
 _HEREDOC = re.compile(r"""\d*<<(-?)(["']?)([^<\s"']+)\2""")
 _SPACED_HEREDOC_OR_WORD = re.compile(rf"(\d*<<)[ \t]+(?!-)({_WORD.pattern})|{_WORD.pattern}")
 _FROM = re.compile(r"(\S+)(?:\s+as\s+(\S+))?", re.IGNORECASE)
+_TAR_ARCHIVE = re.compile(r"\.(tar(\.\w+)?|t[gbx]z2?)$")
 _SOURCE_FLAG = re.compile(r"(?:^--|^--mount=|,)from=([^,]+)")
 
 
@@ -292,11 +296,12 @@ class Dockerfile:
             elif flag.partition("=")[0] != "--link":
                 yield flag
 
-    def destinations(self, name: str, image_workdir: str) -> list[str] | None:
+    def destinations(self, name: str, image_workdir: str, context: Path | None = None) -> list[str] | None:
         """Return the image paths to which the build context's file ``name`` is copied; empty if it is unused.
 
         Return None if replacing those files could differ from a rebuild: a later ``RUN`` or another stage can read the
-        file, a later ``COPY`` replaces it, or its path depends on the base image.
+        file, a later ``COPY`` replaces it, or its path depends on the base image. Without the ``context``, any
+        source of a later ``COPY`` counts as a folder that has such a file.
         """
         ancestry = self._ancestry(self._final)
         instructions = [instruction for stage in ancestry for instruction in stage.instructions]
@@ -313,6 +318,8 @@ class Dockerfile:
         workdir = "$unknown" if sets_workdir else image_workdir or "/"
         variables: dict[str, str] = {}
         paths: list[str] = []
+        is_deleted = context is not None and not os.path.lexists(context / name)
+        earlier: list[_Copy] = []
         for instruction in instructions:
             if instruction.keyword in ("ARG", "ENV"):
                 variables |= self._assignments(instruction, variables)
@@ -324,6 +331,12 @@ class Dockerfile:
                 return None
             else:
                 paths += copied
+                copies = _copies(instruction, variables, workdir, context)
+                # a deletion uncovers the file that this one had replaced
+                rivals = [*product(copies, paths if context or not copied else ()), *product(earlier, copied)]
+                if any(rival.may_put_other(name, path) for rival, path in rivals):
+                    return None
+                earlier += [one for one in copies if is_deleted and one.context]
         return None if any("$" in path for path in paths) else paths
 
 
@@ -441,6 +454,38 @@ def _copied_to(instruction: Instruction, name: str, variables: Mapping[str, str]
         leaf = rest or (posixpath.basename(name) if is_directory or is_workdir else "")
         paths.append(posixpath.normpath(posixpath.join(workdir, target, leaf)))
     return paths
+
+
+@dataclass(frozen=True, slots=True)
+class _Copy:
+    """One source of a ``COPY`` or ``ADD``. ``context`` is None if its files are unknown, as another stage's are."""
+
+    context: Path | None
+    source: str
+    target: str
+
+    def may_put_other(self, name: str, path: str) -> bool:
+        """Whether it may put another file than the context's ``name`` at the image's ``path``."""
+        if not path.startswith(folder := self.target.rstrip("/") + "/"):
+            return False
+        if self.context is None:
+            return True
+        rest, pattern = path.removeprefix(folder), posixpath.normpath(f"/{self.source}").lstrip("/") or "."
+        for match in glob.iglob(pattern.replace("[^", "[!"), root_dir=self.context, include_hidden=True):  # noqa: PTH207 - takes any pattern
+            source = self.context / match
+            file = source if source.name == rest and source.is_file() else source / rest
+            if file != self.context / name and os.path.lexists(file):
+                return True
+        return False
+
+
+def _copies(instruction: Instruction, variables: Mapping[str, str], workdir: str, context: Path | None) -> list[_Copy]:
+    if instruction.keyword not in ("COPY", "ADD"):
+        return []
+    *sources, target = [expand(word, variables, keep=True) for word in paths_of(instruction)] or [""]
+    is_unknown = instruction.sources or (instruction.keyword == "ADD" and any(map(_TAR_ARCHIVE.search, sources)))
+    target = posixpath.normpath(posixpath.join(workdir, target))
+    return [_Copy(None if is_unknown else context, source, target) for source in sources]
 
 
 def _below(source: str, name: str) -> str | None:
