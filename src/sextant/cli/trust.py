@@ -19,7 +19,8 @@ _OPTIONS = (
         "allowed_paths",
         multiple=True,
         type=click.Path(path_type=Path, resolve_path=True),
-        help="Let the project and its build code read this file or folder outside the project; repeatable.",
+        help="Let the project and its build code read this file or folder outside the project, "
+        "and a Compose mount write to it; repeatable.",
     ),
     click.option("--yes", "approves_all", is_flag=True, help="Apply objects that need approval without asking."),
     click.option(

@@ -93,7 +93,13 @@ class _RepeatableCommand(click.Command):
 @click.option("--profile", "profiles", multiple=True, metavar="NAME", help="Enable this Compose profile; repeatable.")
 @click.option("-p", "--port", callback=_ports, metavar="LOCAL[:CONTAINER]", help="The ports of the main service.")
 @build_arg_option
-@click.option("--target", "stage", default="", metavar="STAGE", help="Build this stage of each Dockerfile.")
+@click.option(
+    "--target",
+    "stage",
+    default="",
+    metavar="STAGE",
+    help="Build this stage of each Dockerfile; for a generated one, the program in this folder.",
+)
 @click.option("--timeout", default="3m", show_default=True, metavar="TIME", help="The rollout timeout.")
 @click.option("--no-sync", is_flag=True, help="Rebuild the image instead of syncing changed files.")
 @click.option(
