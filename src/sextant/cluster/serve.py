@@ -21,7 +21,7 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Component
 from sextant.foundation.errors import SextantError, flatten, one_sentence
 from sextant.foundation.lifecycle import running
-from sextant.foundation.memory import give_back_when_quiet
+from sextant.foundation.memory import give_back_when_quiet, share_malloc_arena
 from sextant.foundation.registry import Registry
 from sextant.foundation.tasks import TaskSet
 from sextant.foundation.tracing import ENDPOINT_VARIABLE
@@ -121,6 +121,8 @@ async def _serve(
             await stack.enter_async_context(running({"tracing": SpanExporter(url)}))
         for stage in stages:
             assembly = assemble(registry, "system", stage(), present)
+            if "metrics" in assembly.components:  # its flushes and compactions move between the threads of a pool
+                share_malloc_arena()
             await stack.enter_async_context(running(assembly.components, assembly.requires, clock=clock))
             present.update(assembly.components)
             logger.info("ready: %s", ", ".join(assembly.components))

@@ -18,6 +18,7 @@ WORK_PER_COLLECTION: Final = 20
 
 # musl has none
 _TRIM: Final[Callable[[int], int] | None] = getattr(ctypes.CDLL(None), "malloc_trim", None)
+_M_ARENA_MAX: Final = -8
 
 
 def give_back() -> None:
@@ -26,8 +27,17 @@ def give_back() -> None:
     trim_heap()
 
 
+def share_malloc_arena() -> None:
+    """Make the threads that start from now on use glibc's existing arenas, unless ``MALLOC_ARENA_MAX`` is set.
+
+    Otherwise each thread gets an arena that grows to its largest job, and whose top ``trim_heap`` cannot release.
+    """
+    if _TRIM is not None and "MALLOC_ARENA_MAX" not in os.environ:
+        ctypes.CDLL(None).mallopt(_M_ARENA_MAX, 1)
+
+
 def trim_heap() -> None:
-    """Release the free memory of the malloc heap to the OS. That of each thread is otherwise kept for its next use."""
+    """Release the free memory of the malloc heap to the OS."""
     if _TRIM is not None:
         _TRIM(0)
 

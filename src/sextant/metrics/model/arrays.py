@@ -1,5 +1,6 @@
 """Array helpers for ragged data: rows of different lengths that are stored one after another."""
 
+from collections.abc import Sequence
 from typing import Any
 
 import numpy as np
@@ -45,3 +46,10 @@ def counts_without(counts: NDArray[np.intp], is_dropped: NDArray[np.bool_]) -> N
     remaining: NDArray[np.intp] = counts - dropped_so_far
     remaining[1:] += dropped_so_far[:-1]
     return remaining
+
+
+def sorted_unique(parts: Sequence[NDArray[np.uint64]]) -> NDArray[np.uint64]:
+    """Return the distinct values of some arrays in ascending order, with less memory than ``np.unique`` takes."""
+    values = np.concatenate(parts)
+    values.sort()
+    return values[run_starts(values)]

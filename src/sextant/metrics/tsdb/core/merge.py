@@ -2,11 +2,13 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
+from sextant.metrics.model.arrays import run_starts, sorted_unique
 from sextant.metrics.model.samples import ABSENT, SeriesGroup, is_absent
 from sextant.metrics.tsdb.core.counter_resets import rechecked
 from sextant.metrics.tsdb.core.series_set import Histograms, Piece, Source, Times, Values
@@ -62,20 +64,21 @@ class MergedSeriesSet:
             self._source_of, self._index_in_source = np.zeros(self.count, np.intp), np.arange(self.count)
             self.numbers = [self._index_in_source]
             return
-        all_fingerprints = np.concatenate(
-            [fingerprints_of(source, refs) for source, refs in zip(self.sources, self.refs, strict=True)]
-        )
-        _, first_indexes, series_ids = np.unique(all_fingerprints, return_index=True, return_inverse=True)
+        by_source = [fingerprints_of(source, refs) for source, refs in zip(self.sources, self.refs, strict=True)]
+        distinct = sorted_unique(by_source)
+        id_of = np.full(len(distinct), -1, np.intp)
+        first_seen = []
         # IDs follow the order of first appearance, so series that are adjacent in a scrape stay adjacent.
-        order = np.argsort(first_indexes)
-        rank = np.empty_like(order)
-        rank[order] = np.arange(len(order))
-        ends = np.cumsum([len(refs) for refs in self.refs])
-        self.count = len(first_indexes)
-        self.numbers = np.split(rank[series_ids], ends[:-1])
+        for source_fingerprints in by_source:
+            positions = distinct.searchsorted(source_fingerprints)
+            new = (id_of[positions] < 0).nonzero()[0]
+            id_of[positions[new]] = np.arange(self.count, self.count + len(new))
+            self.count += len(new)
+            self.numbers.append(id_of[positions])
+            first_seen.append(new)
         # By series ID: the newest source that has the series, and its index in that source's ``refs``.
-        self._source_of = np.searchsorted(ends, first_indexes[order], side="right")
-        self._index_in_source = first_indexes[order] - np.append(0, ends)[self._source_of]
+        self._source_of = np.arange(len(first_seen)).repeat(list(map(len, first_seen)))
+        self._index_in_source = np.concatenate(first_seen)
 
     def origins(self, numbers: NDArray[np.intp]) -> Iterator[tuple[Source, NDArray[np.intp], Refs]]:
         """Locate the labels of the merged series with the IDs ``numbers``.
@@ -194,20 +197,18 @@ def _group_by_parts(parts: Sequence[_Part], count: int) -> Iterator[tuple[list[_
     A part is a set of series with shared timestamps in one head or block, and ``count`` is the number of merged series.
     Yield each group's parts and series IDs.
     """
-    series_ids = np.concatenate([part.numbers for part in parts])
-    part_indexes = np.repeat(np.arange(len(parts)), [len(part.numbers) for part in parts])
     # The sum of the hashes of a series' parts identifies that set of parts.
     part_set_hashes = np.zeros(count, np.uint64)
-    np.add.at(part_set_hashes, series_ids, mix(part_indexes.astype(np.uint64) + np.uint64(1)))
-    _, group_of = np.unique(part_set_hashes, return_inverse=True)
+    for part, part_hash in zip(parts, mix(np.arange(1, len(parts) + 1, dtype=np.uint64)), strict=True):
+        part_set_hashes[part.numbers] += part_hash
     parts_of: dict[int, list[_Part]] = {}
-    for key in np.unique(group_of[series_ids] * len(parts) + part_indexes).tolist():
-        group, part_index = divmod(key, len(parts))
-        parts_of.setdefault(group, []).append(parts[part_index])
-    order = np.argsort(group_of, kind="stable")
-    edges = np.searchsorted(group_of[order], np.arange(group_of.max() + 2)).tolist()
-    for group, group_parts in parts_of.items():
-        yield group_parts, order[edges[group] : edges[group + 1]]
+    for part in parts:
+        for part_set_hash in set(part_set_hashes[part.numbers].tolist()):
+            parts_of.setdefault(part_set_hash, []).append(part)
+    order = part_set_hashes.argsort(kind="stable")
+    for start, end in pairwise([*run_starts(part_set_hashes[order]).tolist(), count]):
+        if group_parts := parts_of.get(part_set_hashes.item(order[start])):
+            yield group_parts, order[start:end]
 
 
 def _read_group(parts: Sequence[_Part], series_ids: NDArray[np.intp]) -> MergedGroup:

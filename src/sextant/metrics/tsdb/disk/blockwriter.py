@@ -1,6 +1,6 @@
 """The block writer: merges a time range of heads or blocks into a new block."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, BinaryIO, Final
@@ -10,10 +10,12 @@ from isal.isal_zlib import crc32
 from numpy.typing import NDArray
 
 from sextant.foundation.files import fsync_dir, make_dir
+from sextant.metrics.model.arrays import sorted_unique
 from sextant.metrics.model.samples import is_absent
 from sextant.metrics.tsdb.core.merge import MergedGroup, MergedSeriesSet
 from sextant.metrics.tsdb.core.options import DAY
 from sextant.metrics.tsdb.core.series_set import Source
+from sextant.metrics.tsdb.core.shapes import Ids
 from sextant.metrics.tsdb.disk.meta import BlockMeta, Compaction, Stats, encode_meta
 from sextant.metrics.tsdb.disk.pages import PAGE_VALUES, encode_histograms, encode_times, encode_values
 from sextant.metrics.tsdb.disk.sections import HEAD, create_file, sync_file, write_sections
@@ -181,23 +183,16 @@ def _build_index(merged: MergedSeriesSet, samples: _SamplesFile) -> tuple[dict[s
     ref_of = np.zeros(merged.count, np.uint32)
     ref_of[series_ids] = np.arange(len(series_ids), dtype=np.uint32)
     refs = ref_of[columns]
-    tables = list(_label_tables(merged, series_ids))
-    hashes = np.unique(np.concatenate([part for names, _, rows in tables for part in (names, rows.reshape(-1))]))
-    shapes: dict[bytes, list[tuple[NDArray[np.intp], NDArray[np.uint64]]]] = {}
-    for names, shape_refs, rows in tables:
-        shapes.setdefault(names.tobytes(), []).append((shape_refs, rows))
+    hashes = _used_symbols(merged, series_ids)
     values: list[bytes] = []
     members: list[bytes] = []
     shape_entries = []
-    for names_hashes, parts in shapes.items():
+    for names, parts in _label_tables(merged, series_ids, hashes).items():
         shape_refs = np.concatenate([part for part, _ in parts])
-        rows = np.concatenate([part for _, part in parts])
         order = np.argsort(shape_refs)
-        values.append(np.searchsorted(hashes, rows[order]).astype("<u4").tobytes())
+        values.append(np.concatenate([rows for _, rows in parts])[order].astype("<u4", copy=False).tobytes())
         members.append(shape_refs[order].astype("<u4").tobytes())
-        shape_entries.append(
-            (np.searchsorted(hashes, np.frombuffer(names_hashes, np.uint64)).tolist(), len(shape_refs))
-        )
+        shape_entries.append((names, len(shape_refs)))
     texts = _symbol_texts(merged, hashes)
     ends = np.cumsum(np.fromiter(map(len, texts), np.uint64, len(texts)))
     sections = {
@@ -215,14 +210,31 @@ def _build_index(merged: MergedSeriesSet, samples: _SamplesFile) -> tuple[dict[s
     return sections, {"series": len(series_ids), "shapes": shape_entries}
 
 
-def _label_tables(
-    merged: MergedSeriesSet, series_ids: NDArray[np.intp]
-) -> Iterator[tuple[NDArray[np.uint64], NDArray[np.intp], NDArray[np.uint64]]]:
-    """Yield the series grouped by label names: name hashes, indexes into ``series_ids``, and value hashes."""
-    for source, indexes, refs in merged.origins(series_ids):
+def _used_symbols(merged: MergedSeriesSet, series_ids: NDArray[np.intp]) -> NDArray[np.uint64]:
+    """Return the sorted hashes of the series' label names and values, which make up the block's symbol table."""
+    used = []
+    for source, _, refs in merged.origins(series_ids):
         hashes = source.symbols.hashes()
+        is_used = np.zeros(len(hashes), np.bool_)
+        for names, _, rows in source.rows(refs):
+            is_used[list(names)] = is_used[rows] = True
+        used.append(hashes[is_used])
+    return sorted_unique(used)
+
+
+def _label_tables(
+    merged: MergedSeriesSet, series_ids: NDArray[np.intp], hashes: NDArray[np.uint64]
+) -> dict[tuple[int, ...], list[tuple[NDArray[np.intp], Ids]]]:
+    """Group the series by label names, as indexes into ``series_ids`` and rows of label values for each source.
+
+    Names and values are symbol IDs of the block, that is, indexes into ``hashes``.
+    """
+    tables: dict[tuple[int, ...], list[tuple[NDArray[np.intp], Ids]]] = {}
+    for source, indexes, refs in merged.origins(series_ids):
+        block_ids = hashes.searchsorted(source.symbols.hashes()).astype(np.uint32)
         for names, members, rows in source.rows(refs):
-            yield hashes[list(names)], indexes[members], hashes[rows]
+            tables.setdefault(tuple(map(block_ids.item, names)), []).append((indexes[members], block_ids[rows]))
+    return tables
 
 
 def _symbol_texts(merged: MergedSeriesSet, hashes: NDArray[np.uint64]) -> list[bytes]:
