@@ -1,6 +1,7 @@
 """Host feature detection, by running a test container at start-up.
 
-Promises: a missing feature is disabled and reported once, instead of failing pods later.
+Promises: a missing feature is disabled and reported once, instead of failing pods later. A feature counts as
+missing only if its test fails twice.
 """
 
 import asyncio
@@ -94,7 +95,7 @@ async def probe(binary: str, root: Path, cgroups: CgroupTree, *, with_apparmor: 
     if findings.problem:
         findings.tier = "none"
         return findings
-    findings.has_overlay = _try_overlay(root)
+    findings.has_overlay = any(_try_overlay(root) for _ in range(2))
     if not findings.has_overlay:
         findings.clamped.append("no overlayfs: images are copied for each container")
     runc = Runc(path, root / "probe-runc")
@@ -122,15 +123,16 @@ async def _clear(runc: Runc, root: Path, cgroups: CgroupTree) -> None:
 
 async def _try_apparmor(runc: Runc, root: Path, findings: HostFeatures) -> None:
     confined = replace(findings.clamps, has_apparmor=True)
-    try:
-        await apparmor.load_default()
-        error = await _smoke(runc, root, confined)
-    except ProgramError as problem:
-        error = str(problem)
-    if error:
-        findings.clamped.append(f"no AppArmor: {error}")
-    else:
-        findings.clamps = confined
+    for _ in range(2):
+        try:
+            await apparmor.load_default()
+            error = await _smoke(runc, root, confined)
+        except ProgramError as problem:
+            error = str(problem)
+        if not error:
+            findings.clamps = confined
+            return
+    findings.clamped.append(f"no AppArmor: {error}")
 
 
 def _missing(binary: str, path: str, cgroups: CgroupTree) -> str:
@@ -158,12 +160,19 @@ def _try_overlay(root: Path) -> bool:
 
 
 async def _try_containers(runc: Runc, root: Path, findings: HostFeatures) -> None:
-    """Run a /bin/true container with all features, and retry without seccomp if that fails."""
+    """Run a /bin/true container with all features.
+
+    Seccomp is disabled only if that fails both before and after a container without it has run, which no single
+    spell of unrelated failures can cause.
+    """
+    if not await _smoke(runc, root, findings.clamps):
+        return
+    weaker = replace(findings.clamps, has_seccomp=False)
+    runs_without = not await _smoke(runc, root, weaker)
     error = await _smoke(runc, root, findings.clamps)
     if not error:
         return
-    weaker = replace(findings.clamps, has_seccomp=False)
-    if not await _smoke(runc, root, weaker):
+    if runs_without:
         findings.clamps = weaker
         findings.clamped.append(f"no seccomp: {error}")
         return

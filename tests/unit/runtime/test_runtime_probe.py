@@ -1,0 +1,39 @@
+"""Host feature detection tells a passing failure from a missing feature. No container is run."""
+
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from sextant.runtime import probe
+
+
+@pytest.mark.parametrize(
+    ("errors", "has_seccomp", "tier"),
+    [
+        ([""], True, "T0"),
+        (["busy", "", ""], True, "T0"),
+        (["busy", "busy", ""], True, "T0"),
+        (["no filter", "", "no filter"], False, "T0"),
+        (["broken"] * 3, True, "none"),
+    ],
+)
+async def test_seccomp(errors, has_seccomp, tier, monkeypatch, tmp_path):
+    monkeypatch.setattr(probe, "_smoke", AsyncMock(side_effect=errors))
+    await probe._try_containers(Mock(), tmp_path, found := probe.HostFeatures())
+    assert (found.clamps.has_seccomp, found.tier) == (has_seccomp, tier)
+
+
+@pytest.mark.parametrize("recovers", [True, False])
+async def test_apparmor_and_overlayfs_get_a_second_try(recovers, monkeypatch, tmp_path):
+    for name, fake in {
+        "_missing": Mock(return_value=""),
+        "is_in_user_namespace": Mock(return_value=False),
+        "Runc": Mock(return_value=Mock(version=AsyncMock(return_value="1.2.0"))),
+        "_clear": AsyncMock(),
+        "apparmor": Mock(load_default=AsyncMock()),
+        "_try_overlay": Mock(side_effect=[False, recovers]),
+        "_smoke": AsyncMock(side_effect=["", "busy", "" if recovers else "busy"]),
+    }.items():
+        monkeypatch.setattr(probe, name, fake)
+    found = await probe.probe("runc", tmp_path, Mock(version=2))
+    assert (found.has_overlay, found.clamps.has_apparmor) == (recovers, recovers)
