@@ -110,6 +110,25 @@ async def test_policies(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> No
     await machine.assert_restored()
 
 
+@pytest.mark.parametrize("is_refused", [False, True])
+async def test_pods_wait_for_policies_that_are_slow_to_come(machine: Machine, is_refused: bool) -> None:
+    pod = {"metadata": {"name": "a"}, "spec": {"containers": []}, "status": {"podIP": "10.88.0.2"}}
+    enforcer: Any = policies.PolicyEnforcer(Mock(clock=machine.clock), "n", "pods0")
+    enforcer._informers.run = AsyncMock()
+    await enforcer.isolate(pod)  # it is not started where policies are turned off
+    machine.spawn(enforcer.start(machine))
+    await machine.clock.advance(2 * policies.LIST_SECONDS)
+    assert machine.tasks[0].done()
+    with pytest.raises(OSError, match="not listed yet: no answer yet"):
+        await enforcer.isolate(pod)
+    await enforcer.isolate(pod | {"spec": {"hostNetwork": True}})
+    if is_refused:
+        enforcer._policies.reflector.refused.set()
+    else:
+        enforcer._policies = informer()
+    await enforcer.isolate(pod)
+
+
 async def test_a_loss_that_netlink_shows_is_mended_at_once(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(nftables, "is_in_kernel", lambda table: f"table {table}" in machine.tables)
     way: Any = tunnel.Tunnel("192.0.2.1", "10.88.0.0/24", informer(), machine.clock)

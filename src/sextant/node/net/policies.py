@@ -1,7 +1,7 @@
 """NetworkPolicy enforcement: keeps the nftables rules in sync with the API.
 
-Promises: a container starts only after the known policies are enforced for its pod; rules persist across agent
-restarts. Other nodes' pods are watched only once a policy exists.
+Promises: a container starts only after the policies are listed and enforced for its pod, unless the API server refuses
+to list them; rules persist across agent restarts. Other nodes' pods are watched only once a policy exists.
 """
 
 import asyncio
@@ -41,15 +41,24 @@ class PolicyEnforcer:
         self._handler = EventHandler(self._note, self._note, self._note)
         self._starting: dict[str, JSONObject] = {}  # pods whose address the API may not have yet, by uid
         self._written = ""
+        self._is_started = False
+
+    @property
+    def _awaits_list(self) -> bool:
+        return self._is_started and not (self._policies.has_synced or self._policies.reflector.refused.is_set())
 
     async def start(self, host: Host) -> None:
+        self._is_started = True
         self._policies.add_handler(self._handler)
         host.spawn(self._informers.run(), name="policy informers")
         host.spawn(guard("policies", self._follow, host.clock, Backoff(0.5, 30.0), logger), name="policies")
         try:
             await self._informers.wait_synced(LIST_SECONDS)
         except CacheSyncTimeoutError as error:
-            logger.warning("network policies are not enforced until this node may list them: %s", error)
+            if self._awaits_list:
+                logger.warning("containers on the pod network wait for the network policies: %s", error)
+            else:
+                logger.warning("network policies are not enforced until this node may list them: %s", error)
 
     async def withdraw(self) -> None:
         """Remove the rules that an earlier agent left, instead of starting."""
@@ -62,9 +71,12 @@ class PolicyEnforcer:
         """Wait until the policy rules include the pod's IP.
 
         Raises:
-            OSError: a policy selects pods of its namespace, and the rules cannot be set.
+            OSError: the policies are not listed yet, or its namespace has one and the rules cannot be set.
 
         """
+        if self._awaits_list and member_of(pod):
+            reason = self._policies.reflector.last_error or "no answer yet"
+            raise OSError(f"network policies are not listed yet: {reason}")
         if member_of(pod) and any(
             meta.namespace(policy) == meta.namespace(pod) for policy in self._policies.lister.list()
         ):
