@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Annotated, Any, Final, Literal
 
 import msgspec
@@ -126,11 +127,30 @@ def read_settings(text: str | bytes, base: MeshSettings) -> tuple[MeshSettings, 
         SettingsError: it is not YAML, or a field has the wrong type.
 
     """
+    return _merged(_fields(text), base)
+
+
+def with_valid_fields(text: str, settings: MeshSettings) -> MeshSettings:
+    """Merge the valid top-level fields of an invalid MeshConfig over ``settings``."""
+    with suppress(SettingsError):
+        for name, value in [*_fields(text).items()] * 2:  # a field may be valid only together with a later one
+            with suppress(SettingsError):
+                settings, _ = _merged({name: value}, settings)
+    return settings
+
+
+def _fields(text: str | bytes) -> JSONObject:
+    try:
+        return msgspec.convert(yamlio.load(text) or {}, dict[str, Any])
+    except (yamlio.YAMLError, msgspec.ValidationError) as error:
+        raise SettingsError(f"invalid mesh configuration: {error}") from error
+
+
+def _merged(given: JSONObject, base: MeshSettings) -> tuple[MeshSettings, list[str]]:
     known = msgspec.to_builtins(base)
     try:
-        given = msgspec.convert(yamlio.load(text) or {}, dict[str, Any])
         settings = msgspec.convert(known | {key: one for key, one in given.items() if one is not None}, MeshSettings)
-    except (yamlio.YAMLError, msgspec.ValidationError) as error:
+    except msgspec.ValidationError as error:
         raise SettingsError(f"invalid mesh configuration: {error}") from error
     for path, name, value in walk({key: one for key, one in given.items() if key in known and one is not None}, ""):
         try:

@@ -18,7 +18,7 @@ from sextant.foundation.tasks import first_of
 from sextant.mesh.model.config import Config, config_of
 from sextant.mesh.model.kinds import CUSTOM_KINDS, KINDS
 from sextant.mesh.model.push_context import Key, World
-from sextant.mesh.model.settings import SettingsError, read_settings
+from sextant.mesh.model.settings import SettingsError, read_settings, with_valid_fields
 from sextant.mesh.sources.files import withdraw
 from sextant.mesh.validation.checks import admit
 
@@ -43,12 +43,18 @@ class _Watch(NamedTuple):
 
 
 def follow_settings(world: World) -> None:
-    """Load MeshConfig from the ``istio`` ConfigMap in the root namespace. An invalid one is ignored."""
+    """Load MeshConfig from the ``istio`` ConfigMap in the root namespace.
+
+    Of an invalid one the valid fields apply, so that a restart does not lift their restrictions. All other settings
+    stay as they are.
+    """
     found = world.peek("ConfigMap", world.base_settings.root_namespace, SETTINGS_NAME)
+    text = found.spec.get("mesh", "") if found else ""
     try:
-        settings, idle = read_settings(found.spec.get("mesh", "") if found else "", world.base_settings)
+        settings, idle = read_settings(text, world.base_settings)
     except SettingsError as error:
-        logger.warning("ConfigMap %s: %s", SETTINGS_NAME, error)
+        logger.warning("ConfigMap %s: %s; only valid fields are applied", SETTINGS_NAME, error)
+        world.configure(with_valid_fields(text, world.settings))
         return
     if idle:
         logger.warning("ConfigMap %s: not supported and without effect: %s", SETTINGS_NAME, ", ".join(idle))
