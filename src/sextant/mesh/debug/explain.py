@@ -24,13 +24,16 @@ from sextant.mesh.debug.matching import (
     received_by,
     virtual_host,
 )
+from sextant.mesh.generate.dns import SEARCH_DOMAIN
 from sextant.mesh.generate.envoy import BLACK_HOLE, origin_of
 from sextant.mesh.generate.gateways import target_ports
 from sextant.mesh.generate.ingress_filters import BASIC_AUTH, SOURCE_RANGES
 from sextant.mesh.generate.tls import ROOT_CERTIFICATE
 from sextant.mesh.generate.virtual_service_routes import REDIRECT_CODES
 from sextant.mesh.generate.virtualhosts import service_domains
+from sextant.mesh.inject.pods import with_capture
 from sextant.mesh.model.config import Config, walk
+from sextant.mesh.model.hosts import generalizations
 from sextant.mesh.model.kinds import KUBERNETES_GATEWAY
 from sextant.mesh.model.policies import applying_to, hierarchy
 from sextant.mesh.model.push_context import World
@@ -72,7 +75,15 @@ class Explanation:
     status: int = 0
 
 
-def find_source(world: World, text: str, namespace: str) -> tuple[Workload, str]:
+def _proxy_of(world: World, pod: Config, connected: Mapping[str, Workload] | None) -> Workload:
+    """Return the workload of a pod's connected proxy, or else of the one that injection would give it."""
+    live = (connected or {}).get(f"{pod.name}.{pod.namespace}")
+    return live or with_capture(world, pod_workload(world, pod), pod.annotations)
+
+
+def find_source(
+    world: World, text: str, namespace: str, connected: Mapping[str, Workload] | None = None
+) -> tuple[Workload, str]:
     """Resolve the source of a request, a pod, app or gateway as ``NAME[.NAMESPACE]``, to its workload.
 
     Also returns its IP address, if it has one. ``namespace`` is the default namespace.
@@ -86,27 +97,34 @@ def find_source(world: World, text: str, namespace: str) -> tuple[Workload, str]
     for pod in world.all("Pod", namespace) if name else ():
         workload = pod_workload(world, pod)
         if name in (pod.name, workload.name, pod.labels.get(GATEWAY_NAME), pod.name.rsplit("-", 2)[0]):
-            return workload, pod.spec["address"]
+            return _proxy_of(world, pod, connected), pod.spec["address"]
     if world.get(KUBERNETES_GATEWAY, namespace, name):
         return Workload(ROUTER, namespace, frozenset({(GATEWAY_NAME, name)})), ""
     if gateway := world.get("Gateway", namespace, name):
         return Workload(ROUTER, namespace, frozenset(gateway.selector.items())), ""
     if name and world.all("Pod"):
         raise ExplainError(f"no pod, application or gateway {name!r} in namespace {namespace}")
-    return Workload(namespace=namespace, label_items=frozenset({("app", name)} if name else ())), ""
+    imagined = Workload(namespace=namespace, label_items=frozenset({("app", name)} if name else ()))
+    return with_capture(world, imagined, {}), ""
 
 
-def explain(world: World, served: Callable[[Workload], Snapshot], question: RequestToExplain) -> Explanation:
+def explain(
+    world: World,
+    served: Callable[[Workload], Snapshot],
+    question: RequestToExplain,
+    connected: Mapping[str, Workload] | None = None,
+) -> Explanation:
     """Trace the request ``question`` through the client's and the server's proxy, and return each step.
 
-    ``served`` returns a workload's xDS snapshot. A bearer token is assumed to be valid.
+    ``served`` returns a workload's xDS snapshot. ``connected`` has the workloads of the connected proxies, by
+    ``POD.NAMESPACE``. A bearer token is assumed to be valid.
 
     Raises:
         ExplainError: the URL or the source is not usable.
 
     """
-    source, address = find_source(world, question.source, question.namespace)
-    journey = _Journey(world, served, source)
+    source, address = find_source(world, question.source, question.namespace, connected)
+    journey = _Journey(world, served, source, connected)
     journey.send(replace(_probe(world, source, question), source_address=address))
     return journey.found
 
@@ -165,11 +183,18 @@ def _claims(authorization: str) -> JSONObject:
 
 
 class _Journey:
-    def __init__(self, world: World, served: Callable[[Workload], Snapshot], source: Workload) -> None:
+    def __init__(
+        self,
+        world: World,
+        served: Callable[[Workload], Snapshot],
+        source: Workload,
+        connected: Mapping[str, Workload] | None,
+    ) -> None:
         self.found = Explanation()
         self._world = world
         self._served = served
         self._source = source
+        self._connected = connected
         self._is_routed = False
         """Whether the client's proxy reads the request as HTTP, and so answers 503 if the server hangs up."""
 
@@ -181,15 +206,32 @@ class _Journey:
         resources = self._served(workload)[type_url].resources
         return next((document_of(resources[name]) for name in names if name in resources), {})
 
+    def _resolved(self, host: str) -> str:
+        """Return the address that the source's DNS proxy gives for a name, or else the name."""
+        table = {
+            domain["name"].removesuffix(f".{SEARCH_DOMAIN}"): domain["endpoint"]["address_list"]["address"][0]
+            for _, name, domains in walk(self._first(self._source, LISTENER, "dns"))
+            if name == "virtual_domains"
+            for domain in domains
+        }
+        return next((table[name] for name in generalizations(host) if name in table), host)
+
+    def _outbound_listener(self, probe: SimulatedRequest) -> JSONObject:
+        source = self._source
+        names = [f"{host}_{probe.port}" for host in (probe.address, source.bind, ANY_ADDRESS, LOOPBACK)]
+        if source.http_proxy_port and not source.captures and probe.headers[":scheme"] == "http":
+            names.insert(0, f"{LOOPBACK}_{source.http_proxy_port}")
+        found = (self._first(source, LISTENER, name) for name in (*names, "virtualOutbound"))
+        return next((one for one in found if one and one.get("traffic_direction") != "INBOUND"), {})
+
     def send(self, probe: SimulatedRequest) -> None:
         if self._source.type == ROUTER:
             probe = replace(probe, port=target_ports(self._world, self._source).get(probe.port, probe.port))
-        listener = self._first(
-            self._source,
-            LISTENER,
-            *(f"{host}_{probe.port}" for host in (probe.address, ANY_ADDRESS, LOOPBACK)),
-            "virtualOutbound",
-        )
+        probe = replace(probe, address=self._resolved(probe.address))
+        listener = self._outbound_listener(probe)
+        if not (listener or self._source.captures or self._source.type == ROUTER):
+            self._note("listener", "none: the connection bypasses the proxy (interceptionMode NONE)")
+            return
         seen = inspected(listener, probe)
         chain = filter_chain(listener, seen)
         if chain is None:
@@ -350,13 +392,18 @@ class _Journey:
             self._receive(pod, outer, inner)
 
     def _receive(self, pod: Config, probe: SimulatedRequest, inner: SimulatedRequest | None) -> None:
-        server = pod_workload(self._world, pod)
+        server = _proxy_of(self._world, pod, self._connected)
         if server.type == ROUTER:
             self._note("server", f"the gateway {pod.name}.{pod.namespace}, which routes it anew")
             return
-        listener = self._first(server, LISTENER, f"{ANY_ADDRESS}_{probe.port}")
+        listener = self._first(server, LISTENER, *(f"{host}_{probe.port}" for host in (ANY_ADDRESS, probe.address)))
         if listener.get("traffic_direction") != "INBOUND":
             listener = self._first(server, LISTENER, "virtualInbound")
+        if not (listener or server.captures):
+            self._note("server", f"the connection bypasses the proxy of {pod.name} (interceptionMode NONE)")
+            if inner:
+                self._note("protocol", "the TLS handshake fails", status=503)
+            return
         seen = inspected(listener, probe)
         chain = filter_chain(listener, seen)
         origin = next(

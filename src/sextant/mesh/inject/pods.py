@@ -4,7 +4,7 @@ import copy
 import re
 import secrets
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 import msgspec
@@ -260,6 +260,22 @@ def _proxy_config(world: World, workload: Workload, annotations: Mapping[str, st
     if config.interception_mode not in ("REDIRECT", "NONE"):
         raise InjectionError(f"invalid interception mode {config.interception_mode!r}: the modes are REDIRECT and NONE")
     return config
+
+
+def with_capture(world: World, workload: Workload, annotations: Mapping[str, str]) -> Workload:
+    """Return a workload with the traffic and DNS capture that injection gives a pod with these annotations.
+
+    Raises:
+        InjectionError: an annotation cannot be used.
+
+    """
+    if workload.type != SIDECAR:
+        return workload
+    config = _proxy_config(world, workload, annotations)
+    config.proxy_metadata |= {f"ISTIO_META_{name}": value for name, value in workload.metadata_items}
+    if config.interception_mode == "NONE":
+        return replace(workload, captures=False, http_proxy_port=HTTP_PROXY_PORT)
+    return replace(workload, captures_dns=config.captures_dns)
 
 
 def _node(world: World, workload: Workload, config: _ProxyConfig) -> JSONObject:

@@ -21,7 +21,7 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.mesh.ca.identity import is_local
 from sextant.mesh.debug import page
 from sextant.mesh.debug.dumps import VIEWS, public_document, sync_status
-from sextant.mesh.debug.explain import RequestToExplain, Step, explain
+from sextant.mesh.debug.explain import Explanation, RequestToExplain, Step, explain
 from sextant.mesh.debug.matching import ExplainError
 from sextant.mesh.debug.plan import Plan, plan
 from sextant.mesh.generate.config_generator import snapshot_for
@@ -31,7 +31,7 @@ from sextant.mesh.model.kinds import CUSTOM_KINDS
 from sextant.mesh.model.patches import Patch
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.service_registry import services_in
-from sextant.mesh.model.workloads import Workload, proxy_name
+from sextant.mesh.model.workloads import PROXYLESS, Workload, proxy_name
 from sextant.mesh.server.control import PushController
 from sextant.mesh.server.load_reports import Traffic
 from sextant.mesh.sources.files import configs_of
@@ -89,7 +89,7 @@ class Monitoring:
             "mesh": lambda _: world.settings,
             "traffic": lambda _: self._edges(),
             "config_dump": self._config_dump,
-            "explain": lambda asked: explain(world, self._served, msgspec.convert(asked, RequestToExplain)),
+            "explain": lambda asked: self._explain(msgspec.convert(asked, RequestToExplain)),
         }
 
     async def __call__(self, request: Request) -> Reply:
@@ -171,14 +171,18 @@ class Monitoring:
             for edge, count in self._traffic.requests.most_common()
         ]
 
+    def _explain(self, question: RequestToExplain) -> Explanation:
+        # An anonymous client may claim any pod's name, so an authenticated one overrides it.
+        groups = sorted(self._workloads().items(), key=lambda group: group[0].is_authenticated)
+        connected = {name: workload for workload, names in groups if workload.type != PROXYLESS for name in names}
+        return explain(self._world, self._served, question, connected)
+
     def _served(self, workload: Workload) -> Snapshot:
         """Return the snapshot that a workload's connected proxies have, or else the one that a new proxy would get."""
         for group in self._control.discovery.members:
             live = self._control.workloads[group]
-            if (
-                replace(live, reports_metrics=False, has_agent=False, is_authenticated=False, may_read_secrets=False)
-                == workload
-            ):
+            bare = replace(live, reports_metrics=False, has_agent=False, is_authenticated=False, may_read_secrets=False)
+            if workload in (live, bare):
                 return self._control.discovery.groups[group].served
         return snapshot_for(self._world, workload, self._control.patches)
 
@@ -208,7 +212,7 @@ class Monitoring:
             asked.get("url", ""), asked.get("source", ""), headers={name.strip(): value.strip()}
         )
         try:
-            steps = explain(self._world, self._served, question).steps if question.url else []
+            steps = self._explain(question).steps if question.url else []
         except SextantError as error:
             steps = [Step("Error", str(error))]
         findings = [(one.level, one.code, config.origin, one.message) for config, one in analyze(self._world)]
