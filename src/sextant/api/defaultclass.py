@@ -6,12 +6,18 @@ from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
 
 STORAGE_DEFAULTS = ("storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class")
+_CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 
 
 def names_storage_class(claim: JSONObject) -> bool:
     """Whether a claim has chosen its class. An empty name is a choice too: no class at all."""
-    has_annotation = "volume.beta.kubernetes.io/storage-class" in meta.annotations(claim)
+    has_annotation = _CLASS_ANNOTATION in meta.annotations(claim)
     return has_annotation or (claim.get("spec") or {}).get("storageClassName") is not None
+
+
+def storage_class_of(claim: JSONObject) -> str:
+    """Return the name of a claim's class, or "". The beta annotation takes precedence over the field."""
+    return meta.annotations(claim).get(_CLASS_ANNOTATION) or (claim.get("spec") or {}).get("storageClassName") or ""
 
 
 def default_of(classes: Sequence[JSONObject], marks: Sequence[str]) -> str:

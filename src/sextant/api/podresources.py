@@ -21,7 +21,9 @@ def pod_resources(spec: Mapping[str, Any], which: str) -> ResourceList:
     """Return a pod's effective requests or limits: its own or else its containers', and the pod overhead."""
     total = containers_total(spec, which)
     total.update(parse_list((spec.get("resources") or {}).get(which)))
-    _add(total, parse_list(spec.get("overhead")) if which == "requests" or total else {})
+    overhead = parse_list(spec.get("overhead"))
+    # A resource without a limit stays unlimited.
+    _add(total, {name: amount for name, amount in overhead.items() if which == "requests" or total.get(name)})
     return total
 
 

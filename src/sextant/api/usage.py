@@ -3,7 +3,9 @@
 from collections.abc import Mapping
 from typing import Any
 
+from sextant.api.defaultclass import storage_class_of
 from sextant.api.podresources import ResourceList, pod_resources
+from sextant.api.strategies.pod import qos_class
 from sextant.apimachinery.quantity import Quantity
 
 # Plurals that quotas also know by their bare name.
@@ -29,7 +31,7 @@ def usage_of(group: str, plural: str, obj: Mapping[str, Any]) -> ResourceList:
     if plural == "services":
         used |= _service_usage(obj.get("spec") or {})
     if plural == "persistentvolumeclaims":
-        used |= _claim_usage(obj.get("spec") or {})
+        used |= _claim_usage(obj)
     return used
 
 
@@ -40,18 +42,24 @@ def counted_kind(name: str) -> tuple[str, str] | None:
         return group, plural
     if name in _PLAIN_COUNTS:
         return "", name
+    if name == "requests.storage" or ".storageclass.storage.k8s.io/" in name:
+        return "", "persistentvolumeclaims"
     if name.startswith("services."):
         return "", "services"
-    if name.endswith(("storage", "/persistentvolumeclaims")) and not name.endswith("ephemeral-storage"):
-        return "", "persistentvolumeclaims"
-    if name.removeprefix("requests.").removeprefix("limits.") in _COMPUTE or name.startswith(("requests.", "limits.")):
+    if name in _COMPUTE or name.startswith(("requests.", "limits.", "hugepages-")):
         return "", "pods"
     return None
 
 
 def missing_compute(hard: ResourceList, obj: Mapping[str, Any]) -> dict[str, list[str]]:
-    """Return, for each compute resource in a quota's ``hard`` limits, the containers of pod ``obj`` that omit it."""
+    """Return, for each compute resource in a quota's ``hard`` limits, the containers of pod ``obj`` that omit it.
+
+    The containers of a pod with pod-level resources need none of their own.
+    """
     spec = obj.get("spec") or {}
+    own = spec.get("resources") or {}
+    if own.get("requests") or own.get("limits"):
+        return {}
     containers = [*(spec.get("containers") or []), *(spec.get("initContainers") or [])]
     missing: dict[str, list[str]] = {}
     for name in sorted(hard):
@@ -61,47 +69,74 @@ def missing_compute(hard: ResourceList, obj: Mapping[str, Any]) -> dict[str, lis
         which = "limits" if name.startswith("limits.") else "requests"
         silent = [c.get("name", "") for c in containers if base not in ((c.get("resources") or {}).get(which) or {})]
         if silent:
-            missing[name] = silent
+            missing[name] = sorted(silent)
     return missing
 
 
-def in_scope(quota_spec: Mapping[str, Any], obj: Mapping[str, Any]) -> bool:
-    """Whether a pod falls under the quota's scopes; a quota without scopes covers everything."""
-    scopes = [*(quota_spec.get("scopes") or [])]
+def scopes_of(quota_spec: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    """Return a quota's ``scopes`` and its ``scopeSelector`` as one list of selector requirements."""
     selector = (quota_spec.get("scopeSelector") or {}).get("matchExpressions") or []
-    scopes += [item["scopeName"] for item in selector if item.get("operator") == "Exists"]
-    classes = [
-        item for item in selector if item.get("scopeName") == "PriorityClass" and item.get("operator") != "Exists"
-    ]
-    return all(_matches_scope(scope, obj) for scope in scopes) and all(_matches_class(item, obj) for item in classes)
+    return [*({"scopeName": name, "operator": "Exists"} for name in quota_spec.get("scopes") or ()), *selector]
 
 
-def _matches_scope(scope: str, pod: Mapping[str, Any]) -> bool:
-    spec = pod.get("spec") or {}
-    deadline = spec.get("activeDeadlineSeconds")
-    is_best_effort = not pod_resources(spec, "requests") and not pod_resources(spec, "limits")
-    verdicts = {
-        "Terminating": deadline is not None and deadline >= 0,
-        "NotTerminating": deadline is None,
-        "BestEffort": is_best_effort,
-        "NotBestEffort": not is_best_effort,
-        "PriorityClass": bool(spec.get("priorityClassName")),
-    }
-    return verdicts.get(scope, False)
+def in_scope(quota_spec: Mapping[str, Any], obj: Mapping[str, Any], kind: tuple[str, str] = ("", "pods")) -> bool:
+    """Whether an object of ``kind``, a (group, plural) pair, falls under all of a quota's scopes.
+
+    A quota without scopes covers everything. Only pods and claims can match a scope.
+    """
+    scopes = scopes_of(quota_spec)
+    if kind == ("", "pods"):
+        return all(_pod_matches(scope, obj.get("spec") or {}) for scope in scopes)
+    if kind == ("", "persistentvolumeclaims"):
+        return all(_claim_matches(scope, obj) for scope in scopes)
+    return not scopes
 
 
-def _matches_class(item: Mapping[str, Any], pod: Mapping[str, Any]) -> bool:
-    name = (pod.get("spec") or {}).get("priorityClassName", "")
-    values = item.get("values") or []
-    verdicts = {"In": name in values, "NotIn": name not in values, "DoesNotExist": not name}
-    return verdicts.get(str(item.get("operator")), False)
+def _pod_matches(scope: Mapping[str, Any], spec: dict[str, Any]) -> bool:
+    name: str = scope.get("scopeName", "")
+    if name in {"Terminating", "NotTerminating"}:
+        return (spec.get("activeDeadlineSeconds") is not None) == (name == "Terminating")
+    if name in {"BestEffort", "NotBestEffort"}:
+        return (qos_class(spec) == "BestEffort") == (name == "BestEffort")
+    if name == "PriorityClass":
+        return _matches_class(scope, spec.get("priorityClassName") or None)
+    return name == "CrossNamespacePodAffinity" and _crosses_namespaces(spec.get("affinity") or {})
+
+
+def _crosses_namespaces(affinity: Mapping[str, Any]) -> bool:
+    terms: list[Mapping[str, Any]] = []
+    for key in ("podAffinity", "podAntiAffinity"):
+        rules = affinity.get(key) or {}
+        preferred = rules.get("preferredDuringSchedulingIgnoredDuringExecution") or []
+        terms += rules.get("requiredDuringSchedulingIgnoredDuringExecution") or []
+        terms += [weighted.get("podAffinityTerm") or {} for weighted in preferred]
+    return any(term.get("namespaces") or term.get("namespaceSelector") is not None for term in terms)
+
+
+def _claim_matches(scope: Mapping[str, Any], claim: Mapping[str, Any]) -> bool:
+    """Whether a scope selects a claim's wanted or current VolumeAttributesClass, or the one that is being applied."""
+    if scope.get("scopeName") != "VolumeAttributesClass":
+        return False
+    status = claim.get("status") or {}
+    names = (
+        (claim.get("spec") or {}).get("volumeAttributesClassName"),
+        status.get("currentVolumeAttributesClassName"),
+        (status.get("modifyVolumeStatus") or {}).get("targetVolumeAttributesClassName"),
+    )
+    return any(_matches_class(scope, name) for name in names if name) if any(names) else _matches_class(scope, None)
+
+
+def _matches_class(scope: Mapping[str, Any], name: str | None) -> bool:
+    values = scope.get("values") or []
+    verdicts = {"In": name in values, "NotIn": name not in values, "Exists": bool(name), "DoesNotExist": not name}
+    return verdicts.get(str(scope.get("operator")), False)
 
 
 def _pod_usage(spec: Mapping[str, Any]) -> ResourceList:
     used: ResourceList = {"pods": _ONE}
     for name, quantity in pod_resources(spec, "requests").items():
         used[f"requests.{name}"] = quantity
-        if name in _COMPUTE:
+        if name in _COMPUTE or name.startswith("hugepages-"):
             used[name] = quantity
     for name, quantity in pod_resources(spec, "limits").items():
         used[f"limits.{name}"] = quantity
@@ -111,18 +146,23 @@ def _pod_usage(spec: Mapping[str, Any]) -> ResourceList:
 def _service_usage(spec: Mapping[str, Any]) -> ResourceList:
     ports = len(spec.get("ports") or [])
     if spec.get("type") == "LoadBalancer":
-        allocates = spec.get("allocateLoadBalancerNodePorts", True)
-        return {"services.loadbalancers": _ONE, "services.nodeports": Quantity.of(ports if allocates else 0)}
+        if spec.get("allocateLoadBalancerNodePorts") is False:
+            ports = sum(1 for port in spec.get("ports") or [] if port.get("nodePort"))
+        return {"services.loadbalancers": _ONE, "services.nodeports": Quantity.of(ports)}
     return {"services.nodeports": Quantity.of(ports)} if spec.get("type") == "NodePort" else {}
 
 
-def _claim_usage(spec: Mapping[str, Any]) -> ResourceList:
+def _claim_usage(claim: Mapping[str, Any]) -> ResourceList:
+    """Return a claim's usage in whole bytes. Lowering the request does not free what an expansion has allocated."""
+    spec, status = claim.get("spec") or {}, claim.get("status") or {}
     wanted = ((spec.get("resources") or {}).get("requests") or {}).get("storage")
     if wanted is None:
         return {}
-    quantity = Quantity.parse(wanted)
+    allocated = (status.get("allocatedResources") or {}).get("storage", wanted)
+    size = max(Quantity.parse(wanted), Quantity.parse(allocated))
+    quantity = Quantity.of(size.value(), size.format)
     used = {"requests.storage": quantity}
-    name = spec.get("storageClassName")
+    name = storage_class_of(dict(claim))
     if name:
         used[f"{name}.storageclass.storage.k8s.io/requests.storage"] = quantity
         used[f"{name}.storageclass.storage.k8s.io/persistentvolumeclaims"] = _ONE

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from functools import partial
 
 from sextant.api.podresources import ResourceList, parse_list
-from sextant.api.usage import counted_kind, in_scope, usage_of
+from sextant.api.usage import counted_kind, in_scope, scopes_of, usage_of
 from sextant.apimachinery.meta import key_of, uid
 from sextant.apimachinery.quantity import Quantity
 from sextant.client.controller.runner import Result, Runner
@@ -29,6 +29,8 @@ RECOUNT_SECONDS = 30.0
 # Admission writes a quota's status before it stores the object. Counting at once would undo that write, or conflict.
 _SETTLE_SECONDS = 0.5
 _ZERO = Quantity.of(0)
+# The fields of a claim's status that decide its usage and its scopes.
+_CLAIM_STATUS = ("allocatedResources", "currentVolumeAttributesClassName", "modifyVolumeStatus")
 
 
 class ResourceQuotaController:
@@ -85,7 +87,8 @@ class ResourceQuotaController:
         kinds = {kind for name in hard if (kind := counted_kind(name)) is not None}
         for (name, written_as), nanos in sorted(self._recount(quota).total.items()):
             used[name] += Quantity(nanos, written_as)
-        unwatched = sorted(kinds - set(self._stores))
+        # Scopes match only watched kinds.
+        unwatched = [] if scopes_of(quota["spec"]) else sorted(kinds - set(self._stores))
         for kind in unwatched:
             for name, amount in (await self._counted(kind, quota["metadata"]["namespace"])).items():
                 if name in used:
@@ -130,7 +133,7 @@ class ResourceQuotaController:
 
 
 def _charges(spec: JSONObject, kind: Kind, obj: JSONObject | None) -> dict[tuple[str, str], int]:
-    if obj is None or (kind == ("", "pods") and not in_scope(spec, obj)):
+    if obj is None or not in_scope(spec, obj, kind):
         return {}
     hard = spec.get("hard") or {}
     return {(name, amount.format): amount.nanos for name, amount in usage_of(*kind, obj).items() if name in hard}
@@ -140,7 +143,12 @@ def affects_usage(old: JSONObject | None, new: JSONObject | None) -> bool:
     """Whether an update can change quota usage. Most pod status updates cannot."""
     if old is None or new is None:
         return True
-    return old.get("spec") != new.get("spec") or is_finished(old) != is_finished(new)
+    before, after = old.get("status") or {}, new.get("status") or {}
+    return (
+        old.get("spec") != new.get("spec")
+        or is_finished(old) != is_finished(new)
+        or any(before.get(field) != after.get(field) for field in _CLAIM_STATUS)
+    )
 
 
 def _texts(quantities: ResourceList) -> dict[str, str]:

@@ -159,3 +159,21 @@ async def test_a_rolling_update_visits_few_nodes_and_takes_its_percentage_of_all
     assert any(step.delete for _, step, _ in steps)
     assert [step for _, step, _ in steps] == [from_all_nodes for *_, from_all_nodes in steps]
     assert max(visited for visited, *_ in steps[len(steps) // 2 :]) < 20
+
+
+async def test_a_quota_follows_the_class_and_the_size_in_a_claims_status(world):
+    async def uses(size):
+        used = (await world.get(r.RESOURCEQUOTAS, "q", NAMESPACE))["status"].get("used")
+        return used == {"requests.storage": size, "count/serviceaccounts": "0"}
+
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    await world.client.create(r.PERSISTENTVOLUMECLAIMS, {"metadata": {"name": "c"}, "spec": spec}, NAMESPACE)
+    spec = {"hard": {"requests.storage": "9Gi", "count/serviceaccounts": "9"}, "scopes": ["VolumeAttributesClass"]}
+    await world.client.create(r.RESOURCEQUOTAS, {"metadata": {"name": "q"}, "spec": spec}, NAMESPACE)
+    await world.until(lambda: uses("0"))
+    for status, size in [
+        ({"currentVolumeAttributesClassName": "gold"}, "1Gi"),
+        ({"allocatedResources": {"storage": "2Gi"}}, "2Gi"),
+    ]:
+        await world.client.patch(r.PERSISTENTVOLUMECLAIMS, "c", {"status": status}, NAMESPACE, subresource="status")
+        await world.until(lambda size=size: uses(size))

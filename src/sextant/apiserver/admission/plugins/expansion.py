@@ -1,13 +1,12 @@
 """PersistentVolumeClaimResize: only a bound claim whose class allows expansion may grow."""
 
+from sextant.api.defaultclass import storage_class_of
 from sextant.api.podresources import parse_list
-from sextant.apimachinery import meta, status
+from sextant.apimachinery import status
 from sextant.apimachinery.quantity import Quantity
 from sextant.apiserver.admission.chain import UPDATE, AdmissionRequest, BasePlugin, only_for
 from sextant.apiserver.admission.listers import ObjectLister
 from sextant.foundation.jsonio import JSONObject
-
-_CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 
 
 class PersistentVolumeClaimResize(BasePlugin):
@@ -25,7 +24,7 @@ class PersistentVolumeClaimResize(BasePlugin):
         if (request.old.get("status") or {}).get("phase") != "Bound":
             text = "Only bound persistent volume claims can be expanded"
             raise status.forbidden(request.group_resource, request.name, text)
-        names = {_class_of(request.old), _class_of(request.new)}
+        names = {storage_class_of(request.old), storage_class_of(request.new)}
         name = names.pop() if len(names) == 1 else ""
         found = await self._live.find("storage.k8s.io", "storageclasses", "", name)
         if found is None or not found.get("allowVolumeExpansion"):
@@ -39,7 +38,3 @@ class PersistentVolumeClaimResize(BasePlugin):
 def _size(claim: JSONObject) -> Quantity:
     requests = parse_list(((claim.get("spec") or {}).get("resources") or {}).get("requests"))
     return requests.get("storage", Quantity.of(0))
-
-
-def _class_of(claim: JSONObject) -> str:
-    return meta.annotations(claim).get(_CLASS_ANNOTATION) or (claim.get("spec") or {}).get("storageClassName") or ""

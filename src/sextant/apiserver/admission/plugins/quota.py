@@ -9,7 +9,7 @@ from functools import partial
 from typing import NamedTuple
 
 from sextant.api.podresources import ResourceList, parse_list
-from sextant.api.usage import counted_kind, in_scope, missing_compute, usage_of
+from sextant.api.usage import counted_kind, in_scope, missing_compute, scopes_of, usage_of
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.quantity import Quantity
 from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, BasePlugin
@@ -40,13 +40,15 @@ class _PendingCharge(NamedTuple):
     """The quota usage that a write adds while it is admitted but not yet stored.
 
     ``before`` is the object's usage before the write. Once the stored usage differs from it, the write has landed and
-    this charge no longer counts.
+    this charge no longer counts. A write that ``enters_scope`` may leave the usage unchanged; it has landed once the
+    stored object is in the quota's scope.
     """
 
     expiry: float
     delta: ResourceList
     before: ResourceList
     stored: RunningUsage
+    enters_scope: bool
 
 
 class ResourceQuota(BasePlugin):
@@ -73,7 +75,7 @@ class ResourceQuota(BasePlugin):
             or not request.namespace
         ):
             return
-        if request.new is None or request.concerns("", "resourcequotas") or request.concerns("", "events"):
+        if request.new is None or request.concerns("", "events"):
             return
         quotas = await self._live.list("", "resourcequotas", request.namespace)
         if not quotas:
@@ -145,17 +147,18 @@ class ResourceQuota(BasePlugin):
         """
         assert request.new is not None
         spec = quota.get("spec") or {}
-        is_pod = request.concerns("", "pods", subresource=request.subresource)
-        if is_pod and not in_scope(spec, request.new):
+        kind = (request.registered.resource.group, request.registered.resource.plural)
+        if not in_scope(spec, request.new, kind):
             return {}
         hard = parse_list(spec.get("hard"))
-        if is_pod and request.operation == CREATE:
+        enters_scope = request.old is not None and not in_scope(spec, request.old, kind)
+        if kind == ("", "pods") and (request.operation == CREATE or enters_scope):
             self._demand_compute(request, quota, hard)
-        delta = {name: charge[name] - before.get(name, _ZERO) for name in charge if name in hard}
+        counted = {} if enters_scope else before
+        delta = {name: charge[name] - counted.get(name, _ZERO) for name in charge if name in hard}
         delta = {name: change for name, change in delta.items() if change.milli_value() > 0}
         if not delta:
             return {}
-        kind = (request.registered.resource.group, request.registered.resource.plural)
         used = await self._used(quota, hard, kind, meta.uid(request.new))
         over = sorted(name for name, change in delta.items() if hard[name] < used[name] + change)
         if over:
@@ -164,7 +167,7 @@ class ResourceQuota(BasePlugin):
             )
         if not request.dry_run:
             expiry = self._clock.monotonic() + _IN_FLIGHT_SECONDS
-            pending = _PendingCharge(expiry, delta, before, self._following(*kind))
+            pending = _PendingCharge(expiry, delta, before, self._following(*kind), enters_scope)
             self._reserved.setdefault(meta.uid(quota), {})[meta.uid(request.new)] = pending
         return {name: used[name] + delta.get(name, _ZERO) for name in used}
 
@@ -188,30 +191,36 @@ class ResourceQuota(BasePlugin):
         kinds = {kind for name in hard if (kind := counted_kind(name)) is not None}
         totals = dict.fromkeys(hard, _ZERO)
         spec = quota.get("spec") or {}
+        covered: set[str] = set()
         # The written kind comes last: nothing may be awaited between counting it and adding its pending charges.
         for group, plural in sorted(kinds, key=lambda kind: kind == written):
             running = self._following(group, plural)
             if not await running.current():
                 continue
-            if (group, plural) != ("", "pods") or not (spec.get("scopes") or spec.get("scopeSelector")):
+            if not scopes_of(spec):
                 _add(totals, running.of(meta.namespace(quota)))
-                continue
-            for pod in await self._live.list(group, plural, meta.namespace(quota)):
-                if in_scope(spec, pod):
-                    _add(totals, usage_of(group, plural, pod))
-        for usage in self._pending(meta.uid(quota), ignored):
+            elif (group, plural) == written:  # no scope matches two kinds
+                for obj in await self._live.list(group, plural, meta.namespace(quota)):
+                    if in_scope(spec, obj, written):
+                        covered.add(meta.uid(obj))
+                        _add(totals, usage_of(group, plural, obj))
+        for usage in self._pending(meta.uid(quota), ignored, covered):
             _add(totals, usage)
         return totals
 
     def _following(self, group: str, plural: str) -> RunningUsage:
         return self._running.setdefault((group, plural), RunningUsage(self._registry, group, plural, self._release))
 
-    def _pending(self, quota_uid: str, ignored: str) -> list[ResourceList]:
+    def _pending(self, quota_uid: str, ignored: str, covered: set[str]) -> list[ResourceList]:
+        """Return the charges that have not landed. ``covered`` has the uids of the stored objects in scope."""
         now = self._clock.monotonic()
         kept = self._reserved[quota_uid] = {
             uid: pending
             for uid, pending in self._reserved.get(quota_uid, {}).items()
-            if uid != ignored and pending.expiry > now and pending.stored.of_object(uid) == pending.before
+            if uid != ignored
+            and pending.expiry > now
+            and pending.stored.of_object(uid) == pending.before
+            and not (pending.enters_scope and uid in covered)
         }
         return [pending.delta for pending in kept.values()]
 
