@@ -13,6 +13,7 @@ from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.store.factory import SERVER, StoreServerConfig
 from sextant.wire.grpc import GrpcChannel, GrpcError
 from sextant.wire.http.client import HttpClient
+from tests.support.waits import becomes
 
 _SAMPLE = re.compile(r'([a-z_]+)((?:\{(?:[a-z_]+="[^"]*",?)*\})?) ([0-9.e+-]+)')
 
@@ -129,4 +130,24 @@ async def test_a_watch_for_the_future_is_told_no_earlier_revision(address):
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0.2):
                 await call.receive()
+    await channel.close()
+
+
+@pytest.mark.parametrize("ending", ["cancel", "disconnect"])
+async def test_a_half_closed_watch_goes_on_until_its_client_leaves(address, ending):
+    async def watchers():
+        return (await scrape(address))["etcd_debugging_mvcc_watcher_total"]
+
+    channel = GrpcChannel(address)
+    async with channel.stream("/etcdserverpb.Watch/Watch") as call:
+        await call.send(SCHEMA["WatchRequest"].encode({"create_request": {"key": b"a"}}), end=True)
+        assert SCHEMA["WatchResponse"].decode(await call.receive())["created"]
+        assert await watchers() == 1
+        await channel.unary("/etcdserverpb.KV/Put", SCHEMA["PutRequest"].encode({"key": b"a"}))
+        assert SCHEMA["WatchResponse"].decode(await call.receive())["events"][0]["kv"]["key"] == b"a"
+        if ending == "cancel":
+            call.cancel()
+        else:
+            await channel.close()
+        await becomes(watchers, 0)
     await channel.close()

@@ -141,8 +141,7 @@ class WatchStream:
             self._call.fail(GrpcError(Status(code_of(exc)), str(exc)))
 
     def on_half_close(self) -> None:
-        """End the call, as etcd does."""
-        self._call.finish()
+        """Keep the watches, as etcd does: the client has only stopped sending requests."""
 
     def on_end(self, error: GrpcError | None) -> None:
         del error
