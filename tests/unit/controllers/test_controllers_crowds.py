@@ -29,7 +29,13 @@ async def test_claims_that_are_deleted_together_share_one_list_of_pods():
 
     async def list_pods(_resource, namespace):
         lists.append(namespace)
-        return {"items": [{"metadata": {"namespace": "a", "name": "not-cached-yet"}, "spec": {"volumes": volumes}}]}
+        not_cached_yet = {"nodeName": "n", "volumes": volumes}
+        unscheduled = {"volumes": [{"persistentVolumeClaim": {"claimName": "two"}}]}
+        return {
+            "items": [
+                {"metadata": {"namespace": "a", "name": "p"}, "spec": spec} for spec in (not_cached_yet, unscheduled)
+            ]
+        }
 
     async def update(_resource, claim):
         freed.append(claim["metadata"]["name"])

@@ -7,7 +7,6 @@ from sextant.apimachinery.meta import annotations, finalizers, key_of, uid
 from sextant.client.controller.runner import Result, Runner
 from sextant.client.resources import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
 from sextant.controllers.context import ControllerContext
-from sextant.controllers.pods import is_finished
 from sextant.controllers.volumes.binder import SELECTED_NODE, claims_of_pod
 from sextant.controllers.volumes.provisioner import NAME, PROVISIONED_BY
 from sextant.foundation.jsonio import JSONObject
@@ -63,10 +62,11 @@ class PVCProtectionController:
 def _uses_claims(pod: JSONObject) -> bool:
     """Whether a pod keeps its claims. One that has ended does until it is deleted: its node may still be unmounting.
 
-    A deleted pod that only finalizers hold does not, since foreground deletion waits for its ephemeral claims.
+    A deleted pod that only finalizers hold does not, since foreground deletion waits for its ephemeral claims. Nor does
+    a pod without a node: it cannot be scheduled while its claim is being deleted.
     """
     is_shut_down = pod["metadata"].get("deletionGracePeriodSeconds") == 0
-    return not is_shut_down and (not is_finished(pod) or bool(pod["spec"].get("nodeName")))
+    return not is_shut_down and bool(pod["spec"].get("nodeName"))
 
 
 def _namespace_if_held(claim: JSONObject) -> list[str]:

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from sextant.apimachinery import meta
 from sextant.console.diagnosis.findings import Evidence, Finding, ObjectRef
-from sextant.console.diagnosis.pods import RECENT_SECONDS, containers, phase, references, status_of
+from sextant.console.diagnosis.pods import RECENT_SECONDS, containers, references, status_of
 from sextant.console.diagnosis.snapshot import Snapshot, group
 from sextant.console.diagnosis.wording import from_condition, kubectl, listing
 from sextant.foundation.jsonio import JSONObject
@@ -56,7 +56,7 @@ def _grace_period(pod: JSONObject, remaining: float) -> Iterator[Finding]:
 
 
 def _claim_users(snapshot: Snapshot) -> dict[ObjectRef, list[JSONObject]]:
-    pods = (pod for pod in snapshot.all("Pod") if pod["spec"].get("nodeName") or phase(pod) != "Pending")
+    pods = (pod for pod in snapshot.all("Pod") if pod["spec"].get("nodeName"))
     return group((used.target, pod) for pod in pods for used in references(pod))
 
 
