@@ -299,6 +299,10 @@ class PersistentQueueStore:
     # recovery at startup
 
     def _recover(self, original: Path | None) -> None:
+        # Numbers are reused after a restart, so a .done file without a segment would mark new requests as sent.
+        for done_path in list(self._directory.glob("*.done")):
+            if not done_path.with_suffix(".queue").exists():
+                done_path.unlink()
         if original is not None:
             resume(original.parent, self._directory, self._logger)
         self._recovered = self._read_segments(sorted(self._directory.glob("*.queue")))
@@ -340,6 +344,7 @@ class PersistentQueueStore:
         done = decode_done(done_path.read_bytes()) if done_path.exists() else set()
         if is_foreign(data):
             self._set_aside(path, "it was written by another version")
+            done_path.unlink(missing_ok=True)
             path.unlink()
             return []
         regions = list(scan(data))

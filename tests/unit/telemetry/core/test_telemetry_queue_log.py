@@ -121,6 +121,25 @@ async def test_a_file_of_another_version_is_left_aside(tmp_path: Path, caplog: p
     assert "another version" in caplog.text
 
 
+@pytest.mark.parametrize("fate", ["foreign", "deleted"])
+async def test_a_done_file_does_not_outlive_its_segment(tmp_path: Path, fate: str) -> None:
+    queue = open_queue(tmp_path)
+    await put(queue, *"ab")
+    queue.finish(queue.take((), 1))
+    await queue.close()
+    (file,) = tmp_path.glob("*.queue")
+    if fate == "foreign":
+        file.write_bytes(b"SXTQ\x63\x00\x01\x00 whatever")
+    else:
+        file.unlink()
+    await open_queue(tmp_path).close()
+    again = open_queue(tmp_path)
+    await put(again, *"cd")
+    await again.close()
+    assert waiting(open_queue(tmp_path)) == ["c", "d"]
+    assert not list(tmp_path.glob("*.done"))
+
+
 async def test_a_full_disk_refuses_and_recovers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     queue = open_queue(tmp_path)
     await put(queue, "a")
