@@ -12,6 +12,7 @@ import re2
 from sextant.telemetry.component import Signal
 from sextant.telemetry.exporters.explorer import bulk_regex, conditions, log_queries, queries, scan, store, syntax
 from sextant.telemetry.exporters.explorer.output_store import OutputStore
+from sextant.telemetry.exporters.explorer.patterns import pattern_of
 from sextant.telemetry.exporters.explorer.rows import log_rows, span_rows
 from sextant.telemetry.exporters.explorer.search import Search
 from sextant.testing.telemetry_data import payload
@@ -149,6 +150,13 @@ def test_where_the_value_of_a_pair_in_the_text_ends(stores, kind):
 def test_any_value_of_a_pair_in_the_text_is_found(stores, value):
     stores.add("logs", [(f"user={value}", {}, 0)])
     assert stores.numbers("logs", query=f'user:"{value}"') == [1]
+
+
+def test_a_json_line_keeps_its_fields_when_lines_are_joined_to_it(stores):
+    bodies = ['{"msg":"lost","status":502,"user":"ann"}\n  at main', '{\n  "status": 500,\n  "user": "ann"\n}']
+    stores.add("lines", [(body, {}, 0) for body in bodies])
+    assert stores.numbers("lines", query="status>=500 user:ann") == [1, 2]
+    assert pattern_of(bodies[0]) == "lost"
 
 
 def test_fields_of_json_and_of_access_logs(stores):

@@ -24,8 +24,12 @@ def fields_of(body: str) -> tuple[str | None, float | None, float | None]:
 
     The object is None if the record itself is that object.
     """
-    if body.startswith("{") and (fields := _json_object(body)) is not None:
-        return None, *_measures(fields)
+    if body.startswith("{"):
+        if (fields := _json_object(body)) is not None:
+            return None, *_measures(fields)
+        first, _, rest = body.partition("\n")
+        if rest and (fields := _json_object(first)) is not None:
+            return first, *_measures(fields)
     line = without_colours(body[:_MAX_SCANNED].partition("\n")[0])
     fields = {}
     if "=" in line:

@@ -44,7 +44,8 @@ def _message(body: str) -> str:
     try:
         fields = orjson.loads(body)
     except orjson.JSONDecodeError:
-        return body
+        first, _, rest = body.partition("\n")
+        return f"{_message(first)}\n{rest}" if rest else body
     message = next((fields[key] for key in ("msg", "message", "event") if isinstance(fields.get(key), str)), None)
     cause = next((fields[key] for key in ("error", "err") if isinstance(fields.get(key), str)), "")
     return body if message is None else f"{message}: {cause}" if cause else message
