@@ -155,6 +155,23 @@ def test_a_change_during_the_call_that_gives_up_restarts_a_timer(cluster):
     assert seen == [None, MINE]
 
 
+@pytest.mark.parametrize("others", [[], ["example.com/kept"]])
+def test_a_cleanup_may_change_its_object(cluster, others):
+    app = Operator("stamps")
+
+    async def cleanup(secret, ctx):
+        stamp = {"cleaned": secret["metadata"]["resourceVersion"]}
+        await ctx.patch({"metadata": {"annotations": stamp, "finalizers": [*others, "example.com/f"]}})
+
+    app.reconciler(r.SECRETS, finalizer="example.com/f", cleanup=cleanup)(lambda _secret, _ctx: None)
+    operator = cluster.start(app)
+    cluster.apply(core("Secret", "s", finalizers=["example.com/removed", *others]))
+    operator.settle()
+    cluster.call("DELETE", f"{SECRETS}/s")
+    operator.settle()
+    assert [name for one in cluster.call("GET", SECRETS)["items"] for name in one["metadata"]["finalizers"]] == others
+
+
 def test_an_unfinished_cleanup_reports_its_status(cluster):
     app, steps = Operator("drains"), ["Failed", "Waiting", "Done"]
 

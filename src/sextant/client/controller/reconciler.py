@@ -12,6 +12,7 @@ from weakref import WeakValueDictionary
 import msgspec
 
 from sextant.apimachinery.meta import deletion_timestamp, key_of, uid
+from sextant.apimachinery.status import StatusError
 from sextant.client.cache.informer import EventHandler, SharedInformer
 from sextant.client.controller import blocking
 from sextant.client.controller.custom import Definition
@@ -20,7 +21,9 @@ from sextant.client.controller.own_writes import OwnWrites
 from sextant.client.controller.predicates import Predicate, resource_version_changed
 from sextant.client.controller.reconciliation import Context, OperatorDependencies
 from sextant.client.controller.runner import Mapper, Result, Runner, TerminalError, controller_key, own_key
+from sextant.client.lookup import find
 from sextant.client.resources import ResourceType
+from sextant.client.response_status import is_conflict
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
 
@@ -217,9 +220,21 @@ class Invocation:
         if isinstance(waiting, Result) and waiting.after > 0:
             await self._kind.own_writes.track(raw, context.write_status())
             return waiting
+        try:
+            await self._remove_finalizer(raw)
+        except StatusError as error:
+            if not is_conflict(error):
+                raise
+            # The cleanup itself may have changed the object, and would do so again on every retry.
+            resource, metadata = self._reconciler.definition.resource, raw["metadata"]
+            latest = await find(self._dependencies.client, resource, metadata["name"], metadata.get("namespace", ""))
+            if latest and uid(latest) == uid(raw) and self._reconciler.is_finalizing(latest):
+                await self._remove_finalizer(latest)
+        return None
+
+    async def _remove_finalizer(self, raw: JSONObject) -> None:
         finalizers = raw["metadata"]["finalizers"]
         await self._set_finalizers(raw, [name for name in finalizers if name != self._reconciler.finalizer])
-        return None
 
     def _arguments(self, raw: JSONObject) -> tuple[Any, Context[Any]]:
         definition, kind = self._reconciler.definition, self._reconciler.kind
