@@ -64,6 +64,20 @@ def test_secret_values_are_in_no_diff(new):
         assert HIDDEN not in text
 
 
+def test_a_number_is_concealed_by_its_name_but_a_switch_is_not():
+    fields, _ = diff(None, obj(password=123456, token=1.5, automountServiceAccountToken=False))
+    assert [field.concealed for field in fields] == [True, True, False]
+
+
+@pytest.mark.parametrize("head", ["  password: |", "- password: >-", '  "apiKey":', "  tls.key: |\r", "  token: 'a"])
+def test_the_lines_under_a_secret_name_are_concealed(head):
+    old, new = (f"db:\n{head}\n    a\n\n    pwd: b\n    {HIDDEN}\n    {HIDDEN}{end}\n  user: ann\n" for end in "xy")
+    for pair in ((None, obj(f=new)), (obj(f=old), obj(f=new)), (obj(f=1), obj(f=new)), (None, obj(args=[new]))):
+        text = "\n".join(lines(*pair))
+        assert HIDDEN not in text
+        assert "user: ann" in text
+
+
 def test_a_large_object_gives_a_small_record():
     many = obj(data={f"key{number}": "x" for number in range(5000)})
     fields, is_truncated = diff(None, many)

@@ -25,6 +25,7 @@ _MASK: Final = "***"
 _PRIVATE_KEY: Final = "PRIVATE KEY-----"
 _ABSENT: Final = object()
 _NESTED: Final = (dict, list)
+_SECRET_TYPES: Final = (str, int, float)  # not a switch such as automountServiceAccountToken
 
 _USER_METADATA: Final = ("labels", "annotations", "finalizers", "ownerReferences")
 # Bookkeeping of controllers, and the copies of a whole object that tools keep in it.
@@ -39,6 +40,7 @@ _ASSIGNMENT: Final = re.compile(
     rf"""(?i)((?:{_WORDS}|authorization)(?:[_-]?key)?["']?[ \t]{{0,9}}[:=][ \t]{{0,9}}|requirepass )\S.*"""
 )
 _URL_PASSWORD: Final = re.compile(r"(://[^\s/:@]{0,200}:)[^\s@]{1,500}@")
+_LINE_KEY: Final = re.compile(r"""["']?([\w./-]++)["']?[ \t]*+[:=]""")
 _PLAIN_KEY: Final = re.compile(r"[\w-]+", re.ASCII)
 
 _Leaf = tuple[str, Any, Any, bool]
@@ -91,7 +93,8 @@ def _leaves(path: str, old: Any, new: Any, *, is_marked: bool, name: str = "") -
     """Yield the differing leaves. ``name`` is the key under which the values are, or the variable that they set."""
     one, other = (new, new) if old is _ABSENT else (old, old) if new is _ABSENT else (old, new)
     if type(one) not in _NESTED and type(other) not in _NESTED:
-        yield path, old, new, is_marked or (str in (type(one), type(other)) and _is_secret_name(name[-80:]))
+        can_be_secret = type(one) in _SECRET_TYPES or type(other) in _SECRET_TYPES
+        yield path, old, new, is_marked or (can_be_secret and _is_secret_name(name[-80:]))
     elif (one or other) and type(one) is type(other) is dict:
         yield from _members(path, _or(old, {}), _or(new, {}), is_marked=is_marked, name=name)
     elif (one or other) and type(one) is type(other) is list and all(type(item) is dict for item in (*one, *other)):
@@ -170,12 +173,33 @@ def _shown(value: Any) -> Any:
         pairs = islice(zip(options, value, strict=False), _MAX_LINES)
         shown = [_MASK if _is_secret_name(option[-80:]) else _shown(item) for option, item in pairs]
         return shown + ["…"] * (len(value) > _MAX_LINES)
+    if isinstance(value, str) and "\n" in value:
+        lines = value.split("\n")
+        masks = _continuation_masks(lines)
+        value = "\n".join(masks.get(line, line) for line in lines)
     return None if value is _ABSENT else mask(value) if isinstance(value, str) else value
+
+
+def _continuation_masks(lines: list[str]) -> dict[str, str]:
+    """Return what to show for each line that is indented under a secret name, as after ``password: |``."""
+    masks: dict[str, str] = {}
+    key_column: int | None = None
+    for line in lines:
+        if not (content := line.lstrip(" \t\r-")):
+            continue
+        column = len(line) - len(content)
+        if key_column is not None and column > key_column:
+            masks[line] = line.removesuffix(line.lstrip()) + _MASK
+        else:
+            key = _LINE_KEY.match(content)
+            key_column = column if key and _is_secret_name(key[1][-80:]) else None
+    return masks
 
 
 def _changed_lines(old: str, new: str) -> tuple[str, ...]:
     """Return the lines of a unified diff. A large changed region is listed as removed and added, not compared."""
     before, after = (text.split("\n") if text else [] for text in (old, new))
+    masks = _continuation_masks(before) | _continuation_masks(after)
     start = max(_common(before, after) - 1, 0)
     end = max(min(_common(before[::-1], after[::-1]), min(len(before), len(after)) - start) - 1, 0)
     before, after = before[start : len(before) - end], after[start : len(after) - end]
@@ -187,7 +211,8 @@ def _changed_lines(old: str, new: str) -> tuple[str, ...]:
         removed, added = ([line for line in side if line not in kept] or side for side in (before, after))
         half = _MAX_LINES // 2
         lines = [*(f"-{line}" for line in removed[:half]), *(f"+{line}" for line in added[: half + 1])]
-    return (*(mask(line, 200) for line in lines[:_MAX_LINES]), *[" …"] * (len(lines) > _MAX_LINES))
+    shown = (mask(line[0] + masks.get(line[1:], line[1:]), 200) for line in lines[:_MAX_LINES])
+    return (*shown, *[" …"] * (len(lines) > _MAX_LINES))
 
 
 def _common(first: list[str], second: list[str]) -> int:
