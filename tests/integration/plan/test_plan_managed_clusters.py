@@ -240,6 +240,31 @@ async def test_a_renamed_workload_leaves_its_data_behind_but_a_smaller_one_does_
     assert "left behind" not in as_text(await plan(snapshot, database(1)))
 
 
+@pytest.mark.parametrize("kind", ["CronJob", "Job", "Pod"])
+async def test_jobs_and_bare_pods_leave_data_behind(plan, kind):
+    def user(name, claim):
+        volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": claim}}]
+        pod = deployment(name, volumes=volumes, restartPolicy="Never")["spec"]["template"]["spec"]
+        job = {"template": {"spec": pod}}
+        spec = {"Pod": pod, "Job": job, "CronJob": {"schedule": "0 0 29 2 *", "jobTemplate": {"spec": job}}}[kind]
+        metadata = {"name": name, "labels": {"app": "db"}}
+        return manifest("v1" if kind == "Pod" else "batch/v1", kind, name, spec=spec, metadata=metadata)
+
+    async def left(*objects):
+        report = await plan(snapshot, *objects, prune=True, selector="app=db")
+        return [entry.message.rpartition(": ")[2] for entry in report.notes if entry.category == "unused"]
+
+    spec = database()["spec"]["volumeClaimTemplates"][0]["spec"]
+    claims = (manifest("v1", "PersistentVolumeClaim", name, spec=spec) for name in ("first", "second"))
+    old = user("old", "first")
+    old["metadata"]["annotations"] = {"kubectl.kubernetes.io/last-applied-configuration": "{}"}
+    snapshot = await snapshot_of(storage_class(), *claims, old, nodes=1)
+    assert await left(user("new", "second")) == ["first"]
+    assert await left(user("new", "first")) == []
+    if kind == "CronJob":
+        assert await left(user("old", "second")) == ["first"]
+
+
 async def test_a_route_needs_a_listener_with_its_name_and_port(plan):
     group = "gateway.networking.k8s.io"
     listeners = [{"name": name, "port": port, "protocol": "HTTP"} for name, port in (("a", 80), ("b", 81))]

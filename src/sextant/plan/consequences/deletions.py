@@ -9,7 +9,7 @@ from sextant.console.diagnosis.snapshot import group
 from sextant.console.diagnosis.wording import listing
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.consequences.not_run import is_configuration
-from sextant.plan.consequences.transition import REPLICATED_KINDS, Transition, is_custom, remaining
+from sextant.plan.consequences.transition import REPLICATED_KINDS, Transition, is_custom, owner_of, remaining
 from sextant.plan.report import Entry, Report
 
 _CLAIM = "PersistentVolumeClaim"
@@ -52,21 +52,45 @@ def check(transition: Transition, report: Report) -> None:
 
 def unused_claims(transition: Transition) -> Iterator[Entry]:
     """Yield the workloads that are deleted or name other claims, and so leave claims that no pod uses."""
-    before, after = transition.before, transition.after
-    used = _claims(filter(is_live, after.all("Pod"))) if after.all(_CLAIM) else set()
-    created = sorted(claim for claim in used if _is_empty(after.find(claim), transition))
-    for ref, turnover in transition.turnovers.items():
-        if not (old := remaining(before, ref)) or ref.kind not in REPLICATED_KINDS:
-            continue
-        left = {claim for claim in _claims(turnover.stopped.values()) - used if remaining(after, claim)}
-        if new := remaining(after, ref):  # fewer replicas are meant to keep their claims
-            named, still_named = (_claims([template_of(obj) | {"metadata": obj["metadata"]}]) for obj in (old, new))
-            left &= named - still_named
-        if left:
+    after = transition.after
+    if not after.all(_CLAIM):
+        return
+    used = _claims(filter(is_live, after.all("Pod")))
+    written = (new for _, new, _ in transition.written if new and _is_job_or_pod(ObjectRef.of(new)))
+    awaited = _named_claims(obj for obj in (*after.all("CronJob"), *written) if not meta.deletion_timestamp(obj))
+    created = sorted(claim for claim in used | awaited if _is_empty(after.find(claim), transition))
+    for ref, claims in (*_left_by_replicas(transition, used), *_left_by_jobs_and_pods(transition, awaited)):
+        if left := sorted(claim.name for claim in claims if remaining(after, claim)):
             fresh = [claim.name for claim in created if claim.namespace == ref.namespace]
             details = (f"Pods start on new, empty claims: {listing(fresh)}.",) if fresh else ()
-            names = listing(sorted(claim.name for claim in left))
-            yield Entry("unused", ref, f"its data stays in claims that no pod uses any more: {names}", details)
+            yield Entry("unused", ref, f"its data stays in claims that no pod uses any more: {listing(left)}", details)
+
+
+def _left_by_replicas(transition: Transition, used: set[ObjectRef]) -> Iterator[tuple[ObjectRef, set[ObjectRef]]]:
+    for ref, turnover in transition.turnovers.items():
+        if ref.kind in REPLICATED_KINDS and (old := remaining(transition.before, ref)):
+            left = _claims(turnover.stopped.values()) - used
+            if new := remaining(transition.after, ref):  # fewer replicas are meant to keep their claims
+                left &= _named_claims([old]) - _named_claims([new])
+            yield ref, left
+
+
+def _left_by_jobs_and_pods(
+    transition: Transition, awaited: set[ObjectRef]
+) -> Iterator[tuple[ObjectRef, set[ObjectRef]]]:
+    """Go by the specs, since no pod need be running. ``awaited`` are the claims that future runs will use."""
+    for old in (old for old, _, _ in transition.written if old and not meta.controller_of(old)):
+        if _is_job_or_pod(ref := ObjectRef.of(old)) and (left := _named_claims([old]) - awaited):
+            pods = filter(is_live, transition.after.in_namespace("Pod", ref.namespace))
+            yield ref, left - _claims(pod for pod in pods if owner_of(transition.after, pod) != ref)
+
+
+def _is_job_or_pod(ref: ObjectRef) -> bool:
+    return ref.kind in ("CronJob", "Job", "Pod") and not is_custom(ref.group)
+
+
+def _named_claims(workloads: Iterable[JSONObject]) -> set[ObjectRef]:
+    return _claims(template_of(obj) | {"metadata": obj["metadata"]} for obj in workloads)
 
 
 def _is_empty(claim: JSONObject | None, transition: Transition) -> bool:
