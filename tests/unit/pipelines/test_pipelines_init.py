@@ -65,6 +65,14 @@ async def test_a_go_project_in_a_directory_of_its_repository(tmp_path):
     assert "containerPort: 81" in (server / ".tekton/app/staging.yaml").read_text()
 
 
+@pytest.mark.parametrize("files", [{"Dockerfile": "FROM scratch\nEXPOSE 81\n"}, {"image.yaml": "ports: [81]"}])
+async def test_a_port_in_the_given_command_comes_before_the_images(tmp_path, files):
+    project(tmp_path, GO | files)
+    for command, given, port in (("a --port 90", None, 90), ("a", None, 81), ("a --port 90", 7, 7)):
+        await tasks_of(tmp_path, command=command, port=given)
+        assert staging(tmp_path) == (port, 1)
+
+
 async def test_a_python_check_that_fails_today_only_reports(tmp_path):
     tasks = await tasks_of(project(tmp_path, PYTHON))
     assert ([name for name, task in tasks.items() if "onError" in task], tasks["test"]["exitCodes"]) == ([], "0 5")

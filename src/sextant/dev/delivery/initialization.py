@@ -21,7 +21,7 @@ from sextant.dev.delivery.planning import CopyImage, is_go, project_directory, s
 from sextant.dev.delivery.repository import find_repository, unignore
 from sextant.dev.delivery.stages import Choices
 from sextant.dev.delivery.tools import ToolImages
-from sextant.dev.delivery.vetting import check_checkout, check_kept_image
+from sextant.dev.delivery.vetting import check_checkout, check_kept_image, check_kept_url
 from sextant.dev.errors import DevError
 from sextant.dev.project import resource_name
 from sextant.dev.sandbox import BuildSandbox
@@ -84,6 +84,7 @@ async def initialize(options: Options, namespace: str, client: RestClient | None
     registry = options.registry or (await installation.local_registry() if installation else _DEFAULT_REGISTRY)
     flow = await _plan(options, namespace, registry, say, has_cluster=client is not None)
     if installation and not options.force:
+        check_kept_url(flow, options.directory, say)
         check_kept_image(flow, options.directory, say)
     if installation and options.data_dir and is_loopback(registry):
         settings = load_settings(Layout(options.data_dir))

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Mapping
 
-from sextant.dev.delivery.stages import Stages
+from sextant.dev.delivery.stages import Choices, Stages
 from sextant.dev.languages.ports import LOOPBACK, listening_addresses
 
 _READS_PORT = re.compile(r"""["']PORT["']|\$\{?PORT\b""")
@@ -11,6 +11,13 @@ _SERVES = re.compile(
     r"listen|serve|socket|\.(Run|Start)\(|[aw]sgi|icorn|flask|fastapi|django|aiohttp|bottle|tornado|sanic|streamlit|gradio",
     re.IGNORECASE,
 )
+
+
+def expect_exposed_port(stages: Stages, port: int, choices: Choices) -> None:
+    """Take the image's ``port``, unless the command that replaces the image's own names one."""
+    stages.port = port
+    if any(listening_addresses(choices.command)):
+        expect_port(stages, choices.named_command)
 
 
 def expect_port(stages: Stages, texts: Mapping[str, str]) -> None:

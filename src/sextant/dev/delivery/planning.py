@@ -5,7 +5,7 @@ from pathlib import Path
 
 from sextant.dev.building import recipe_port
 from sextant.dev.delivery import go_stages, python_stages
-from sextant.dev.delivery.listening import expect_port
+from sextant.dev.delivery.listening import expect_exposed_port, expect_port
 from sextant.dev.delivery.repository import Repository
 from sextant.dev.delivery.stages import Choices, Stages
 from sextant.dev.errors import DevError
@@ -81,7 +81,7 @@ async def stages_of(
             options.append(f"--build-arg={'GOPROXY' if is_go(directory) else 'PIP_INDEX_URL'}={choices.proxy}")
             stages.add("image", "build-dockerfile", "source", image=choices.image, directory=place, options=options)
             if (port := dockerfile.exposed_port()) and not stages.is_port_given:
-                stages.port = port
+                expect_exposed_port(stages, port, choices)
             else:
                 started = choices.named_command or {path.name: dockerfile.command()}
                 expect_port(stages, started | language.sources(repository))
@@ -103,7 +103,7 @@ def _expect_recipe_port(stages: Stages, directory: Path, choices: Choices, sourc
         stages.notes.append(f"the task image will fail until the recipe is corrected: {problem}")
         return
     if (port := recipe_port(recipe)) and not stages.is_port_given:
-        stages.port = port
+        expect_exposed_port(stages, port, choices)
     else:
         own = {"the recipe": " ".join([*(recipe.entrypoint or ()), *(recipe.command or ())])}
         expect_port(stages, (choices.named_command or own) | sources)

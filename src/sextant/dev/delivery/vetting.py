@@ -41,13 +41,9 @@ def check_checkout(repository: Repository, boundary: Boundary) -> None:
 
 def check_kept_image(flow: Flow, directory: Path, say: Progress) -> None:
     """Raise if the existing pipeline builds the policies' image in another registry; warn if it builds another."""
-    if not (file := directory / PIPELINE).exists():
-        return
-    path = f"/{flow.namespace}/{flow.name}"
-    specs = (manifest.obj.get("spec") for manifest in parse_manifests(str(file), file.read_bytes()))
-    tasks = (task for spec in specs for task in _named(spec, "tasks", "image"))
-    for image in (param.get("value") for task in tasks for param in _named(task, "params", "image")):
-        if not isinstance(image, str) or image == flow.image:
+    file, path = directory / PIPELINE, f"/{flow.namespace}/{flow.name}"
+    for image in _kept_values(file, "image", "image"):
+        if image == flow.image:
             continue
         if image.endswith(path) and "$(" not in image:
             raise DevError(
@@ -58,6 +54,30 @@ def check_kept_image(flow: Flow, directory: Path, say: Progress) -> None:
             f"warning: {file} builds {image}, but the policies cover only {flow.image}: "
             "give the --registry, --namespace and --name that it was written with, or add policies for it"
         )
+
+
+def check_kept_url(flow: Flow, directory: Path, say: Progress) -> None:
+    """Raise if the existing pipeline fetches another URL than the provenance policy's; warn if it has a variable."""
+    file = directory / PIPELINE
+    for url in _kept_values(file, "fetch", "url"):
+        if url == flow.repository.url:
+            continue
+        if "$(" not in url:
+            raise DevError(
+                f"{file} fetches {url}, but the provenance policy would accept only {flow.repository.url}: "
+                f"give --url {shlex.quote(url)}, or --force to write the files anew"
+            )
+        say(f"warning: {file} fetches {url}, but the provenance policy accepts only {flow.repository.url}")
+
+
+def _kept_values(file: Path, task_name: str, parameter: str) -> list[str]:
+    """Return the strings that a pipeline's file, if it exists, passes to a task as this parameter."""
+    if not file.exists():
+        return []
+    specs = (manifest.obj.get("spec") for manifest in parse_manifests(str(file), file.read_bytes()))
+    tasks = (task for spec in specs for task in _named(spec, "tasks", task_name))
+    values = (param.get("value") for task in tasks for param in _named(task, "params", parameter))
+    return [value for value in values if isinstance(value, str)]
 
 
 def _named(parent: object, key: str, name: str) -> list[JSONObject]:
