@@ -1,4 +1,4 @@
-"""Flushes and compactions take little memory, and leave none behind in the threads that ran them."""
+"""Reloads, flushes and compactions take little memory, and leave none behind in the threads that ran them."""
 
 import platform
 import subprocess
@@ -66,6 +66,15 @@ def test_a_compaction_takes_few_bytes_for_a_series_of_each_block(blocks):
         blocks.write_head(head_at(number * 2 * HOUR, 2), number + 1)
     assert peak_bytes(lambda: blocks.compact(13, DAY)) / (SERIES * 12) < 72
     assert [block.meta.stats.samples for block in blocks.all] == [SERIES * 12]
+
+
+def test_a_reload_makes_no_object_for_each_series():
+    head = head_at(0, 2)
+    refs, before = head.select(()), sys.getallocatedblocks()
+    head.add_row(head.add_column_block(refs), 1, np.full(SERIES, 2.0), {})
+    assert sys.getallocatedblocks() - before < SERIES / 10
+    assert [part.tolist() for part in head.newest(refs[::-1])] == [[1] * SERIES, [2.0] * SERIES]
+    assert [piece.times.tolist() for piece in head.pieces(refs[-1:], 0, 1)] == [[0], [1]]
 
 
 @pytest.mark.slow

@@ -23,13 +23,13 @@ from sextant.metrics.tsdb.core.shapes import Ids, Refs
 from sextant.metrics.tsdb.core.symbols import Symbols
 from sextant.metrics.tsdb.core.tombstones import Tombstone, masked
 from sextant.metrics.tsdb.head.column_block import ColumnBlock, HeadColumnReader, HeadSegmentReader
+from sextant.metrics.tsdb.head.column_index import ColumnIndex
 from sextant.metrics.tsdb.head.index import HeadIndex
 from sextant.metrics.tsdb.head.sample_buffer import SampleBuffer
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels, Matcher
 
 NEVER: Final = -(1 << 63)
-_NO_COLUMN_BLOCK: Final = -1
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,13 +60,8 @@ class Head:
         self.first_time = -NEVER - 1
         self.last_time = NEVER
         self.sample_count = 0
-        self._column_count = 0
+        self._columns = ColumnIndex()
         self._histogram_refs: set[int] = set()
-        # By series reference: its first column block, and its column there.
-        self._column_block_of: Refs = np.zeros(0, np.int32)
-        self._column_of: Refs = np.zeros(0, np.int32)
-        self._extra_columns: dict[int, list[tuple[int, int]]] = {}
-        """Additional (column block, column) positions of series that are in more than one column block."""
         self._last_buffered_times: Times = np.zeros(0, np.int64)
         self._last_buffered_values: Values = np.zeros(0)
         self._sequence = 0
@@ -92,13 +87,7 @@ class Head:
         first = len(column_block.refs)
         column_block.add_columns(refs)
         self._reserve()
-        columns: Refs = np.arange(first, first + len(refs), dtype=np.int32)
-        is_new = self._column_block_of[refs] == _NO_COLUMN_BLOCK
-        self._column_of[refs[is_new]] = columns[is_new]
-        self._column_block_of[refs[is_new]] = column_block.number
-        for ref, column in zip(refs[~is_new].tolist(), columns[~is_new].tolist(), strict=True):
-            self._extra_columns.setdefault(ref, []).append((column_block.number, column))
-        self._column_count += len(refs)
+        self._columns.add(refs, column_block.number, first)
         self.index.touch(refs)
 
     def add_row(
@@ -139,11 +128,9 @@ class Head:
 
     def _reserve(self) -> None:
         """Grow the per-series arrays to cover all series in the head's index."""
-        missing = self.index.count - len(self._column_block_of)
+        missing = self.index.count - len(self._last_buffered_times)
         if missing > 0:
-            growth = missing + len(self._column_block_of) // 2
-            self._column_of = np.append(self._column_of, np.zeros(growth, np.int32))
-            self._column_block_of = np.append(self._column_block_of, np.full(growth, _NO_COLUMN_BLOCK, np.int32))
+            growth = missing + len(self._last_buffered_times) // 2
             self._last_buffered_values = np.append(self._last_buffered_values, np.zeros(growth))
             self._last_buffered_times = np.append(self._last_buffered_times, np.full(growth, NEVER, np.int64))
 
@@ -164,27 +151,12 @@ class Head:
         """Return the timestamp and value of each series' newest sample. The timestamp is ``NEVER`` if there is none."""
         self._reserve()
         times, values = self._last_buffered_times[refs], self._last_buffered_values[refs]
-        locations: list[tuple[int, NDArray[np.intp], NDArray[np.int32]]] = []
-        for number in self._column_blocks_of(refs):
-            indexes = np.flatnonzero(self._column_block_of[refs] == number)
-            locations.append((number, indexes, self._column_of[refs[indexes]]))
-        if self._extra_columns and not self._extra_columns.keys().isdisjoint(refs.tolist()):
-            locations += [
-                (column_block, np.array([index]), np.array([column], np.int32))
-                for index, ref in enumerate(refs.tolist())
-                for column_block, column in self._extra_columns.get(ref, ())
-            ]
-        for number, indexes, columns in locations:
+        for number, indexes, columns in self._columns.by_column_block(refs):
             rows, newest_values = self.column_blocks[number].newest(columns)
             newest_times = np.where(rows >= 0, np.append(self.column_blocks[number].times, NEVER)[rows], NEVER)
             is_newer = newest_times > times[indexes]
             times[indexes[is_newer]], values[indexes[is_newer]] = newest_times[is_newer], newest_values[is_newer]
         return times, values
-
-    def _column_blocks_of(self, refs: Refs) -> list[int]:
-        numbers = self._column_block_of[refs]
-        column_blocks: list[int] = np.unique(numbers[numbers != _NO_COLUMN_BLOCK]).tolist()
-        return column_blocks
 
     # reading: see ``series_set.Source``
 
@@ -205,7 +177,7 @@ class Head:
 
     @property
     def version(self) -> int:
-        return self.index.count + self._column_count + len(self._histogram_refs) + len(self.deletions)
+        return self.index.count + self._columns.count + len(self._histogram_refs) + len(self.deletions)
 
     def version_of(self, metric: str) -> int:
         return self.index.version_of(metric) + len(self.deletions)
@@ -217,20 +189,7 @@ class Head:
         return refs.searchsorted(np.fromiter(self._histogram_refs.intersection(refs.tolist()), np.int32))
 
     def locate(self, refs: Refs, start: int, end: int) -> Locations:  # noqa: ARG002 - any column block may yet get samples
-        column_block_of = self._column_block_of
-        column_blocks = column_block_of[refs[: refs.searchsorted(len(column_block_of))]]
-        members = (column_blocks != _NO_COLUMN_BLOCK).nonzero()[0]
-        # Shape (3, columns): a row for each field of ``Locations``.
-        locations = np.array([members, column_blocks[members], self._column_of[refs[members]]], np.intp)
-        extra_columns = self._extra_columns
-        if extra_columns and not extra_columns.keys().isdisjoint(refs.tolist()):
-            extra_locations = [
-                (member, *position)
-                for member, ref in enumerate(refs.tolist())
-                for position in extra_columns.get(ref, ())
-            ]
-            locations = np.concatenate((locations, np.array(extra_locations, np.intp).reshape(-1, 3).T), axis=1)
-        return Locations(*locations)
+        return self._columns.locate(refs)
 
     def readers(
         self,
@@ -278,37 +237,10 @@ class Head:
             yield masked(piece, refs, deletions)
 
     def _all_pieces(self, refs: Refs, start: int, end: int) -> Iterator[Piece]:
-        column_block_of, column_of = self._column_block_of, self._column_of
-        reserved_refs = refs[: int(np.searchsorted(refs, min(len(column_block_of), len(column_of))))]
-        column_blocks, columns = column_block_of[reserved_refs], column_of[reserved_refs]
-        order = np.argsort(column_blocks, kind="stable")
-        numbers = column_blocks[order]
-        edges = np.flatnonzero(np.append(True, numbers[1:] != numbers[:-1])) if len(numbers) else np.zeros(0, np.intp)
-        for first, last in zip(edges.tolist(), [*edges[1:].tolist(), len(numbers)], strict=False):
-            members = order[first:last]
-            if numbers[first] != _NO_COLUMN_BLOCK:
-                yield from self._column_block_pieces(int(numbers[first]), members, columns[members], start, end)
-        if self._extra_columns:
-            yield from self._extra_pieces(reserved_refs, start, end)
+        for number, members, columns in self._columns.by_column_block(refs):
+            column_block = self.column_blocks[number]
+            first, last = column_block.between(start, end)
+            if first < last:
+                yield ColumnBlockPiece(members, column_block.times[first:last], column_block, columns, first)
         if self.loose.count:
             yield from self.loose.pieces(refs, start, end)
-
-    def _extra_pieces(self, refs: Refs, start: int, end: int) -> Iterator[Piece]:
-        by_column_block: dict[int, list[tuple[int, int]]] = {}
-        extra_columns = self._extra_columns
-        for member, ref in enumerate(refs.tolist()):
-            for column_block, column in extra_columns.get(ref, ()):
-                by_column_block.setdefault(column_block, []).append((member, column))
-        for column_block, positions in by_column_block.items():
-            members, columns = np.array(positions, np.intp).T
-            yield from self._column_block_pieces(column_block, members, columns, start, end)
-
-    def _column_block_pieces(
-        self, number: int, members: NDArray[np.intp], columns: NDArray[np.integer], start: int, end: int
-    ) -> Iterator[Piece]:
-        column_block = self.column_blocks[number]
-        first, last = column_block.between(start, end)
-        if first < last:
-            yield ColumnBlockPiece(
-                members, column_block.times[first:last], column_block, columns.astype(np.intp), first
-            )
