@@ -24,7 +24,7 @@ def layout(tmp_path):
     [
         ([], "192.0.2.2", {}),
         (["--node-name", "n3"], "192.0.2.2", {"node_name": "n3"}),
-        ([], "192.0.2.9", {"advertise_address": "192.0.2.9"}),
+        ([], "192.0.2.9", {"advertise_address": "192.0.2.9", "node_ip": ""}),
     ],
 )
 def test_a_worker_that_joins_again_keeps_its_settings(cli, layout, monkeypatch, flags, address, changes):
@@ -40,7 +40,7 @@ def test_a_worker_that_joins_again_keeps_its_settings(cli, layout, monkeypatch, 
     }.items():
         monkeypatch.setattr(f"sextant.{name}", lambda *_, result=result: result)
     monkeypatch.setattr("sextant.cluster.wiring.join.enrol", AsyncMock(side_effect=lambda _, settings, *__: settings))
-    saved = replace(WORKER, mtu=1300, node_ip="192.0.2.3", port=7443, kubelet_port=11250, publish="192.0.2.3")
+    saved = replace(WORKER, mtu=1300, node_ip="192.0.2.2", port=7443, kubelet_port=11250, publish="192.0.2.3")
     save_settings(layout, saved)
     words = ["192.0.2.1:6443", "--token", "a.b", "--discovery-token-ca-cert-hash", "sha256:0", *flags]
     assert cli("join", *words, "--data-dir", layout.root).code == 0

@@ -125,6 +125,8 @@ def test_a_file_is_mapped_only_where_replacing_it_equals_a_rebuild(tmp_path, ste
         ("COPY . .|COPY /prod/*.js /app/", "a.js", None),
         ("COPY . .|COPY b.js .", "a.js", ["/app/a.js"]),
         ("COPY a.js prod ./", "a.js", None),
+        ("COPY . .|ADD https://a.example/s6.tar.xz /", "a.js", ["/app/a.js"]),
+        ("COPY . .|COPY --from=b /tini /tini", "a.js", ["/app/a.js"]),
         ("COPY . .|ADD prod.tar.gz /", "a.js", None),
         ("COPY . .|COPY --from=b /out .", "a.js", None),
         ("COPY . .|COPY --from=b /out lib", "a.js", ["/app/a.js"]),

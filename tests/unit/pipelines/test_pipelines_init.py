@@ -68,7 +68,13 @@ async def test_a_go_project_in_a_directory_of_its_repository(tmp_path):
 @pytest.mark.parametrize("files", [{"Dockerfile": "FROM scratch\nEXPOSE 81\n"}, {"image.yaml": "ports: [81]"}])
 async def test_a_port_in_the_given_command_comes_before_the_images(tmp_path, files):
     project(tmp_path, GO | files)
-    for command, given, port in (("a --port 90", None, 90), ("a", None, 81), ("a --port 90", 7, 7)):
+    for command, given, port in (
+        ("a --port 90", None, 90),
+        ("a --db-port=5 --bind=:90", None, 90),
+        ("a -b 0.0.0.0:90", None, 90),
+        ("a --metrics-port 90 --statsd-host localhost:8125", None, 81),
+        ("a --port 90", 7, 7),
+    ):
         await tasks_of(tmp_path, command=command, port=given)
         assert staging(tmp_path) == (port, 1)
 

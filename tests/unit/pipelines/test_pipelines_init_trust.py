@@ -101,9 +101,10 @@ async def test_the_policies_stay_on_the_url_that_the_kept_pipeline_fetches(repos
     with pytest.raises(DevError, match=r"give --url https://git\.example/a,"):
         await repository.init(url="https://other.example/a")
     assert "other.example" not in str(await repository.client.list(POLICIES))
-    repository.edit("https://git.example/a", "https://git.example/$(context.pipeline.name)", "pipeline")
+    repository.edit("https://git.example/a", "https://me:hidden@git.example/$(context.pipeline.name)", "pipeline")
     await repository.init()
-    assert "provenance policy accepts only https://git.example/a" in repository.warnings()
+    assert "provenance policy accepts only https://git.example/a" in (warnings := repository.warnings())
+    assert "hidden" not in warnings
 
 
 async def test_staging_refuses_the_host_and_the_deploy_step_cannot_change_that(repository):

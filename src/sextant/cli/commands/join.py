@@ -104,7 +104,7 @@ def join(
         publish=saved.publish if publish is None else publish,
         port=saved.port,
         kubelet_port=saved.kubelet_port,
-        node_ip=saved.node_ip,
+        node_ip=saved.node_ip if saved.node_ip in local_addresses() else "",
         mtu=saved.mtu,
     )
     preflight.require_node(settings, layout)

@@ -7,6 +7,7 @@ from sextant.dev.delivery.stages import Choices, Stages
 from sextant.dev.languages.ports import LOOPBACK, listening_addresses
 
 _READS_PORT = re.compile(r"""["']PORT["']|\$\{?PORT\b""")
+_LISTENING_OPTION = re.compile(r"(?<!\S)(?:--?(?:port|bind|addr|listen)[ =](?:\S*:)?|0\.0\.0\.0:)(\d{1,5})(?!\S)")
 _SERVES = re.compile(
     r"listen|serve|socket|\.(Run|Start)\(|[aw]sgi|icorn|flask|fastapi|django|aiohttp|bottle|tornado|sanic|streamlit|gradio",
     re.IGNORECASE,
@@ -14,10 +15,10 @@ _SERVES = re.compile(
 
 
 def expect_exposed_port(stages: Stages, port: int, choices: Choices) -> None:
-    """Take the image's ``port``, unless the command that replaces the image's own names one."""
+    """Take the image's ``port``, unless the command that replaces the image's own names one to listen on."""
     stages.port = port
-    if any(listening_addresses(choices.command)):
-        expect_port(stages, choices.named_command)
+    if option := _LISTENING_OPTION.search(choices.command):
+        stages.port = int(option[1])
 
 
 def expect_port(stages: Stages, texts: Mapping[str, str]) -> None:

@@ -13,7 +13,7 @@ from sextant.cluster.manifests import parse_manifests
 from sextant.dev.boundary import Boundary
 from sextant.dev.building import BUILD_INPUTS
 from sextant.dev.delivery.manifests import ACCOUNTS, APPLICATION, BUILD_CACHE, MOUNTS_TOKEN, PIPELINE, TRIGGERS, Flow
-from sextant.dev.delivery.repository import Repository
+from sextant.dev.delivery.repository import Repository, fetch_url
 from sextant.dev.delivery.stages import RECIPE
 from sextant.dev.errors import DevError
 from sextant.dev.python_metadata import text_of
@@ -59,7 +59,7 @@ def check_kept_image(flow: Flow, directory: Path, say: Progress) -> None:
 def check_kept_url(flow: Flow, directory: Path, say: Progress) -> None:
     """Raise if the existing pipeline fetches another URL than the provenance policy's; warn if it has a variable."""
     file = directory / PIPELINE
-    for url in _kept_values(file, "fetch", "url"):
+    for url in map(fetch_url, _kept_values(file, "fetch", "url")):
         if url == flow.repository.url:
             continue
         if "$(" not in url:

@@ -36,7 +36,7 @@ _WORD = re.compile(r"""(?:"(?:\\.|[^"\\])*"|'[^']*'|\\.|\S)+""")
 _HEREDOC = re.compile(r"""\d*<<(-?)(["']?)([^<\s"']+)\2""")
 _SPACED_HEREDOC_OR_WORD = re.compile(rf"(\d*<<)[ \t]+(?!-)({_WORD.pattern})|{_WORD.pattern}")
 _FROM = re.compile(r"(\S+)(?:\s+as\s+(\S+))?", re.IGNORECASE)
-_TAR_ARCHIVE = re.compile(r"\.(tar(\.\w+)?|t[gbx]z2?)$")
+_TAR_ARCHIVE = re.compile(r"^(?!https?://).*\.(tar(\.\w+)?|t[gbx]z2?)$")  # ADD does not unpack a download
 _SOURCE_FLAG = re.compile(r"(?:^--|^--mount=|,)from=([^,]+)")
 
 
