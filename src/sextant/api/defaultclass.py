@@ -15,9 +15,9 @@ def names_storage_class(claim: JSONObject) -> bool:
     return has_annotation or (claim.get("spec") or {}).get("storageClassName") is not None
 
 
-def storage_class_of(claim: JSONObject) -> str:
-    """Return the name of a claim's class, or "". The beta annotation takes precedence over the field."""
-    return meta.annotations(claim).get(_CLASS_ANNOTATION) or (claim.get("spec") or {}).get("storageClassName") or ""
+def storage_class_of(obj: JSONObject) -> str:
+    """Return the class of a claim or volume, or "". The beta annotation takes precedence over the field."""
+    return meta.annotations(obj).get(_CLASS_ANNOTATION, (obj.get("spec") or {}).get("storageClassName") or "")
 
 
 def default_of(classes: Sequence[JSONObject], marks: Sequence[str]) -> str:

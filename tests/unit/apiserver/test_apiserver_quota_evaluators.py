@@ -113,6 +113,12 @@ def test_overhead_adds_only_to_the_limits_that_are_set():
     assert (str(used["limits.cpu"]), str(used["requests.memory"]), used.get("limits.memory")) == ("2", "1Mi", None)
 
 
+def test_an_empty_class_annotation_overrides_the_field():
+    metadata = {"annotations": {"volume.beta.kubernetes.io/storage-class": ""}}
+    used = usage_of("", CLAIMS, {"metadata": metadata, "spec": claim() | {"storageClassName": "gold"}})
+    assert set(used) == {"count/persistentvolumeclaims", "persistentvolumeclaims", "requests.storage"}
+
+
 def test_a_claim_may_name_its_class_in_an_annotation():
     metadata = {"annotations": {"volume.beta.kubernetes.io/storage-class": "gold"}}
     assert "gold.storageclass.storage.k8s.io/requests.storage" in usage_of(

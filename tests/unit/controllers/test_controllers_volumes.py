@@ -9,7 +9,7 @@ from sextant.client import resources as r
 from sextant.client.rest import DeleteOptions
 from sextant.controllers.volumes.binder import PROVISIONER, SELECTED_NODE
 from sextant.controllers.volumes.matching import best_volume
-from sextant.controllers.volumes.provisioner import NAME, PROVISIONED_BY, problem_of
+from sextant.controllers.volumes.provisioner import DIRECTORY, NAME, PROVISIONED_BY, problem_of
 from sextant.node.volumes.reclaim import VolumeReclaimer
 
 ONCE = ["ReadWriteOnce"]
@@ -305,3 +305,28 @@ async def test_a_claim_of_the_default_class_grows(world):
     await world.until(lambda: has_capacity("1Gi"))
     await world.client.patch(r.PERSISTENTVOLUMECLAIMS, "c", {"spec": claim("2Gi")["spec"]}, namespace)
     await world.until(lambda: has_capacity("2Gi"))
+
+
+def of_class(name, obj):
+    return obj | {"metadata": obj["metadata"] | {"annotations": {"volume.beta.kubernetes.io/storage-class": name}}}
+
+
+def test_the_class_annotation_overrides_the_field():
+    volumes = [volume("plain"), of_class("fast", volume("annotated", "2Gi", storageClassName="slow"))]
+    assert best_volume(of_class("fast", claim()), volumes, None) is volumes[1]
+    assert best_volume(of_class("", claim(storageClassName="fast")), volumes, None) is volumes[0]
+    assert best_volume(claim(storageClassName="slow"), volumes, None) is None
+
+
+async def test_a_claim_with_the_class_annotation_is_provisioned(world):
+    async def bound():
+        return await phase(world, r.PERSISTENTVOLUMECLAIMS, "c", namespace) == "Bound"
+
+    namespace = await world.namespace()
+    await world.client.create(r.STORAGECLASSES, storage_classes()[0])
+    await world.client.create(r.NODES, {"metadata": {"name": "n", "annotations": {DIRECTORY: "/volumes"}}})
+    body = of_class("standard", claim() | {"metadata": {"name": "c"}})
+    body["metadata"]["annotations"][SELECTED_NODE] = "n"
+    await world.client.create(r.PERSISTENTVOLUMECLAIMS, body, namespace)
+    await world.until(bound)
+    assert [made["spec"]["storageClassName"] for made in await world.items(r.PERSISTENTVOLUMES, "")] == ["standard"]

@@ -26,6 +26,12 @@ def bound(name: str = "c", owner: str = "") -> dict[str, Any]:
     return {"metadata": metadata, "spec": {"volumeName": "pv"}, "status": {"phase": "Bound"}}
 
 
+def deleted(finalizer: str) -> dict[str, Any]:
+    claim = bound()
+    claim["metadata"] |= {"deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": [finalizer]}
+    return claim
+
+
 def persistent(host: str = "n", **spec: Any) -> dict[str, Any]:
     terms = [{"matchExpressions": [{"key": "host", "operator": "In", "values": [host]}]}]
     return {"metadata": {"name": "pv"}, "spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": terms}}, **spec}}
@@ -53,6 +59,7 @@ async def mounted(directory: Path, volume: dict[str, Any], *found: dict[str, Any
     [
         (CLAIMED, [], 'd/c: failed to fetch PVC from API server: persistentvolumeclaims "c" not found'),
         (CLAIMED, [{**bound(), "status": {"phase": "Pending"}}], "d/c: PVC is not bound"),
+        (CLAIMED, [deleted("example.com/backup")], "d/c: PVC is being deleted"),
         (CLAIMED, [bound()], 'd/c: failed to fetch PV from API server: persistentvolumes "pv" not found'),
         (EPHEMERAL, [bound("p-v", "else")], "d/p-v: PVC d/p-v was not created for pod d/p (pod is not owner)"),
     ],
@@ -64,6 +71,11 @@ async def test_a_claim_without_a_volume_is_waited_for(tmp_path: Path, volume: An
         "Unable to attach or mount volumes: unmounted volumes=[v], unattached volumes=[], failed to process volumes=[v]"
     )
     assert str(caught.value) == f"{start}: error processing PVC {text}"
+
+
+async def test_a_deleted_claim_is_mounted_while_it_is_protected(tmp_path: Path) -> None:
+    volume = persistent(local={"path": str(tmp_path)})
+    assert await mounted(tmp_path, CLAIMED, deleted("kubernetes.io/pvc-protection"), volume) == tmp_path
 
 
 @pytest.mark.parametrize(

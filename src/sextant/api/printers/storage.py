@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from sextant.api.defaultclass import storage_class_of
 from sextant.api.printers.cells import NONE, UNSET, Printer, age, columns, name_of, part
 from sextant.apimachinery import meta
 
@@ -11,16 +12,11 @@ if TYPE_CHECKING:
     from sextant.foundation.jsonio import JSONObject
 
 _MODES = {"ReadWriteOnce": "RWO", "ReadOnlyMany": "ROX", "ReadWriteMany": "RWX", "ReadWriteOncePod": "RWOP"}
-_CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 _DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
 
 
 def _modes(found: list[str] | None) -> str:
     return ",".join(short for mode, short in _MODES.items() if mode in (found or []))
-
-
-def _class_of(obj: JSONObject) -> str:
-    return meta.annotations(obj).get(_CLASS_ANNOTATION) or part(obj, "spec").get("storageClassName") or ""
 
 
 def _phase(obj: JSONObject) -> str:
@@ -37,7 +33,7 @@ def _persistent_volume(obj: JSONObject, now: float) -> list[Any]:
         spec.get("persistentVolumeReclaimPolicy") or "",
         _phase(obj),
         f"{claim.get('namespace', '')}/{claim.get('name', '')}" if claim else "",
-        _class_of(obj),
+        storage_class_of(obj),
         spec.get("volumeAttributesClassName") or UNSET,
         part(obj, "status").get("reason") or "",
         age(obj, now),
@@ -54,7 +50,7 @@ def _persistent_volume_claim(obj: JSONObject, now: float) -> list[Any]:
         spec.get("volumeName") or "",
         part(status, "capacity").get("storage") or "" if bound else "",
         _modes(status.get("accessModes")) if bound else "",
-        _class_of(obj),
+        storage_class_of(obj),
         spec.get("volumeAttributesClassName") or UNSET,
         age(obj, now),
         spec.get("volumeMode") or UNSET,

@@ -6,7 +6,7 @@ Each step is written to the API before the next, so binding resumes after a cras
 import contextlib
 from collections.abc import Iterable
 
-from sextant.api.defaultclass import STORAGE_DEFAULTS, default_of, names_storage_class
+from sextant.api.defaultclass import STORAGE_DEFAULTS, default_of, names_storage_class, storage_class_of
 from sextant.apimachinery.meta import annotations, key_of
 from sextant.apimachinery.quantity import Quantity
 from sextant.client.controller.runner import Result, Runner
@@ -46,7 +46,7 @@ def _by_awaited(claim: JSONObject) -> Iterable[str]:
     spec = claim["spec"]
     if spec.get("volumeName"):
         return (f"volume {spec['volumeName']}",)
-    return (f"class {spec.get('storageClassName') or ''}",)
+    return (f"class {storage_class_of(claim)}",)
 
 
 def _by_offer(volume: JSONObject) -> Iterable[str]:
@@ -54,7 +54,7 @@ def _by_offer(volume: JSONObject) -> Iterable[str]:
     spec = volume["spec"]
     if reference := spec.get("claimRef"):
         return (f"{reference.get('namespace', '')}/{reference.get('name', '')}",)
-    return (f"class {spec.get('storageClassName') or ''}",)
+    return (f"class {storage_class_of(volume)}",)
 
 
 class VolumeBinder:
@@ -136,7 +136,7 @@ class VolumeBinder:
             self._recorder.warning(claim, "FailedBinding", f'volume "{name}" already bound to a different claim.')
 
     def _class(self, claim: JSONObject) -> JSONObject | None:
-        return self._classes.get(claim["spec"].get("storageClassName") or "")
+        return self._classes.get(storage_class_of(claim))
 
     def _waits_for_pod(self, claim: JSONObject) -> bool:
         return (self._class(claim) or {}).get("volumeBindingMode") == "WaitForFirstConsumer"
@@ -149,7 +149,7 @@ class VolumeBinder:
 
     async def _ask_provisioner(self, claim: JSONObject) -> None:
         """Annotate a claim with its provisioner's name, which makes that provisioner act on it."""
-        wanted, found = claim["spec"].get("storageClassName"), self._class(claim)
+        wanted, found = storage_class_of(claim), self._class(claim)
         if found is None:
             text = f'storageclass.storage.k8s.io "{wanted}" not found'
             if not wanted:

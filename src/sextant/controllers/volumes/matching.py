@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 
+from sextant.api.defaultclass import storage_class_of
 from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.apimachinery.meta import labels
 from sextant.apimachinery.node_affinity import fits_node
@@ -50,9 +51,10 @@ def mismatch(volume: JSONObject, claim: JSONObject) -> str | None:
         return f'the volume is marked for deletion "{volume["metadata"]["name"]}"'
     if _size(has["capacity"]) < _size(wants["resources"]["requests"]):
         return "requested PV is too small"
-    for field in ("storageClassName", "volumeAttributesClassName"):
-        if (has.get(field) or "") != (wants.get(field) or ""):
-            return f"{field} does not match"
+    if storage_class_of(volume) != storage_class_of(claim):
+        return "storageClassName does not match"
+    if (has.get("volumeAttributesClassName") or "") != (wants.get("volumeAttributesClassName") or ""):
+        return "volumeAttributesClassName does not match"
     if has.get("volumeMode", "Filesystem") != wants.get("volumeMode", "Filesystem"):
         return "incompatible volumeMode"
     if not set(wants.get("accessModes") or ()) <= set(has.get("accessModes") or ()):

@@ -5,6 +5,7 @@ when a pod mounts it, and deletes data and object when the volume is released. I
 provisioner protocol, so it works with any binder.
 """
 
+from sextant.api.defaultclass import storage_class_of
 from sextant.apimachinery.meta import annotations, labels
 from sextant.apimachinery.status import StatusError
 from sextant.client.controller.runner import Result, Runner
@@ -41,12 +42,12 @@ class LocalProvisioner:
         claim = self._claims.get(key)
         if claim is None or not _is_asked(claim):
             return None
-        kind = self._classes.get(claim["spec"].get("storageClassName") or "")
+        kind = self._classes.get(storage_class_of(claim))
         if kind is None or kind["provisioner"] != NAME:
             return None
         node = self._nodes.get(annotations(claim).get(SELECTED_NODE) or "")
         if problem := problem_of(claim, node):
-            text = f'failed to provision volume with StorageClass "{claim["spec"].get("storageClassName")}": {problem}'
+            text = f'failed to provision volume with StorageClass "{storage_class_of(claim)}": {problem}'
             self._recorder.warning(claim, "ProvisioningFailed", text)
             return Result(after=RETRY_SECONDS)
         assert node is not None, "without a node there is a problem"
@@ -97,7 +98,7 @@ def volume_for(claim: JSONObject, kind: JSONObject, node: JSONObject) -> JSONObj
             "capacity": {"storage": wanted["resources"]["requests"]["storage"]},
             "accessModes": wanted["accessModes"],
             "volumeMode": "Filesystem",
-            "storageClassName": wanted.get("storageClassName") or "",
+            "storageClassName": storage_class_of(claim),
             "persistentVolumeReclaimPolicy": kind.get("reclaimPolicy") or "Delete",
             "claimRef": {"apiVersion": "v1", "kind": "PersistentVolumeClaim", **named},
             "local": {"path": f"{annotations(node)[DIRECTORY]}/{name}"},

@@ -93,11 +93,10 @@ def volume(obj: JSONObject) -> Iterator[Point]:
 
 
 def claim(obj: JSONObject) -> Iterator[Point]:
-    yield Point(
-        "info",
-        1,
-        texts(obj, storageclass="spec.storageClassName", volumename="spec.volumeName", volumemode="spec.volumeMode"),
-    )
+    info = texts(obj, storageclass="spec.storageClassName", volumename="spec.volumeName", volumemode="spec.volumeMode")
+    if (annotated := at(obj, "metadata.annotations", {}).get("volume.beta.kubernetes.io/storage-class")) is not None:
+        info["storageclass"] = annotated
+    yield Point("info", 1, info)
     yield from one_of("status_phase", "phase", at(obj, "status.phase"), "Pending Bound Lost")
     yield from optional(obj, resource_requests_storage_bytes="spec.resources.requests.storage")
     for mode in at(obj, "spec.accessModes", ()):

@@ -45,7 +45,7 @@ async def bound_claim(
     """Return the claim that a pod's volume references, and its PersistentVolume.
 
     Raises:
-        ClaimError: the claim is missing, not bound, or another pod's.
+        ClaimError: the claim is missing, about to go, not bound, or another pod's.
         VolumeSourceError: this node cannot mount the volume. With ``any_type``, only its node affinity counts.
 
     """
@@ -53,6 +53,9 @@ async def bound_claim(
     claim = await context.objects.get("PersistentVolumeClaim", context.namespace, name)
     if claim is None:
         raise ClaimError(f'failed to fetch PVC from API server: persistentvolumeclaims "{name}" not found')
+    protected = "kubernetes.io/pvc-protection" in (claim["metadata"].get("finalizers") or ())
+    if claim["metadata"].get("deletionTimestamp") and not protected:
+        raise ClaimError("PVC is being deleted")
     owners = claim["metadata"].get("ownerReferences") or ()
     if "ephemeral" in volume and all(owner["uid"] != pod["metadata"]["uid"] for owner in owners):
         text = f"PVC {context.namespace}/{name} was not created for pod {context.namespace}/{pod['metadata']['name']}"

@@ -2,6 +2,7 @@
 
 from abc import ABC, abstractmethod
 
+from sextant.api.defaultclass import names_storage_class, storage_class_of
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import suppress_status
 from sextant.client import resources
@@ -53,8 +54,7 @@ class Provisioner(StandIn):
     async def reconcile(self, claim: JSONObject) -> None:
         if meta.deletion_timestamp(claim) or (claim.get("status") or {}).get("phase") == "Bound":
             return
-        class_name = claim["spec"].get("storageClassName")
-        storage_class = self._stores[STORAGECLASSES].get(class_name or "")
+        storage_class = self._stores[STORAGECLASSES].get(storage_class_of(claim))
         if not claim["spec"].get("volumeName") and storage_class and PROVISIONER in meta.annotations(claim):
             self._assumptions.note(f"The provisioner {storage_class['provisioner']} is assumed to create new volumes.")
             volume = volume_for(claim, storage_class)
@@ -65,8 +65,8 @@ class Provisioner(StandIn):
             await self._client.create(PERSISTENTVOLUMES, volume_for(claim, {}))
 
     def _is_volume_assumed(self, claim: JSONObject) -> bool:
-        volume_name, class_name = claim["spec"].get("volumeName"), claim["spec"].get("storageClassName")
-        if volume_name or class_name == "":
+        volume_name, class_name = claim["spec"].get("volumeName"), storage_class_of(claim)
+        if volume_name or (names_storage_class(claim) and not class_name):
             return self._assumptions.assumes(PERSISTENTVOLUMES, "", volume_name or f"for {meta.key_of(claim)}")
         return self._assumptions.assumes(STORAGECLASSES, "", class_name or "(default)")
 
@@ -91,7 +91,8 @@ class Provisioner(StandIn):
 
 def volume_for(claim: JSONObject, storage_class: JSONObject) -> JSONObject:
     """Return a CSI volume that satisfies a claim and is reserved for it."""
-    spec, provisioner = claim["spec"], storage_class.get("provisioner", "unknown")
+    spec = claim["spec"] | {"storageClassName": storage_class_of(claim)}
+    provisioner = storage_class.get("provisioner", "unknown")
     name = spec.get("volumeName") or f"pvc-{meta.uid(claim)}"
     copied = ("accessModes", "volumeMode", "storageClassName", "volumeAttributesClassName")
     return {

@@ -5,6 +5,7 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
+from sextant.api.defaultclass import storage_class_of
 from sextant.apimachinery.labels import Requirement
 from sextant.apimachinery.meta import annotations, controller_of, key_of
 from sextant.client.cache.factory import InformerFactory
@@ -95,7 +96,7 @@ class Storage:
         for claim in filter(None, (self.claims.get(f"{pod.namespace}/{name}") for name in pod.claims)):
             if claim["spec"].get("volumeName"):
                 found.update(self.csi_volume(claim["spec"]["volumeName"]))
-            elif storage_class := self._classes.get(_class_of(claim)):
+            elif storage_class := self._classes.get(storage_class_of(claim)):
                 found.add(CsiVolume(storage_class["provisioner"], key_of(claim)))
         return frozenset(found)
 
@@ -127,11 +128,11 @@ class Storage:
         raise _UnschedulableError(f'persistentvolumeclaim "{name}" bound to non-existent persistentvolume "{wanted}"')
 
     def _unbound(self, claim: JSONObject) -> UnboundClaim:
-        storage_class = self._classes.get(_class_of(claim)) or {}
+        storage_class = self._classes.get(storage_class_of(claim)) or {}
         if claim["spec"].get("volumeName") or storage_class.get("volumeBindingMode") != "WaitForFirstConsumer":
             raise _UnschedulableError("pod has unbound immediate PersistentVolumeClaims")
         key, size = key_of(claim), _wanted_size(claim)
-        unbound = partial(UnboundClaim, claim["metadata"]["name"], _class_of(claim), size)
+        unbound = partial(UnboundClaim, claim["metadata"]["name"], storage_class_of(claim), size)
         promised = {name: one for promises in self.promises.values() for name, one in promises.items()}
         own = promised.get(key) or AssumedBinding("", annotations(claim).get(SELECTED_NODE, ""))
         if own.node and not own.volume:
@@ -195,7 +196,7 @@ def suits(volume: JSONObject, claim: JSONObject) -> bool:
         (may_be_chosen or claim_of(volume) == key_of(claim))
         and "deletionTimestamp" not in volume["metadata"]
         and (has.get("claimRef") or {}).get("uid") in (None, "", claim["metadata"].get("uid"))
-        and _class_of(volume) == _class_of(claim)
+        and storage_class_of(volume) == storage_class_of(claim)
         and has.get("volumeMode", "Filesystem") == wants.get("volumeMode", "Filesystem")
         and (has.get("volumeAttributesClassName") or "") == (wants.get("volumeAttributesClassName") or "")
         and _size(volume) >= _wanted_size(claim)
@@ -204,14 +205,6 @@ def suits(volume: JSONObject, claim: JSONObject) -> bool:
 
 def _phase(holder: JSONObject) -> str:
     return (holder.get("status") or {}).get("phase") or ""
-
-
-def _class_of(holder: JSONObject) -> str:
-    return (
-        annotations(holder).get("volume.beta.kubernetes.io/storage-class")
-        or holder["spec"].get("storageClassName")
-        or ""
-    )
 
 
 def _size(volume: JSONObject) -> int:

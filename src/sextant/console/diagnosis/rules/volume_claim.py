@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from sextant.api.defaultclass import storage_class_of
 from sextant.apimachinery import meta
 from sextant.apimachinery.quantity import Quantity
 from sextant.console.diagnosis.findings import Evidence, Finding, ObjectRef
@@ -38,7 +39,7 @@ def _why_pending(
     snapshot: Snapshot, claim: JSONObject, pods: list[JSONObject], evidence: list[Evidence]
 ) -> tuple[str, str]:
     """Return the cause and the next step, adding to ``evidence``. No cause means that waiting is normal."""
-    name = claim["spec"].get("storageClassName") or ""
+    name = storage_class_of(claim)
     storage_class = snapshot.get("StorageClass", "", name) or {}
     age = min(snapshot.age(meta.creation_timestamp(obj)) for obj in (claim, *pods))
     classes = f"StorageClasses: {listing(map(meta.name, snapshot.all('StorageClass')))}"
@@ -83,19 +84,19 @@ def _why_pending(
 
 def _by_class(snapshot: Snapshot) -> dict[str, list[JSONObject]]:
     unbound = (volume for volume in snapshot.all("PersistentVolume") if status_of(volume).get("phase") != "Bound")
-    return group((key, volume) for volume in unbound for key in (volume["spec"].get("storageClassName") or "", "*"))
+    return group((key, volume) for volume in unbound for key in (storage_class_of(volume), "*"))
 
 
 def _candidates(snapshot: Snapshot, claim: JSONObject) -> list[JSONObject]:
     """Return the volumes that the claim's author may have meant."""
     if name := claim["spec"].get("volumeName"):
         return list(filter(None, [snapshot.get("PersistentVolume", "", name)]))
-    index, wanted = snapshot.derived(_by_class), claim["spec"].get("storageClassName") or ""
+    index, wanted = snapshot.derived(_by_class), storage_class_of(claim)
     return (index.get(wanted) or ([] if wanted else index.get("*", [])))[:20]
 
 
 def _mismatch(volume: JSONObject, claim: JSONObject) -> str:
-    offered, wanted = volume["spec"], claim["spec"]
+    offered, wanted = (obj["spec"] | {"storageClassName": storage_class_of(obj)} for obj in (volume, claim))
     holder = offered.get("claimRef") or {}
     if holder and (holder.get("uid") or meta.uid(claim), holder.get("name")) != (meta.uid(claim), meta.name(claim)):
         state = status_of(volume).get("phase", "reserved")
