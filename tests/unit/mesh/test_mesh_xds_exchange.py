@@ -67,6 +67,15 @@ def test_a_name_that_stands_in_a_reason_by_chance_is_not_blamed(client: Client) 
     assert client.refusals == ["8080"]
 
 
+def test_state_of_the_world_does_not_blame_what_the_client_has_accepted(state_client: Client) -> None:
+    state_client.serve(listener("80"), listener("a"))
+    state_client.ask(LISTENER)
+    state_client.acknowledge(LISTENER)
+    state_client.serve(listener("80"), listener("a", "new"))
+    state_client.acknowledge(LISTENER, error="a: invalid weight: 80")
+    assert state_client.refusals == ["a"]
+
+
 def test_state_of_the_world_resends_what_is_newly_named_and_ends_an_explicit_wildcard(state_client: Client) -> None:
     state_client.serve(listener("a"))
     state_client.ask(LISTENER)

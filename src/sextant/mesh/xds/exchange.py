@@ -188,11 +188,15 @@ class Exchange:
 
         The resources that the error message ``reason`` names are retried alone, since a name such as ``80`` may occur
         in it by chance; otherwise the response is bisected. The valid resources and removals are resent, as the client
-        may have dropped them too. A state-of-the-world response cannot be split.
+        may have dropped them too. A state-of-the-world response cannot be split, so the named resources that have
+        changed are blamed.
         """
         sent = plan.resources
         words = names_in(reason)
         named = sent if len(sent) == 1 else [resource for resource in sent if resource.name in words]
+        if len(sent) > 1 and not self.is_delta:
+            accepted = set(subscription.accepted)
+            named = [resource for resource in named if resource not in accepted]
         if sent and plan.removed:
             subscription.again |= frozenset(plan.removed)
         if len(sent) <= 1 or not self.is_delta:
