@@ -35,6 +35,10 @@ def claim(size="1Gi", **spec):
     [
         (claim(), [volume("big", "9Gi"), volume("right", "2Gi"), volume("small", "1Mi")], None, "right"),
         (claim(), [volume("free"), volume("kept", "9Gi", reserved="c")], None, "kept"),
+        (claim(), [volume("kept", reserved="c", storageClassName="fast")], None, "kept"),
+        (claim("5Gi"), [volume("small", reserved="c"), volume("free", "5Gi")], None, "free"),
+        (claim(), [volume("raw", reserved="c", volumeMode="Block")], None, None),
+        (claim(), [volume("shared", reserved="c", modes=["ReadOnlyMany"])], None, None),
         (claim(), [volume("other", reserved="d")], None, None),
         (claim(storageClassName="fast"), [volume("slow"), volume("b", storageClassName="fast")], None, "b"),
         (claim(), [volume("shared", modes=["ReadWriteMany"]), volume("raw", volumeMode="Block")], None, None),

@@ -20,12 +20,12 @@ def is_reserved_for(volume: JSONObject, claim: JSONObject) -> bool:
 
 
 def best_volume(claim: JSONObject, volumes: Iterable[JSONObject], node: JSONObject | None) -> JSONObject | None:
-    """Return the volume pre-bound to the claim, or else the smallest unbound volume that matches.
+    """Of the volumes that match a claim, return one that is pre-bound to it, or else the smallest unbound one.
 
     If ``node`` is given, the unbound volume must be accessible from it.
     """
     found = list(volumes)
-    reserved = next((volume for volume in found if is_reserved_for(volume, claim)), None)
+    reserved = next((one for one in found if is_reserved_for(one, claim) and not mismatch(one, claim)), None)
     free = (volume for volume in found if not volume["spec"].get("claimRef") and fits(volume, claim, node))
     return reserved or min(
         free, key=lambda one: (_size(one["spec"]["capacity"]), one["metadata"]["name"]), default=None
@@ -42,19 +42,20 @@ def fits(volume: JSONObject, claim: JSONObject, node: JSONObject | None) -> bool
 
 
 def mismatch(volume: JSONObject, claim: JSONObject) -> str | None:
-    """Return upstream's message for why an unbound volume cannot satisfy a claim, or None if it can.
+    """Return upstream's message for why a volume cannot satisfy a claim, or None if it can.
 
-    These checks apply even if the claim names the volume.
+    These checks apply even if the claim names the volume. A pre-bound volume may have other classes.
     """
     has, wants = volume["spec"], claim["spec"]
     if volume["metadata"].get("deletionTimestamp"):
         return f'the volume is marked for deletion "{volume["metadata"]["name"]}"'
     if _size(has["capacity"]) < _size(wants["resources"]["requests"]):
         return "requested PV is too small"
-    if storage_class_of(volume) != storage_class_of(claim):
-        return "storageClassName does not match"
-    if (has.get("volumeAttributesClassName") or "") != (wants.get("volumeAttributesClassName") or ""):
-        return "volumeAttributesClassName does not match"
+    if not has.get("claimRef"):
+        if storage_class_of(volume) != storage_class_of(claim):
+            return "storageClassName does not match"
+        if (has.get("volumeAttributesClassName") or "") != (wants.get("volumeAttributesClassName") or ""):
+            return "volumeAttributesClassName does not match"
     if has.get("volumeMode", "Filesystem") != wants.get("volumeMode", "Filesystem"):
         return "incompatible volumeMode"
     if not set(wants.get("accessModes") or ()) <= set(has.get("accessModes") or ()):

@@ -2,7 +2,7 @@
 
 from unittest.mock import Mock
 
-from sextant.client.resources import NAMESPACES
+from sextant.client.resources import NAMESPACES, PERSISTENTVOLUMECLAIMS
 from sextant.metrics.kubestate import exporter
 
 
@@ -21,3 +21,9 @@ def test_only_new_versions_are_rendered_and_deleted_objects_are_forgotten(monkey
         assert renderer.render({NAMESPACES: objects}) == expected
         assert points.call_count == renderings
     assert len(pages) == 3
+
+
+def test_a_claim_is_rendered_with_the_class_of_its_annotation():
+    metadata = {"namespace": "a", "name": "c", "annotations": {"volume.beta.kubernetes.io/storage-class": "fast"}}
+    claim = {"metadata": metadata, "spec": {"storageClassName": "slow"}}
+    assert 'storageclass="fast"' in str(exporter.exposition({PERSISTENTVOLUMECLAIMS: [claim]}))
