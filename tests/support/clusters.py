@@ -50,7 +50,8 @@ def why_no_node() -> str:
     if sys.platform != "linux" or os.geteuid() != 0:
         return "containers need root on Linux"
     path = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
-    missing = [name for name in ("runc", "nft", "ip", "unshare", "nsenter") if shutil.which(name, path=path) is None]
+    programs = ("runc", "nft", "ip", "unshare", "nsenter", "curl")
+    missing = [name for name in programs if shutil.which(name, path=path) is None]
     missing += [] if Path("/bin/busybox").exists() else ["busybox-static"]
     return f"not installed: {', '.join(missing)}" if missing else ""
 
