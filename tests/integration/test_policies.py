@@ -12,7 +12,7 @@ from sextant.addons.admissionpolicy.factory import PoliciesConfig, PolicyServer
 from sextant.addons.admissionpolicy.kinds import AdmissionPolicy, ClusterAdmissionPolicy, Readable
 from sextant.apimachinery.status import StatusError
 from sextant.client.controller.custom import definition_of
-from sextant.client.resources import CONFIGMAPS, PODS, SERVICEACCOUNTS
+from sextant.client.resources import CONFIGMAPS, LEASES, PODS, SERVICEACCOUNTS
 from sextant.client.rest import WriteOptions
 from sextant.foundation.lifecycle import running
 from sextant.testing.cluster import Cluster, ClusterOptions
@@ -45,8 +45,8 @@ def module(path, answer, body=""):
     return path
 
 
-def serving(client):
-    return running({"policies": PolicyServer(client, PoliciesConfig())})
+def serving(client, **settings):
+    return running({"policies": PolicyServer(client, PoliciesConfig(**settings))})
 
 
 @contextlib.asynccontextmanager
@@ -99,6 +99,23 @@ async def test_a_policy_refuses_watches_mutates_and_goes(tmp_path):
             return set(await outcome(client))
 
         await becomes(fields, set(MAP))
+
+
+async def test_a_policy_on_everything_does_not_block_the_election_of_its_server(tmp_path):
+    async with Cluster(OPTIONS) as cluster:
+        client = cluster.client()
+
+        async def is_enforced():
+            return "not today" in await outcome(client)
+
+        async with serving(client, leader_elect=True):
+            await enact(client, module(tmp_path / "no", NO), resource="*")
+            await becomes(is_enforced, True)
+        async with serving(client, leader_elect=True):
+            await becomes(is_enforced, True)
+            for namespace, name in (("default", "sextant-policies"), ("kube-system", "other")):
+                lease = {"apiVersion": LEASES.api_version, "kind": "Lease", "metadata": {"name": name}}
+                assert "not today" in await outcome(client, namespace, LEASES, lease)
 
 
 @pytest.mark.slow

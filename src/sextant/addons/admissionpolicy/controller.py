@@ -7,6 +7,7 @@ from sextant.addons.admissionpolicy import program, wapc
 from sextant.addons.admissionpolicy.capabilities import Capabilities
 from sextant.addons.admissionpolicy.evaluator import Evaluator
 from sextant.addons.admissionpolicy.kinds import (
+    MANAGER,
     AdmissionPolicy,
     ClusterAdmissionPolicy,
     ClusterSpec,
@@ -23,7 +24,6 @@ from sextant.client.rest import RestClient
 from sextant.foundation.errors import SextantError
 from sextant.wasm.loading import load_module
 
-MANAGER = "sextant-policies"
 _CONFIGURATIONS = {
     is_mutating: ResourceType(
         group="admissionregistration.k8s.io", version="v1", plural=f"{kind.lower()}s", kind=kind, namespaced=False

@@ -8,13 +8,20 @@ from sextant.client.controller import CustomResource, crd
 from sextant.foundation.jsonio import JSONObject
 
 GROUP = "policies.kubewarden.io"
+MANAGER = "sextant-policies"
+"""The policy server's field manager, and the name of its Lease."""
 _COLUMNS = {"Mutating": ".spec.mutating", "Mode": ".spec.mode", "Status": ".status.policyStatus"}
 _NOT_OUR_OWN = {
     "name": f"{GROUP}/not-a-policy",
     "expression": f"request.kind.group != '{GROUP}' && !(request.kind.group == 'apiextensions.k8s.io'"
-    f" && has(request.name) && request.name.endsWith('.{GROUP}'))",
+    f" && has(request.name) && request.name.endsWith('.{GROUP}'))"
+    " && !(request.kind.group == 'coordination.k8s.io' && request.kind.kind == 'Lease'"
+    f" && request.namespace == 'kube-system' && has(request.name) && request.name == '{MANAGER}')",
 }
-"""A match condition that exempts policy objects, so that a deny-all policy can still be changed or deleted."""
+"""A match condition that exempts policy objects and the policy server's Lease.
+
+A deny-all policy can still be changed or deleted, and a server can be elected while no webhook answers.
+"""
 
 
 class Readable(Struct, frozen=True, rename="camel"):
