@@ -26,16 +26,19 @@ def test_only_autoscalers_that_may_select_a_pod_are_asked(monkeypatch):
 async def test_claims_that_are_deleted_together_share_one_list_of_pods():
     stores, lists, freed = {PERSISTENTVOLUMECLAIMS: Indexer(), PODS: Indexer()}, [], []
     volumes = [{"persistentVolumeClaim": {"claimName": "used"}}]
+    ephemeral = {"name": "scratch", "ephemeral": {"volumeClaimTemplate": {}}}
+    shut_down = {
+        "metadata": {"namespace": "a", "name": "q", "deletionGracePeriodSeconds": 0},
+        "spec": {"nodeName": "n", "volumes": [{"persistentVolumeClaim": {"claimName": "named"}}, ephemeral]},
+    }
+    stores[PODS].put(shut_down)
 
     async def list_pods(_resource, namespace):
         lists.append(namespace)
         not_cached_yet = {"nodeName": "n", "volumes": volumes}
         unscheduled = {"volumes": [{"persistentVolumeClaim": {"claimName": "two"}}]}
-        return {
-            "items": [
-                {"metadata": {"namespace": "a", "name": "p"}, "spec": spec} for spec in (not_cached_yet, unscheduled)
-            ]
-        }
+        pods = [{"metadata": {"namespace": "a", "name": "p"}, "spec": spec} for spec in (not_cached_yet, unscheduled)]
+        return {"items": [*pods, shut_down]}
 
     async def update(_resource, claim):
         freed.append(claim["metadata"]["name"])
@@ -46,9 +49,9 @@ async def test_claims_that_are_deleted_together_share_one_list_of_pods():
     client, informers = SimpleNamespace(list=list_pods, update=update), SimpleNamespace(informer=informer)
     protection = PVCProtectionController(SimpleNamespace(client=client, informers=informers, clock=SystemClock()))
     held = {"namespace": "a", "deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": [FINALIZER]}
-    for batch in (["used", "one", "two"], ["later"]):
+    for batch in (["used", "one", "two"], ["later", "named", "q-scratch"]):
         for name in batch:
             stores[PERSISTENTVOLUMECLAIMS].put({"metadata": {**held, "name": name, "uid": name}})
         for name in batch:
             await protection.sync(f"a/{name}")
-    assert (freed, lists) == (["one", "two", "later"], ["a", "a"])
+    assert (freed, lists) == (["one", "two", "later", "q-scratch"], ["a", "a"])

@@ -30,14 +30,16 @@ class PVCProtectionController:
         self._unused: dict[str, str] = {}  # UIDs by key: deleted claims that the server knew no pod for
         self.runner = Runner("pvc-protection", self.sync, context.clock)
         self.runner.watch(claims, when=lambda _old, new: new is not None and _is_held(new))
-        self.runner.watch(pods, claims_of_pod, when=lambda _old, new: new is None or not _uses_claims(new))
+        self.runner.watch(pods, claims_of_pod, when=_may_release_claims)
 
     async def run(self) -> None:
         await self.runner.run()
 
     async def sync(self, key: str) -> Result | None:
         claim, unused = self._claims.get(key), self._unused.pop(key, None)
-        if claim is None or not _is_held(claim) or any(map(_uses_claims, self._pods.by_index("claim", key))):
+        if claim is None or not _is_held(claim):
+            return None
+        if any(key in _claims_in_use(pod) for pod in self._pods.by_index("claim", key)):
             return None
         if unused != uid(claim):
             await self._find_unused(claim["metadata"]["namespace"])
@@ -55,18 +57,29 @@ class PVCProtectionController:
         """
         held = self._claims.by_index("held", namespace)
         pods = (await self._client.list(PODS, namespace))["items"]
-        used = {key for pod in pods if _uses_claims(pod) for key in claims_of_pod(pod)}
+        used = {key for pod in pods for key in _claims_in_use(pod)}
         self._unused.update({key_of(claim): uid(claim) for claim in held if key_of(claim) not in used})
 
 
-def _uses_claims(pod: JSONObject) -> bool:
-    """Whether a pod keeps its claims. One that has ended does until it is deleted: its node may still be unmounting.
+def _claims_in_use(pod: JSONObject) -> list[str]:
+    """Return the keys of the claims that a pod keeps, also after it has ended: its node may still be unmounting.
 
-    A deleted pod that only finalizers hold does not, since foreground deletion waits for its ephemeral claims. Nor does
-    a pod without a node: it cannot be scheduled while its claim is being deleted.
+    A pod without a node keeps none: it cannot be scheduled while its claim is being deleted. One that is shut down
+    releases its ephemeral claims, since its foreground deletion waits for them.
     """
-    is_shut_down = pod["metadata"].get("deletionGracePeriodSeconds") == 0
-    return not is_shut_down and bool(pod["spec"].get("nodeName"))
+    if not pod["spec"].get("nodeName"):
+        return []
+    return list(claims_of_pod(pod, with_ephemeral=not _is_shut_down(pod)))
+
+
+def _may_release_claims(_old: JSONObject | None, new: JSONObject | None) -> bool:
+    """Whether a pod is gone, shut down, or unscheduled, as one that has replaced its namesake is."""
+    return new is None or _is_shut_down(new) or not new["spec"].get("nodeName")
+
+
+def _is_shut_down(pod: JSONObject) -> bool:
+    """Whether a pod is deleted, and only finalizers hold it."""
+    return bool(pod["metadata"].get("deletionGracePeriodSeconds") == 0)
 
 
 def _namespace_if_held(claim: JSONObject) -> list[str]:
