@@ -75,7 +75,7 @@ def rotate_ca(data_dir: Path, revoke: bool) -> int:
     if (member := load_member(layout)) and member.peers:
         raise click.ClickException(
             f"the other control planes ({', '.join(member.peers)}) would not trust the new CA: remove them with "
-            "'sextant member remove', rotate, and let them join again"
+            "'sextant member remove', rotate, save their volumes, and let them join again with empty data directories"
         )
     if member and revoke:
         raise click.ClickException(
