@@ -27,9 +27,10 @@ async def test_claims_that_are_deleted_together_share_one_list_of_pods():
     stores, lists, freed = {PERSISTENTVOLUMECLAIMS: Indexer(), PODS: Indexer()}, [], []
     volumes = [{"persistentVolumeClaim": {"claimName": "used"}}]
     ephemeral = {"name": "scratch", "ephemeral": {"volumeClaimTemplate": {}}}
+    named = [{"persistentVolumeClaim": {"claimName": name}} for name in ("named", "q-owned")]
     shut_down = {
-        "metadata": {"namespace": "a", "name": "q", "deletionGracePeriodSeconds": 0},
-        "spec": {"nodeName": "n", "volumes": [{"persistentVolumeClaim": {"claimName": "named"}}, ephemeral]},
+        "metadata": {"namespace": "a", "name": "q", "uid": "q", "deletionGracePeriodSeconds": 0},
+        "spec": {"nodeName": "n", "volumes": [*named, ephemeral]},
     }
     stores[PODS].put(shut_down)
 
@@ -49,9 +50,11 @@ async def test_claims_that_are_deleted_together_share_one_list_of_pods():
     client, informers = SimpleNamespace(list=list_pods, update=update), SimpleNamespace(informer=informer)
     protection = PVCProtectionController(SimpleNamespace(client=client, informers=informers, clock=SystemClock()))
     held = {"namespace": "a", "deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": [FINALIZER]}
-    for batch in (["used", "one", "two"], ["later", "named", "q-scratch"]):
+    for batch in (["used", "one", "two"], ["later", "named", "q-scratch", "q-owned"]):
         for name in batch:
-            stores[PERSISTENTVOLUMECLAIMS].put({"metadata": {**held, "name": name, "uid": name}})
+            owners = [{"uid": "q" if name.startswith("q-") else "other"}]
+            metadata = {**held, "name": name, "uid": name, "ownerReferences": owners}
+            stores[PERSISTENTVOLUMECLAIMS].put({"metadata": metadata})
         for name in batch:
             await protection.sync(f"a/{name}")
-    assert (freed, lists) == (["one", "two", "later", "q-scratch"], ["a", "a"])
+    assert (freed, lists) == (["one", "two", "later", "q-scratch", "q-owned"], ["a", "a"])

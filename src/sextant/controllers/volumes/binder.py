@@ -31,13 +31,13 @@ SELECTED_NODE = "volume.kubernetes.io/selected-node"
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
 
 
-def claims_of_pod(pod: JSONObject, *, with_ephemeral: bool = True) -> Iterable[str]:
+def claims_of_pod(pod: JSONObject) -> Iterable[str]:
     """Return the keys of the claims that a pod mounts."""
     namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
     for volume in pod["spec"].get("volumes") or ():
         if volume.get("persistentVolumeClaim"):
             yield f"{namespace}/{volume['persistentVolumeClaim']['claimName']}"
-        elif with_ephemeral and volume.get("ephemeral"):
+        elif volume.get("ephemeral"):
             yield f"{namespace}/{name}-{volume['name']}"
 
 

@@ -37,9 +37,7 @@ class PVCProtectionController:
 
     async def sync(self, key: str) -> Result | None:
         claim, unused = self._claims.get(key), self._unused.pop(key, None)
-        if claim is None or not _is_held(claim):
-            return None
-        if any(key in _claims_in_use(pod) for pod in self._pods.by_index("claim", key)):
+        if claim is None or not _is_held(claim) or any(_keeps(pod, claim) for pod in self._pods.by_index("claim", key)):
             return None
         if unused != uid(claim):
             await self._find_unused(claim["metadata"]["namespace"])
@@ -55,21 +53,22 @@ class PVCProtectionController:
 
         One live pod list serves all PVCs deleted before it.
         """
-        held = self._claims.by_index("held", namespace)
+        held = {key_of(claim): claim for claim in self._claims.by_index("held", namespace)}
         pods = (await self._client.list(PODS, namespace))["items"]
-        used = {key for pod in pods for key in _claims_in_use(pod)}
-        self._unused.update({key_of(claim): uid(claim) for claim in held if key_of(claim) not in used})
+        used = {key for pod in pods for key in claims_of_pod(pod) if key in held and _keeps(pod, held[key])}
+        self._unused.update({key: uid(claim) for key, claim in held.items() if key not in used})
 
 
-def _claims_in_use(pod: JSONObject) -> list[str]:
-    """Return the keys of the claims that a pod keeps, also after it has ended: its node may still be unmounting.
+def _keeps(pod: JSONObject, claim: JSONObject) -> bool:
+    """Whether a pod keeps a claim that it mounts. One that has ended does: its node may still be unmounting.
 
-    A pod without a node keeps none: it cannot be scheduled while its claim is being deleted. One that is shut down
-    releases its ephemeral claims, since its foreground deletion waits for them.
+    A pod without a node does not: it cannot be scheduled while its claim is being deleted. A pod that is shut down
+    releases the claims that it owns, since its foreground deletion waits for them.
+    Upstream releases only ephemeral claims.
     """
-    if not pod["spec"].get("nodeName"):
-        return []
-    return list(claims_of_pod(pod, with_ephemeral=not _is_shut_down(pod)))
+    owners = claim["metadata"].get("ownerReferences") or ()
+    is_released = _is_shut_down(pod) and any(owner["uid"] == uid(pod) for owner in owners)
+    return bool(pod["spec"].get("nodeName")) and not is_released
 
 
 def _may_release_claims(_old: JSONObject | None, new: JSONObject | None) -> bool:
