@@ -3,7 +3,7 @@
 Upstream counterparts: pkg/controller/volume/pvcprotection and pvprotection.
 """
 
-from sextant.apimachinery.meta import annotations, finalizers, key_of, uid
+from sextant.apimachinery.meta import annotations, finalizers, key_of, owner_references, uid
 from sextant.client.controller.runner import Result, Runner
 from sextant.client.resources import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
 from sextant.controllers.context import ControllerContext
@@ -66,8 +66,7 @@ def _keeps(pod: JSONObject, claim: JSONObject) -> bool:
     releases the claims that it owns, since its foreground deletion waits for them.
     Upstream releases only ephemeral claims.
     """
-    owners = claim["metadata"].get("ownerReferences") or ()
-    is_released = _is_shut_down(pod) and any(owner["uid"] == uid(pod) for owner in owners)
+    is_released = _is_shut_down(pod) and any(owner["uid"] == uid(pod) for owner in owner_references(claim))
     return bool(pod["spec"].get("nodeName")) and not is_released
 
 
