@@ -82,8 +82,11 @@ async def beside_the_original(nodes, directory, strategy, prepare=None):
         path.write_text(yamlio.dump(file))
         flags = [f"--config={path}", "--leader-elect=false", "--secure-port=0"]
         flags.append("--feature-gates=StorageCapacityScoring=true")  # the default since 1.37
-        if "OpportunisticBatching" in await original_says("--help"):
-            flags.append("--feature-gates=OpportunisticBatching=false")
+        usage = await original_says("--help")
+        # Asynchronous preemption can miss the deletion of the last victim, and then parks the pod for five minutes.
+        for gate in ("OpportunisticBatching", "SchedulerAsyncPreemption"):
+            if gate in usage:
+                flags.append(f"--feature-gates={gate}=false")
         process = await asyncio.create_subprocess_exec(ORIGINAL, *flags)
         try:
             async with take_snapshot(client, SchedulerConfig(configuration=read_configuration(path))) as picture:
