@@ -84,9 +84,8 @@ async def beside_the_original(nodes, directory, strategy, prepare=None):
         flags.append("--feature-gates=StorageCapacityScoring=true")  # the default since 1.37
         usage = await original_says("--help")
         # Asynchronous preemption can miss the deletion of the last victim, and then parks the pod for five minutes.
-        for gate in ("OpportunisticBatching", "SchedulerAsyncPreemption"):
-            if gate in usage:
-                flags.append(f"--feature-gates={gate}=false")
+        disabled_gates = ("OpportunisticBatching", "SchedulerAsyncPreemption")
+        flags += [f"--feature-gates={gate}=false" for gate in disabled_gates if gate in usage]
         process = await asyncio.create_subprocess_exec(ORIGINAL, *flags)
         try:
             async with take_snapshot(client, SchedulerConfig(configuration=read_configuration(path))) as picture:
