@@ -173,9 +173,10 @@ def test_a_signal_during_the_start_ends_everything(start, tmp_path, number, code
 
 def test_the_command_reads_the_terminal_and_handles_ctrl_c_itself(start):
     # A loop, since `wait` would miss a signal that arrives just before it.
+    # The first `settle` lets Sextant see the command start. Until then it passes Ctrl-C on, which would arrive twice.
     script = (
-        "trap 'echo caught; caught=1' INT; sleep 300 & echo ready; until [ $caught ]; do sleep 0.1; done; "
-        "read word </dev/tty; sextant test settle && echo $word"
+        "trap 'echo caught; caught=1' INT; sleep 300 & sextant test settle; echo ready; "
+        "until [ $caught ]; do sleep 0.1; done; read word </dev/tty; sextant test settle && echo $word"
     )
     master, slave = os.openpty()
     with os.fdopen(master, "wb", 0) as keyboard, os.fdopen(slave) as terminal:
