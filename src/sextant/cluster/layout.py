@@ -5,7 +5,7 @@ import pwd
 from dataclasses import dataclass
 from pathlib import Path
 
-import click
+from sextant.foundation._reporting import CommandError
 
 SYSTEM_DATA_DIR = Path("/var/lib/sextant")
 RESTORE_SCRATCH = ".restoring"
@@ -133,7 +133,7 @@ class Layout:
 def require_owner(root: Path) -> None:
     """Require that the current user owns the data directory, so keys stay private and ownership never gets mixed."""
     if root.exists() and (owner := root.stat().st_uid) != os.geteuid():
-        raise click.ClickException(
+        raise CommandError(
             f"the data directory {root} belongs to {_user(owner)}, and this is {_user(os.geteuid())}: "
             "run the command as that user or choose another directory with --data-dir"
         )
@@ -144,19 +144,3 @@ def _user(uid: int) -> str:
         return f"{pwd.getpwuid(uid).pw_name} (uid {uid})"
     except KeyError:
         return f"uid {uid}"
-
-
-def _owned(ctx: click.Context, param: click.Parameter, value: Path) -> Path:
-    del ctx, param
-    require_owner(value)
-    return value.resolve()  # runc refuses a root behind a link, and processes are found by this one spelling
-
-
-data_dir_option = click.option(
-    "--data-dir",
-    callback=_owned,
-    type=click.Path(path_type=Path, file_okay=False),
-    default=default_data_dir,
-    help="Where the cluster keeps its state.  [default: $SEXTANT_DATA_DIR, else /var/lib/sextant for root, "
-    "else sextant in $XDG_STATE_HOME or ~/.local/state]",
-)

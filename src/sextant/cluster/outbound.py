@@ -8,11 +8,11 @@ import os
 import re
 from typing import Literal
 
-import click
 import msgspec
 
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
+from sextant.foundation._reporting import report_progress, report_warning
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.files import write_atomic
 from sextant.wire.http.pool import Origin, dial
@@ -58,20 +58,20 @@ def save(layout: Layout) -> None:
     saved, given = load(layout), _given()
     for name in PROXY_VARIABLES:
         if not _is_usable(name, given.get(name, "")):
-            click.echo(f"warning: {name}={_redacted(given.pop(name))} is not saved: {_PROXY_FORMS}", err=True)
+            report_warning(f"{name}={_redacted(given.pop(name))} is not saved: {_PROXY_FORMS}")
     variables = {name: value for name, value in (saved | given).items() if value}
     if variables != saved:
         layout.root.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_atomic(layout.root / FILE_NAME, msgspec.json.encode(_Saved(1, variables)), 0o600)
     for name in saved.keys() - variables.keys():
-        click.echo(f"cleared the cluster's {name}", err=True)
+        report_progress(f"cleared the cluster's {name}")
     for name, value in variables.items():
         if name not in given:
-            click.echo(f"using the saved {name}={_redacted(value)}; an empty value clears it", err=True)
+            report_progress(f"using the saved {name}={_redacted(value)}; an empty value clears it")
         elif name in PROXY_VARIABLES and value != saved.get(name):
-            click.echo(f"saved {name}={_redacted(value)} with the cluster", err=True)
+            report_progress(f"saved {name}={_redacted(value)} with the cluster")
         if name in _CA_VARIABLES and not certificates_in(*_paths(name, value)):
-            click.echo(f"warning: {name}={value} holds no readable certificate in PEM format", err=True)
+            report_warning(f"{name}={value} holds no readable certificate in PEM format")
 
 
 def export(layout: Layout, settings: ClusterSettings) -> None:

@@ -11,11 +11,10 @@ from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import AsyncExitStack
 from typing import Any
 
-import click
-
 from sextant.cluster.installed import installed
 from sextant.cluster.sdnotify import DUMP_SIGNAL, Notifier
 from sextant.foundation import exit_codes, logs
+from sextant.foundation._reporting import report_progress
 from sextant.foundation.assembly import assemble
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Component
@@ -78,7 +77,7 @@ def serve(
     except Exception as error:
         if _is_unforeseen(error):
             logger.exception("an unexpected error ends the process")
-        click.echo(f"error: {one_sentence(error)}", err=True)
+        report_progress(f"error: {one_sentence(error)}")
         return exit_codes.FAILURE
 
 

@@ -129,6 +129,7 @@ RENAMED: dict[str, str] = {
     "sextant.client.workqueue:DelayPolicy": "DelayedKeys",
     "sextant.client.workqueue:QueuePolicy": "QueueState",
     "sextant.cluster.ha.shared_keys:is_control_plane_token": "sextant.compat.cluster:is_control_plane_token",
+    "sextant.cluster.layout:data_dir_option": "sextant.cli._data_dir:data_dir_option",
     "sextant.cluster.rootless.support:Missing": "MissingPrerequisite",
     "sextant.cluster.serve:tell_systemd": "sextant.compat.cluster:tell_systemd",
     "sextant.cluster.supervision.backup_schedule:MARGIN_BYTES": "sextant.cluster.supervision.disk_floor:MARGIN_BYTES",

@@ -6,10 +6,11 @@ from typing import TYPE_CHECKING
 
 import click
 
+from sextant.cli._data_dir import data_dir_option
 from sextant.cli.durations import Duration
 from sextant.cli.output import show
 from sextant.cluster.invocation import to_type
-from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.layout import Layout
 from sextant.cluster.settings import load_settings, supervisor_pid
 from sextant.foundation import exit_codes
 

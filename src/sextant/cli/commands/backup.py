@@ -6,7 +6,8 @@ from pathlib import Path
 
 import click
 
-from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cli._data_dir import data_dir_option
+from sextant.cluster.layout import Layout
 from sextant.cluster.settings import supervisor_pid
 from sextant.foundation import exit_codes
 

@@ -4,8 +4,9 @@ from pathlib import Path
 
 import click
 
+from sextant.cli._data_dir import data_dir_option
 from sextant.cli.tables import format_table
-from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.layout import Layout
 from sextant.cluster.settings import load_settings
 from sextant.foundation import exit_codes
 from sextant.foundation.clock import SystemClock

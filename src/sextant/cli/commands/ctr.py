@@ -5,9 +5,10 @@ from typing import Any
 
 import click
 
+from sextant.cli._data_dir import data_dir_option
 from sextant.cli.runoptions import address_option
 from sextant.cli.tables import format_table
-from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.layout import Layout
 from sextant.foundation import exit_codes
 
 _FIELDS = ("type", "id", "status")

@@ -8,12 +8,13 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from sextant.cli._data_dir import data_dir_option
 from sextant.cli.commands.supply.registries import build_arg_option
 from sextant.cli.options import Connection, connection_options
 from sextant.cli.output import show
 from sextant.cli.trust import take_trust, trust_options
 from sextant.cluster.invocation import to_type
-from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.layout import Layout
 from sextant.foundation import exit_codes
 
 if TYPE_CHECKING:

@@ -9,9 +9,10 @@ from pathlib import Path
 
 import click
 
+from sextant.cli._data_dir import data_dir_option
 from sextant.cli.tables import format_table
 from sextant.cluster.invocation import to_type
-from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.layout import Layout
 from sextant.cluster.settings import load_settings, supervisor_pid
 from sextant.cluster.supervision.host_checks import host_conflicts
 from sextant.foundation import exit_codes, extras

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import click
 
-from sextant.cluster.layout import SYSTEM_DATA_DIR, Layout, data_dir_option
+from sextant.cli._data_dir import data_dir_option
+from sextant.cluster.layout import SYSTEM_DATA_DIR, Layout
 from sextant.cluster.nodes.members import further_nodes, require_cluster_directory
 from sextant.cluster.settings import POD_BRIDGE, load_settings, supervisor_pid
 from sextant.cluster.supervision.node_resources import has_left_bridge, has_running_pods, other_node

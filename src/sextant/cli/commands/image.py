@@ -10,10 +10,11 @@ from typing import Any
 
 import click
 
+from sextant.cli._data_dir import data_dir_option
 from sextant.cli.commands.supply.build import build, push, sbom
 from sextant.cli.commands.supply.signing import attest, generate_key_pair, policy_crd, sign, verify
 from sextant.cli.tables import format_table
-from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.layout import Layout
 from sextant.foundation import exit_codes
 
 

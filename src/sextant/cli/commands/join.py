@@ -7,10 +7,11 @@ from typing import Any
 
 import click
 
+from sextant.cli._data_dir import data_dir_option
 from sextant.cli.commands.up import SYSTEM_LIST
 from sextant.cli.nodeaddress import checked_address, publish_option, source_address
 from sextant.cluster.invocation import to_type
-from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.layout import Layout
 from sextant.cluster.settings import (
     DEFAULT_PORT,
     ClusterSettings,

@@ -8,10 +8,11 @@ from pathlib import Path
 import click
 import msgspec
 
+from sextant.cli._data_dir import data_dir_option
 from sextant.cli.nodeaddress import checked_address
 from sextant.cli.tables import format_table
 from sextant.cluster.invocation import to_type
-from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings, save_settings, supervisor_pid
 from sextant.foundation import exit_codes
 

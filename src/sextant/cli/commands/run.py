@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import click
 import msgspec
 
+from sextant.cli._data_dir import data_dir_option
 from sextant.cli.commands.console import run_console
 from sextant.cli.durations import Duration
 from sextant.cli.nodeaddress import checked_range
@@ -21,7 +22,7 @@ from sextant.cli.runoptions import (
     log_level_option,
     socket_path,
 )
-from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.layout import Layout
 from sextant.cluster.settings import (
     CLUSTER_CIDR,
     SERVICE_CIDR,

@@ -8,9 +8,10 @@ from pathlib import Path
 
 import click
 
+from sextant.cli._data_dir import data_dir_option
 from sextant.cluster import outbound
 from sextant.cluster.invocation import to_type
-from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.layout import Layout
 from sextant.cluster.settings import supervisor_pid
 from sextant.cluster.supervision import systemd
 from sextant.foundation import exit_codes

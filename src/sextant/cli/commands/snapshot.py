@@ -7,8 +7,9 @@ from pathlib import Path
 
 import click
 
+from sextant.cli._data_dir import data_dir_option
 from sextant.cluster.invocation import to_type
-from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings, supervisor_pid
 from sextant.foundation import exit_codes
 

@@ -6,10 +6,11 @@ from pathlib import Path
 
 import click
 
+from sextant.cli._data_dir import data_dir_option
 from sextant.cli.output import show
 from sextant.cli.tables import format_table
 from sextant.cluster.invocation import forget_advice, to_type
-from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings, supervisor_pid
 from sextant.cluster.supervision.health import ANSWER_SECONDS, STALE_SECONDS, examine
 from sextant.cluster.supervision.host_checks import warn_of_host_conflicts

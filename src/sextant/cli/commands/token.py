@@ -9,9 +9,10 @@ from typing import Any
 
 import click
 
+from sextant.cli._data_dir import data_dir_option
 from sextant.cli.durations import Duration
 from sextant.cli.tables import format_table
-from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.foundation import exit_codes
 

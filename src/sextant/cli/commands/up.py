@@ -6,11 +6,12 @@ from typing import TYPE_CHECKING, Any
 import click
 import msgspec
 
+from sextant.cli._data_dir import data_dir_option
 from sextant.cli.nodeaddress import checked_address, checked_mtu, checked_range, publish_option
 from sextant.cli.runoptions import checked_store
 from sextant.cluster.bundled.parts import PARTS, canonical_names
 from sextant.cluster.invocation import to_type
-from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.layout import Layout
 from sextant.cluster.nodes.members import MAX_NODES, require_cluster_directory
 from sextant.cluster.settings import (
     CLUSTER_CIDR,

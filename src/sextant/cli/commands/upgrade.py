@@ -4,7 +4,8 @@ from pathlib import Path
 
 import click
 
-from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cli._data_dir import data_dir_option
+from sextant.cluster.layout import Layout
 from sextant.cluster.nodes.members import require_cluster_directory
 from sextant.cluster.settings import load_settings, require_restore_finished
 from sextant.foundation import exit_codes

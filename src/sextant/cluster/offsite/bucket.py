@@ -8,9 +8,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import click
-
 from sextant.cluster.offsite.locations import S3Location, S3Settings
+from sextant.foundation._reporting import report_warning
 from sextant.foundation.errors import SextantError
 from sextant.foundation.extras import import_extra
 from sextant.wire.http.proxies import environment_proxy
@@ -167,7 +166,7 @@ def _or_warn(action: str) -> Iterator[None]:
         with _failing_to(action):
             yield
     except S3Error as error:
-        click.echo(f"warning: {error}", err=True)
+        report_warning(str(error))
 
 
 def _client(session: Any, options: dict[str, str | None], proxy: str) -> Any:

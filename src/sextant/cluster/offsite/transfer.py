@@ -6,14 +6,11 @@ nothing unencrypted reaches the destination.
 
 import os
 import shutil
-import sys
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import IO, Any
-
-import click
 
 from sextant.cluster.layout import Layout
 from sextant.cluster.offsite import encryption
@@ -26,6 +23,7 @@ from sextant.cluster.offsite.locations import (
     own_series,
     staging_directory,
 )
+from sextant.foundation._reporting import report_transfer, report_warning
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import LockFile, make_dir
 from sextant.foundation.trees import remove_tree
@@ -69,7 +67,7 @@ def upload(layout: Layout, save: Save, client: S3Client, target: S3Location, rec
         size = archive.stat().st_size
         each = part_size(size)
         with closing(encryption.encrypted(archive, recipients, each) if recipients else _read(archive, each)) as parts:
-            client.upload(target, _with_progress("uploading", parts, size))
+            client.upload(target, report_transfer("uploading", parts, size))
     return size
 
 
@@ -99,7 +97,7 @@ def newest(client: S3Client, folder: S3Location) -> S3Location:
         choices = ", ".join(items[-1].location.name for items in (*earlier, last))
         raise SextantError(f"several clusters back up to {folder}: add the name of an archive, such as {choices}")
     for items in earlier:
-        click.echo(f"warning: an older backup is from another data directory: {items[-1].location}", err=True)
+        report_warning(f"an older backup is from another data directory: {items[-1].location}")
     return found[-1].location
 
 
@@ -107,7 +105,7 @@ def download(client: S3Client, source: S3Location, directory: Path) -> Path:
     size, free = client.size(source), shutil.disk_usage(directory).free
     if size > free:
         raise SextantError(f"{source} has {size >> 20} MiB, and {directory} only {free >> 20} MiB free")
-    _write(archive := directory / source.name, _with_progress("downloading", client.download(source), size))
+    _write(archive := directory / source.name, report_transfer("downloading", client.download(source), size))
     if (received := archive.stat().st_size) != size:  # it was replaced, or the server ignores Range
         raise SextantError(f"{source} has {size} bytes, but the server sent {received}: try again")
     return archive
@@ -141,13 +139,3 @@ def _write(path: Path, pieces: Iterable[bytes]) -> None:
             os.fsync(file.fileno())
     except OSError as error:
         raise SextantError(f"cannot write to {path.parent}: {error.strerror or error}") from error
-
-
-def _with_progress(label: str, pieces: Iterable[bytes], size: int) -> Iterator[bytes]:
-    if not sys.stderr.isatty():
-        yield from pieces
-        return
-    with click.progressbar(length=size, label=label, file=sys.stderr) as bar:
-        for piece in pieces:
-            yield piece
-            bar.update(len(piece))

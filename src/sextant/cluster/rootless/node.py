@@ -20,8 +20,6 @@ from contextlib import AsyncExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 
-import click
-
 from sextant.client.kubeconfig import ClientConfig, load_file
 from sextant.cluster.layout import Layout
 from sextant.cluster.rootless.support import KEEPER, id_range
@@ -30,6 +28,7 @@ from sextant.cluster.settings import LOOPBACK, ClusterSettings, lock_holder
 from sextant.cluster.systems import NODE_LISTENERS, ROOTLESS_INFERENCE_ADDRESS, SEPARATE_LISTENERS_VARIABLE, chosen
 from sextant.cluster.wiring.identity import node_kubeconfig
 from sextant.cluster.wiring.listeners import node_listeners
+from sextant.foundation._reporting import CommandError, report_progress
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Component, Host
 from sextant.foundation.errors import SextantError
@@ -72,12 +71,10 @@ def _start_keeper(layout: Layout) -> int:
                 timeout=_MAKING_SECONDS,
             ).returncode
         except subprocess.TimeoutExpired as error:
-            raise click.ClickException(
-                f"the node's namespaces are not made after {error.timeout:g} s: see {log}"
-            ) from None
+            raise CommandError(f"the node's namespaces are not made after {error.timeout:g} s: see {log}") from None
     pid = lock_holder(layout.keeper_lock)
     if code or pid is None:
-        raise click.ClickException(f"the node's namespaces cannot be made: {log.read_text().strip()}")
+        raise CommandError(f"the node's namespaces cannot be made: {log.read_text().strip()}")
     return pid
 
 
@@ -244,7 +241,7 @@ def stop_node(layout: Layout) -> None:
     handle = pidfd_open(keeper)
     try:
         if problem := _stop_containers(keeper, layout):
-            click.echo(f"containers are killed, they could not be stopped: {problem}", err=True)
+            report_progress(f"containers are killed, they could not be stopped: {problem}")
         pidfd_send_signal(handle, signal.SIGKILL)
         select.select([handle], [], [])
     finally:

@@ -2,13 +2,12 @@
 
 from contextlib import closing
 
-import click
-
 from sextant.api.changes import RESTORED, Gap
 from sextant.apimachinery.meta import rfc3339_micro
 from sextant.apiserver.history.archive import Archive, ArchiveError
 from sextant.apiserver.history.config import read_history_config
 from sextant.cluster.layout import Layout
+from sextant.foundation._reporting import report_warning
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.config import ConfigError
 
@@ -23,4 +22,4 @@ def record_restore(layout: Layout, saved_at: float) -> None:
             with closing(Archive(config, clock.now)) as archive:
                 archive.append([], [gap])
     except (ArchiveError, ConfigError) as error:
-        click.echo(f"warning: the history of changes will not show this restore: {error}", err=True)
+        report_warning(f"the history of changes will not show this restore: {error}")

@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Literal
 
-import click
 import msgspec
 
 from sextant.cluster.defaults.config_files import relocate_telemetry
@@ -26,6 +25,7 @@ from sextant.cluster.supervision import archives, backups, node_setup, pausing
 from sextant.cluster.supervision.archives import Manifest
 from sextant.cluster.supervision.node_resources import has_running_pods
 from sextant.cluster.supervision.snapshot_lock import locked
+from sextant.foundation._reporting import report_warning
 from sextant.foundation.files import LockFile, LockHeldError, fsync_dir, write_atomic
 from sextant.store.disk.wal import holds_store
 from sextant.store.errors import CorruptLogError
@@ -159,7 +159,7 @@ def _prepare(
         if name in (*_OF_THE_MACHINE, "store", archives.SETTINGS) or _is_same_file(path, saved):
             continue
         if name in _USER_FOLDERS and plan.is_elsewhere(name):
-            click.echo(f"warning: {path} is a link or a mount point, so it stays as it is, and in effect", err=True)
+            report_warning(f"{path} is a link or a mount point, so it stays as it is, and in effect")
         elif saved.exists():
             _copy(layout, saved, plan.add(name), is_volume=bool(archives.IN_VOLUMES.match(name)))
         elif path.exists() and not name.endswith(archives.SETTINGS):  # by which a surplus node is found and removed

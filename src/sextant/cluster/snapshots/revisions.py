@@ -8,9 +8,8 @@ import contextlib
 from collections.abc import Iterator
 from pathlib import Path
 
-import click
-
 from sextant.cluster.ha.founding import REVISION_BUMP
+from sextant.foundation._reporting import report_warning
 from sextant.store.disk.wal import holds_store
 from sextant.store.errors import CorruptLogError
 from sextant.store.local import FileLog
@@ -35,7 +34,7 @@ def last_revision(directory: Path, known: int) -> int:
         if holds_store(directory):
             return max(known, read_store(directory)[0].revision)
     except CorruptLogError as error:
-        click.echo(f"warning: the store that is replaced is damaged: {error}", err=True)
+        report_warning(f"the store that is replaced is damaged: {error}")
     return known + REVISION_BUMP
 
 

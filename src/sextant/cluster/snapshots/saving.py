@@ -5,7 +5,6 @@ import enum
 import time
 from pathlib import Path
 
-import click
 import msgspec
 
 from sextant.cluster.invocation import to_type
@@ -18,6 +17,7 @@ from sextant.cluster.snapshots.copying import copy_tree, require_room
 from sextant.cluster.supervision import archives, backups, pausing
 from sextant.cluster.supervision.archives import Manifest
 from sextant.cluster.supervision.snapshot_lock import locked
+from sextant.foundation._reporting import report_warning
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.trees import remove_tree, walk
 
@@ -91,9 +91,9 @@ def _check_kind(layout: Layout, *, is_whole: bool) -> None:
             f"add --state-only for the objects, keys and configuration, or run '{backup}' on each machine"
         )
     if lack:
-        click.echo(f"warning: this snapshot has only keys and configuration; {lack}", err=True)
+        report_warning(f"this snapshot has only keys and configuration; {lack}")
     elif is_whole and settings.advertise_address:
-        click.echo("warning: the volumes and images of machines that have joined are not in this snapshot", err=True)
+        report_warning("the volumes and images of machines that have joined are not in this snapshot")
 
 
 def _store_bytes(layout: Layout) -> int:

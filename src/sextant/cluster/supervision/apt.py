@@ -6,7 +6,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-import click
+from sextant.foundation._reporting import report_progress
 
 DOWNLOAD_SECONDS = 600.0
 PROGRESS_SECONDS = 15.0
@@ -17,7 +17,7 @@ def install(packages: list[str]) -> None:
     command = ["install", "-y", "-q", "--no-install-recommends", *packages]
     is_fetched = _run(["update", "-q"], DOWNLOAD_SECONDS) and _run([*command, "--download-only"], DOWNLOAD_SECONDS)
     if not is_fetched or not _run(command, None):
-        click.echo("going on without these packages", err=True)
+        report_progress("going on without these packages")
 
 
 def _run(arguments: list[str], timeout_seconds: float | None) -> bool:
@@ -41,13 +41,13 @@ def _run(arguments: list[str], timeout_seconds: float | None) -> bool:
             if timeout_seconds is not None:
                 process.kill()
             elif process.poll() is None:
-                click.echo(f"waiting for {title}, so that no package stays half installed", err=True)
+                report_progress(f"waiting for {title}, so that no package stays half installed")
             process.wait()
         if process.returncode:
-            click.echo(f"{title} failed: {_tail(errors.name) or f'exit code {process.returncode}'}", err=True)
+            report_progress(f"{title} failed: {_tail(errors.name) or f'exit code {process.returncode}'}")
         elif arguments[0] == "update" and (warnings := _tail(errors.name)):
             # apt-get update exits with 0 even if a mirror is unreachable.
-            click.echo(f"{title}: {warnings}", err=True)
+            report_progress(f"{title}: {warnings}")
         return process.returncode == 0
 
 
@@ -61,9 +61,9 @@ def _wait(process: subprocess.Popen[bytes], title: str, output: str, timeout_sec
         seconds += PROGRESS_SECONDS
         latest = _tail(output).rpartition("\n")[2].strip() or "no output yet"
         if timeout_seconds is not None and seconds >= timeout_seconds:
-            click.echo(f"{title} was stopped after {seconds:.0f} s; check the network ({latest})", err=True)
+            report_progress(f"{title} was stopped after {seconds:.0f} s; check the network ({latest})")
             return False
-        click.echo(f"{title} has run for {seconds:.0f} s: {latest}", err=True)
+        report_progress(f"{title} has run for {seconds:.0f} s: {latest}")
 
 
 def _tail(path: str) -> str:

@@ -14,7 +14,6 @@ from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import IO, Literal
 
-import click
 import msgspec
 
 from sextant.cluster import live_backup
@@ -31,6 +30,7 @@ from sextant.cluster.supervision.node_resources import has_running_pods
 from sextant.cluster.supervision.orphans import leftovers
 from sextant.cluster.supervision.snapshot_lock import locked
 from sextant.cluster.systems import systems
+from sextant.foundation._reporting import report_progress, report_warning
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.files import LockFile, fsync_dir, write_atomic
 from sextant.foundation.trees import remove_tree
@@ -139,7 +139,7 @@ def write_archive(layout: Layout, file: IO[bytes], *, compress: bool) -> None:
     """Write a backup to ``file``, which need not be seekable; with ``compress``, as gzip."""
     require_cluster(layout)
     if is_on_outside_etcd(layout):
-        click.echo("warning: the objects are in etcd, not in this backup: use 'sextant store snapshot save'", err=True)
+        report_warning("the objects are in etcd, not in this backup: use 'sextant store snapshot save'")
     manifest = archives.Manifest(created=SystemClock().now(), origin=str(layout.root))
     is_running = supervisor_pid(layout) is not None
     of_worker = [_WORKER_KUBECONFIG] if (load_settings(layout) or ClusterSettings()).joined else []
@@ -161,7 +161,7 @@ def _warn_of_linked_volumes(layout: Layout, name: str) -> None:
     if archives.IN_VOLUMES.match(name):
         for link in filter(Path.is_symlink, sorted((layout.root / name).glob("*"))):
             target = os.path.realpath(link)
-            click.echo(f"warning: volume {link.name} is a link: its data, in {target}, is not included", err=True)
+            report_warning(f"volume {link.name} is a link: its data, in {target}, is not included")
 
 
 def kept_paths(layout: Layout) -> list[str]:
@@ -210,7 +210,7 @@ def _store_copy(layout: Layout, *, is_running: bool) -> Iterator[Path]:
             yield steady_store(layout, Path(scratch), is_running=is_running)
     for name in (archives.VOLUMES, *_of_further_nodes(layout, archives.VOLUMES)):
         for volume in live_backup.written_since(layout.root / name, began):
-            click.echo(f"warning: volume {volume} was written to meanwhile: its files may not fit together", err=True)
+            report_warning(f"volume {volume} was written to meanwhile: its files may not fit together")
 
 
 def restore(layout: Layout, archive: Path) -> None:
@@ -235,7 +235,7 @@ def restore(layout: Layout, archive: Path) -> None:
         layout.restore_journal.unlink()
         fsync_dir(layout.root)
     if not manifest.has_volumes:
-        click.echo(f"warning: {archive} has no volumes, since it was saved with --state-only", err=True)
+        report_warning(f"{archive} has no volumes, since it was saved with --state-only")
 
 
 def _bump_revision(layout: Layout) -> None:
@@ -248,7 +248,7 @@ def _bump_revision(layout: Layout) -> None:
     except DiskFullError as error:
         raise BackupError(f"the restored store cannot be written: {error}") from error
     except StoreError as error:
-        click.echo(f"warning: the restored store cannot be opened: {error}", err=True)
+        report_warning(f"the restored store cannot be opened: {error}")
 
 
 def require_vacant(layout: Layout) -> None:
@@ -355,7 +355,7 @@ def forget(layout: Layout) -> None:
         delete_path(path)
     for target, link in targets.items():
         if os.path.lexists(target):
-            click.echo(f"warning: {target} is not deleted: only the link {link} led to it", err=True)
+            report_warning(f"{target} is not deleted: only the link {link} led to it")
     layout.restore_journal.unlink(missing_ok=True)
     # Path.is_mount misses a bind mount within one file system
     is_mounted = layout.root.is_mount() or layout.root.resolve() in mounts.mount_points()
@@ -397,5 +397,6 @@ def done_as_root(layout: Layout, *words: str) -> bool:
             os.kill(keeper, signal.SIGKILL)
     if done.returncode:
         raise BackupError(done.stderr.strip().removeprefix("error: "))
-    click.echo(done.stderr, err=True, nl=False)
+    if done.stderr:
+        report_progress(done.stderr.removesuffix("\n"))
     return True

@@ -3,13 +3,12 @@
 import subprocess
 from pathlib import Path
 
-import click
-
 from sextant.cluster.ha.programs import PACKAGES
 from sextant.cluster.ports import ETCD_METRICS_PORT
 from sextant.cluster.settings import ETCD_CLIENT_PORT, ETCD_PEER_PORT, LOOPBACK, ClusterSettings
 from sextant.cluster.supervision.ports import PortInUseError, require_free
 from sextant.cluster.supervision.preflight import install_programs
+from sextant.foundation._reporting import report_warning
 from sextant.foundation.programs import find_program
 
 _SYSTEMD = Path("/run/systemd/system")
@@ -33,7 +32,7 @@ def disable_packaged_service(unit: str) -> None:
     command = [find_program("systemctl"), "disable", "--now", unit]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)  # noqa: S603 - fixed words
     if done.returncode:
-        click.echo(f"warning: the package's own {unit} was not disabled: {done.stderr.strip()}", err=True)
+        report_warning(f"the package's own {unit} was not disabled: {done.stderr.strip()}")
 
 
 def require_etcd_ports(settings: ClusterSettings) -> None:

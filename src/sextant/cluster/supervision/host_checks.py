@@ -5,12 +5,11 @@ import os
 import socket
 from typing import NamedTuple
 
-import click
-
 from sextant.cluster.bundled.parts import POD_NETWORK, SERVICE_LB
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
+from sextant.foundation._reporting import report_warning
 from sextant.foundation.programs import ProgramError
 from sextant.node.net.routes import overlapping, read_routes
 
@@ -54,7 +53,7 @@ def _unpublished(layout: Layout, settings: ClusterSettings) -> list[HostConflict
 
 def warn_of_host_conflicts(layout: Layout, settings: ClusterSettings) -> None:
     for conflict in host_conflicts(layout, settings):
-        click.echo(f"warning: {conflict.cause}: {conflict.remedy}", err=True)
+        report_warning(f"{conflict.cause}: {conflict.remedy}")
 
 
 def _overlaps(settings: ClusterSettings) -> list[HostConflict]:

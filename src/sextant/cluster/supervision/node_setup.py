@@ -4,8 +4,6 @@ import os
 from collections.abc import Callable
 from ipaddress import IPv4Network
 
-import click
-
 from sextant.apimachinery.validation import dns1123_subdomain
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
@@ -14,6 +12,7 @@ from sextant.cluster.nodes.members import FurtherNode, plan_nodes, stored_nodes,
 from sextant.cluster.settings import ClusterSettings, lock_holder
 from sextant.cluster.supervision.node_resources import has_running_pods
 from sextant.cluster.systems import CONTROL_PLANE
+from sextant.foundation._reporting import CommandError, report_progress
 from sextant.foundation.programs import find_program
 from sextant.node.net.routes import overlapping, read_routes
 
@@ -31,7 +30,7 @@ def require_nodes(layout: Layout, settings: ClusterSettings, *, is_asked: bool) 
         return
     if cause := obstacle(layout, settings) or _plan_problem(layout, settings):
         remedy = "" if is_asked else "; --nodes 1 removes the further nodes"
-        raise click.ClickException(f"--nodes {settings.nodes}: {cause}{remedy}")
+        raise CommandError(f"--nodes {settings.nodes}: {cause}{remedy}")
 
 
 def obstacle(layout: Layout, settings: ClusterSettings) -> str:
@@ -68,7 +67,7 @@ def _require_no_volumes(layout: Layout, node: FurtherNode) -> None:
     directory = node.layout.node / "volumes"
     if volumes := sorted(path.name for path in directory.glob("*")):
         again = to_type("up", "--nodes", str(stored_nodes(layout)[-1].number), layout=layout)
-        raise click.ClickException(
+        raise CommandError(
             f"node {node.name} cannot be removed, since it has the data of the volumes {', '.join(volumes)}: run "
             f"'{again}' and delete their claims, or delete what is in {directory}"
         )
@@ -79,7 +78,7 @@ def require_no_host_path_data(node: FurtherNode) -> None:
     directory = node.layout.node / "daemon-state/var/lib"
     for path in directory.rglob("*"):
         if not path.is_symlink() and path.is_file() and path.stat().st_size:
-            raise click.ClickException(
+            raise CommandError(
                 f"node {node.name} cannot be removed, since pods have data in its own "
                 f"/var/lib/{path.relative_to(directory).parts[0]}: move or delete what is in {directory}"
             )
@@ -91,7 +90,7 @@ def set_up(layout: Layout, settings: ClusterSettings, stop_containers: Container
     No agent may be running. The supervisor deletes the surplus nodes once the API is there.
     """
     for node in surplus_nodes(layout, settings):
-        click.echo(f"node {node.name} is removed, with its pods and their logs", err=True)
+        report_progress(f"node {node.name} is removed, with its pods and their logs")
     take_down(layout, stop_containers, keep=settings.nodes)
     if nodes := plan_nodes(layout, settings):
         from sextant.cluster.wiring.nodeconfig import pod_mtu

@@ -6,8 +6,6 @@ import shutil
 from pathlib import Path
 from pkgutil import resolve_name
 
-import click
-
 from sextant.apimachinery.validation import dns1123_subdomain
 from sextant.cluster.bundled.parts import POD_NETWORK
 from sextant.cluster.invocation import to_type
@@ -20,6 +18,7 @@ from sextant.cluster.supervision.ports import PortInUseError, require_free
 from sextant.cluster.supervision.reserve import make_room
 from sextant.cluster.systems import API_BALANCER, CONTROL_PLANE, ETCD, NODE, chosen
 from sextant.foundation import extras
+from sextant.foundation._reporting import CommandError, report_progress
 from sextant.foundation.programs import find_program
 
 NODE_PROGRAMS = {"runc": "runc", "nft": "nftables", "ip": "iproute2"}
@@ -59,12 +58,12 @@ def install_programs(
     """
     if not wanted and (busybox := find_program("busybox")) and not is_static_program(Path(busybox)):
         remedy = f"apt-get install {EXAMPLE_PROGRAMS['busybox']}"
-        click.echo(f"the examples need a static busybox, which {busybox} is not: '{remedy}' replaces it", err=True)
+        report_progress(f"the examples need a static busybox, which {busybox} is not: '{remedy}' replaces it")
     wanted = wanted or NODE_PROGRAMS | BUILD_PROGRAMS | EXAMPLE_PROGRAMS
     missing = [package for program, package in wanted.items() if not find_program(program)]
     if not missing or os.geteuid() != 0 or shutil.which("apt-get") is None:
         return
-    click.echo(f"installing {', '.join(missing)} with apt-get, {purpose}", err=True)
+    report_progress(f"installing {', '.join(missing)} with apt-get, {purpose}")
     apt.install([*missing, *(_COMPANIONS[package] for package in missing if package in _COMPANIONS)])
 
 
@@ -77,7 +76,7 @@ def can_run_node() -> bool:
         return can_run_rootless()
     missing = [package for program, package in NODE_PROGRAMS.items() if not find_program(program)]
     if missing:
-        click.echo(f"no node: missing {', '.join(missing)} (apt-get install {' '.join(missing)})", err=True)
+        report_progress(f"no node: missing {', '.join(missing)} (apt-get install {' '.join(missing)})")
         return False
     return True
 
@@ -87,14 +86,14 @@ def can_run_rootless() -> bool:
 
     if lacking := missing():
         for requirement in lacking:
-            click.echo(f"no node: missing {requirement.what} (as root: {requirement.remedy})", err=True)
-        click.echo("the control plane runs without a node", err=True)
+            report_progress(f"no node: missing {requirement.what} (as root: {requirement.remedy})")
+        report_progress("the control plane runs without a node")
         return False
     doctor = to_type("doctor")
-    click.echo(f"the node is rootless: containers run without limits of CPU and memory; see '{doctor}'", err=True)
+    report_progress(f"the node is rootless: containers run without limits of CPU and memory; see '{doctor}'")
     if lack := why_isolated():
         text = f"pods reach no other networks and images must be loaded: missing {lack.what} (as root: {lack.remedy})"
-        click.echo(text, err=True)
+        report_progress(text)
     return True
 
 
@@ -124,7 +123,7 @@ def require_room(layout: Layout) -> None:
     free = shutil.disk_usage(layout.root).free
     # A cluster that exists starts anyway: its node and its API are the means of freeing space.
     if free < LEAST_FREE_BYTES and not (layout.store.is_dir() and any(layout.store.iterdir())):
-        raise click.ClickException(
+        raise CommandError(
             f"no room for the cluster's state: {free >> 20} MiB are free on the disk of {layout.root}, and at least "
             f"{LEAST_FREE_BYTES >> 20} are needed: delete something there or choose another directory with --data-dir"
         )
@@ -138,7 +137,7 @@ def require_extras(settings: ClusterSettings) -> None:
     if lacking := [system for system in chosen(settings) if system.extra and not extras.is_installed(system.extra)]:
         names = ",".join(system.name for system in lacking)
         remedy = extras.how_to_install(",".join(system.extra for system in lacking))
-        raise click.ClickException(f"libraries are missing for {names}: {remedy}, or start with --without {names}")
+        raise CommandError(f"libraries are missing for {names}: {remedy}, or start with --without {names}")
 
 
 def require_node(settings: ClusterSettings, layout: Layout) -> None:
@@ -146,18 +145,18 @@ def require_node(settings: ClusterSettings, layout: Layout) -> None:
     if not settings.node:
         return
     if dns1123_subdomain(name := settings.effective_node_name):
-        raise click.ClickException(
+        raise CommandError(
             f"a node cannot be named {name!r}: choose a DNS name of lower-case letters, digits, '-' and '.' with "
             f"--node-name"
         )
     if other := other_node(layout):
-        raise click.ClickException(
+        raise CommandError(
             f"the node of the cluster in {other.root} has this machine's pod network: "
             f"stop it with '{to_type('down', layout=other)}', or start a cluster without containers: --no-node"
         )
     last = load_settings(layout) or settings
     if (POD_NETWORK in last.disabled) != (POD_NETWORK in settings.disabled) and has_pod_network(layout):
-        raise click.ClickException(
+        raise CommandError(
             f"the pod network cannot be changed while it is set up: run '{to_type('down', layout=layout)}' first"
         )
 
@@ -191,6 +190,6 @@ def without_taken_ports(settings: ClusterSettings) -> list[str]:
             for port in system.ports:
                 require_free(LOOPBACK, port, "")
         except PortInUseError as error:
-            click.echo(f"no {system.name}: {str(error).partition(';')[0]}", err=True)
+            report_progress(f"no {system.name}: {str(error).partition(';')[0]}")
             left_out.append(system.name)
     return left_out

@@ -9,11 +9,10 @@ import fcntl
 import os
 from pathlib import Path
 
-import click
-
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import supervisor_pid
+from sextant.foundation._reporting import report_warning
 from sextant.foundation.fingerprints import code_fingerprint
 
 
@@ -33,10 +32,9 @@ def runs_other_code(layout: Layout) -> bool:
 
 def warn_of_other_code(layout: Layout) -> None:
     if runs_other_code(layout):
-        click.echo(
-            "warning: the cluster runs an older or another version of Sextant than this command: "
-            f"'{to_type('upgrade', layout=layout)}' restarts its systems on this one, and pods keep running",
-            err=True,
+        report_warning(
+            "the cluster runs an older or another version of Sextant than this command: "
+            f"'{to_type('upgrade', layout=layout)}' restarts its systems on this one, and pods keep running"
         )
 
 

@@ -8,9 +8,8 @@ import fcntl
 import os
 from collections.abc import Iterator
 
-import click
-
 from sextant.cluster.layout import Layout
+from sextant.foundation._reporting import report_progress
 from sextant.foundation.files import make_dir
 
 
@@ -24,7 +23,7 @@ def locked(layout: Layout) -> Iterator[None]:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             with contextlib.suppress(OSError):  # standard error may be a file on a full disk
-                click.echo("waiting for a snapshot or backup command to end", err=True)
+                report_progress("waiting for a snapshot or backup command to end")
             fcntl.flock(descriptor, fcntl.LOCK_EX)
         yield
     finally:

@@ -10,7 +10,6 @@ import subprocess
 import sys
 from functools import cache, partial
 
-import click
 from msgspec.structs import replace
 
 from sextant.cluster import outbound
@@ -58,6 +57,7 @@ from sextant.cluster.systems import (
     web_pages,
 )
 from sextant.foundation import exit_codes, logs
+from sextant.foundation._reporting import CommandError, report_progress, report_result, report_warning
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.processes import set_oom_score_adj
 from sextant.foundation.tracing import ENDPOINT_VARIABLE
@@ -91,7 +91,7 @@ def start_detached(layout: Layout, settings: ClusterSettings) -> int:
     except QuorumPendingError as pending:
         return _leave_waiting(pending)
     except KeyboardInterrupt:
-        click.echo("\ninterrupted: what has been started is stopped again", err=True)
+        report_progress("\ninterrupted: what has been started is stopped again")
         # its parts have a deadline of their own each
         stop_process(process.pid, STOP_SECONDS * (len(chosen(settings)) + 1))
         raise
@@ -115,7 +115,7 @@ def _spawn_supervisor(layout: Layout, settings: ClusterSettings) -> subprocess.P
 
 def _leave_waiting(pending: QuorumPendingError) -> int:
     """Succeed with a warning, so that stopped control planes can be started one after another."""
-    click.echo(f"warning: {pending}: this machine has started, and is ready once a majority runs", err=True)
+    report_warning(f"{pending}: this machine has started, and is ready once a majority runs")
     return exit_codes.OK
 
 
@@ -127,13 +127,13 @@ def join_running(layout: Layout) -> int:
     settings = load_settings(layout) or ClusterSettings()
     if outbound.effective(layout) != outbound.load(layout):
         remedy = f"run '{to_type('down', layout=layout)}', then this command again"
-        click.echo(f"warning: a running cluster keeps its proxy and CA variables: {remedy}", err=True)
+        report_warning(f"a running cluster keeps its proxy and CA variables: {remedy}")
     try:
         code = wait_for_cluster(layout, settings, 0.0, lambda: None)
     except QuorumPendingError as pending:
         return _leave_waiting(pending)
     if code == exit_codes.OK:
-        click.echo(str(layout.kubeconfig))
+        report_result(str(layout.kubeconfig))
     return code
 
 
@@ -142,7 +142,7 @@ def supervise(layout: Layout, settings: ClusterSettings) -> int:
     declare_code(layout)
     lock = SupervisorLock(layout.supervisor_lock)
     if not lock.acquire():
-        raise click.ClickException(f"another supervisor runs the cluster in {layout.root}")
+        raise CommandError(f"another supervisor runs the cluster in {layout.root}")
     logs.configure(format="text", level="info")
     outbound.save(layout)
     os.environ["SEXTANT_DATA_DIR"] = str(layout.root)  # where the parts look for what they are not told
@@ -214,7 +214,7 @@ async def _announce(layout: Layout, settings: ClusterSettings, has_started: asyn
     @cache
     def tell_once(reason: str) -> None:
         with contextlib.suppress(OSError):  # standard error may be a file on a full disk
-            click.echo(f"the cluster is not ready: {reason}", err=True)
+            report_progress(f"the cluster is not ready: {reason}")
 
     async def check() -> None:
         for name in running_node_names(layout, settings):
@@ -312,7 +312,7 @@ def _warn_of_unconfined(layout: Layout, settings: ClusterSettings) -> None:
     expected = {system.name for system in chosen(settings) if _is_to_be_confined(system)}
     for state in load_states(layout.parts_file):
         if state.name in expected and state.pid and not state.is_missing and not is_confined(state.pid):
-            click.echo(f"warning: {state.name} runs as root without confinement: {state.log_file} says why", err=True)
+            report_warning(f"{state.name} runs as root without confinement: {state.log_file} says why")
 
 
 def _has_telemetry(settings: ClusterSettings) -> bool:
@@ -333,24 +333,24 @@ def _lacks_pod_network(layout: Layout) -> bool:
 def say_ready(layout: Layout, settings: ClusterSettings) -> None:
     _warn_of_unconfined(layout, settings)
     for warning in filter(None, (telemetry_warning(layout, settings), pod_logs_warning(layout, settings))):
-        click.echo(f"warning: {warning}", err=True)
+        report_warning(warning)
     missing = missing_systems(layout.parts_file)
     for line in missing.values():
-        click.echo(f"warning: {line}", err=True)
+        report_warning(line)
     settings = replace(settings, displaced=(*settings.displaced, *missing))
     if CONTROL_PLANE not in [system.name for system in chosen(settings)]:
         state = "started, and waiting for a CNI plug-in" if _lacks_pod_network(layout) else "ready"
-        click.echo(f"{state}: {', '.join(system.name for system in chosen(settings))}", err=True)
+        report_progress(f"{state}: {', '.join(system.name for system in chosen(settings))}")
         return
     if _lacks_pod_network(layout):
-        click.echo(f"the API is ready at {settings.server_url}; the node waits for a CNI plug-in", err=True)
+        report_progress(f"the API is ready at {settings.server_url}; the node waits for a CNI plug-in")
     else:
-        click.echo(f"the cluster is ready at {settings.server_url}", err=True)
+        report_progress(f"the cluster is ready at {settings.server_url}")
     pages = web_pages(settings)
     if "console" in pages:
-        click.echo(f"console: {pages['console']} (sign in with '{to_type('console', layout=layout)}')", err=True)
+        report_progress(f"console: {pages['console']} (sign in with '{to_type('console', layout=layout)}')")
     for name, title in (("metrics", "metrics"), ("telemetry", "traces and logs"), ("mesh", "mesh")):
         if name in pages:
-            click.echo(f"{title}: {pages[name]}", err=True)
-    click.echo(f"kubeconfig: export KUBECONFIG={shlex.quote(str(layout.kubeconfig))}", err=True)
-    click.echo(str(layout.kubeconfig))
+            report_progress(f"{title}: {pages[name]}")
+    report_progress(f"kubeconfig: export KUBECONFIG={shlex.quote(str(layout.kubeconfig))}")
+    report_result(str(layout.kubeconfig))

@@ -1,11 +1,8 @@
 """Waiting for a detached cluster to start. Shows progress, and the failing process's log instead of a timeout."""
 
 import contextlib
-import sys
 from collections.abc import Callable
 from pathlib import Path
-
-import click
 
 from sextant.cluster.layout import Layout
 from sextant.cluster.nodes.members import running_node_names, running_nodes
@@ -33,6 +30,7 @@ from sextant.cluster.supervision.running_code import runs_other_code
 from sextant.cluster.supervision.supervisor import START_SECONDS
 from sextant.cluster.systems import ETCD, NODE, NODE_LISTENERS, chosen, essential
 from sextant.foundation import exit_codes
+from sextant.foundation._reporting import report_progress, report_status
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.processes import cpu_seconds
 
@@ -65,14 +63,14 @@ class Progress:
 
     def show(self, reason: str) -> None:
         text = f"{reason.partition(chr(10))[0]} ({self._clock.monotonic() - self._started:.0f} s)"
-        if text == self._shown or not sys.stderr.isatty():
+        if text == self._shown:
             return
         self._shown = text
-        click.echo(f"\r\x1b[K{text[:100]}", nl=False, err=True)
+        report_status(text[:100])
 
     def clear(self) -> None:
-        if self._shown and sys.stderr.isatty():  # a terminal that has hung up refuses writes
-            click.echo("\r\x1b[K", nl=False, err=True)
+        if self._shown:
+            report_status("")
 
 
 class _Watch:
@@ -204,7 +202,7 @@ class _Watch:
             if state.name not in self._told:
                 self._told.add(state.name)
                 self._progress.clear()
-                click.echo(f"{state.name} {state.reason}; it is started again", err=True)
+                report_progress(f"{state.name} {state.reason}; it is started again")
 
 
 def wait_for_cluster(
@@ -232,9 +230,9 @@ def wait_for_cluster(
         raise
     except NotReadyError as error:
         progress.clear()
-        click.echo(f"error: the cluster is not ready: {error}", err=True)
+        report_progress(f"error: the cluster is not ready: {error}")
         if isinstance(error, _NoServicesError):
-            click.echo("it keeps running, and becomes ready by itself once that is mended", err=True)
+            report_progress("it keeps running, and becomes ready by itself once that is mended")
         else:
             _show_failing_log(layout)
         return exit_codes.FAILURE
@@ -246,9 +244,9 @@ def _show_failing_log(layout: Layout) -> None:
     """Print the tail of the log that most likely explains the failure."""
     failing = max(filter(_is_failing, load_states(layout.parts_file)), key=lambda state: state.restarts, default=None)
     log = Path(failing.log_file) if failing else layout.supervisor_log
-    click.echo(f"the last lines of {log}:", err=True)
+    report_progress(f"the last lines of {log}:")
     for line in last_lines(log, SHOWN_LINES):
-        click.echo(f"  {line}", err=True)
+        report_progress(f"  {line}")
 
 
 def _is_failing(state: ProcessState) -> bool:

@@ -5,7 +5,7 @@ import os
 from collections.abc import Mapping
 from pathlib import Path
 
-import click
+from sextant.foundation._reporting import report_warning
 
 _PREFIX = "SCHILY.xattr."
 
@@ -25,7 +25,7 @@ def records_of(path: Path) -> dict[str, str]:
             # tarfile writes escaped bytes as they are, in every locale
             records[keyword] = os.getxattr(path, name, follow_symlinks=False).decode("ascii", "surrogateescape")
         except (OSError, UnicodeDecodeError) as error:
-            click.echo(f"warning: {path}: the attribute {name!r} is not saved: {error}", err=True)
+            report_warning(f"{path}: the attribute {name!r} is not saved: {error}")
     return records
 
 
@@ -37,7 +37,7 @@ def apply(path: Path, records: Mapping[str, str]) -> None:
             try:
                 os.setxattr(path, _as_stored(name), _as_stored(value), follow_symlinks=False)
             except OSError as error:
-                click.echo(f"warning: {path}: the attribute {name!r} is not restored: {error.strerror}", err=True)
+                report_warning(f"{path}: the attribute {name!r} is not restored: {error.strerror}")
 
 
 def _as_stored(text: str) -> bytes:

@@ -5,9 +5,6 @@ import contextlib
 import signal
 from collections.abc import Iterator
 from datetime import UTC, datetime
-from functools import partial
-
-import click
 
 from sextant.cluster.defaults.config_files import put_back_previous
 from sextant.cluster.invocation import to_type
@@ -25,10 +22,10 @@ from sextant.cluster.upgrade.containers import ends_container
 from sextant.cluster.upgrade.launchers import Launcher, SystemdUnit, adopt_environment, launcher_of
 from sextant.cluster.upgrade.standby_dns import standby_dns
 from sextant.foundation import exit_codes
+from sextant.foundation._reporting import report_progress, report_warning
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
 
-_tell = partial(click.echo, err=True)
 _LOST_PROTECTIONS = """\
 warning: 0.1.0 lacks these protections:
   - it serves Ingress paths with a password or another access restriction to everybody: delete such Ingresses first
@@ -47,12 +44,14 @@ def upgrade_machine(layout: Layout, settings: ClusterSettings, *, force: bool) -
     if pid is None:
         _require_shut_down(layout, launcher)
         _save_state(layout)
-        _tell(f"the cluster is stopped: '{launcher.start_command}', or its systemd unit, starts it on this version")
+        report_progress(
+            f"the cluster is stopped: '{launcher.start_command}', or its systemd unit, starts it on this version"
+        )
         return exit_codes.OK
     _require_lasting_container(pid, force=force)
     if not force and not runs_other_code(layout):
         asyncio.run(checks.require_upgraded(layout, missing_systems(layout.parts_file)))
-        _tell("the cluster runs this version already; --force restarts its systems all the same")
+        report_progress("the cluster runs this version already; --force restarts its systems all the same")
         return exit_codes.OK
     checks.require_same_place(pid)
     adopt_environment(pid)
@@ -69,12 +68,14 @@ def upgrade_machine(layout: Layout, settings: ClusterSettings, *, force: bool) -
     except (SextantError, NotReadyError, OSError) as error:
         if supervisor_pid(layout) == pid:
             raise
-        _tell(f"error: the upgrade has failed: {error}\n{_way_back(layout, settings, launcher, snapshot)}")
+        report_progress(f"error: the upgrade has failed: {error}\n{_way_back(layout, settings, launcher, snapshot)}")
         return exit_codes.FAILURE
     except KeyboardInterrupt:
-        _tell(f"\ninterrupted: pods keep running; if the systems have stopped, run '{launcher.start_command}'")
+        report_progress(
+            f"\ninterrupted: pods keep running; if the systems have stopped, run '{launcher.start_command}'"
+        )
         raise
-    _tell(f"upgraded; the way back begins with '{to_type('upgrade', '--rollback', layout=layout)}'")
+    report_progress(f"upgraded; the way back begins with '{to_type('upgrade', '--rollback', layout=layout)}'")
     return exit_codes.OK
 
 
@@ -88,12 +89,12 @@ def prepare_rollback(layout: Layout, settings: ClusterSettings, *, force: bool) 
             checks.require_other_members(layout, settings)
     _stop_systems(layout)
     for line in put_back_previous(layout):
-        _tell(line)
+        report_progress(line)
     if "alertmanager" in settings.added:
-        _tell("warning: a version without '--with alertmanager' drops that flag, and alerts then reach nobody")
-    _tell(_LOST_PROTECTIONS)
-    _tell("the systems are stopped; pods keep running, but without cluster DNS")
-    _tell(f"now install the earlier package, and run '{launcher.start_command}'")
+        report_warning("a version without '--with alertmanager' drops that flag, and alerts then reach nobody")
+    report_progress(_LOST_PROTECTIONS)
+    report_progress("the systems are stopped; pods keep running, but without cluster DNS")
+    report_progress(f"now install the earlier package, and run '{launcher.start_command}'")
 
 
 @contextlib.contextmanager
@@ -104,7 +105,7 @@ def _safeguard(*, force: bool) -> Iterator[None]:
     except (SextantError, OSError) as error:
         if not force:
             raise SextantError(f"{error}; nothing was stopped, and --force goes on regardless") from error
-        _tell(f"warning: {error}")
+        report_warning(str(error))
 
 
 @contextlib.contextmanager
@@ -139,7 +140,7 @@ def _require_shut_down(layout: Layout, launcher: Launcher) -> None:
 def _save_state(layout: Layout) -> str:
     """Save a snapshot and return its name. It has no volumes: copying them would freeze the pods that use them."""
     name = f"before-upgrade-{datetime.fromtimestamp(SystemClock().now(), UTC):%Y%m%d-%H%M%S}"
-    _tell(f"saving the snapshot {name}, without volumes")
+    report_progress(f"saving the snapshot {name}, without volumes")
     save_snapshot(layout, name, contents=Contents.STATE)
     return name
 
@@ -151,7 +152,7 @@ def _restart(layout: Layout, settings: ClusterSettings, launcher: Launcher, *, f
             stack.enter_context(standby_dns(layout, settings))
         if not force:  # another machine's upgrade may have begun since the first check
             checks.require_other_members(layout, settings)
-        _tell("restarting the systems; pods keep running")
+        report_progress("restarting the systems; pods keep running")
         for number in (signal.SIGHUP, signal.SIGTERM):  # a lost terminal or a time limit would leave them stopped
             stack.enter_context(_ignoring(number))
         _stop_systems(layout)

@@ -2,10 +2,9 @@
 
 import logging
 
-import click
-
 from sextant.cluster.layout import Layout
 from sextant.cluster.serve import run_loop
+from sextant.foundation._reporting import report_progress
 from sextant.foundation.clock import SystemClock
 from sextant.node.cri import CRIClient, CRIError
 from sextant.node.lifecycle.shutdown import end_pods
@@ -20,7 +19,7 @@ def end_running_pods(layout: Layout) -> None:
     async def end() -> int:
         transport = HttpClient(f"unix://{layout.cri_socket}")
         try:
-            await end_pods(CRIClient(transport), SystemClock(), tell=lambda line: click.echo(line, err=True))
+            await end_pods(CRIClient(transport), SystemClock(), tell=report_progress)
         except CRIError as error:
             logger.info("the node does not end its pods: %s", error)
         finally:

@@ -3,12 +3,12 @@
 from collections.abc import Sequence
 from ipaddress import IPv4Network
 
-import click
 from msgspec.structs import replace
 
 from sextant.cluster.invocation import forget_advice
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import CLUSTER_CIDR, SERVICE_CIDR, ClusterSettings
+from sextant.foundation._reporting import CommandError, report_progress
 from sextant.node.dns.resolvconf import read_resolv_conf
 from sextant.node.net.routes import Route, overlapping, read_routes
 
@@ -38,7 +38,7 @@ def with_ranges(
     cluster_cidr = cluster_cidr or _free_range("pods", CLUSTER_CIDR, taken)
     service_cidr = service_cidr or _free_range("Services", SERVICE_CIDR, [*taken, Route(IPv4Network(cluster_cidr))])
     if IPv4Network(cluster_cidr).overlaps(IPv4Network(service_cidr)):
-        raise click.ClickException(f"--cluster-cidr {cluster_cidr} and --service-cidr {service_cidr} overlap")
+        raise CommandError(f"--cluster-cidr {cluster_cidr} and --service-cidr {service_cidr} overlap")
     lower_half = next(IPv4Network(cluster_cidr).subnets())
     return replace(settings, cluster_cidr=cluster_cidr, service_cidr=service_cidr, pod_cidr=str(lower_half))
 
@@ -51,14 +51,14 @@ def _free_range(purpose: str, default: str, taken: Sequence[Route]) -> str:
     pools = (pool for pool in map(IPv4Network, _POOLS) if pool.prefixlen <= prefix)
     for candidate in (str(subnet) for pool in pools for subnet in pool.subnets(new_prefix=prefix)):
         if overlapping(taken, candidate) is None:
-            click.echo(f"{purpose} get addresses of {candidate}, since {default} overlaps {route}", err=True)
+            report_progress(f"{purpose} get addresses of {candidate}, since {default} overlaps {route}")
             return candidate
     return default
 
 
 def _require_unchanged(layout: Layout, flag: str, own: str, given: str | None) -> None:
     if given not in (None, own):
-        raise click.ClickException(
+        raise CommandError(
             f"{flag} {given}: this cluster has {own}, and its objects hold such addresses; for other ranges, start a "
             f"new cluster with another --data-dir, or delete this one with {forget_advice(layout)}"
         )

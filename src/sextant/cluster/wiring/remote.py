@@ -2,10 +2,9 @@
 
 from pathlib import Path
 
-import click
-
 from sextant.client.endpoint import RemoteEndpoint
 from sextant.client.kubeconfig import KubeconfigError, load_file
+from sextant.foundation._reporting import CommandError
 
 
 def remote_endpoint(path: Path) -> RemoteEndpoint:
@@ -13,4 +12,4 @@ def remote_endpoint(path: Path) -> RemoteEndpoint:
     try:
         return RemoteEndpoint(load_file(path).client_config())
     except (KubeconfigError, OSError) as error:
-        raise click.ClickException(f"kubeconfig {path}: {error}") from error
+        raise CommandError(f"kubeconfig {path}: {error}") from error

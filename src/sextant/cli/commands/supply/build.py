@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from sextant.cli._data_dir import data_dir_option
 from sextant.cli.commands.supply.registries import FILE, NEW_FILE, build_arg_option, scratch_content, with_access
-from sextant.cluster.layout import Layout, data_dir_option
+from sextant.cluster.layout import Layout
 
 if TYPE_CHECKING:
     from sextant.images.local import LocalImage

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from sextant.cli._data_dir import data_dir_option
 from sextant.cli.options import Connection, connection_options
 from sextant.cli.output import show
 from sextant.cli.trust import take_trust, trust_options
-from sextant.cluster.layout import data_dir_option
 from sextant.foundation import exit_codes
 
 if TYPE_CHECKING:
