@@ -14,7 +14,7 @@ from hypothesis.internal.conjecture import providers
 
 from tests.support.browsers import page
 from tests.support.clusters import api_cluster, kubectl, node_cluster, pods
-from tests.support.releases import each_release, last_release, release_tree, second_release
+from tests.support.releases import each_release, last_release, release_tree, second_release, third_release
 from tests.support.stalls import steady_time
 
 __all__ = [
@@ -28,6 +28,7 @@ __all__ = [
     "release_tree",
     "second_release",
     "steady_time",
+    "third_release",
 ]
 
 pytest_plugins = [

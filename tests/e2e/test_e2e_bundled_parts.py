@@ -129,10 +129,10 @@ def replace_the_bundled_network(cluster):
     assert (status.code, "overlaps" in status.err) == (0, False), status
 
 
-def test_a_cluster_of_the_last_release_loses_the_meshs_crds_and_keeps_their_objects(tmp_path, last_release):
+def test_a_cluster_of_the_third_release_loses_the_meshs_crds_and_keeps_their_objects(tmp_path, third_release):
     with network_namespace() as prefix:
         cluster = Cluster(tmp_path, prefix)
-        released = Cluster(tmp_path, [*prefix, "env", f"PYTHONPATH={last_release / 'src'}"])
+        released = Cluster(tmp_path, [*prefix, "env", f"PYTHONPATH={third_release / 'src'}"])
         kubectl = Kubectl(cluster, "default")
         try:
             released.start("--only", "mesh", "--port", str(free_port()))

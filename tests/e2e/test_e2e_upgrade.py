@@ -46,10 +46,10 @@ def test_further_nodes_keep_their_pods_and_the_cluster_its_variables(tmp_path):
         assert b"SITE=edge" in Path(f"/proc/{cluster.pid_of('control-plane')}/environ").read_bytes().split(b"\0")
 
 
-def test_a_failed_upgrade_prints_a_way_back_that_works(last_release, tmp_path):
+def test_a_failed_upgrade_prints_a_way_back_that_works(third_release, tmp_path):
     with network_namespace() as prefix, contextlib.ExitStack() as stack:
         stack.callback((new := Cluster(tmp_path, prefix)).stop)
-        old, kubectl = Cluster(tmp_path, [*prefix, "env", f"PYTHONPATH={last_release}/src"]), Kubectl(new, "default")
+        old, kubectl = Cluster(tmp_path, [*prefix, "env", f"PYTHONPATH={third_release}/src"]), Kubectl(new, "default")
         old.start("--only", "node,telemetry", "--node-name", "n")
         workload, pid = start_workload(old), supervisor_pid(Layout(new.data_dir))
         kubectl.ok("create configmap precious")
@@ -117,9 +117,9 @@ def with_systemd(machine):  # noqa: F811 - the fixture
 
 
 @pytest.mark.skipif(bool(why_not_rootless()) or not SYSTEMD.exists(), reason="needs systemd and a rootless node")
-def test_a_rootless_cluster_of_the_last_release_stays_under_its_unit(with_systemd, last_release):
+def test_a_rootless_cluster_of_the_third_release_stays_under_its_unit(with_systemd, third_release):
     new = with_systemd
-    source = shutil.copytree(last_release / "src", new.root / "release")
+    source = shutil.copytree(third_release / "src", new.root / "release")
     old = Cluster(new.root, [*new.prefix, f"PYTHONPATH={source}", "PYTHONDONTWRITEBYTECODE="])
     subprocess.run(["chown", "-R", USER, source], check=True)
 

@@ -123,7 +123,7 @@ async def versions(client, resource):
     return {served.type.version for served in mapper if served.type.group_resource == resource.group_resource}
 
 
-async def store_like_the_last_release(cluster, *kinds):
+async def store_like_the_third_release(cluster, *kinds):
     for kind in kinds:
         await cluster.system("mesh").create(CUSTOMRESOURCEDEFINITIONS, definitions()[kind])
         await becomes(lambda kind=kind: bool_of(versions(cluster.admin, CUSTOM_KINDS[kind])))
@@ -173,9 +173,9 @@ async def test_a_chart_installs_crds_and_the_metrics_api_service(up, tmp_path):
 
 
 @pytest.mark.parametrize("without", [(), ("mesh",)])
-async def test_the_crds_of_the_last_release_become_fallbacks_unless_a_user_changed_them(up, without):
+async def test_the_crds_of_the_third_release_become_fallbacks_unless_a_user_changed_them(up, without):
     async with up(without=("mesh",)) as cluster:
-        await store_like_the_last_release(cluster, "ServiceEntry", "ReferenceGrant")
+        await store_like_the_third_release(cluster, "ServiceEntry", "ReferenceGrant")
         kept = await create(cluster.admin, ENTRIES, "kept", "default", spec=ENTRY)
         label = {"metadata": {"labels": {"mine": "yes"}}}
         await cluster.admin.patch(CUSTOMRESOURCEDEFINITIONS, GRANTS.group_resource, label)
@@ -214,7 +214,7 @@ async def test_stored_crds_stay_while_an_api_server_of_an_earlier_release_needs_
     monkeypatch.setattr("sextant.cluster.bundled.switches.RESYNC_SECONDS", 0.01)
     key = b"/sextant/apiservers/v1/192.0.2.9:6443"
     async with up(without=("mesh",)) as cluster:
-        await store_like_the_last_release(cluster, "ServiceEntry")
+        await store_like_the_third_release(cluster, "ServiceEntry")
         await cluster.api.server.engine.put(PutRequest(key, b'{"ip": "192.0.2.9", "port": 6443}'))
     async with up() as cluster:
         await create(cluster.admin, ENTRIES, "kept", "default", spec=ENTRY)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-RELEASES = {"first": "a68e1eb", "second": "0e09729", "last": "2acaf782"}
+RELEASES = {"first": "a68e1eb", "second": "0e09729", "third": "2acaf782", "last": "fb7e2890"}
 """Role to commit, oldest first. At a release, the last one gets its ordinal, and the new one becomes the last."""
 
 
@@ -21,6 +21,11 @@ def release_tree(tmp_path_factory: pytest.TempPathFactory) -> Callable[[str], Pa
 @pytest.fixture(scope="session")
 def second_release(release_tree: Callable[[str], Path]) -> Path:
     return release_tree("second")
+
+
+@pytest.fixture(scope="session")
+def third_release(release_tree: Callable[[str], Path]) -> Path:
+    return release_tree("third")
 
 
 @pytest.fixture(scope="session")

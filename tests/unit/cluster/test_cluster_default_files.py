@@ -61,8 +61,8 @@ def test_the_defaults_of_the_second_release_are_replaced(layout, second_release)
     assert "promote_resource_attributes" in config_files.metrics_configuration(layout).read_text()
 
 
-def test_a_released_collector_verifies_senders_unless_it_was_edited(layout, last_release):
-    environment = os.environ | {"PYTHONPATH": str(last_release / "src")}
+def test_a_released_collector_verifies_senders_unless_it_was_edited(layout, third_release):
+    environment = os.environ | {"PYTHONPATH": str(third_release / "src")}
     script = WRITE.replace("cli.layout", "cluster.layout")
     script = script.replace("cli.wiring import", "cluster.defaults import config_files as")
     subprocess.run([sys.executable, "-c", script, layout.root], env=environment, check=True)

@@ -103,7 +103,7 @@ async def test_a_driver_in_a_pod_gets_the_kubelets_paths_until_the_pod_ends(worl
         ]
 
 
-async def test_a_volume_that_the_last_release_published_keeps_its_path(world):
+async def test_a_volume_that_the_third_release_published_keeps_its_path(world):
     await bind_claim(world)
     container = world.container("main", volumeMounts=[{"name": "v", "mountPath": "/v"}])
     volumes = [{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}]

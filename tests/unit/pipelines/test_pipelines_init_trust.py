@@ -71,7 +71,7 @@ class Repository:
 
 @pytest.fixture
 async def repository(tmp_path, request):
-    options = ClusterOptions((), scheduler=False, listen="last_release" in request.fixturenames)
+    options = ClusterOptions((), scheduler=False, listen="third_release" in request.fixturenames)
     async with Cluster(options) as cluster, controller(cluster, webhook_port=0):
         yield Repository(cluster, tmp_path)
 
@@ -233,11 +233,11 @@ async def test_the_task_fetch_gets_no_token_of_the_account_that_creates_runs(rep
 
 
 @pytest.mark.slow
-async def test_an_edited_installation_of_the_last_release_is_kept_with_warnings(repository, last_release):
+async def test_an_edited_installation_of_the_third_release_is_kept_with_warnings(repository, third_release):
     async def released_init(*flags):
         flags += ("--url=https://git.example/a", "--trigger=gitlab", "--registry=localhost:1")
         flags += ("--dependency-proxy=http://localhost:1", "--tools-image=localhost:1/t")
-        settings = {"PYTHONPATH": str(last_release / "src"), "KUBECONFIG": str(repository.cluster.kubeconfig)}
+        settings = {"PYTHONPATH": str(third_release / "src"), "KUBECONFIG": str(repository.cluster.kubeconfig)}
         settings["SEXTANT_DATA_DIR"] = str(repository.directory / "data")
         command = (sys.executable, "-m", "sextant", "pipeline", "init", *flags, repository.directory)
         assert await (await asyncio.create_subprocess_exec(*command, env=os.environ | settings)).wait() == 0
