@@ -3,9 +3,9 @@
 import orjson
 import pytest
 
+from sextant._diagnosis.collector import collect
 from sextant.apimachinery.status import StatusError
 from sextant.client.stored_telemetry import CLUSTER_EXPLORER, search
-from sextant.console.diagnosis.collector import collect
 from sextant.foundation.clock import SystemClock
 from sextant.telemetry.component import Signal
 from sextant.testing.telemetry_data import payload

@@ -8,9 +8,9 @@ from functools import partial
 import pytest
 from opentelemetry.proto.trace.v1.trace_pb2 import TracesData
 
-from sextant.console.diagnosis import monitoring
-from sextant.console.diagnosis.engine import diagnose
-from sextant.console.diagnosis.snapshot import Snapshot
+from sextant._diagnosis import monitoring
+from sextant._diagnosis.engine import diagnose
+from sextant._diagnosis.snapshot import Snapshot
 from sextant.telemetry.exporters.explorer import jaeger
 from sextant.telemetry.exporters.explorer.rows import span_rows
 from sextant.telemetry.exporters.explorer.store import Store

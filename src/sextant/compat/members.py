@@ -8,12 +8,12 @@ Python has no hook for an unknown keyword, so these few rows are applied when th
 """
 
 RENAMED_MEMBERS: dict[str, str] = {
+    "sextant._diagnosis.signatures:Signature(is_lasting)": "warns_while_running",
+    "sextant._diagnosis.signatures:Signature.is_lasting": "warns_while_running",
     "sextant.apimachinery.cel.cost_bound:least_cost(maker)": "compiler",
     "sextant.apiserver.policies.mutating:MutatingPolicies(asking)": "dispatcher",
     "sextant.apiserver.policies.validating:ValidatingPolicies(asking)": "dispatcher",
     "sextant.apiserver.subresources.pods:PodSubresources.not_implemented": "sextant.compat.apiserver:not_implemented",
-    "sextant.console.diagnosis.signatures:Signature(is_lasting)": "warns_while_running",
-    "sextant.console.diagnosis.signatures:Signature.is_lasting": "warns_while_running",
     "sextant.controllers.job.failures:ending_of(ledger)": "counters",
     "sextant.controllers.job.planning:is_complete(ledger)": "counters",
     "sextant.controllers.job.planning:next_status(ledger)": "counters",

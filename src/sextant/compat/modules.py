@@ -151,6 +151,7 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.cli.wiring.nodeending": "sextant.cluster.wiring.node_shutdown",
     "sextant.cli.wiring.scrapejobs": "sextant.cluster.defaults.scrape_jobs",
     "sextant.cluster.ha.upkeep": "sextant.cluster.ha.member_lifecycle",
+    "sextant.console.diagnosis": "sextant._diagnosis",
     "sextant.controllers.batches": "sextant.controllers.slow_start",
     "sextant.controllers.garbage.verdicts": "sextant.controllers.garbage.decisions",
     "sextant.controllers.joining": "sextant.controllers.bootstrap_tokens",
@@ -501,5 +502,14 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.wire.http.telemetry": "sextant.wire.http.observer",
 }
 
-DOCUMENTED = frozenset({"sextant.runtime.oci", "sextant.runtime.oci.layout"})
+DOCUMENTED = frozenset(
+    {
+        "sextant.console.diagnosis",
+        "sextant.console.diagnosis.findings",
+        "sextant.console.diagnosis.rule",
+        "sextant.console.diagnosis.snapshot",
+        "sextant.runtime.oci",
+        "sextant.runtime.oci.layout",
+    }
+)
 """The old paths that belong to the public interface. They are not deprecated."""

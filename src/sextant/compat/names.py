@@ -4,6 +4,7 @@ The module is given by its current path, or by its old one if it was split or re
 """
 
 RENAMED: dict[str, str] = {
+    "sextant._diagnosis.calls:LOOKUP_FAILURE": "sextant._diagnosis.network_errors:LOOKUP_FAILURE",
     "sextant.addons.admissionpolicy.controller:Policies": "PolicyController",
     "sextant.addons.inference.kserve.controller:InferenceServices": "InferenceServiceController",
     "sextant.addons.inference.kserve.kind:PLACEMENT": "sextant.compat.inference:PLACEMENT",
@@ -135,7 +136,6 @@ RENAMED: dict[str, str] = {
     "sextant.cluster.supervision.backup_schedule:MARGIN_BYTES": "sextant.cluster.supervision.disk_floor:MARGIN_BYTES",
     "sextant.cluster.supervision.process_status:PartState": "ProcessState",
     "sextant.cluster.supervision.supervisor:Part": "ProcessSpec",
-    "sextant.console.diagnosis.calls:LOOKUP_FAILURE": "sextant.console.diagnosis.network_errors:LOOKUP_FAILURE",
     "sextant.controllers.autoscaling.behavior:History": "ScaleHistory",
     "sextant.controllers.autoscaling.replicas:Workload": "ReplicaCalculator",
     "sextant.controllers.autoscaling.usage:Subject": "ContainerKey",
@@ -168,8 +168,8 @@ RENAMED: dict[str, str] = {
     "sextant.dev.compose:find_compose_file": "sextant.compat.dev_compose:find_compose_file",
     "sextant.dev.compose:translate": "sextant.compat.dev_compose:translate",
     "sextant.dev.pipeline:Project": "sextant.dev.release:Project",
-    "sextant.dev.ports:listening_sockets": "sextant.console.diagnosis.sockets:listening_sockets",
-    "sextant.dev.ports:parse_listeners": "sextant.console.diagnosis.sockets:parse_listeners",
+    "sextant.dev.ports:listening_sockets": "sextant._diagnosis.sockets:listening_sockets",
+    "sextant.dev.ports:parse_listeners": "sextant._diagnosis.sockets:parse_listeners",
     "sextant.dev.workloads:add_reloader": "sextant.compat.dev_sync:add_reloader",
     "sextant.dev.workloads:can_reload": "sextant.compat.dev_sync:can_reload",
     "sextant.extension.secure:Listening": "SecureServingOptions",

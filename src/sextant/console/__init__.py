@@ -1,4 +1,4 @@
-"""The web console and the diagnosis behind ``sextant why``.
+"""The web console.
 
-Both reach Kubernetes only through ``sextant.client``, and metrics, traces and the mesh only through their HTTP APIs.
+It reaches Kubernetes only through ``sextant.client``, and metrics, traces and the mesh only through their HTTP APIs.
 """

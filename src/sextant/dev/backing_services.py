@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime
 
-from sextant.console.diagnosis.sockets import application_sockets
+from sextant._diagnosis.sockets import application_sockets
 from sextant.dev import workloads
 from sextant.dev.compose.completion import runs_the_images_server
 from sextant.dev.listening import OTHER_PROTOCOLS

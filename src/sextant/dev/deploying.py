@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
 
+from sextant._diagnosis.rollout import condition, is_rolled_out
 from sextant.apimachinery.status import StatusError, suppress_status
 from sextant.client.discovery import Discovery, UnknownResourceError
 from sextant.client.lookup import ensure, find
@@ -20,7 +21,6 @@ from sextant.cluster.applying import (
     delete_object,
     resource_type_of,
 )
-from sextant.console.diagnosis.rollout import condition, is_rolled_out
 from sextant.dev.errors import DevError
 from sextant.dev.ordering import DEPENDS_ON_ANNOTATION
 from sextant.dev.workloads import (

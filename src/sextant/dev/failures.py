@@ -7,16 +7,16 @@ from dataclasses import replace
 
 import click
 
+from sextant._diagnosis.collector import collect
+from sextant._diagnosis.engine import diagnose
+from sextant._diagnosis.findings import Finding, ObjectRef
+from sextant._diagnosis.report import format_findings
+from sextant._diagnosis.rollout import AWAITED_KINDS
+from sextant._diagnosis.rule import registered_rules
+from sextant._diagnosis.services import selector_of
 from sextant.client.rest import RestClient
 from sextant.cluster.installed import installed
 from sextant.cluster.invocation import to_type
-from sextant.console.diagnosis.collector import collect
-from sextant.console.diagnosis.engine import diagnose
-from sextant.console.diagnosis.findings import Finding, ObjectRef
-from sextant.console.diagnosis.report import format_findings
-from sextant.console.diagnosis.rollout import AWAITED_KINDS
-from sextant.console.diagnosis.rule import registered_rules
-from sextant.console.diagnosis.services import selector_of
 from sextant.dev.env_samples import uncopied_sample
 from sextant.dev.errors import Cause, DevError
 from sextant.dev.project import BuildKind

@@ -5,9 +5,9 @@ import contextlib
 from collections.abc import Callable
 from dataclasses import replace
 
+from sextant._diagnosis.sockets import Sockets
 from sextant.api.pod_ports import FIRST_EPHEMERAL_PORT, TOOL_PORTS
 from sextant.cluster.settings import LOOPBACK
-from sextant.console.diagnosis.sockets import Sockets
 from sextant.dev.ports import Endpoint, Protocol, reachable_ports
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.jsonio import JSONObject

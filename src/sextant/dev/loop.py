@@ -7,9 +7,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from sextant._diagnosis.rollout import AWAITED_KINDS, is_rolled_out
 from sextant.apimachinery.status import StatusError
 from sextant.cluster.images import NodeImageStore
-from sextant.console.diagnosis.rollout import AWAITED_KINDS, is_rolled_out
 from sextant.dev import workloads
 from sextant.dev.building import Artifact, source_snapshot
 from sextant.dev.contents import Contents

@@ -2,12 +2,12 @@
 
 from collections.abc import Sequence
 
+from sextant._diagnosis.rollout import condition
 from sextant.api import docker_annotations as docker
 from sextant.client.resources import NODES
 from sextant.client.rest import RestClient
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
-from sextant.console.diagnosis.rollout import condition
 from sextant.dev.errors import DevError
 from sextant.dev.workloads import describe, pod_template
 from sextant.foundation.jsonio import JSONObject

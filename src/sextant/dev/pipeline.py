@@ -8,13 +8,13 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from sextant._diagnosis.rollout import find_problem
+from sextant._diagnosis.sockets import Sockets, application_sockets
 from sextant.addons.instrumentation.distributions import JAVA
 from sextant.api.pod_ports import FIRST_EPHEMERAL_PORT, TOOL_PORTS
 from sextant.client.resources import DEPLOYMENTS, SERVICES
 from sextant.client.rest import RestClient, Selection
 from sextant.cluster.images import NodeImageStore
-from sextant.console.diagnosis.rollout import find_problem
-from sextant.console.diagnosis.sockets import Sockets, application_sockets
 from sextant.dev import workloads
 from sextant.dev.approval import Approver
 from sextant.dev.assembly import assemble

@@ -3,11 +3,11 @@
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime
 
+from sextant._diagnosis.rollout import AWAITED_KINDS, Problem, condition, find_problem, is_rolled_out
+from sextant._diagnosis.sockets import application_sockets
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import CORE_EVENTS, NODES, PODS
 from sextant.client.rest import RestClient, Selection
-from sextant.console.diagnosis.rollout import AWAITED_KINDS, Problem, condition, find_problem, is_rolled_out
-from sextant.console.diagnosis.sockets import application_sockets
 from sextant.dev.deploying import Applied, revision_of
 from sextant.dev.errors import Cause, DevError
 from sextant.dev.excerpts import excerpt

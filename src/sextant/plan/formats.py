@@ -7,9 +7,9 @@ from typing import Any
 
 import msgspec
 
-from sextant.console.diagnosis.findings import CORE_KINDS, ObjectRef
-from sextant.console.diagnosis.snapshot import group
-from sextant.console.diagnosis.wording import listing, shorten
+from sextant._diagnosis.findings import CORE_KINDS, ObjectRef
+from sextant._diagnosis.snapshot import group
+from sextant._diagnosis.wording import listing, shorten
 from sextant.foundation.terminal import escape_terminal
 from sextant.plan.redaction import Redactor
 from sextant.plan.report import NOT_COPIED, Entry, Report, Requests, Restart, Unseen

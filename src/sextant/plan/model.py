@@ -2,8 +2,8 @@
 
 from dataclasses import dataclass, field
 
+from sextant._diagnosis.findings import ObjectRef
 from sextant.client.resources import ResourceType
-from sextant.console.diagnosis.findings import ObjectRef
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 

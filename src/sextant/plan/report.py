@@ -4,7 +4,7 @@ from typing import Literal
 
 import msgspec
 
-from sextant.console.diagnosis.findings import ObjectRef
+from sextant._diagnosis.findings import ObjectRef
 
 Category = Literal["refused", "pods", "endpoints", "route", "deleted", "unused", "budget", "quota", "scale"]
 NOT_COPIED = "not copied"

@@ -4,17 +4,17 @@ from pathlib import Path
 
 import click
 
+from sextant._diagnosis.collector import collect
+from sextant._diagnosis.engine import diagnose
+from sextant._diagnosis.report import format_findings, printable
+from sextant._diagnosis.rule import registered_rules
+from sextant._diagnosis.snapshot import last_seen
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
 from sextant.client.discovery import Discovery
 from sextant.client.resources import CORE_EVENTS
 from sextant.client.rest import RestClient
 from sextant.cluster.installed import installed
-from sextant.console.diagnosis.collector import collect
-from sextant.console.diagnosis.engine import diagnose
-from sextant.console.diagnosis.report import format_findings, printable
-from sextant.console.diagnosis.rule import registered_rules
-from sextant.console.diagnosis.snapshot import last_seen
 from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject
 

@@ -3,11 +3,11 @@
 import pytest
 import pytest_asyncio
 
+from sextant._diagnosis.collector import collect
+from sextant._diagnosis.engine import diagnose
 from sextant.client import resources as r
 from sextant.client.lookup import find
 from sextant.cluster.bundled.component import BundledConfig, BundledObjects
-from sextant.console.diagnosis.collector import collect
-from sextant.console.diagnosis.engine import diagnose
 from sextant.foundation.lifecycle import running
 from sextant.mesh.server.config import MeshConfig
 from sextant.mesh.server.pilot import Pilot

@@ -2,11 +2,11 @@
 
 import pytest
 
+from sextant._diagnosis.findings import ObjectRef
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import internal
 from sextant.client import resources
 from sextant.client.resources import NODES, PODS
-from sextant.console.diagnosis.findings import ObjectRef
 from sextant.foundation import yamlio
 from sextant.plan.changes.front import Front
 from sextant.plan.changes.kubectl import Manifests

@@ -9,10 +9,10 @@ import orjson
 import pytest
 import yaml
 
+from sextant._diagnosis.findings import ObjectRef
 from sextant.cli.main import main
 from sextant.client.discovery import Discovery
 from sextant.client.resources import SECRETS, SERVICES
-from sextant.console.diagnosis.findings import ObjectRef
 from sextant.plan.changes.kubectl import Manifests
 from sextant.plan.changes.nodes import Drain, LoseZone
 from sextant.plan.formats import as_text

@@ -3,8 +3,8 @@
 import orjson
 import pytest
 
+from sextant._diagnosis.monitoring import read_alerts
 from sextant.client.kubeconfig import ClientConfig
-from sextant.console.diagnosis.monitoring import read_alerts
 from sextant.console.web.config import ConsoleConfig
 from sextant.console.web.links import request_link
 from sextant.console.web.server import ConsoleServer

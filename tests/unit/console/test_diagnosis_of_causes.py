@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import pytest
 
+from sextant._diagnosis import monitoring
+from sextant._diagnosis.engine import diagnose, notes
+from sextant._diagnosis.findings import ObjectRef
+from sextant._diagnosis.listening import listeners
+from sextant._diagnosis.report import format_notes
 from sextant.api.changes import Change, FieldChange
 from sextant.apimachinery import meta
-from sextant.console.diagnosis import monitoring
-from sextant.console.diagnosis.engine import diagnose, notes
-from sextant.console.diagnosis.findings import ObjectRef
-from sextant.console.diagnosis.listening import listeners
-from sextant.console.diagnosis.report import format_notes
 from sextant.metrics.promql.syntax.parser import parse
 from tests.support.applications import obj, probe, service
 from tests.unit.console.test_diagnosis_of_running_applications import SERVED, access, every, running, text_of, thrice

@@ -7,15 +7,15 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from msgspec import structs
 
+from sextant._diagnosis import collector
+from sextant._diagnosis.changes import leaves_alone
+from sextant._diagnosis.engine import diagnose
+from sextant._diagnosis.findings import ObjectRef
+from sextant._diagnosis.portcheck import ports_to_check
+from sextant._diagnosis.report import format_findings
+from sextant._diagnosis.wording import kubectl
 from sextant.api.changes import RESTORED, ChangeList, FieldChange, Gap
 from sextant.apimachinery import meta
-from sextant.console.diagnosis import collector
-from sextant.console.diagnosis.changes import leaves_alone
-from sextant.console.diagnosis.engine import diagnose
-from sextant.console.diagnosis.findings import ObjectRef
-from sextant.console.diagnosis.portcheck import ports_to_check
-from sextant.console.diagnosis.report import format_findings
-from sextant.console.diagnosis.wording import kubectl
 from tests.support.applications import obj, service
 from tests.unit.console.test_diagnosis_of_causes import WEB, change
 from tests.unit.console.test_diagnosis_of_running_applications import text_of

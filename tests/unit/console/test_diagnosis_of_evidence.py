@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from sextant._diagnosis import collector, portcheck
+from sextant._diagnosis.engine import diagnose, namespaces_behind
 from sextant.client.resources import SECRETS
-from sextant.console.diagnosis import collector, portcheck
-from sextant.console.diagnosis.engine import diagnose, namespaces_behind
 from sextant.foundation.clock import SystemClock
 from sextant.wire.http.messages import ClientResponse, Headers, UpgradeRefusedError
 from tests.support.applications import obj, service

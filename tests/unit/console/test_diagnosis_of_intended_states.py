@@ -4,9 +4,9 @@ from datetime import UTC, datetime
 
 import pytest
 
+from sextant._diagnosis.engine import diagnose, notes
+from sextant._diagnosis.findings import Finding, ObjectRef
 from sextant.cli.kubectl.why import _all_clear
-from sextant.console.diagnosis.engine import diagnose, notes
-from sextant.console.diagnosis.findings import Finding, ObjectRef
 from tests.support.applications import ingress, obj, policy, probe, service, template, workload
 from tests.unit.console.test_diagnosis_of_causes import WEB, notes_of
 from tests.unit.console.test_diagnosis_of_running_applications import SERVED, every, running, text_of

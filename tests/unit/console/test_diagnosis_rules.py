@@ -5,11 +5,11 @@ from dataclasses import replace
 import orjson
 import pytest
 
-from sextant.console.diagnosis.commands import fetched_hosts
-from sextant.console.diagnosis.engine import diagnose
-from sextant.console.diagnosis.findings import Finding, ObjectRef
-from sextant.console.diagnosis.rule import diagnosis_rule
-from sextant.console.diagnosis.snapshot import Alert, LogTail, Snapshot, group
+from sextant._diagnosis.commands import fetched_hosts
+from sextant._diagnosis.engine import diagnose
+from sextant._diagnosis.findings import Finding, ObjectRef
+from sextant._diagnosis.rule import diagnosis_rule
+from sextant._diagnosis.snapshot import Alert, LogTail, Snapshot, group
 from sextant.node.machine.registration import Health, _own_conditions
 from tests.support.applications import (
     IDLE,

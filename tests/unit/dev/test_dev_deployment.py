@@ -5,10 +5,10 @@ import socket
 
 import pytest
 
+from sextant._diagnosis.rollout import find_problem, is_rolled_out
+from sextant._diagnosis.sockets import parse_listeners
 from sextant.client.resources import CONFIGMAPS
 from sextant.cluster.layout import Layout
-from sextant.console.diagnosis.rollout import find_problem, is_rolled_out
-from sextant.console.diagnosis.sockets import parse_listeners
 from sextant.dev import workloads
 from sextant.dev.deploying import revision_of
 from sextant.dev.errors import DevError

@@ -8,9 +8,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from sextant._diagnosis.sockets import application_sockets, listening_sockets
 from sextant.api.pod_ports import DEBUG_PORT_ANNOTATION
 from sextant.client.resources import PODS
-from sextant.console.diagnosis.sockets import application_sockets, listening_sockets
 from sextant.dev import workloads
 from sextant.dev.deploying import Applied
 from sextant.dev.errors import Cause
@@ -120,7 +120,7 @@ def test_the_advice_fits_the_sockets(sockets, remedy):
 
 async def test_a_debuggers_ports_are_not_the_applications(monkeypatch):
     sockets = [("127.0.0.1", 5679), ("127.0.0.1", 41234), ("127.0.0.1", 8000)]
-    monkeypatch.setattr("sextant.console.diagnosis.sockets.listening_sockets", lambda _: sockets)
+    monkeypatch.setattr("sextant._diagnosis.sockets.listening_sockets", lambda _: sockets)
     annotations = {f"{DEBUG_PORT_ANNOTATION}5679": "web"}
     assert await application_sockets({"metadata": {"uid": "1", "annotations": annotations}}) == sockets[2:]
     assert await application_sockets({"metadata": {"uid": "1"}}) == sockets
@@ -128,7 +128,7 @@ async def test_a_debuggers_ports_are_not_the_applications(monkeypatch):
 
 @pytest.mark.parametrize(("is_logging", "verdict"), [(False, "failed"), (True, "is not ready after 180 s")])
 async def test_a_program_at_rest_on_another_port_fails_before_the_timeout(monkeypatch, is_logging, verdict):
-    monkeypatch.setattr("sextant.console.diagnosis.sockets.listening_sockets", lambda _: [("::", 3000)])
+    monkeypatch.setattr("sextant._diagnosis.sockets.listening_sockets", lambda _: [("::", 3000)])
     status = {"containerStatuses": [{"name": "web", "state": {"running": {"startedAt": ""}}}]}
     metadata, spec = {"name": "web", "namespace": "a", "uid": "1"}, {"containers": [CONTAINER], "nodeName": "n"}
     pod = {"kind": "Pod", "metadata": metadata, "spec": spec, "status": status}
@@ -173,6 +173,6 @@ def test_a_carriage_return_in_a_mount_point_does_not_hide_a_pod(tmp_path, monkey
     (tmp_path / "1/mountinfo").write_bytes(
         b"1 0 8:1 / /a\rb\rc rw - ext4 /dev/sda1 rw\n2 0 8:1 /pods/u/log /dev/termination-log rw - ext4 /dev/sda1 rw\n"
     )
-    monkeypatch.setattr("sextant.console.diagnosis.sockets.Path", lambda _: tmp_path)
-    monkeypatch.setattr("sextant.console.diagnosis.sockets.parse_listeners", lambda _: [("::", 3000)])
+    monkeypatch.setattr("sextant._diagnosis.sockets.Path", lambda _: tmp_path)
+    monkeypatch.setattr("sextant._diagnosis.sockets.parse_listeners", lambda _: [("::", 3000)])
     assert listening_sockets("u") == [("::", 3000)]

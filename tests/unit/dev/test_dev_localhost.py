@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.console.diagnosis.sockets import application_sockets
+from sextant._diagnosis.sockets import application_sockets
 from sextant.dev import workloads
 from sextant.dev.contents import find_contents
 from sextant.dev.localhost import relay_published_ports
@@ -25,7 +25,7 @@ async def test_published_ports_are_relayed_unless_the_program_may_need_them(tmp_
     assert workloads.containers_of(deployment)[0]["env"] == [{"name": "SEXTANT_LOCALHOST", "value": relays}]
     assert dependencies_of(deployment) == ["db"]
     sockets = [("127.0.0.1", 5433), ("::1", 5433), ("127.0.0.1", 3000)]
-    monkeypatch.setattr("sextant.console.diagnosis.sockets.listening_sockets", lambda _: sockets)
+    monkeypatch.setattr("sextant._diagnosis.sockets.listening_sockets", lambda _: sockets)
     assert await application_sockets({**deployment["spec"]["template"], "metadata": {"uid": "1"}}) == sockets[2:]
 
 

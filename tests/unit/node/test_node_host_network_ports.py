@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from sextant._diagnosis.rules import crash
+from sextant._diagnosis.snapshot import Snapshot
 from sextant.client import resources as r
-from sextant.console.diagnosis.rules import crash
-from sextant.console.diagnosis.snapshot import Snapshot
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.node.net.hostpods import contested_ports
 from sextant.node.net.localports import LocalPortPublisher

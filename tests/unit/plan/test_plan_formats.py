@@ -6,10 +6,10 @@ import tempfile
 import orjson
 import pytest
 
+from sextant._diagnosis.findings import ObjectRef
 from sextant.apimachinery.status import bad_request
 from sextant.cli import planrun
 from sextant.cli.main import main
-from sextant.console.diagnosis.findings import ObjectRef
 from sextant.plan.changes.refusals import refusal_of
 from sextant.plan.formats import FORMATS, as_json, as_markdown, scrubbed
 from sextant.plan.model import Snapshot

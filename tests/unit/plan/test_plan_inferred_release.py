@@ -5,8 +5,8 @@ import gzip
 
 import pytest
 
+from sextant._diagnosis.findings import ObjectRef
 from sextant.client.resources import CONFIGMAPS
-from sextant.console.diagnosis.findings import ObjectRef
 from sextant.plan.changes.inferred_release import inferred_records
 from sextant.plan.model import Snapshot
 

@@ -7,6 +7,15 @@ from dataclasses import dataclass
 import click
 import orjson
 
+from sextant._diagnosis.collector import collect
+from sextant._diagnosis.engine import diagnose, notes, starting_pods
+from sextant._diagnosis.findings import Finding, ObjectRef
+from sextant._diagnosis.report import format_findings, format_notes, printable
+from sextant._diagnosis.rule import registered_rules
+from sextant._diagnosis.snapshot import Snapshot, group
+from sextant._diagnosis.sockets import application_sockets
+from sextant._diagnosis.urls import URL
+from sextant._diagnosis.wording import listing, shorten
 from sextant.apimachinery.status import StatusError, suppress_status
 from sextant.cli.kubectl.session import Session
 from sextant.cli.local_cluster import running_settings
@@ -14,15 +23,6 @@ from sextant.client.resources import NAMESPACES, PODS
 from sextant.cluster.installed import installed
 from sextant.cluster.layout import Layout, default_data_dir
 from sextant.cluster.systems import console_sources
-from sextant.console.diagnosis.collector import collect
-from sextant.console.diagnosis.engine import diagnose, notes, starting_pods
-from sextant.console.diagnosis.findings import Finding, ObjectRef
-from sextant.console.diagnosis.report import format_findings, format_notes, printable
-from sextant.console.diagnosis.rule import registered_rules
-from sextant.console.diagnosis.snapshot import Snapshot, group
-from sextant.console.diagnosis.sockets import application_sockets
-from sextant.console.diagnosis.urls import URL
-from sextant.console.diagnosis.wording import listing, shorten
 from sextant.foundation import exit_codes
 
 

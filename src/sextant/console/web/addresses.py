@@ -3,14 +3,14 @@
 from collections.abc import Iterator
 from typing import Final
 
+from sextant._diagnosis.services import Route, routes, selector_of
+from sextant._diagnosis.snapshot import Snapshot, group
 from sextant.api.hostports import local_ports
 from sextant.api.loadbalancers import ASSIGNED_CONDITION, balancer_ingress
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import suppress_status
 from sextant.client.resources import INGRESSES, SERVICES, ResourceType
 from sextant.client.rest import RestClient
-from sextant.console.diagnosis.services import Route, routes, selector_of
-from sextant.console.diagnosis.snapshot import Snapshot, group
 from sextant.foundation.jsonio import JSONObject
 
 _GATEWAY: Final = ("istio-ingressgateway", "istio-system")

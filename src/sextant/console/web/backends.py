@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from typing import Final
 from urllib.parse import parse_qsl, urlencode
 
+from sextant._diagnosis.monitoring import client_for
 from sextant.apimachinery.status import failure
 from sextant.client.stored_telemetry import CLUSTER_EXPLORER, PREFIX
-from sextant.console.diagnosis.monitoring import client_for
 from sextant.console.web.config import ConsoleConfig
 from sextant.console.web.metrics_scope import scoped_alerts, scoped_parameters, takes_query
 from sextant.console.web.replies import data

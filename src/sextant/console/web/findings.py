@@ -4,13 +4,13 @@ import asyncio
 from dataclasses import dataclass, field
 from typing import Final
 
+from sextant._diagnosis.collector import collect
+from sextant._diagnosis.engine import diagnose
+from sextant._diagnosis.findings import ObjectRef
+from sextant._diagnosis.health import workload_health
+from sextant._diagnosis.log_reader import LogCache
+from sextant._diagnosis.snapshot import Snapshot
 from sextant.client.rest import RestClient
-from sextant.console.diagnosis.collector import collect
-from sextant.console.diagnosis.engine import diagnose
-from sextant.console.diagnosis.findings import ObjectRef
-from sextant.console.diagnosis.health import workload_health
-from sextant.console.diagnosis.log_reader import LogCache
-from sextant.console.diagnosis.snapshot import Snapshot
 from sextant.foundation.jsonio import JSONObject
 
 LOGS_PER_SNAPSHOT: Final = 40

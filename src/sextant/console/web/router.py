@@ -5,10 +5,10 @@ from pathlib import Path
 from typing import Final
 
 from sextant import __version__
+from sextant._diagnosis.findings import ObjectRef
 from sextant.apimachinery.status import failure
 from sextant.client.debug_container import DebugContainerError, image_for, start_debug_container
 from sextant.client.resources import PODS
-from sextant.console.diagnosis.findings import ObjectRef
 from sextant.console.web import kubernetes, manifests
 from sextant.console.web.addresses import service_addresses
 from sextant.console.web.backends import BACKENDS, Backends

@@ -13,6 +13,7 @@ from typing import Any
 
 import orjson
 
+from sextant._diagnosis.findings import ObjectRef
 from sextant.api.kinds import catalog
 from sextant.apimachinery import meta
 from sextant.apimachinery.managedfields import LAST_APPLIED
@@ -26,7 +27,6 @@ from sextant.client.lookup import find
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, NAMESPACES, SECRETS, SERVICES, ResourceType
 from sextant.client.response_status import error_from_response
 from sextant.client.rest import JSON, RestClient
-from sextant.console.diagnosis.findings import ObjectRef
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.lifecycle import running
 from sextant.plan.changes import programs

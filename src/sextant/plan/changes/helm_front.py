@@ -3,6 +3,7 @@
 import asyncio
 from dataclasses import replace
 
+from sextant._diagnosis.findings import ObjectRef
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.request.path import RequestInfo
@@ -10,7 +11,6 @@ from sextant.apiserver.request.replies import json_reply
 from sextant.client.lookup import find
 from sextant.client.resources import CORE_EVENTS, JOBS, PODS, SECRETS, ResourceType
 from sextant.client.rest import RestClient
-from sextant.console.diagnosis.findings import ObjectRef
 from sextant.controllers import pods
 from sextant.controllers.job import planning as jobs
 from sextant.foundation.errors import SextantError

@@ -6,9 +6,9 @@ from typing import Any
 
 import orjson
 
+from sextant._diagnosis.findings import ObjectRef
 from sextant.apimachinery import meta
 from sextant.client.resources import SECRETS, ResourceType
-from sextant.console.diagnosis.findings import ObjectRef
 from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.model import Snapshot

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import orjson
 
+from sextant._diagnosis.findings import ObjectRef
 from sextant.apimachinery import meta
 from sextant.client.rest import RestClient
 from sextant.cluster.manifests import SUFFIXES, Manifest, ManifestError, fetch_manifests, parse_manifests
-from sextant.console.diagnosis.findings import ObjectRef
 from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.changes.front import Front

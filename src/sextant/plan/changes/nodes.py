@@ -5,12 +5,12 @@ from dataclasses import dataclass
 
 import orjson
 
+from sextant._diagnosis.findings import ObjectRef
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import NODES, PODS
 from sextant.client.response_status import error_from_response
 from sextant.client.rest import JSON, RestClient
-from sextant.console.diagnosis.findings import ObjectRef
 from sextant.controllers.pods import is_finished
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.changes.refusals import refusal_of

@@ -2,8 +2,8 @@
 
 import re
 
+from sextant._diagnosis.findings import ObjectRef
 from sextant.apimachinery.status import StatusError
-from sextant.console.diagnosis.findings import ObjectRef
 from sextant.plan.model import PlanError, Refusal
 
 _CAUSES = {

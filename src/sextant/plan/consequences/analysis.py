@@ -4,12 +4,12 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import get_args
 
+from sextant._diagnosis.findings import ObjectRef
+from sextant._diagnosis.pods import status_of
+from sextant._diagnosis.wording import listing
 from sextant.api.podresources import parse_list
 from sextant.apimachinery import meta
 from sextant.client.resources import NAMESPACES
-from sextant.console.diagnosis.findings import ObjectRef
-from sextant.console.diagnosis.pods import status_of
-from sextant.console.diagnosis.wording import listing
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.consequences import deletions, restarts, traffic, workloads
 from sextant.plan.consequences.not_run import not_run

@@ -2,11 +2,11 @@
 
 from collections.abc import Iterable, Iterator
 
+from sextant._diagnosis.findings import ObjectRef
+from sextant._diagnosis.pods import is_live, references, template_of
+from sextant._diagnosis.snapshot import group
+from sextant._diagnosis.wording import listing
 from sextant.apimachinery import meta
-from sextant.console.diagnosis.findings import ObjectRef
-from sextant.console.diagnosis.pods import is_live, references, template_of
-from sextant.console.diagnosis.snapshot import group
-from sextant.console.diagnosis.wording import listing
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.consequences.not_run import is_configuration
 from sextant.plan.consequences.transition import REPLICATED_KINDS, Transition, is_custom, owner_of, remaining

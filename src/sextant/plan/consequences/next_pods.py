@@ -2,12 +2,12 @@
 
 from collections.abc import Iterable
 
+from sextant._diagnosis.findings import ObjectRef
+from sextant._diagnosis.pods import template_of
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import PODS
 from sextant.client.rest import RestClient, WriteOptions
-from sextant.console.diagnosis.findings import ObjectRef
-from sextant.console.diagnosis.pods import template_of
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.changes.refusals import refusal_of
 from sextant.plan.consequences.restarts import changed_fields, desired_pods

@@ -3,13 +3,13 @@
 import re
 from collections.abc import Iterator, Mapping
 
+from sextant._diagnosis.findings import Finding, ObjectRef
+from sextant._diagnosis.pods import is_live, template_of
+from sextant._diagnosis.rules.api_extension import WEBHOOK_KINDS
+from sextant._diagnosis.snapshot import group
+from sextant._diagnosis.wording import listing
 from sextant.apimachinery import meta
 from sextant.apimachinery.labels import selector_from_label_selector
-from sextant.console.diagnosis.findings import Finding, ObjectRef
-from sextant.console.diagnosis.pods import is_live, template_of
-from sextant.console.diagnosis.rules.api_extension import WEBHOOK_KINDS
-from sextant.console.diagnosis.snapshot import group
-from sextant.console.diagnosis.wording import listing
 from sextant.controllers.daemonset.placement import placement
 from sextant.controllers.nodes.health import ready_status
 from sextant.foundation.jsonio import JSONObject

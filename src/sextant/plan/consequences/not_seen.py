@@ -2,10 +2,10 @@
 
 from collections.abc import Iterator
 
+from sextant._diagnosis.snapshot import group
+from sextant._diagnosis.wording import listing
 from sextant.apimachinery import meta
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, NAMESPACES, NODES, PERSISTENTVOLUMES
-from sextant.console.diagnosis.snapshot import group
-from sextant.console.diagnosis.wording import listing
 from sextant.plan.model import Snapshot
 from sextant.plan.report import NOT_COPIED, Unseen
 

@@ -2,12 +2,10 @@
 
 from collections.abc import Iterator
 
-from sextant.apimachinery import meta
-from sextant.apimachinery.labels import selector_from_set
-from sextant.console.diagnosis.findings import Finding, ObjectRef
-from sextant.console.diagnosis.pods import declared_ports, is_ready
-from sextant.console.diagnosis.rules import api_extension, gateway, ingress, route_backend
-from sextant.console.diagnosis.services import (
+from sextant._diagnosis.findings import Finding, ObjectRef
+from sextant._diagnosis.pods import declared_ports, is_ready
+from sextant._diagnosis.rules import api_extension, gateway, ingress, route_backend
+from sextant._diagnosis.services import (
     GATEWAY_ROUTES,
     backends,
     routes,
@@ -17,9 +15,11 @@ from sextant.console.diagnosis.services import (
     target_port,
     template_labels,
 )
-from sextant.console.diagnosis.snapshot import Snapshot as State
-from sextant.console.diagnosis.snapshot import group
-from sextant.console.diagnosis.wording import label_text, listing
+from sextant._diagnosis.snapshot import Snapshot as State
+from sextant._diagnosis.snapshot import group
+from sextant._diagnosis.wording import label_text, listing
+from sextant.apimachinery import meta
+from sextant.apimachinery.labels import selector_from_set
 from sextant.controllers.pods import is_finished
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.consequences.not_run import Producers

@@ -5,15 +5,15 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import NamedTuple
 
+from sextant._diagnosis.findings import Finding, ObjectRef
+from sextant._diagnosis.pods import is_live, is_ready, workload
+from sextant._diagnosis.rollout import condition
+from sextant._diagnosis.rule import Check
+from sextant._diagnosis.rules.api_extension import WEBHOOK_KINDS
+from sextant._diagnosis.snapshot import Snapshot as State
+from sextant._diagnosis.snapshot import group
 from sextant.apimachinery import meta
 from sextant.client.resources import ResourceType
-from sextant.console.diagnosis.findings import Finding, ObjectRef
-from sextant.console.diagnosis.pods import is_live, is_ready, workload
-from sextant.console.diagnosis.rollout import condition
-from sextant.console.diagnosis.rule import Check
-from sextant.console.diagnosis.rules.api_extension import WEBHOOK_KINDS
-from sextant.console.diagnosis.snapshot import Snapshot as State
-from sextant.console.diagnosis.snapshot import group
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.model import Applied, Snapshot
 

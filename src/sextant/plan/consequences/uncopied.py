@@ -2,12 +2,12 @@
 
 from collections.abc import Iterator
 
+from sextant._diagnosis.findings import ObjectRef
+from sextant._diagnosis.wording import listing
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import ResourceType
 from sextant.client.rest import RestClient
-from sextant.console.diagnosis.findings import ObjectRef
-from sextant.console.diagnosis.wording import listing
 from sextant.plan.consequences.transition import REPLICATED_KINDS, is_custom
 from sextant.plan.model import Applied, Snapshot
 from sextant.plan.report import Entry

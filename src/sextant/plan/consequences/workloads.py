@@ -4,11 +4,10 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from sextant.apimachinery import meta
-from sextant.console.diagnosis.findings import Finding, ObjectRef
-from sextant.console.diagnosis.pods import Reference, is_live, phase, required_references, status_of, template_of
-from sextant.console.diagnosis.rollout import condition, find_problem, is_rolled_out
-from sextant.console.diagnosis.rules import (
+from sextant._diagnosis.findings import Finding, ObjectRef
+from sextant._diagnosis.pods import Reference, is_live, phase, required_references, status_of, template_of
+from sextant._diagnosis.rollout import condition, find_problem, is_rolled_out
+from sextant._diagnosis.rules import (
     container_start,
     image_pull,
     missing_reference,
@@ -17,7 +16,8 @@ from sextant.console.diagnosis.rules import (
     scheduling,
     volume_claim,
 )
-from sextant.console.diagnosis.snapshot import Snapshot as State
+from sextant._diagnosis.snapshot import Snapshot as State
+from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.consequences.not_run import Producers, node_autoscaling
 from sextant.plan.consequences.restarts import changed_fields, desired_pods

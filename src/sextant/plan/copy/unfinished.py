@@ -2,9 +2,9 @@
 
 from collections import Counter
 
+from sextant._diagnosis.pods import containers
 from sextant.apimachinery import meta
 from sextant.client.resources import DAEMONSETS, DEPLOYMENTS, PODS, ResourceType
-from sextant.console.diagnosis.pods import containers
 from sextant.controllers import pods
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.model import Snapshot

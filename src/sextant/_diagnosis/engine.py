@@ -1,0 +1,326 @@
+"""Applies the diagnosis rules to a snapshot, and orders their findings by cause. No I/O and no clock."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import islice
+
+from sextant._diagnosis.calls import called_services
+from sextant._diagnosis.catalog import BUILTIN_RULES
+from sextant._diagnosis.changes import recent_changes
+from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
+from sextant._diagnosis.leads import circumstances, leads
+from sextant._diagnosis.log_analysis import route_of
+from sextant._diagnosis.pods import is_live, is_ready, workload
+from sextant._diagnosis.rule import Rule
+from sextant._diagnosis.rules import logged_error
+from sextant._diagnosis.services import backends, routes, selected_workloads
+from sextant._diagnosis.snapshot import Snapshot, group
+from sextant._diagnosis.suspicions import suspicions, unsaved_data
+from sextant._diagnosis.urls import URL, follow
+from sextant.foundation.errors import one_sentence
+
+_RANKS = {"error": 0, "warning": 1, "info": 2}
+_MAX_EXPLANATIONS = 8
+_SYMPTOM_RULES = ("logged-error", "failing-span", "probe")
+"""The rules whose findings do not rule out a cause in a Service that is called."""
+_UNEXPLAINED_RULES = (*_SYMPTOM_RULES, "crash", "container-start", "init-container", "job", "stalled", "url")
+"""The rules that see how a workload fails, but not necessarily why."""
+_WORKING_RULES = ("autoscaler", "probe")
+"""The rules whose findings of severity info stay notes when their workload is asked about, since it serves."""
+_NOTED_RULES = (
+    *_WORKING_RULES,
+    "client-port",
+    "network-policy",
+    "service-selector",
+    "job",
+    "idle-workload",
+    "init-container",
+    "finalizer",
+)
+"""The rules whose findings of severity info are listed as notes: something is idle or slow, but no harm is seen."""
+
+
+@dataclass(eq=False, slots=True)
+class _Node:
+    """A finding in the forest of causes. ``reach`` is every object that fails because of it, in order."""
+
+    finding: Finding
+    order: int
+    reach: dict[ObjectRef, None]
+    parent: "_Node | None" = None
+    children: "list[_Node]" = field(default_factory=list)
+    is_advisory: bool = False
+
+    def root(self) -> "_Node":
+        node = self
+        while node.parent:
+            node = node.parent
+        return node
+
+    def tree(self) -> "list[_Node]":
+        nodes = [self]
+        for node in nodes:
+            nodes += node.children
+        return nodes
+
+
+def diagnose(snapshot: Snapshot, target: ObjectRef | str | None = None, rules: Sequence[Rule] = ()) -> list[Finding]:
+    """Return what is wrong in the snapshot's namespace, or with ``target``, which is an object or a URL.
+
+    Root causes come first, the gravest at the top, each followed by its symptoms. ``rules`` are applied in addition to
+    the built-in ones, and take precedence.
+
+    Raises:
+        URLError: ``target`` is text but no URL.
+
+    """
+    nodes = _forest(snapshot, rules) if rules else snapshot.derived(_forest)
+    if isinstance(target, str):
+        chosen = _about_url(snapshot, nodes, URL.parse(target))
+    elif target:
+        chosen = _about(snapshot, nodes, {target})
+    else:
+        chosen = [node for node in nodes if node.finding.severity != "info" and _is_in(node, snapshot.namespace)]
+    trees = [root.tree() for root in dict.fromkeys(node.root() for node in chosen)]
+    trees.sort(key=lambda tree: (min(_RANKS[node.finding.severity] for node in tree), -len(tree), tree[0].order))
+    return [finding for tree in trees for finding in _report(snapshot, tree)]
+
+
+def has_findings(snapshot: Snapshot, target: ObjectRef) -> bool:
+    """Whether ``diagnose`` has a finding for an object. The rules run once for all such questions to a snapshot."""
+    return bool(_about(snapshot, snapshot.derived(_forest), {target}))
+
+
+def notes(snapshot: Snapshot, target: ObjectRef | str | None = None) -> list[Finding]:
+    """Return what ``diagnose`` passes over: errors that are probably harmless, runs of 4xx and recent changes."""
+    targets = _objects(snapshot, target)
+    targets |= _called(snapshot, targets)
+    harmless = (node.finding for node in snapshot.derived(_forest) if node.finding.severity == "info")
+    noted = (finding for finding in harmless if finding.rule in _NOTED_RULES)
+    return [
+        note
+        for note in (*noted, *leads(snapshot))
+        if (not targets.isdisjoint(_reach(snapshot, note)) if targets else not isinstance(target, str))
+        and snapshot.namespace in ("", note.object.namespace)
+    ]
+
+
+def starting_pods(snapshot: Snapshot, target: ObjectRef | str | None = None) -> list[ObjectRef]:
+    """Return the live, unready pods of the snapshot's namespace, or those that ``target`` is, owns or routes to."""
+    namespace = target.name if isinstance(target, ObjectRef) and target.kind == "Namespace" else snapshot.namespace
+    pods = snapshot.in_namespace("Pod", namespace) if namespace else snapshot.all("Pod")
+    starting = [ObjectRef.of(pod) for pod in pods if is_live(pod) and not is_ready(pod)]
+    targets = _objects(snapshot, target)
+    if not targets and not isinstance(target, str):
+        return starting
+    return [pod for pod in starting if not targets.isdisjoint(_reach(snapshot, Finding(pod, "", "")))]
+
+
+def namespaces_behind(snapshot: Snapshot, url: str) -> set[str]:
+    """Return the namespaces of the Services that a URL leads to, and of those that they call."""
+    return {service.namespace for service in _called(snapshot, set(follow(snapshot, URL.parse(url)).services))}
+
+
+def _objects(snapshot: Snapshot, target: ObjectRef | str | None) -> set[ObjectRef]:
+    """Return the target, or a URL's Services; nothing for a whole namespace or cluster."""
+    if isinstance(target, str):
+        return set(follow(snapshot, URL.parse(target)).services)
+    return {target} if target and target.kind != "Namespace" else set()
+
+
+def _forest(snapshot: Snapshot, rules: Sequence[Rule] = ()) -> list[_Node]:
+    nodes = _apply(snapshot, [*rules, *BUILTIN_RULES])
+    _link(nodes)
+    return nodes
+
+
+def _apply(snapshot: Snapshot, rules: Iterable[Rule]) -> list[_Node]:
+    nodes: list[_Node] = []
+    explained: set[ObjectRef] = set()
+    for rule in rules:
+        for finding in _findings(snapshot, rule):
+            if rule.is_fallback and explained.issuperset(finding.affected or (finding.object,)):
+                continue
+            nodes.append(_Node(finding, len(nodes), _reach(snapshot, finding), is_advisory=rule.is_advisory))
+            if finding.severity != "info" and not rule.is_advisory:
+                explained.update(nodes[-1].reach)
+    return nodes
+
+
+def _findings(snapshot: Snapshot, rule: Rule) -> list[Finding]:
+    """Run a rule, merging its findings that have the same object and cause. A rule that fails is a finding itself."""
+    found: list[Finding] = []
+    try:
+        found += rule.check(snapshot)
+    except Exception as error:  # noqa: BLE001 - one odd object or faulty plug-in must not hide the other findings
+        cause = f"the rule failed, so problems may be missing: {one_sentence(error)}"
+        found.append(Finding(ObjectRef("Rule", "", rule.name), cause, "Report this as a bug.", severity="warning"))
+    return [
+        replace(
+            max(same, key=lambda finding: len(finding.evidence)),
+            rule=rule.name,
+            affected=tuple(dict.fromkeys(ref for finding in same for ref in finding.affected)),
+            depends_on=tuple(dict.fromkeys(ref for finding in same for ref in finding.depends_on)),
+        )
+        for same in group(((finding.object, finding.cause), finding) for finding in found).values()
+    ]
+
+
+def _dependents(snapshot: Snapshot) -> dict[ObjectRef, list[ObjectRef]]:
+    """Map pods and workloads to the Services in front of them, and Services to their routes."""
+    pairs = _route_pairs(snapshot)
+    for service in snapshot.all("Service"):
+        behind = backends(snapshot, service) or selected_workloads(snapshot, service)
+        pairs += [(ObjectRef.of(obj), ObjectRef.of(service)) for obj in behind]
+    return group(pairs)
+
+
+def _reach(snapshot: Snapshot, finding: Finding) -> dict[ObjectRef, None]:
+    dependents = snapshot.derived(_dependents)
+    queue = list(dict.fromkeys([finding.object, *finding.affected]))
+    reach = dict.fromkeys(queue)
+    for ref in queue:
+        obj = snapshot.find(ref)
+        for dependent in (*(snapshot.owners(obj) if obj else ()), *dependents.get(ref, ())):
+            if dependent not in reach:
+                reach[dependent] = None
+                queue.append(dependent)
+    return reach
+
+
+def _link(nodes: list[_Node]) -> None:
+    """Make each finding a child of the first one that breaks something on which it depends.
+
+    Of two findings about the same object only the earlier can be the cause, so the order of the rules decides.
+    """
+    breaking = group((ref, node) for node in nodes if not node.is_advisory for ref in node.reach)
+    for node in nodes:
+        causes = [
+            cause
+            for ref in node.finding.depends_on
+            for cause in breaking.get(ref, [])[:_MAX_EXPLANATIONS]
+            if (cause.order < node.order or ref not in node.reach) and cause.root() is not node
+        ]
+        if causes:
+            node.parent = min(causes, key=lambda cause: (_RANKS[cause.finding.severity], cause.order))
+            node.parent.children.append(node)
+
+
+def _is_in(node: _Node, namespace: str) -> bool:
+    own = ObjectRef("Namespace", "", namespace)
+    return (
+        not namespace
+        or node.finding.object.kind == "Rule"
+        or own in node.reach
+        or any(ref.namespace == namespace for ref in node.reach)
+    )
+
+
+def _about(snapshot: Snapshot, nodes: list[_Node], targets: set[ObjectRef]) -> list[_Node]:
+    """Select the findings that reach a target, or else a Service that the targets call, however indirectly."""
+    if spaces := [target.name for target in targets if target.kind == "Namespace"]:
+        return [node for node in nodes if node.finding.severity != "info" and _is_in(node, spaces[0])]
+    if all(target.kind not in ("Pod", "HorizontalPodAutoscaler") for target in targets):
+        nodes = [node for node in nodes if node.finding.severity != "info" or node.finding.rule not in _WORKING_RULES]
+    direct = [node for node in nodes if node.finding.object.kind == "Rule" or not targets.isdisjoint(node.reach)]
+    if any(node.finding.severity == "error" and node.finding.rule not in _SYMPTOM_RULES for node in direct):
+        return direct
+    services = _called(snapshot, targets)
+    return direct + [node for node in nodes if not services.isdisjoint(node.reach) and node.finding.severity != "info"]
+
+
+def _called(snapshot: Snapshot, targets: set[ObjectRef]) -> set[ObjectRef]:
+    """Return the Services on which the targets depend, however indirectly."""
+    behind = snapshot.derived(_backends_of_routes)
+    queue, seen = list(targets), set(targets)
+    for ref in queue:
+        obj = snapshot.find(ref)
+        below = [*snapshot.owned_by(obj), *backends(snapshot, obj)] if obj else []
+        called = called_services(snapshot, obj) if obj else ()
+        fresh = [other for other in (*map(ObjectRef.of, below), *called, *behind.get(ref, ())) if other not in seen]
+        seen.update(fresh)
+        queue += fresh
+    return {ref for ref in seen if ref.kind == "Service"}
+
+
+def _backends_of_routes(snapshot: Snapshot) -> dict[ObjectRef, list[ObjectRef]]:
+    return group((route_owner, service) for service, route_owner in _route_pairs(snapshot))
+
+
+def _route_pairs(snapshot: Snapshot) -> list[tuple[ObjectRef, ObjectRef]]:
+    return [(route.service, ObjectRef.of(route.owner)) for route in snapshot.derived(routes)]
+
+
+def _about_url(snapshot: Snapshot, nodes: list[_Node], url: URL) -> list[_Node]:
+    """Select the findings on the way of a request, leaving out those about the route's other backends."""
+    destination = follow(snapshot, url)
+    chosen = _about(snapshot, nodes, set(destination.services))
+    for node in nodes:
+        named = (node.finding.object, *node.finding.affected)
+        if destination.route in named and all(ref.kind != "Service" for ref in named):
+            chosen.append(node)
+    if finding := destination.finding:
+        chosen.append(_Node(replace(finding, rule="url"), -1, {finding.object: None}))
+    return chosen or list(_failures_of_path(snapshot, set(destination.services), url))
+
+
+def _failures_of_path(snapshot: Snapshot, services: set[ObjectRef], url: URL) -> Iterator[_Node]:
+    """Yield the access logs' failures of the very path that is asked about, which need no repetition."""
+    for log in snapshot.derived(logged_error.container_logs):
+        for route in (*log.analysis.failing_routes, *log.analysis.refused_routes):
+            if route_of(route.path) == route_of(url.path):
+                finding = replace(logged_error.route_finding(snapshot, log, route), rule="url")
+                if not services.isdisjoint(reach := _reach(snapshot, finding)):
+                    yield _Node(finding, -1, reach)
+                break
+
+
+def _unquoted_errors(snapshot: Snapshot, tree: list[_Node]) -> Iterator[Evidence]:
+    """Yield what the affected containers keep logging, unless a finding of the tree has it already."""
+    shown = (
+        tree[0].finding.cause,
+        *(one.text for one in tree[0].finding.evidence),
+        *(one.finding.cause for one in tree),
+    )
+    text, named = " ".join(" ".join(shown).split()), {tree[0].finding.object, *tree[0].finding.affected}
+    for log in snapshot.derived(logged_error.container_logs):
+        is_new = log.trouble and " ".join(log.trouble.message.split())[:100] not in text
+        if is_new and log.trouble and not named.isdisjoint((*log.pods, workload(snapshot, log.container.pod))):
+            yield log.quote(log.trouble.message)
+
+
+def _suspicious_spec(snapshot: Snapshot, finding: Finding) -> Iterator[Evidence]:
+    """Yield what is odd about the failing pod, and about the storage of the servers that it calls or quotes."""
+    pod = next(filter(None, (snapshot.find(ref) for ref in finding.affected if ref.kind == "Pod")), None)
+    if not pod or finding.rule not in _UNEXPLAINED_RULES:
+        return
+    shown = {evidence.text for evidence in finding.evidence}
+    yield from (Evidence("spec", text) for text in suspicions(snapshot, pod) if text not in shown)
+    yield from (one for one in snapshot.derived(circumstances).get(finding.object, ()) if one.text not in shown)
+    services = filter(None, map(snapshot.find, called_services(snapshot, pod)))
+    servers = [server for service in services for server in backends(snapshot, service)[:1]]
+    servers += filter(
+        None, (snapshot.find(one.object) for one in finding.evidence if one.object and one.source == "log")
+    )
+    for owner, server in {workload(snapshot, one): one for one in servers if one["kind"] == "Pod"}.items():
+        if owner != workload(snapshot, pod):
+            yield from (Evidence("spec", f"{owner}: {text}", owner) for text in unsaved_data(snapshot, server))
+
+
+def _report(snapshot: Snapshot, tree: list[_Node]) -> list[Finding]:
+    """Return the findings of one tree. Its root takes over the gravest severity and all affected objects."""
+    root, *symptoms = tree
+    is_error = any(node.finding.severity == "error" for node in tree)
+    affected = {ref: None for node in tree for ref in node.reach if ref != root.finding.object}
+    cause = replace(root.finding, affected=tuple(affected), severity="error" if is_error else "warning")
+    spans = [evidence for node in symptoms for evidence in node.finding.evidence if evidence.trace_id]
+    errors = islice(_unquoted_errors(snapshot, tree), 2 * (cause.rule != "logged-error"))
+    oddities = islice(_suspicious_spec(snapshot, root.finding), 4)
+    return [
+        replace(cause, evidence=(*cause.evidence, *errors, *oddities, *spans[:1], *recent_changes(snapshot, cause))),
+        *(
+            replace(node.finding, affected=tuple(node.reach)[1:], caused_by=cause.object)
+            for node in symptoms
+            if node.finding.severity != "info"
+        ),
+    ]

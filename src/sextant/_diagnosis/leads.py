@@ -1,0 +1,116 @@
+"""Observations that are no findings, but give a reader a lead when the rules find nothing."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from sextant._diagnosis.calls import calls
+from sextant._diagnosis.changes import recent_changes
+from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
+from sextant._diagnosis.pods import RECENT_SECONDS, containers, is_ready, pod_finding, replica_groups, workload
+from sextant._diagnosis.replicas import compare
+from sextant._diagnosis.rules import logged_error, stale_configuration
+from sextant._diagnosis.rules.probe import throttling
+from sextant._diagnosis.services import backend_samples, backends, ingress_controllers
+from sextant._diagnosis.snapshot import Snapshot, group
+from sextant._diagnosis.suspicions import suspicions
+from sextant._diagnosis.wording import ago, listing
+
+
+def leads(snapshot: Snapshot) -> Iterator[Finding]:
+    """Yield notes, with the severity info, those that most often explain a complaint first."""
+    for stale in snapshot.derived(stale_configuration.outdated):
+        yield replace(stale, severity="info", rule="stale-configuration")
+    yield from _suspicious_specs(snapshot)
+    yield from _restarts(snapshot)
+    yield from _closed_ports(snapshot)
+    yield from _missing_services(snapshot)
+    yield from _shared_services(snapshot)
+    yield from _throttled(snapshot)
+    yield from logged_error.notes(snapshot)
+    yield from _failed_requests(snapshot)
+    yield from _changes(snapshot)
+
+
+def circumstances(snapshot: Snapshot) -> dict[ObjectRef, list[Evidence]]:
+    """Map workloads to the notes that are worth reading beside a failure whose cause is not known."""
+    shared = (
+        (owner, Evidence("spec", f"{note.object}: {note.cause}", note.object))
+        for note in _shared_services(snapshot)
+        for owner in note.affected
+    )
+    logs = snapshot.derived(logged_error.container_logs)
+    explained = {pod for log in logs if log.trouble for pod in log.pods}
+    missing = (
+        (note.object, Evidence("spec", f"{note.evidence[0].text}, but {note.cause}"))
+        for note in _missing_services(snapshot)
+        if note.affected and explained.isdisjoint(note.affected) and note.evidence[0].source == "spec"
+    )
+    return group((*shared, *missing, *((note.object, note.evidence[0]) for note in _throttled(snapshot))))
+
+
+def _suspicious_specs(snapshot: Snapshot) -> Iterator[Finding]:
+    for pods in snapshot.derived(replica_groups):
+        for text in suspicions(snapshot, pods[0]):
+            yield replace(pod_finding(snapshot, pods[0], text, "", severity="info"), rule="spec")
+
+
+def _restarts(snapshot: Snapshot) -> Iterator[Finding]:
+    for pods in snapshot.derived(replica_groups):
+        for container in containers(pods[0]):
+            ended = container.last_exit
+            if container.running and ended and (age := snapshot.age(ended.get("finishedAt"))) < RECENT_SECONDS:
+                cause = f"{container.title} ended with code {ended.get('exitCode')} {ago(age)}, and has run since"
+                yield replace(pod_finding(snapshot, pods[0], cause, "", severity="info"), rule="crash")
+
+
+def _closed_ports(snapshot: Snapshot) -> Iterator[Finding]:
+    proxies = {ObjectRef.of(pod) for service in ingress_controllers(snapshot) for pod in backends(snapshot, service)}
+    for (ref, port), state in snapshot.ports.items():
+        if state == "closed" and ref not in proxies and (pod := snapshot.find(ref)) and is_ready(pod):
+            cause = f"pod {ref.name} does not listen on port {port}; it may still be starting, or not use that port"
+            yield replace(pod_finding(snapshot, pod, cause, "", severity="info"), rule="service-port")
+
+
+def _missing_services(snapshot: Snapshot) -> Iterator[Finding]:
+    for call in snapshot.derived(calls):
+        service = call.service
+        if service and not call.is_tentative and snapshot.lacks("Service", service.namespace, service.name):
+            cause = f"there is no Service {service.name} in namespace {service.namespace}; that matters if it is used"
+            owner = workload(snapshot, call.pod)
+            yield Finding(owner, cause, "", (call.evidence,), call.affected, "info", "host-name")
+
+
+def _shared_services(snapshot: Snapshot) -> Iterator[Finding]:
+    for service in snapshot.all("Service"):
+        owners = tuple(workload(snapshot, pod) for pod in backend_samples(snapshot, service))
+        if len(owners) > 1:
+            cause = f"its selector matches the pods of {listing(owners)}, so each gets a share of its requests"
+            yield Finding(ObjectRef.of(service), cause, "", (), owners, "info", "service-selector")
+
+
+def _throttled(snapshot: Snapshot) -> Iterator[Finding]:
+    for pods in snapshot.derived(replica_groups):
+        for container in containers(pods[0]):
+            if evidence := throttling(snapshot, container):
+                cause = f"{container.title} is slowed down by its CPU limit"
+                yield replace(pod_finding(snapshot, pods[0], cause, "", evidence, severity="info"), rule="throttling")
+
+
+def _failed_requests(snapshot: Snapshot) -> Iterator[Finding]:
+    for log in snapshot.derived(logged_error.container_logs):
+        for route in (*log.analysis.failing_routes, *log.analysis.client_errors)[:2]:
+            cause = f"{log.container.title} answers {route.method} {route.path} with {route.status}: {route.rate}"
+            replicas = compare(log.replicas, route)
+            cause += f" in one pod. {replicas.advice}" if replicas.differs else ""
+            evidence = (log.quote(route.line), *replicas.evidence)
+            note = pod_finding(snapshot, log.container.pod, cause, "", evidence, severity="info")
+            yield replace(note, affected=log.pods, rule="logged-error")
+
+
+def _changes(snapshot: Snapshot) -> Iterator[Finding]:
+    subjects = {workload(snapshot, pods[0]): (ObjectRef.of(pods[0]),) for pods in snapshot.derived(replica_groups)}
+    others = (ObjectRef.of(obj) for kind in ("Service", "Ingress", "HTTPRoute") for obj in snapshot.all(kind))
+    for ref, pods in (*subjects.items(), *((other, ()) for other in others)):
+        note = Finding(ref, "it, or something that it uses, changed recently", "", (), pods, "info", "change")
+        if evidence := tuple(recent_changes(snapshot, note)):
+            yield replace(note, evidence=evidence)

@@ -1,0 +1,57 @@
+"""The ports on which a pod listens: as its sockets show, or else as its log announces."""
+
+import re
+from dataclasses import dataclass
+
+from sextant._diagnosis.findings import Evidence, ObjectRef
+from sextant._diagnosis.pods import Container, containers, log_of, quote_log
+from sextant._diagnosis.snapshot import Snapshot
+from sextant._diagnosis.wording import listing
+from sextant.api.pod_ports import FIRST_EPHEMERAL_PORT, TOOL_PORTS
+from sextant.foundation.jsonio import JSONObject
+
+_PROXY_PORTS = range(15000, 15100)
+_ANNOUNCEMENT = re.compile(
+    r"(?i)\b(?:listen(?:ing)?|running|serving|started)\b[\w ]{0,30}?\b(?:on|at)\b:? (?!\d\d?:)(?:port(?:\(s\))?:? )?"
+    r"(?:(?:\w+://)?(?P<host>[\w.*-]*|\[[\w:]*\]):)?(?P<port>80|443|\d{4,5})(?![\w:-]|\.\d)"
+)
+_IMAGE_PORTS = {"nginx": 80, "httpd": 80, "nginx-unprivileged": 8080, "tomcat": 8080, "redis": 6379, "postgres": 5432}
+
+
+@dataclass(frozen=True, slots=True)
+class Listeners:
+    """The ports that other pods can reach, and those that are bound to loopback only. Both are empty if unknown."""
+
+    reachable: tuple[int, ...] = ()
+    loopback: tuple[int, ...] = ()
+    evidence: tuple[Evidence, ...] = ()
+
+
+def listeners(snapshot: Snapshot, pod: JSONObject) -> Listeners:
+    """Return what the pod's application listens on, without the ports of debuggers and of a mesh's proxy."""
+    ref = ObjectRef.of(pod)
+    sockets = [(host, port) for host, port in snapshot.sockets.get(ref, ()) if _is_own(port)]
+    addresses = listing(f"[{host}]:{port}" if ":" in host else f"{host}:{port}" for host, port in sockets)
+    evidence = [Evidence("connection", f"pod {ref.name} listens on {addresses}", ref)] if sockets else []
+    for tail in () if sockets else filter(None, (log_of(snapshot, container) for container in containers(pod))):
+        for line in tail.matching(_ANNOUNCEMENT):
+            if (match := _ANNOUNCEMENT.search(line)) and _is_own(port := int(match["port"])):
+                sockets.append(((match["host"] or "").strip("[]"), port))  # "localhost" is often only a link to click
+                evidence += quote_log(tail, line)
+    reachable = {
+        port for host, port in sockets if not host.startswith(("127.", "::ffff:127.", "::ffff:7f")) and host != "::1"
+    }
+    loopback = {port for _, port in sockets} - reachable
+    return Listeners(tuple(sorted(reachable)), tuple(sorted(loopback)), tuple(evidence[:2]))
+
+
+def usual_port(container: Container) -> int | None:
+    """Return the port of a well-known image that runs without a command, arguments or mounted configuration."""
+    mounts = (mount["mountPath"] for mount in container.spec.get("volumeMounts") or ())
+    if container.spec.get("command") or container.spec.get("args") or any(re.search("etc|conf", one) for one in mounts):
+        return None
+    return _IMAGE_PORTS.get(container.image_name)
+
+
+def _is_own(port: int) -> bool:
+    return port < FIRST_EPHEMERAL_PORT and port not in _PROXY_PORTS and port not in TOOL_PORTS

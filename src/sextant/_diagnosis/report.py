@@ -1,0 +1,55 @@
+"""Formats the findings of a diagnosis for a terminal."""
+
+from collections.abc import Iterator
+
+import click
+
+from sextant._diagnosis.findings import Finding
+from sextant._diagnosis.wording import listing
+from sextant.foundation.terminal import escape_terminal, without_colours
+
+_MAX_NOTES = 8
+
+
+def format_findings(findings: list[Finding]) -> Iterator[str]:
+    """Yield a paragraph for each root cause, which includes a line for each of its symptoms."""
+    for index, finding in enumerate(findings):
+        ref = finding.object
+        if finding.caused_by:
+            yield from _field("leads to", f"{ref}: {finding.cause}")
+        else:
+            label = click.style(finding.severity, fg="red" if finding.severity == "error" else "yellow", bold=True)
+            place = f" in {ref.namespace}" if ref.namespace else ""
+            yield f"{chr(10) if index else ''}{label}: {printable(f'{ref}{place}: {finding.cause}')}"
+            for evidence in finding.evidence:
+                yield from _field(evidence.source, evidence.text)
+            if finding.affected:
+                yield from _field("affects", _affected(finding))
+            yield from _field("next", finding.next_step)
+
+
+def format_notes(notes: list[Finding]) -> Iterator[str]:
+    """Yield a short paragraph for each of the first notes."""
+    for note in notes[:_MAX_NOTES]:
+        yield printable(f"note: {note.object} in {note.object.namespace}: {note.cause}")
+        for evidence in note.evidence:
+            yield from _field(evidence.source, evidence.text)
+    if len(notes) > _MAX_NOTES:
+        yield f"note: -o json lists {len(notes) - _MAX_NOTES} more"
+
+
+def _field(label: str, text: str) -> Iterator[str]:
+    for index, line in enumerate(text.split("\n")):
+        yield f"  {'' if index else f'{label}:':<12}{printable(line)}"
+
+
+def printable(text: str) -> str:
+    """Return text from logs and events as one line, without its colours and with other control characters escaped."""
+    return escape_terminal(without_colours(text).replace("\n", " "))
+
+
+def _affected(finding: Finding) -> str:
+    pods = [ref for ref in finding.affected if ref.kind == "Pod"]
+    others = [str(ref) for ref in finding.affected if ref.kind not in ("Pod", "ReplicaSet", "ControllerRevision")]
+    names = [*others, *([f"{len(pods)} pods"] if len(pods) > 1 else map(str, pods))]
+    return listing(names or finding.affected, 8)

@@ -1,0 +1,150 @@
+"""The runtime cannot create or start a container, or its postStart hook fails."""
+
+import posixpath
+import re
+from collections.abc import Iterator
+
+from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
+from sextant._diagnosis.pods import (
+    Container,
+    container_events,
+    failed_exit,
+    pod_finding,
+    troubled_containers,
+    volume_source,
+)
+from sextant._diagnosis.snapshot import Snapshot
+from sextant._diagnosis.wording import listing, shorten
+from sextant.apimachinery import meta
+
+UNHIDE = "If the image has that file, mount the volume elsewhere or with subPath."
+_WAITING = ("CreateContainerConfigError", "CreateContainerError", "RunContainerError", "PostStartHookError")
+_MISSING_REFERENCE = re.compile(r"(secret|configmap) \".*\" not found|couldn't find key|failed to sync \w+ cache")
+_FAILURES = (
+    (
+        "PostStartHook",
+        "its postStart hook fails",
+        "See why in the message and the log: the container is killed when the hook fails.",
+    ),
+    ("non-numeric user", "runAsNonRoot is set, but the image's user is not numeric", "Set securityContext.runAsUser."),
+    (
+        "runAsNonRoot|non-root policy",
+        "runAsNonRoot is set, but it would run as root",
+        "Set securityContext.runAsUser to a non-zero ID.",
+    ),
+    (
+        "OOM-killed|memory limit too low|cannot allocate memory",
+        "its memory limit of {memory} is too low",
+        "Raise the limit; the unit m means millibytes, Mi megabytes.",
+    ),
+    ("no command specified", "neither it nor its image has a command", "Set command."),
+    ("chdir", "its workingDir cannot be entered", "Correct workingDir."),
+    (
+        "not on a shared mount",
+        "a Bidirectional volume is not on a shared mount of the node",
+        "Run 'mount --make-rshared /' on the node, or remove mountPropagation.",
+    ),
+    (
+        "(error mounting|mountpoint).*(mkdir|open).*read-only file system",
+        "a volume is mounted inside a read-only volume that lacks the mount point",
+        "Mount one of them elsewhere, or the outer one without readOnly and subPath. No volume belongs at /.",
+    ),
+    (
+        "error mounting|subPath|mountpoint",
+        "a volume cannot be mounted at its path",
+        "Mount a file on a file and a directory on a directory; subPath must name an existing key.",
+    ),
+    (
+        "exec format error",
+        "its command {command} is not a program for this node",
+        "Build the image for the node's CPU, or give the script a #! line.",
+    ),
+    (
+        "exec.*permission denied",
+        "its command {command} is not executable",
+        "If it is the right file, make it executable; for a ConfigMap volume, set defaultMode: 0755.",
+    ),
+    (
+        "executable file not found|exec.*no such file",
+        "its command {command} is not found in the image",
+        "Correct command (one list item for the program, one for each argument), or the image if it should have it.",
+    ),
+)
+
+
+def start_failure(snapshot: Snapshot, container: Container) -> str:
+    """Return the message of the container's failure to start, or ""."""
+    ended = failed_exit(snapshot, container)
+    if container.waiting.get("reason") in _WAITING:
+        return f"{container.waiting['reason']}: {container.waiting.get('message', '')}"
+    if ended.get("reason") in ("StartError", "ContainerCannotRun"):
+        return f"{ended['reason']}: {ended.get('message', '')}"
+    hooks = container_events(snapshot, container, "FailedPostStartHook") if ended else []
+    return f"FailedPostStartHook: {hooks[-1].get('message', '')}" if hooks else ""
+
+
+def check(snapshot: Snapshot) -> Iterator[Finding]:
+    for container in snapshot.derived(troubled_containers):
+        message = start_failure(snapshot, container)
+        if not message or _MISSING_REFERENCE.search(message):
+            continue
+        limits = (container.spec.get("resources") or {}).get("limits") or {}
+        named = re.search(r'exec:? \\?"?([^"\\:]+)', message)
+        command = named[1] if named else next(iter(container.spec.get("command") or ()), "")
+        cause, step = shorten(message.rpartition(": ")[2]), "Correct the container's spec as the message says."
+        for pattern, template, remedy in _FAILURES:
+            if re.search(pattern, message):
+                cause, step = template.format(command=f'"{shorten(command, 80)}"', memory=limits.get("memory")), remedy
+                break
+        else:
+            if (memory := str(limits.get("memory", ""))).endswith("m") or (memory.isdecimal() and len(memory) < 7):
+                cause, step = f"its memory limit of {memory} is too low", _FAILURES[3][2]
+        if "volume" in cause and (involved := _mounts_named(container, message)):
+            cause += f" ({listing(involved)})"
+        evidence = [Evidence("status", shorten(message, 600), ObjectRef.of(container.pod), container.name)]
+        path = container.spec.get("workingDir", "")
+        path = f"{path}/" if "chdir" in message else posixpath.normpath(posixpath.join(path, command))
+        hiding = shadowing_mounts(container, path) if "/" in command or "chdir" in message else []
+        evidence += hiding
+        if hiding and "no such file" in message:
+            cause = f"{cause.removesuffix(' in the image')}: {hiding[-1].text}"
+            step = f"{UNHIDE} If not, correct the path or add the file to the volume."
+            evidence += (Evidence("spec", text) for text in mounted_sources(snapshot, container, path))
+        mounts = container.spec.get("volumeMounts") or ()
+        depends_on = [ObjectRef.of(container.pod)] if any(mount.get("subPath") for mount in mounts) else []
+        depends_on += [ObjectRef.of(container.pod)] if re.search("no such file|exec format", message) else []
+        cause = f"{container.title} cannot start: {cause}"
+        yield pod_finding(snapshot, container.pod, cause, step, evidence, depends_on=depends_on)
+
+
+def _mounts_named(container: Container, message: str) -> list[str]:
+    """Name the volumes that are mounted at or above the path at which the runtime failed to mount."""
+    failed = re.search(r'(?:rootfs at|mountpoint for) \\?"?(/[^"\\\s]*)', message)
+    return [
+        f"volume {mount['name']} at {mount['mountPath']}"
+        for mount in container.spec.get("volumeMounts") or ()
+        if (
+            f"{failed[1]}/".startswith(f"{mount['mountPath'].rstrip('/')}/")
+            if failed
+            else f'"{mount["name"]}"' in message
+        )
+    ]
+
+
+def mounted_sources(snapshot: Snapshot, container: Container, text: str) -> Iterator[str]:
+    """Name the ConfigMaps and Secrets that are mounted at a path which ``text`` mentions, with their files."""
+    for mount in container.spec.get("volumeMounts") or ():
+        kind, name, source = volume_source(container.pod, mount["name"])
+        if kind and mount["mountPath"] in text:
+            keys = (snapshot.get(kind, meta.namespace(container.pod), name) or {}).get("data") or ()
+            files = [item["path"] for item in source.get("items") or ()] or keys
+            yield f"{mount['mountPath']} comes from {kind} {name}" + (f", which has {listing(files)}" if files else "")
+
+
+def shadowing_mounts(container: Container, text: str) -> list[Evidence]:
+    """Describe the volumes that are mounted over a path that ``text`` mentions."""
+    return [
+        Evidence("spec", f"volume {mount['name']} is mounted at {path}, and hides what the image has there")
+        for mount in container.spec.get("volumeMounts") or ()
+        if (path := mount["mountPath"].rstrip("/")) and f"{path}/" in text and not mount.get("subPath")
+    ]

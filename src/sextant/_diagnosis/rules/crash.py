@@ -1,0 +1,285 @@
+"""A container exits with an error, or exits although its pod is meant to keep running."""
+
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from itertools import islice
+
+from sextant._diagnosis.calls import called_services, command_line, environment, suspected_services
+from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
+from sextant._diagnosis.network_errors import NETWORK_FAILURE
+from sextant._diagnosis.pods import (
+    Container,
+    analysis_of,
+    containers,
+    failed_exit,
+    is_ready,
+    log_of,
+    pod_finding,
+    quote_log,
+    references,
+    status_of,
+    troubled_containers,
+    volume_source,
+    workload,
+)
+from sextant._diagnosis.rules.container_start import UNHIDE, mounted_sources, shadowing_mounts, start_failure
+from sextant._diagnosis.rules.line_ends import mounted_keys
+from sextant._diagnosis.rules.probe import killing_probe
+from sextant._diagnosis.services import backends
+from sextant._diagnosis.signatures import NO_SERVICE_LINKS, Signature, key_line
+from sextant._diagnosis.snapshot import Snapshot, group
+from sextant._diagnosis.suspicions import absent_options, stray_values
+from sextant._diagnosis.wording import closest, from_event, kubectl, listing, shorten
+from sextant.api.hostports import HOST_PORT_IN_USE, LOCAL_PORT_RELEASED
+from sextant.apimachinery import meta
+from sextant.foundation.jsonio import JSONObject
+
+_EXIT_CODES = {
+    126: "command not executable",
+    127: "command not found",
+    132: "SIGILL",
+    134: "SIGABRT",
+    137: "SIGKILL, often for lack of memory",
+    139: "segmentation fault",
+    143: "SIGTERM",
+}
+_SCHEMA_OBJECTS = ("relation", "table", "column", "constraint", "index")
+"""What often has the name of its database or user by coincidence."""
+_BAD_PORT = re.compile(r"(?i)^(?=.*(\b|_)port\b).*(\bNaN\b|invalid|bad.port|not a (valid|number)|integer|out of range)")
+_LINK_HINT, _UNSHARED_HINT = "Kubernetes sets", "shares no volume with"
+_CLAIM_HINT = "is running on the same claim"
+_LEADING_HINTS = {"lock": _CLAIM_HINT, "module": "hides what the image has"}
+"""The facts of the spec that belong in the headline, by the signature of the error."""
+_PORT_REMEDIES = {
+    HOST_PORT_IN_USE: "Give the pod or that holder another port: with hostNetwork, a pod shares the node's ports.",
+    LOCAL_PORT_RELEASED: "Wait for the container's restart.",
+}
+
+
+def check(snapshot: Snapshot) -> Iterator[Finding]:
+    crashed = (
+        container
+        for container in snapshot.derived(troubled_containers)
+        if (ended := failed_exit(snapshot, container))
+        and ended.get("reason") not in ("OOMKilled", "ContainerStatusUnknown")
+        and not (
+            status_of(container.pod).get("reason")
+            or start_failure(snapshot, container)
+            or killing_probe(snapshot, container)
+        )
+    )
+    for replicas in group(((workload(snapshot, found.pod), found.name), found) for found in crashed).values():
+        finding = _explain(snapshot, max(replicas, key=lambda found: log_of(snapshot, found) is not None))
+        pods = tuple(ObjectRef.of(found.pod) for found in replicas)
+        yield replace(finding, affected=pods, depends_on=(*finding.depends_on, *pods))
+
+
+def _explain(snapshot: Snapshot, container: Container) -> Finding:
+    ended, tail, pod = container.last_exit, log_of(snapshot, container), ObjectRef.of(container.pod)
+    code, lines = ended.get("exitCode", 0), [*(tail.lines if tail else ()), *ended.get("message", "").splitlines()]
+    line, signature = key_line(lines)
+    if not signature and tail and tail.analysis and (exception := key_line([tail.analysis.exception]))[0]:
+        line, signature = exception  # its stack trace may be longer than the quoted lines
+    status = f"exit code {code}, restarts: {container.status.get('restartCount', 0)}"
+    evidence = [Evidence("status", status, pod, container.name), *quote_log(tail)]
+    if tail and line in tail.lines and line[:100] not in evidence[-1].text:
+        evidence[1:1] = quote_log(tail, line)
+    if code == 0 and not (signature and line in lines[-2:]):
+        cause = f"{container.title} finishes with code 0, and restartPolicy Always starts it again and again"
+        step = (
+            "See in its log why it ends; it may lack a command or a setting. If it is a server, keep its main process "
+            "in the foreground. If it is meant to finish, run it as a Job."
+        )
+        words = [*(container.spec.get("command") or ()), *(container.spec.get("args") or ())]
+        if len(words) > 3 and words[0].endswith("sh") and words[1] == "-c":
+            step = "sh -c runs only its first argument: put the whole command line into one list item."
+    else:
+        meaning = f" ({_EXIT_CODES[code]})" if code in _EXIT_CODES else ""
+        cause = f"{container.title} exits with code {code}{meaning}" + (f": {shorten(line)}" if line else "")
+        flags = f"-c {container.name}{' --previous' if tail and tail.previous else ''}"
+        evidence += configuration_hints(snapshot, container, line, signature)
+        step = f"Correct the error that it logs: {kubectl('logs', pod, flags)}"
+        if code == 126 and signature and signature.name == "permission":
+            step = "The file probably lacks the execute bit: chmod +x it in the image, or give its ConfigMap or Secret "
+            step += "volume defaultMode: 0755."
+        elif signature:
+            step = remedy(signature, evidence)
+            if lead := _LEADING_HINTS.get(signature.name):
+                cause += next((f"; {one.text}" for one in evidence if one.source == "spec" and lead in one.text), "")
+        elif link := next((one.text for one in evidence if one.source == "spec" and _LINK_HINT in one.text), ""):
+            step = f"It probably reads a Service's variable as its port: {link}.\n{NO_SERVICE_LINKS}"
+        elif not line:
+            step = (
+                f"The exit code alone does not tell why. Check its command, and its log: {kubectl('logs', pod, flags)}"
+            )
+        events = snapshot.events(container.pod, HOST_PORT_IN_USE, LOCAL_PORT_RELEASED)[-1:]
+        if signature and signature.name == "port-in-use" and events:
+            cause += f"; {events[0].get('message', '')}"
+            step = _PORT_REMEDIES[events[0]["reason"]]
+            evidence.append(from_event(events[0]))
+    has_recovered = analysis_of(snapshot, container).has_recovered
+    needs_others = not line or any(map(NETWORK_FAILURE.search, (line, *(() if has_recovered else lines[-10:]))))
+    depends_on = suspected_services(snapshot, container.pod, line) if code != 0 and needs_others else ()
+    return pod_finding(snapshot, container.pod, cause, step, evidence, depends_on=depends_on)
+
+
+def remedy(signature: Signature, evidence: Iterable[Evidence]) -> str:
+    """Return the usual remedy for a well-known error as a guess, unless the evidence points elsewhere."""
+    texts = " ".join(one.text for one in evidence if one.source == "spec")
+    if "hides what the image has" in texts:
+        return f"{UNHIDE} If not: {signature.remedy}"
+    if signature.name == "lock" and _CLAIM_HINT in texts:
+        return (
+            "The other pod on that claim probably holds the lock; a rolling update keeps the old pod until the new one "
+            "is ready. Let one pod at a time use the volume: one replica with the Recreate strategy, or a StatefulSet."
+        )
+    if _UNSHARED_HINT in texts:
+        return f"If the other container writes that file, mount one volume in both. If not: {signature.remedy}"
+    if signature.name == "credentials" and "ends with a newline" in texts:
+        return "Probably: Create the Secret again without the newline."
+    return f"Probably: {signature.remedy}"
+
+
+def configuration_hints(
+    snapshot: Snapshot, container: Container, line: str, signature: Signature | None
+) -> list[Evidence]:
+    """Describe the parts of the pod's spec that commonly lead to the logged error."""
+    kind, hints = signature.name if signature else "", []
+    security = {**(container.pod["spec"].get("securityContext") or {}), **(container.spec.get("securityContext") or {})}
+    values = environment(snapshot, container)
+    if kind == "read-only":
+        mounts = [mount for mount in container.spec.get("volumeMounts") or () if mount["mountPath"] in line]
+        hints += [f"volume {mount['name']} is mounted read-only at {mount['mountPath']}" for mount in mounts]
+        hints += ["readOnlyRootFilesystem is true"] if security.get("readOnlyRootFilesystem") and not mounts else []
+    if kind in ("permission", "privileged-port"):
+        hints += _identity(container, security, line)
+    hints += _sharers_of_claims(snapshot, container, line, is_lock=kind == "lock")
+    if kind == "no-credentials":
+        hints += _servers_with_passwords(snapshot, container)
+    if kind in ("credentials", "no-credentials"):
+        secrets = (used for used in references(container.pod) if used.target.kind == "Secret" and used.key)
+        passwords = (used for used in secrets if re.search(r"(?i)variable \w*(pass|token|url)", used.place))
+        hints += [f"{used.place} is the key {used.key} of {used.target}" for used in passwords][:1]
+    if kind == "localhost":
+        hints += _instead_of_localhost(snapshot, container, line)
+    names = [*values, *(variable["name"] for variable in container.spec.get("env") or ())]
+    for wanted in re.findall(r"\b[A-Z]{2,}_[A-Z_]+\b", line)[:1]:
+        if wanted not in names and (similar := closest(wanted, names)):
+            hints.append(f"the container has no variable {wanted}, but it has {similar}")
+    if kind == "service-link" or (not kind and _BAD_PORT.search(line)):
+        hints += _service_links(snapshot, container, line, names)
+    if kind == "file":
+        hints += _unshared_files(container)
+    hints += absent_options(snapshot, container.pod)
+    hints += stray_values(snapshot, container.pod)
+    is_missing = kind in ("file", "module") or "directory index of" in line
+    is_mounted = any(path in line for _, _, path, _ in mounted_keys(snapshot, container))
+    mounted = shadowing_mounts(container, line) if is_missing and not is_mounted else []
+    hints += _origins(snapshot, container, line)
+    return [*mounted, *(Evidence("spec", hint) for hint in hints[:3])]
+
+
+def _identity(container: Container, security: JSONObject, line: str) -> Iterator[str]:
+    """Say as whom a container is denied access, and on which volume."""
+    mounts = [mount for mount in container.spec.get("volumeMounts") or () if mount["mountPath"] in line]
+    if (user := security.get("runAsUser")) or (mounts and user is None):
+        who = f"user {user}" if user else "its image's user"
+        place = "".join(f"; {mount['mountPath']} is volume {mount['name']}" for mount in mounts[:1])
+        yield f"it runs as {who}, with fsGroup {security.get('fsGroup', 'unset')}{place}"
+
+
+def _sharers_of_claims(snapshot: Snapshot, container: Container, line: str, *, is_lock: bool) -> Iterator[str]:
+    """Name a ready pod that has the claim on which the error's path is. A lock without a path may be on any claim."""
+    mounts = container.spec.get("volumeMounts") or ()
+    named = (one for one in mounts if one["mountPath"] in line or (is_lock and "/" not in line))
+    places = {f"volume {mount['name']}" for mount in named}
+    for used in references(container.pod):
+        if used.target.kind == "PersistentVolumeClaim" and used.place in places:
+            pods = snapshot.in_namespace("Pod", used.target.namespace)
+            others = (pod for pod in pods if meta.name(pod) != meta.name(container.pod) and is_ready(pod))
+            sharers = (pod for pod in others if any(one.target == used.target for one in references(pod)))
+            yield from (f"pod {meta.name(pod)} {_CLAIM_HINT}, {used.target.name}" for pod in islice(sharers, 1))
+
+
+def _servers_with_passwords(snapshot: Snapshot, container: Container) -> Iterator[str]:
+    """Name the called Services whose Redis is set up with a password."""
+    for service in filter(None, map(snapshot.find, called_services(snapshot, container.pod))):
+        for server in (one for pod in backends(snapshot, service)[:1] for one in containers(pod)):
+            if "--requirepass" in command_line(server):
+                yield f"it calls {ObjectRef.of(service)}, whose Redis demands a password (--requirepass)"
+
+
+def _service_links(snapshot: Snapshot, container: Container, line: str, own: list[str]) -> Iterator[str]:
+    """Name the Services' variables that the error quotes, or that have the program's name and are not set in env."""
+    for service in snapshot.in_namespace("Service", meta.namespace(container.pod)):
+        name, address = meta.name(service), service["spec"].get("clusterIP")
+        variable = f"{name.upper().replace('-', '_')}_PORT"
+        has_address = address not in (None, "", "None")
+        is_set = container.pod["spec"].get("enableServiceLinks", True) and has_address and variable not in own
+        if f"tcp://{address}:" in line:
+            yield f"{_LINK_HINT} {variable} to that value, because of {ObjectRef.of(service)}"
+        elif is_set and "tcp://" not in line and (variable in line or name in (container.name, container.image_name)):
+            yield f"{_LINK_HINT} {variable} to tcp://{address}:…, not a number, because of {ObjectRef.of(service)}"
+
+
+def _unshared_files(container: Container) -> Iterator[str]:
+    """Name the pod's other containers whose files this one cannot see."""
+
+    def volumes(one: Container) -> set[str]:
+        mounts = (mount["name"] for mount in one.spec.get("volumeMounts") or ())
+        return {
+            name for name in mounts if not name.startswith("kube-api-access") and not volume_source(one.pod, name)[0]
+        }
+
+    for other in containers(container.pod):
+        is_peer = not other.is_init and not container.is_init and other.name not in (container.name, "istio-proxy")
+        if is_peer and volumes(container).isdisjoint(volumes(other)):
+            yield f"{container.title} {_UNSHARED_HINT} {other.title} for data, so it sees no file that the other writes"
+
+
+def _instead_of_localhost(snapshot: Snapshot, container: Container, line: str) -> Iterator[str]:
+    """Name the variables that point to localhost, and the Service that has the port which the error quotes."""
+    values, ports = environment(snapshot, container), set(map(int, re.findall(r"\b\d{2,5}\b", line)))
+    local = [name for name, value in values.items() if re.search(r"localhost|127\.0\.0\.1", value)]
+    yield from (f"variable {name} points to localhost" for name in local)
+    for service in snapshot.in_namespace("Service", meta.namespace(container.pod)):
+        offered = ports.intersection(port["port"] for port in service["spec"].get("ports") or ())
+        if offered and container.pod not in backends(snapshot, service):
+            host = re.compile(rf"(^|//|@){re.escape(meta.name(service))}($|[:./])")
+            unused = [] if local else [name for name, value in values.items() if host.search(value)]
+            ignored = f"; {listing(unused)} names it, but the program probably reads another variable" if unused else ""
+            yield f"{ObjectRef.of(service)} has the port {min(offered)}{ignored}"
+
+
+def _source_of(snapshot: Snapshot, container: Container, variable: str) -> str:
+    """Name the ConfigMap's key from which a variable has its value, if it has."""
+    places = (f"variable {variable} of {container.title}", f"envFrom of {container.title}")
+    is_literal = any(one["name"] == variable and "value" in one for one in container.spec.get("env") or ())
+    for used in () if is_literal else reversed(list(references(container.pod))):
+        key, data = used.key or variable, (snapshot.find(used.target) or {}).get("data") or ()
+        if used.target.kind == "ConfigMap" and used.place in places and key in data:
+            return f", from the key {key} of {used.target}"
+    return ""
+
+
+def _origins(snapshot: Snapshot, container: Container, line: str) -> Iterator[str]:
+    """Say where the values and the files that an error message quotes come from."""
+    for name, value in environment(snapshot, container).items():
+        quoted = (
+            re.search(rf"""(?<!\w)(\w*) ?(["']){re.escape(value)}\2""", line) if 1 < len(value) < len(line) else None
+        )
+        if quoted and quoted[1] == "at" and "FATAL" in line:
+            continue  # the server was reached, and has answered
+        if quoted and (quoted[1].lower() not in _SCHEMA_OBJECTS or quoted[1].upper() in name):
+            yield f"the quoted value is that of variable {name}{_source_of(snapshot, container, name)}"
+        elif value != (bare := value.strip()) and len(bare) > 1 and "\n" not in bare and bare in line:
+            yield f"the value of variable {name} has stray white space or a line end: {value.replace(bare, '…')!r}"
+    for word, _, value in re.findall(r"""(?<!\w)(\w*) ?(["'])([^"'\s]{3,80})\2""", line)[:3]:
+        setting = re.compile(
+            rf"""(?m)^[ \t"-]{{0,40}}([\w.-]{{1,80}})"? ?[:=] ?["']?{re.escape(value)}["']?[,;]?\r?$"""
+        )
+        for ref, key, _, text in () if word.lower() in _SCHEMA_OBJECTS else mounted_keys(snapshot, container):
+            if not key.endswith((".py", ".js", ".rb")) and (match := setting.search(text)):
+                yield f"the quoted value is that of {match[1]} in the key {key} of {ref}"
+    yield from mounted_sources(snapshot, container, line)

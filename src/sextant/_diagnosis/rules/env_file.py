@@ -1,0 +1,50 @@
+"""``envFrom`` names a ConfigMap or Secret whose key holds a whole file of variables, so none of them is set."""
+
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+
+from sextant._diagnosis.calls import assigned_variables, environment
+from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
+from sextant._diagnosis.pods import Container, containers, log_of, quote_log, replica_groups, workload
+from sextant._diagnosis.signatures import is_error, key_line
+from sextant._diagnosis.snapshot import Snapshot
+from sextant._diagnosis.wording import listing
+from sextant.apimachinery import meta
+
+_FILE_NAME = re.compile(r"(?i)(^|[._-])env($|\.)|\.properties$")
+
+
+def check(snapshot: Snapshot) -> Iterator[Finding]:
+    for pods in snapshot.derived(replica_groups):
+        for container in containers(pods[0]):
+            for source in container.spec.get("envFrom") or ():
+                kind, field = ("Secret", "secretRef") if "secretRef" in source else ("ConfigMap", "configMapRef")
+                ref = ObjectRef(kind, meta.namespace(pods[0]), (source.get(field) or {}).get("name", ""))
+                for finding in _files(snapshot, container, ref):
+                    yield replace(finding, affected=tuple(map(ObjectRef.of, pods)))
+
+
+def _files(snapshot: Snapshot, container: Container, ref: ObjectRef) -> Iterator[Finding]:
+    """Yield a finding for each key that is a file. It is an error if the log misses a variable, else it is info."""
+    tail, owner = log_of(snapshot, container), workload(snapshot, container.pod)
+    lines = tail.lines if tail else ()
+    defined = {*environment(snapshot, container), *(variable["name"] for variable in container.spec.get("env") or ())}
+    command = "secret generic" if ref.kind == "Secret" else "configmap"
+    for key, value in ((snapshot.find(ref) or {}).get("data") or {}).items():
+        names = [name for name in assigned_variables(key, value) if name not in defined]
+        if names:
+            words = re.compile(rf"\b({'|'.join(names[:200])})\b")
+            line = next((line for line in reversed(lines) if words.search(line) and is_error(line)), "")
+            cause = f"its key {key} holds a whole file of variables, so {owner} gets none of {listing(names)}"
+        elif ref.kind == "Secret" and "." in key and _FILE_NAME.search(key):  # its value is not read
+            line, signature = key_line(lines)
+            if not signature or signature.name != "variable":
+                continue
+            cause = f"its key {key} probably holds a whole file of variables, so {owner} gets none of them"
+        else:
+            continue
+        step = f"Use --from-env-file, not --from-file: kubectl create {command} {ref.name} --from-env-file={key}"
+        usage = Evidence("spec", f"envFrom of {container.title} makes one variable of each key", owner)
+        evidence = (usage, *(quote_log(tail, line) if line else ()))
+        yield Finding(ref, cause, step, evidence, severity="error" if line else "info")

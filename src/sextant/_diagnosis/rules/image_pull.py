@@ -1,0 +1,112 @@
+"""A container's image cannot be pulled."""
+
+import re
+from collections.abc import Iterator
+
+from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
+from sextant._diagnosis.pods import Container, container_events, pod_finding, status_of, troubled_containers
+from sextant._diagnosis.snapshot import Snapshot
+from sextant._diagnosis.wording import closest, near_misses, shorten
+from sextant.apimachinery import meta
+from sextant.images.errors import LOGIN_SENT
+
+_WAITING = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "ImageInspectError")
+_FAILURES = (
+    ("InvalidImageName", "is not a valid image name", "Correct it: lower case, no scheme, no unexpanded variable."),
+    ("ErrImageNeverPull", "is not on the node, and imagePullPolicy is Never", "Correct the name, or load the image."),
+    (
+        r"registry sextant\.local does not answer",
+        "cannot be pulled: no registry serves the images of sextant.local",
+        "Correct the name, or put the image on the pod's node: run 'sextant dev' again, or 'sextant image load'.",
+    ),
+    (
+        "toomanyrequests|rate limit|Too Many Requests",
+        "is refused by the registry's rate limit",
+        "Add an imagePullSecret, or use a mirror.",
+    ),
+    (
+        "no match for platform|no matching manifest",
+        "is not built for the node's platform",
+        "Build it for that platform.",
+    ),
+    (
+        "x509|certificate|HTTP response to HTTPS",
+        "cannot be pulled: TLS to the registry fails",
+        "Make the node trust the registry.",
+    ),
+    (
+        LOGIN_SENT,
+        "cannot be pulled: the registry denies access in spite of a login, or has no such repository",
+        "Check the repository's name, and the password and rights of the login that the message names.",
+    ),
+    (
+        "unauthorized|denied|authoriz|authenticat|forbidden|credentials",
+        "cannot be pulled: the registry denies access, or has no such repository",
+        "Check the repository's name, and give the pod an imagePullSecret for this registry.",
+    ),
+    (
+        "no such host|name resolution|not known|refused|timeout|timed out|unreachable|cannot connect|dial tcp",
+        "cannot be pulled: the node cannot reach the registry",
+        "Check the image's name, and the node's DNS, proxy and firewall.",
+    ),
+    (
+        "not ?found|manifest.unknown|name.unknown",
+        "does not exist in the registry",
+        "Correct the name or tag, or push the image.",
+    ),
+    ("", "cannot be pulled", "Check the image's name and tag, and the registry."),
+)
+
+
+def check(snapshot: Snapshot) -> Iterator[Finding]:
+    for container in snapshot.derived(troubled_containers):
+        reason, image = container.waiting.get("reason"), container.spec.get("image", "")
+        if reason not in _WAITING:
+            continue
+        events = [event.get("message", "") for event in container_events(snapshot, container, "Failed")]
+        message = next(
+            (text for text in reversed(events) if "pull image" in text), container.waiting.get("message", "")
+        )
+        report = f"{reason}: {message}"
+        state, step = next(
+            entry[1:] for entry in _FAILURES if re.search(entry[0], report.replace(image, ""), re.IGNORECASE)
+        )
+        evidence = [Evidence("status", shorten(report, 500), ObjectRef.of(container.pod), container.name)]
+        cause, present = f"image {image} {state}", snapshot.derived(_present_images)
+        if image in present and container.spec.get("imagePullPolicy") == "Always":
+            cause += "; it is on a node, but imagePullPolicy is Always"
+            step = "Set imagePullPolicy: IfNotPresent, or push the image."
+        elif reason.endswith(("Pull", "BackOff")) and (secret := _missing_secret(snapshot, container)):
+            cause += f"; its imagePullSecret {secret.name} does not exist"
+            create = f"the Secret {secret.name} in namespace {secret.namespace}."
+            step = f"Create {create}" if "denies" in state else f"{step} If the registry needs a login, create {create}"
+            evidence += near_misses(snapshot, secret)
+        elif "denies access" in state and (unusable := _unusable_secret(snapshot, container)):
+            cause += f"; its imagePullSecret {unusable} has no registry credentials, as its type is wrong"
+            step = "Recreate the Secret with: kubectl create secret docker-registry"
+        elif similar := closest(image, (known for known in present if known[:4] == image[:4])):
+            evidence.append(Evidence("status", f"a similar image is present: {similar}"))
+        yield pod_finding(snapshot, container.pod, cause, step, evidence)
+
+
+def _present_images(snapshot: Snapshot) -> dict[str, None]:
+    images = (image for node in snapshot.all("Node") for image in status_of(node).get("images") or ())
+    names = (name for image in images for name in image.get("names") or () if "@" not in name)
+    return dict.fromkeys(name.removeprefix("docker.io/").removeprefix("library/") for name in names)
+
+
+def _unusable_secret(snapshot: Snapshot, container: Container) -> str:
+    for name in (entry.get("name", "") for entry in container.pod["spec"].get("imagePullSecrets") or ()):
+        secret = snapshot.get("Secret", meta.namespace(container.pod), name) or {}
+        if "type" in secret and not secret["type"].startswith("kubernetes.io/docker"):
+            return str(name)
+    return ""
+
+
+def _missing_secret(snapshot: Snapshot, container: Container) -> ObjectRef | None:
+    namespace = meta.namespace(container.pod)
+    is_reported = bool(snapshot.events(container.pod, "FailedToRetrieveImagePullSecret"))
+    for name in (entry.get("name", "") for entry in container.pod["spec"].get("imagePullSecrets") or ()):
+        if snapshot.lacks("Secret", namespace, name) or (is_reported and not snapshot.has_read("Secret", namespace)):
+            return ObjectRef("Secret", namespace, name)
+    return None

@@ -1,0 +1,94 @@
+"""No controller serves an Ingress, its controller reports a fault, or its TLS Secret is missing or unusable."""
+
+from collections.abc import Iterator
+
+from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
+from sextant._diagnosis.pods import status_of
+from sextant._diagnosis.snapshot import Snapshot
+from sextant._diagnosis.wording import from_event, kubectl, listing, near_misses, shorten
+from sextant.apimachinery import meta
+from sextant.foundation.jsonio import JSONObject
+
+_ADDRESS_SECONDS = 120
+_CERTIFICATE_KEYS = ({"tls.crt", "tls.key"}, {"cert", "key"})  # Istio also reads the second pair
+_DEFAULT = "ingressclass.kubernetes.io/is-default-class"
+_ERROR_DOMAIN = "sextant.dev/"
+_STEPS = {
+    "AccessClosed": "Correct the annotation or its Secret, or remove it to serve the Ingress without that protection.",
+    "BadTLSSecret": "Recreate the Secret with: kubectl create secret tls",
+    "CanaryNotServed": "Split the traffic with an HTTPRoute or a VirtualService.",
+    "InvalidPath": "Write the path in RE2's syntax, which has no lookahead and no back references.",
+    "TLSHostTaken": "Use another host, or share this one through a TLS Secret in istio-system.",
+}
+
+
+def check(snapshot: Snapshot) -> Iterator[Finding]:
+    for ingress in snapshot.all("Ingress"):
+        addresses = (status_of(ingress).get("loadBalancer") or {}).get("ingress") or ()
+        if not addresses:
+            yield from _unserved(snapshot, ingress)
+        errors = {port.get("error") for address in addresses for port in address.get("ports") or ()}
+        if secret_findings := list(_secret_findings(snapshot, ingress)):
+            errors.discard(_ERROR_DOMAIN + "BadTLSSecret")
+        yield from secret_findings
+        yield from (_reported(snapshot, ingress, error) for error in sorted(filter(None, errors)))
+
+
+def _secret_findings(snapshot: Snapshot, ingress: JSONObject) -> Iterator[Finding]:
+    ref = ObjectRef.of(ingress)
+    for name in filter(None, (entry.get("secretName") for entry in ingress["spec"].get("tls") or ())):
+        if snapshot.get("Secret", "istio-system", name):  # the gateway falls back on it, and reports if it cannot
+            continue
+        if snapshot.lacks("Secret", ref.namespace, name):
+            secret = ObjectRef("Secret", ref.namespace, name)
+            step = "Create the Secret, or check what should issue the certificate."
+            yield Finding(ref, f"its TLS Secret {name} does not exist", step, near_misses(snapshot, secret))
+        elif (keys := (snapshot.get("Secret", ref.namespace, name) or {}).get("data")) is not None and not any(
+            pair <= set(keys) for pair in _CERTIFICATE_KEYS
+        ):
+            cause = f"its TLS Secret {name} lacks tls.crt or tls.key; its keys: {listing(keys)}"
+            yield Finding(ref, cause, "Recreate the Secret with: kubectl create secret tls")
+
+
+def _reported(snapshot: Snapshot, ingress: JSONObject, error: str) -> Finding:
+    """Explain the ``error`` of a port in an Ingress's status by the latest event with that reason."""
+    reason = error.removeprefix(_ERROR_DOMAIN)
+    events = sorted(snapshot.events(ingress, reason), key=_write_order)[-1:]
+    cause = shorten(events[0].get("message", "")) if events else f"its controller reports the error {error}"
+    step = _STEPS.get(reason, "Check the Ingress controller.")
+    return Finding(ObjectRef.of(ingress), cause, step, tuple(map(from_event, events)))
+
+
+def _write_order(event: JSONObject) -> tuple[int, str]:
+    """Sort key by resource version, since a timestamp does not order the events of one second."""
+    version = event["metadata"].get("resourceVersion", "")
+    return len(version), version
+
+
+def _unserved(snapshot: Snapshot, ingress: JSONObject) -> Iterator[Finding]:
+    ref, classes = ObjectRef.of(ingress), snapshot.all("IngressClass")
+    name, legacy = ingress["spec"].get("ingressClassName"), meta.annotations(ingress).get("kubernetes.io/ingress.class")
+    age = snapshot.age(meta.creation_timestamp(ingress))
+    known = (Evidence("spec", f"IngressClasses: {listing(map(meta.name, classes))}"),)
+    step = f"Install an Ingress controller, or name an existing class: {kubectl('edit', ref)}"
+    latest = snapshot.events(ingress)[-1:]
+    if latest and latest[0].get("type") == "Warning" and latest[0].get("reason") != "UnknownIngressClass":
+        cause = shorten(latest[0].get("message", ""))
+        yield Finding(ref, cause, "Correct what the event names.", (from_event(latest[0]),), severity="warning")
+    elif age < 5 or (latest and latest[0].get("type") != "Warning" and classes):
+        return  # a controller may be at work
+    elif (wanted := name or legacy) and snapshot.lacks("IngressClass", "", wanted):
+        cause = f"no controller serves it: IngressClass {wanted} does not exist"
+        yield Finding(ref, cause, step, known, severity="error" if name else "warning")
+    elif (
+        not wanted
+        and snapshot.has_read("IngressClass")
+        and all(meta.annotations(found).get(_DEFAULT) != "true" for found in classes)
+    ):
+        yield Finding(
+            ref, "no controller serves it: it names no class, and none is the default", step, known, severity="warning"
+        )
+    elif age > _ADDRESS_SECONDS:
+        yield Finding(
+            ref, "no controller has given it an address", "Check the Ingress controller.", known, severity="info"
+        )

@@ -1,0 +1,52 @@
+"""The kubelet cannot mount a pod's volumes or create its sandbox."""
+
+import re
+from collections.abc import Iterator
+
+from sextant._diagnosis.findings import Finding, ObjectRef
+from sextant._diagnosis.pods import containers, phase, pod_finding, troubled_pods
+from sextant._diagnosis.snapshot import Snapshot
+from sextant._diagnosis.wording import from_event, shorten
+from sextant.apimachinery import meta
+
+_GRACE_SECONDS = 8
+_REASONS = ("FailedMount", "FailedAttachVolume", "FailedMapVolume", "FailedCreatePodSandBox", "NetworkNotReady")
+_MISSING_REFERENCE = re.compile(r'(secret|configmap) ".*" not found|non-existent \w+ key')
+_REMEDIES = (
+    (
+        "hostPath.* /var/(lib/kubelet|log/pods|log/containers)/",
+        "Pods see the node's own directory there: start the plug-in that creates the path, or use DirectoryOrCreate.",
+    ),
+    ("hostPort .* administrator", "Remove these hostPorts from the pod, or have them allowed as the event says."),
+    ("hostPath", "Create the path on the node, or use the type DirectoryOrCreate."),
+    ("Multi-Attach", "A ReadWriteOnce volume serves one node: use the Recreate strategy, or a claim for each pod."),
+    ("registered CSI drivers", "Install the CSI driver on this node."),
+    (
+        "(?i)runtime.?(class|handler)|no runtime for",
+        "Configure this runtime handler on the node, or remove runtimeClassName.",
+    ),
+    ("(?i)sysctl", "Remove the sysctl, or allow it on the node."),
+    ("(?i)cni|network|IP address", "Check the node's network plug-in and its free pod addresses."),
+    ("", "Correct the pod's spec as the event says, or check the node."),
+)
+
+
+def check(snapshot: Snapshot) -> Iterator[Finding]:
+    for pod in snapshot.derived(troubled_pods):
+        reasons = {container.waiting.get("reason") for container in containers(pod) if container.status}
+        if phase(pod) != "Pending" or not reasons <= {"ContainerCreating", "PodInitializing"}:
+            continue
+        events = snapshot.events(pod, *_REASONS)
+        specific = [event for event in events if "timed out waiting" not in event.get("message", "")]
+        if not events or snapshot.age(meta.creation_timestamp(pod)) < _GRACE_SECONDS or snapshot.events(pod, "Pulling"):
+            continue
+        event = (specific or events)[-1]
+        message = event.get("message", "")
+        if not _MISSING_REFERENCE.search(message):
+            what = "a volume cannot be mounted" if event["reason"] in _REASONS[:3] else "its sandbox cannot be created"
+            detail = re.sub(r"\b[0-9a-f]{64}\b|rpc error: code = \w+ desc = ", "", message).replace(
+                meta.name(pod), "POD"
+            )
+            step = next(remedy for pattern, remedy in _REMEDIES if re.search(pattern, message))
+            cause = f"{what}: {shorten(detail)}"
+            yield pod_finding(snapshot, pod, cause, step, [from_event(event)], depends_on=[ObjectRef.of(pod)])

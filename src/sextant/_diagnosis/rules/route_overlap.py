@@ -1,0 +1,22 @@
+"""A route of a node's machine, such as a VPN's, overlaps the pod or Service range."""
+
+from collections.abc import Iterator
+
+from sextant._diagnosis.findings import Finding, ObjectRef
+from sextant._diagnosis.pods import current_pods
+from sextant._diagnosis.rollout import condition
+from sextant._diagnosis.snapshot import Snapshot
+from sextant._diagnosis.wording import from_condition
+from sextant.apimachinery import meta
+
+
+def check(snapshot: Snapshot) -> Iterator[Finding]:
+    for node in snapshot.all("Node"):
+        passed = condition(node, "ServiceNetworkReady", "True")
+        if not passed or passed.get("reason") != "RouteOverlapsRange":
+            continue
+        cause, _, remedy = str(passed.get("message", "")).partition("; remedy: ")
+        pods = (pod for pod in snapshot.derived(current_pods) if pod["spec"].get("nodeName") == meta.name(node))
+        step = f"If pods need those addresses, {remedy}."
+        evidence = (from_condition(node, passed | {"message": "Services work in spite of it"}),)
+        yield Finding(ObjectRef.of(node), cause, step, evidence, tuple(map(ObjectRef.of, pods)), "info")

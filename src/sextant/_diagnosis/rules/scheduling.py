@@ -1,0 +1,128 @@
+"""A pod gets no node."""
+
+import re
+from collections.abc import Iterator
+
+from sextant._diagnosis.findings import Finding, ObjectRef
+from sextant._diagnosis.pods import is_live, pod_finding, references, status_of, troubled_pods
+from sextant._diagnosis.rollout import condition
+from sextant._diagnosis.snapshot import Snapshot
+from sextant._diagnosis.wording import from_condition, label_text, listing, shorten
+from sextant.api.podresources import pod_resources
+from sextant.apimachinery import meta
+from sextant.apimachinery.quantity import Quantity
+from sextant.foundation.jsonio import JSONObject
+
+_GRACE_SECONDS = 5
+_SCHEDULER_SECONDS = 10
+_PROVISIONING_SECONDS = 20
+_SPREAD = "Add nodes, lower the replicas, or make the rule a preference; in a rollout, allow maxUnavailable: 1."
+# In order of relevance: taints and cordons usually concern nodes that the pod was never meant for.
+_REASONS = (
+    ("free ports", "its hostPort is taken on every node", "Remove hostPort and use a Service, or run fewer replicas."),
+    ("anti-affinity", "pod anti-affinity rules out every node", _SPREAD),
+    ("pod affinity", "no node runs a pod that its pod affinity requires", "Start that pod, or correct the affinity."),
+    ("missing required label", "the nodes lack the topologyKey of its topology spread constraint", "Label the nodes."),
+    ("topology spread", "its topology spread constraint cannot be met", _SPREAD),
+    ("ReadWriteOncePod", "another pod uses its ReadWriteOncePod claim", "Use one replica and the Recreate strategy."),
+    (
+        "Volume's node affinity|volume node affinity|volume zone",
+        "its volume is tied to another node or zone",
+        "Correct the volume's nodeAffinity, or add a node there.",
+    ),
+    ("Too many pods", "the nodes run as many pods as they may", "Add a node, or raise the kubelet's maxPods."),
+)
+
+
+def check(snapshot: Snapshot) -> Iterator[Finding]:
+    explained: dict[tuple[ObjectRef, str], tuple[str, str]] = {}
+    for pod in filter(is_live, snapshot.derived(troubled_pods)):
+        spec, age = pod["spec"], snapshot.age(meta.creation_timestamp(pod))
+        refusal = condition(pod, "PodScheduled", "False")
+        if age < _GRACE_SECONDS:
+            continue
+        if node := spec.get("nodeName"):
+            if snapshot.lacks("Node", "", node):
+                yield pod_finding(snapshot, pod, f"its nodeName {node} names no node", "Correct or remove nodeName.")
+        elif gates := spec.get("schedulingGates"):
+            cause = f"its pod is held by the scheduling gate {listing(gate['name'] for gate in gates)}"
+            yield pod_finding(snapshot, pod, cause, "Check the controller that lifts the gate.", severity="warning")
+        elif refusal:
+            message = refusal.get("message", "")
+            if "unbound immediate" in message and age < _PROVISIONING_SECONDS:
+                continue
+            key = (next(iter(snapshot.owners(pod)), ObjectRef.of(pod)), message)
+            if key not in explained:
+                explained[key] = _explain(snapshot, pod, message)
+            cause, step = explained[key]
+            evidence, blockers = [from_condition(pod, refusal)], _blockers(snapshot, pod, message)
+            yield pod_finding(snapshot, pod, f"cannot be scheduled: {cause}", step, evidence, depends_on=blockers)
+        elif age > _SCHEDULER_SECONDS:
+            cause = f"no scheduler named {spec.get('schedulerName', 'default-scheduler')} has considered its pod"
+            yield pod_finding(snapshot, pod, cause, "Start that scheduler, or remove schedulerName.")
+
+
+def _blockers(snapshot: Snapshot, pod: JSONObject, message: str) -> list[ObjectRef]:
+    if re.search(r"(?i)persistent ?volume", message):
+        return [used.target for used in references(pod) if used.target.kind == "PersistentVolumeClaim"]
+    return snapshot.derived(_tainted_nodes) if "taint" in message and "Insufficient" not in message else []
+
+
+def _tainted_nodes(snapshot: Snapshot) -> list[ObjectRef]:
+    return [
+        ObjectRef.of(node)
+        for node in snapshot.all("Node")
+        if any(taint["key"].startswith("node.kubernetes.io/") for taint in node["spec"].get("taints") or ())
+    ][:10]
+
+
+def _explain(snapshot: Snapshot, pod: JSONObject, message: str) -> tuple[str, str]:
+    reasons = re.split(r"\.? (?:preemption:|no new claims)", message)[0]
+    if scarce := re.findall(r"Insufficient ([\w./-]*\w)", reasons):
+        return _shortage(snapshot, pod, scarce)
+    for pattern, cause, step in _REASONS:
+        if re.search(pattern, reasons):
+            return cause, step
+    if re.search(r"node affinity|node selector", reasons) and (unmet := _unmet_selection(snapshot, pod)):
+        return unmet, "Correct the pod's nodeSelector or affinity, or label a node."
+    if "taint" in reasons:
+        taints = [taint for node in snapshot.all("Node") for taint in node["spec"].get("taints") or ()]
+        names = [f"{taint['key']}={taint.get('value', '')}".rstrip("=") + f":{taint['effect']}" for taint in taints]
+        names = names or re.findall(r"taint \{(.*?)\}", reasons)
+        return (
+            f"it does not tolerate the nodes' taints {listing(names) if names else ''}".strip(),
+            "Add a toleration, or remove the taint.",
+        )
+    if "unschedulable" in reasons:
+        cordoned = [meta.name(node) for node in snapshot.all("Node") if node["spec"].get("unschedulable")]
+        return "the nodes are cordoned", f"kubectl uncordon {next(iter(cordoned), 'NODE')}"
+    return shorten(reasons.partition("available: ")[2] or reasons), "Remove that obstacle, or add a node that fits."
+
+
+def _shortage(snapshot: Snapshot, pod: JSONObject, scarce: list[str]) -> tuple[str, str]:
+    requests, parts = pod_resources(pod["spec"], "requests"), []
+    for resource in dict.fromkeys(scarce):
+        amounts = [(status_of(node).get("allocatable") or {}).get(resource, "0") for node in snapshot.all("Node")]
+        largest, request = max(map(Quantity.parse, amounts), default=None), requests.get(resource)
+        if largest is None or request is None or request <= largest:
+            supply = "no node has that much left"
+        else:
+            supply = f"the largest node has {largest}" if largest else "no node offers it"
+        parts.append(f"insufficient {resource}: it requests {request}, and {supply}")
+    return "; ".join(parts), "Lower the request (a limit alone is also the request), free capacity, or add a node."
+
+
+def _unmet_selection(snapshot: Snapshot, pod: JSONObject) -> str:
+    """Describe the node selection, or return "" if some node matches it and is ruled out for another reason."""
+    selector = pod["spec"].get("nodeSelector") or {}
+    nodes = [meta.labels(node) for node in snapshot.all("Node")]
+    if selector and not any(selector.items() <= labels.items() for labels in nodes):
+        return f"no node has the labels of its nodeSelector {label_text(selector)}"
+    affinity = (pod["spec"].get("affinity") or {}).get("nodeAffinity") or {}
+    terms = (affinity.get("requiredDuringSchedulingIgnoredDuringExecution") or {}).get("nodeSelectorTerms") or ()
+    expressions = [
+        f"{found['key']} {found['operator']} {','.join(found.get('values') or ())}".strip()
+        for term in terms
+        for found in term.get("matchExpressions") or ()
+    ]
+    return f"no available node matches its node affinity: {listing(expressions)}" if expressions else ""

@@ -1,0 +1,199 @@
+"""A Service forwards to a port on which its pods do not listen."""
+
+from collections.abc import Iterator
+
+from sextant._diagnosis.calls import calls, failing_callers, is_http
+from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
+from sextant._diagnosis.listening import listeners
+from sextant._diagnosis.pods import (
+    containers,
+    declared_ports,
+    failed_exit,
+    is_ready,
+    log_of,
+    port_number,
+    quote_log,
+    template_of,
+    workload,
+)
+from sextant._diagnosis.services import (
+    backend_samples,
+    ingress_controllers,
+    is_headless,
+    routes,
+    selector_of,
+    service_port,
+    target_port,
+    template_labels,
+)
+from sextant._diagnosis.snapshot import Snapshot
+from sextant._diagnosis.wording import kubectl, label_text, listing
+from sextant.api.pod_ports import TOOL_PORTS
+from sextant.apimachinery import meta
+from sextant.foundation.jsonio import JSONObject
+
+_STARTUP_SECONDS = 10
+_SLOW_START_SECONDS = 90
+"""How long a pod that listens nowhere yet may take to open a port that it declares."""
+_PROXY_PORTS = (15020, 15021, 15090)
+"""The ports that an Istio sidecar adds to a pod, for rewritten probes, its own health and its metrics."""
+
+
+def check(snapshot: Snapshot) -> Iterator[Finding]:
+    for service in snapshot.all("Service"):
+        pods, ref = backend_samples(snapshot, service), ObjectRef.of(service)
+        selector = label_text(selector_of(service))
+        for port in service["spec"].get("ports") or ():
+            faults = [(pod, fault) for pod in pods if (fault := _fault(snapshot, service, port, pod))]
+            for pod, (cause, step) in faults:
+                owner, evidence = workload(snapshot, pod), _evidence(snapshot, pod, port)
+                if len(faults) == len(pods) and (meant := _overlooked_namesake(snapshot, service, port)):
+                    copied = f"its selector {selector} matches the pods of {owner}, not of {meant}"
+                    yield Finding(ref, copied, f"Correct the selector: {kubectl('edit', ref)}", evidence, (meant,))
+                elif len(faults) == len(pods):
+                    yield Finding(ref, cause, step, evidence, (owner,), depends_on=_failed_servers(snapshot, pod, port))
+                elif target_port(pod, port) is not None:
+                    broad = f"its selector {selector} also matches the pods of {owner}, so some requests fail: {cause}"
+                    yield Finding(ref, broad, "Narrow the selector to the pods that serve it.", evidence)
+
+
+def _failed_servers(snapshot: Snapshot, pod: JSONObject, port: JSONObject) -> tuple[ObjectRef, ...]:
+    """Return the pod if its log may say why it does not listen: with a last exception, or a repeated error."""
+    if any(state == "open" and ref == ObjectRef.of(pod) for (ref, _), state in snapshot.ports.items()):
+        return ()
+    errors = (error for tail in snapshot.logs_of(pod) if tail.analysis for error in tail.analysis.errors)
+    is_declared = any(known["containerPort"] == target_port(pod, port) for known in declared_ports(pod))
+    is_silent = not snapshot.sockets.get(ObjectRef.of(pod)) and not listeners(snapshot, pod).reachable
+    verdicts = ("final", "repeated") if is_declared and is_silent else ("final",)
+    return (ObjectRef.of(pod),) if any(error.verdict in verdicts for error in errors) else ()
+
+
+def _overlooked_namesake(snapshot: Snapshot, service: JSONObject, port: JSONObject) -> ObjectRef | None:
+    """Return the workload that has the Service's name and declares its target port, but is not selected."""
+    for kind in ("Deployment", "StatefulSet", "DaemonSet"):
+        obj = snapshot.get(kind, meta.namespace(service), meta.name(service))
+        if obj and not selector_of(service).items() <= template_labels(obj).items():
+            template = template_of(obj)
+            if any(known["containerPort"] == target_port(template, port) for known in declared_ports(template)):
+                return ObjectRef.of(obj)
+    return None
+
+
+def _probed_ports(pod: JSONObject) -> list[int | None]:
+    probes = [found.spec.get(kind) or {} for found in containers(pod) for kind in ("readinessProbe", "livenessProbe")]
+    actions = [probe.get("httpGet") or probe.get("tcpSocket") or probe.get("grpc") for probe in probes]
+    return [port_number(pod, action["port"]) for action in actions if action]
+
+
+def _is_needed_for_http(snapshot: Snapshot, service: JSONObject, number: int) -> bool:
+    """Whether a client's HTTP requests to this port fail, and the Service has no TCP port with the number."""
+    if any((port["port"], port.get("protocol", "TCP")) == (number, "TCP") for port in service["spec"]["ports"]):
+        return False
+    callers = snapshot.derived(failing_callers).get(ObjectRef.of(service), ())
+    return any(call.port == number and is_http(snapshot, call) for call, _ in callers)
+
+
+def _is_spare(snapshot: Snapshot, service: JSONObject, port: JSONObject, pod: JSONObject) -> bool:
+    """Whether nobody misses a port: it is an idle proxy's, or an unused one beside a port that works.
+
+    A Service's first port counts as used, unless it is merely published, by ``sextant dev`` or for a debugger.
+    """
+    ref, ports = ObjectRef.of(service), service["spec"]["ports"]
+    if _has_failing_client(snapshot, service, port):
+        return False
+    is_proxy = service in snapshot.derived(ingress_controllers)
+    if is_proxy and not snapshot.derived(routes):
+        return True
+    if not any(snapshot.ports.get((ObjectRef.of(pod), target_port(pod, other) or 0)) == "open" for other in ports):
+        return False
+    if is_proxy or "sextant.dev/project" in meta.labels(service) or target_port(pod, port) in TOOL_PORTS:
+        return True
+    wanted = [route.port for route in snapshot.derived(routes) if route.service == ref]
+    wanted += [call.port for call in snapshot.derived(calls) if call.service == ref]
+    return all(service_port(service, one) is not port for one in (None, *wanted))
+
+
+def _has_failing_client(snapshot: Snapshot, service: JSONObject, port: JSONObject) -> bool:
+    callers = snapshot.derived(failing_callers).get(ObjectRef.of(service), ())
+    return any(service_port(service, call.port) is port for call, _ in callers)
+
+
+def _is_missed(snapshot: Snapshot, service: JSONObject, port: JSONObject, pod: JSONObject) -> bool:
+    """Whether a port that was not tried is closed by the pod's sockets, fails a client, or is another workload's."""
+    bound = {number for _, number in snapshot.sockets.get(ObjectRef.of(pod), ())}
+    if bound and port.get("protocol", "TCP") == "TCP":
+        return target_port(pod, port) not in bound and len(service["spec"]["ports"]) == 1
+    return _has_failing_client(snapshot, service, port) or bool(_overlooked_namesake(snapshot, service, port))
+
+
+def _fault(snapshot: Snapshot, service: JSONObject, port: JSONObject, pod: JSONObject) -> tuple[str, str] | None:
+    """Return the cause and the next step. A connection attempt overrules the declared ports, which are optional."""
+    number, protocol = target_port(pod, port), port.get("protocol", "TCP")
+    edit = kubectl("edit", ObjectRef.of(service))
+    if number is None:
+        return (
+            f"its targetPort {port['targetPort']} is the name of no container port",
+            f"Use the port's name or number: {edit}",
+        )
+    state, probed = snapshot.ports.get((ObjectRef.of(pod), number)), _probed_ports(pod)
+    if not is_ready(pod) or is_headless(service) or (state == "open" and protocol == "TCP"):
+        return None
+    if _is_spare(snapshot, service, port, pod):
+        return None
+    if protocol != "TCP" and _is_needed_for_http(snapshot, service, port["port"]):
+        return (
+            f"its port {port['port']} has the protocol {protocol}, but HTTP needs TCP",
+            f"Correct the protocol: {edit}",
+        )
+    if state == "loopback":
+        return f"its pods listen on port {number} of 127.0.0.1 only", "Make the application listen on 0.0.0.0."
+    declared = {(found["containerPort"], found.get("protocol", "TCP")) for found in declared_ports(pod)}
+    declared |= {(found, "TCP") for found in probed if found}
+    if (number, protocol) not in declared and any(known == number for known, _ in declared):
+        siblings = [other for other in service["spec"]["ports"] if target_port(pod, other) == number]
+        cause = f"its port {port['port']} has the protocol {protocol}, but the container's port {number} does not"
+        return (cause, f"Correct the protocol: {edit}") if len(siblings) == 1 else None
+    if any(container.name == "istio-proxy" for container in containers(pod)):
+        declared = {known for known in declared if known[0] == number or known[0] not in _PROXY_PORTS}
+    actual = listeners(snapshot, pod).reachable if state == "closed" and protocol == "TCP" else ()
+    if actual and number not in actual and not any(known in actual for known, _ in declared):
+        step = f"Set targetPort to the port on which the application listens, or make it listen on {number}: {edit}"
+        return f"its targetPort is {number}, but the pods listen on port {listing(actual)}", step
+    if declared and (number, protocol) not in declared and (state or _is_missed(snapshot, service, port, pod)):
+        ports = listing(sorted(known for known, _ in declared))
+        return f"its targetPort is {number}, but the pods' port is {ports}", f"Set targetPort to that port: {edit}"
+    if state != "closed":
+        return None
+    return _closed_port(snapshot, pod, number, is_expected=(number, protocol) in declared and not actual)
+
+
+def _closed_port(snapshot: Snapshot, pod: JSONObject, number: int, *, is_expected: bool) -> tuple[str, str] | None:
+    """Explain a closed port, unless the pod starts or crashes. ``is_expected``: it is declared, and none is open."""
+    uptime = min(
+        (snapshot.age(found.running.get("startedAt")) for found in containers(pod) if found.running), default=0
+    )
+    if is_expected and any(failed_exit(snapshot, container) for container in containers(pod)):
+        return None
+    if uptime > (_SLOW_START_SECONDS if is_expected else _STARTUP_SECONDS):
+        cause = f"its targetPort is {number}, but nothing in the pods listens on that port"
+        step = "If the application uses another port, set targetPort to it; containerPort does not change it."
+        if is_expected:
+            cause = f"its targetPort is {number}, as the pods declare, but they do not listen on that port"
+        return cause, f"Its server may not have started, or may have stopped: see its log. {step}"
+    return None
+
+
+def _evidence(snapshot: Snapshot, pod: JSONObject, port: JSONObject) -> tuple[Evidence, ...]:
+    ref, number = ObjectRef.of(pod), target_port(pod, port)
+    ports = [f"{found['containerPort']} {found.get('name', '')}".strip() for found in declared_ports(pod)]
+    evidence = [Evidence("spec", f"the container ports of {workload(snapshot, pod)}: {listing(ports)}", ref)]
+    if number and snapshot.ports.get((ref, number)):
+        evidence.append(Evidence("connection", f"pod {meta.name(pod)} refused a connection to its port {number}", ref))
+    if snapshot.sockets.get(ref):
+        evidence += listeners(snapshot, pod).evidence
+    for tail in filter(None, (log_of(snapshot, container) for container in containers(pod))):
+        for line in [
+            line for line in tail.lines if any(word in line.lower() for word in ("listen", "serv", "running on"))
+        ][:1]:
+            evidence += quote_log(tail, line)
+    return tuple(evidence)

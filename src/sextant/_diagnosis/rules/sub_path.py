@@ -1,0 +1,34 @@
+"""A mount's subPath names no file of its ConfigMap or Secret, so the container gets an empty directory instead."""
+
+from collections.abc import Iterator
+from posixpath import normpath
+
+from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
+from sextant._diagnosis.pods import containers, is_ready, replica_groups, revision_of, volume_source, workload
+from sextant._diagnosis.snapshot import Snapshot
+from sextant._diagnosis.wording import closest, listing
+from sextant.apimachinery import meta
+
+
+def check(snapshot: Snapshot) -> Iterator[Finding]:
+    for pods in snapshot.derived(replica_groups):
+        pod = pods[0]
+        for mount in (mount for container in containers(pod) for mount in container.spec.get("volumeMounts") or ()):
+            kind, name, source = volume_source(pod, mount["name"])
+            obj = snapshot.get(kind, meta.namespace(pod), name) or {}
+            files = [item["path"] for item in source.get("items") or ()]
+            files = files or [*(obj.get("data") or ()), *(obj.get("binaryData") or ())]
+            wanted = normpath(mount.get("subPath") or ".")
+            if wanted == "." or not obj or not files or source.get("optional"):
+                continue
+            if not any(f"{normpath(file)}/".startswith(f"{wanted}/") for file in files):
+                similar = closest(wanted, files) or (files[0] if len(files) == 1 else "one of its files")
+                yield Finding(
+                    workload(snapshot, pod),
+                    f"subPath {wanted} is no file of {kind} {name}, so {mount['mountPath']} is an empty directory",
+                    f"Set subPath to {similar}.",
+                    (Evidence("spec", f"the volume's files: {listing(files, 10)}", ObjectRef.of(obj)),),
+                    tuple(map(ObjectRef.of, pods)),
+                    "warning" if is_ready(pod) else "error",
+                    depends_on=revision_of(pod),
+                )

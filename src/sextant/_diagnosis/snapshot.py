@@ -1,0 +1,316 @@
+"""An immutable record of what was read from a cluster, with the indexes that keep the rules linear in its size."""
+
+import re
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import Any, Literal, TypeVar
+
+from sextant._diagnosis.findings import ObjectRef
+from sextant.api.changes import Change
+from sextant.apimachinery import meta
+from sextant.apimachinery.labels import Selector
+from sextant.foundation.jsonio import JSONObject
+
+T = TypeVar("T")
+Objects = Sequence[JSONObject]
+PortState = Literal["open", "closed", "loopback"]
+Verdict = Literal["fails-requests", "repeated", "final", "isolated", "harmless"]
+
+LOG_SECONDS = 300
+"""How far back the log of a ready container is read."""
+TROUBLE = ("fails-requests", "repeated", "final")
+"""The verdicts that make a finding."""
+_MAX_OWNER_DEPTH = 8
+
+
+@dataclass(frozen=True, slots=True)
+class LoggedError:
+    """The occurrences of one error in a log. ``message`` and ``excerpt`` are those of the last.
+
+    ``since`` is the time of the first, unless it may have begun before the lines that were read. ``reason`` says why
+    the verdict is mild. ``is_early`` means that it began while the container started.
+    """
+
+    fingerprint: str
+    message: str
+    excerpt: tuple[str, ...]
+    count: int
+    since: float | None
+    last: float
+    verdict: Verdict
+    reason: str
+    has_trace: bool
+    is_warning: bool
+    is_early: bool
+
+
+@dataclass(frozen=True, slots=True)
+class FailingRoute:
+    """The failed requests to one route in an access log. ``is_total`` means that no request to any route succeeded."""
+
+    method: str
+    path: str
+    status: int
+    count: int
+    rate: str
+    line: str
+    since: float | None
+    is_total: bool
+
+
+@dataclass(frozen=True, slots=True)
+class LogAnalysis:
+    """What a log shows. ``refused_routes`` get client errors; ``exception`` is that of a stack trace at its end."""
+
+    errors: tuple[LoggedError, ...] = ()
+    failing_routes: tuple[FailingRoute, ...] = ()
+    refused_routes: tuple[FailingRoute, ...] = ()
+    successes: int = 0
+    exception: str = ""
+    client_errors: tuple[FailingRoute, ...] = ()
+    """The routes that keep getting 4xx, even if between successes. ``since`` is the first that was read."""
+    redirect_loop: FailingRoute | None = None
+    has_recovered: bool = False
+    """Whether the failed connections in the log's last lines are over."""
+    tallies: Mapping[tuple[str, str], tuple[int, int]] = field(default_factory=dict)
+    """The failed or refused requests, and all requests, by method and route, for the busiest routes."""
+
+    @property
+    def shows_harm(self) -> bool:
+        return bool(self.failing_routes) or any(error.verdict in TROUBLE for error in self.errors)
+
+    def shows_work(self, times: int = 1) -> bool:
+        """Whether the program works: it has succeeded at least so many ``times``, and nothing shows harm."""
+        return self.successes >= times and not self.shows_harm
+
+
+@dataclass(frozen=True, slots=True)
+class LogTail:
+    """The last lines of a container's log. ``previous`` marks the run before the current one.
+
+    ``analysis`` covers more of the log than ``lines`` do.
+    """
+
+    pod: ObjectRef
+    container: str
+    lines: tuple[str, ...]
+    previous: bool = False
+    analysis: LogAnalysis | None = None
+    _matches: dict[re.Pattern[str], list[str]] = field(default_factory=dict, init=False, repr=False, compare=False)
+
+    def matching(self, pattern: re.Pattern[str]) -> Sequence[str]:
+        """Return the lines in which ``pattern`` is found. They are searched once, however many rules ask."""
+        if pattern not in self._matches:
+            self._matches[pattern] = list(filter(pattern.search, self.lines))
+        return self._matches[pattern]
+
+
+@dataclass(frozen=True, slots=True)
+class OOMKills:
+    """How many processes of one run of a container the kernel has recently killed for lack of memory."""
+
+    pod: ObjectRef
+    container: str
+    container_id: str
+    count: int
+
+
+@dataclass(frozen=True, slots=True)
+class Alert:
+    """A firing Prometheus alert."""
+
+    labels: Mapping[str, str]
+    annotations: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class FailingSpan:
+    """The deepest failed span of a recent trace. ``callers`` are the resource attributes of its failed ancestors.
+
+    ``entry`` is the service and operation at which the request entered. ``outcomes`` has the Unix time of each of the
+    latest requests there, oldest first, and whether it failed; it is empty if they are unknown. ``rate`` then
+    describes them, if they were at least counted.
+    """
+
+    trace_id: str
+    service: str
+    operation: str
+    message: str
+    attributes: Mapping[str, str] = field(default_factory=dict)
+    resource: Mapping[str, str] = field(default_factory=dict)
+    callers: tuple[Mapping[str, str], ...] = ()
+    entry: tuple[str, str] = ("", "")
+    outcomes: tuple[tuple[float, bool], ...] = ()
+    rate: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Unreadable:
+    """A source that could not be read: a kind, or one such as ``logs`` or ``traces``. No namespace means all."""
+
+    source: str
+    namespace: str
+    reason: str
+
+
+@dataclass(frozen=True)
+class Snapshot:
+    """The state of a cluster at the Unix time ``now``.
+
+    ``objects`` has a key for each kind that was read, events included, and every object has ``kind`` and
+    ``apiVersion``. Secrets have their keys but no values. ``namespace`` is the one asked about, or empty for all.
+    ``partial`` maps each kind that was not read cluster-wide to the namespaces in which it was read.
+    ``changes`` are the last day's that are in effect, oldest first; None if the API server keeps no history. None of
+    them is missing from the Unix time ``changes_complete_since`` on.
+    ``sockets`` are the addresses on which pods listen. ``throttled`` has the share of CPU periods in which a pod's
+    container has recently hit its limit.
+    """
+
+    now: float
+    objects: Mapping[str, Objects] = field(default_factory=dict)
+    namespace: str = ""
+    partial: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    logs: Sequence[LogTail] = ()
+    ports: Mapping[tuple[ObjectRef, int], PortState] = field(default_factory=dict)
+    alerts: Sequence[Alert] = ()
+    spans: Sequence[FailingSpan] = ()
+    unreadable: Sequence[Unreadable] = ()
+    oom_kills: Sequence[OOMKills] = ()
+    changes: Sequence[Change] | None = None
+    sockets: Mapping[ObjectRef, Sequence[tuple[str, int]]] = field(default_factory=dict)
+    throttled: Mapping[tuple[ObjectRef, str], float] = field(default_factory=dict)
+    changes_complete_since: float = 0
+    _derived: dict[Any, Any] = field(default_factory=dict, init=False, repr=False, compare=False)
+
+    def all(self, kind: str) -> Objects:
+        return self.objects.get(kind, ())
+
+    def in_namespace(self, kind: str, namespace: str) -> Objects:
+        return self._by_namespace.get((kind, namespace), ())
+
+    def get(self, kind: str, namespace: str, name: str) -> JSONObject | None:
+        return self._by_name.get((kind, namespace, name))
+
+    def find(self, ref: ObjectRef) -> JSONObject | None:
+        for kind in (f"{ref.kind}.{ref.group}", ref.kind):
+            if (obj := self.get(kind, ref.namespace, ref.name)) and ("." not in ref.group or ObjectRef.of(obj) == ref):
+                return obj
+        return None
+
+    def has_read(self, kind: str, namespace: str = "") -> bool:
+        """Whether the snapshot has all objects of ``kind`` in ``namespace``."""
+        return kind in self.objects and (kind not in self.partial or namespace in self.partial[kind])
+
+    def lacks(self, kind: str, namespace: str, name: str) -> bool:
+        """Whether the object is known not to exist. An object that could not be read is not missing."""
+        return self.has_read(kind, namespace) and self.get(kind, namespace, name) is None
+
+    def age(self, timestamp: str | None) -> float:
+        """Return the seconds since an RFC 3339 ``timestamp``, or 0 if it is absent or malformed."""
+        try:
+            return self.now - meta.parse_rfc3339(timestamp) if timestamp else 0.0
+        except ValueError:
+            return 0.0
+
+    def events(self, obj: JSONObject, *reasons: str) -> list[JSONObject]:
+        """Return the events of ``obj``, oldest first; only those with one of ``reasons`` if any are given."""
+        return [
+            event
+            for event in self._events.get(ObjectRef.of(obj), ())
+            if (not reasons or event.get("reason") in reasons)
+            and (event["involvedObject"].get("uid") or meta.uid(obj)) in (meta.uid(obj), meta.name(obj))
+        ]
+
+    def logs_of(self, pod: JSONObject) -> Sequence[LogTail]:
+        return self._logs.get(ObjectRef.of(pod), ())
+
+    def owned_by(self, owner: JSONObject) -> Objects:
+        """Return the objects whose controller is ``owner``."""
+        return self._owned.get(ObjectRef.of(owner), ())
+
+    def owners(self, obj: JSONObject) -> list[ObjectRef]:
+        """Return the chain of controllers above ``obj``, nearest first."""
+        chain: list[ObjectRef] = []
+        current: JSONObject | None = obj
+        while current and len(chain) < _MAX_OWNER_DEPTH and (owner := _controller(current)):
+            chain.append(owner)
+            current = self.find(owner)
+        return chain
+
+    def select_pods(self, namespace: str, selector: Selector) -> list[JSONObject]:
+        """Return the pods in ``namespace`` that match, looking only at those with the selector's rarest label."""
+        candidates = self.in_namespace("Pod", namespace)
+        for requirement in selector.requirements:
+            if requirement.operator in ("=", "==", "in"):
+                groups = [self._by_label.get((namespace, requirement.key, value), ()) for value in requirement.values]
+                if sum(map(len, groups)) < len(candidates):
+                    candidates = groups[0] if len(groups) == 1 else [pod for group in groups for pod in group]
+        return [pod for pod in candidates if selector.matches(meta.labels(pod))]
+
+    def derived(self, compute: "Callable[[Snapshot], T]") -> T:
+        """Return ``compute(self)``, computed once per snapshot. Rules share indexes this way."""
+        if compute not in self._derived:
+            self._derived[compute] = compute(self)
+        result: T = self._derived[compute]
+        return result
+
+    @cached_property
+    def _by_name(self) -> dict[tuple[str, str, str], JSONObject]:
+        return {(kind, meta.namespace(obj), meta.name(obj)): obj for kind, obj in self._entries()}
+
+    @cached_property
+    def _by_namespace(self) -> Mapping[tuple[str, str], Objects]:
+        return group(((kind, meta.namespace(obj)), obj) for kind, obj in self._entries())
+
+    @cached_property
+    def _by_label(self) -> Mapping[tuple[str, str, str], Objects]:
+        return group(
+            ((meta.namespace(pod), *label), pod) for pod in self.all("Pod") for label in meta.labels(pod).items()
+        )
+
+    @cached_property
+    def _owned(self) -> Mapping[ObjectRef, Objects]:
+        return group((owner, obj) for _, obj in self._entries() if (owner := _controller(obj)))
+
+    @cached_property
+    def _events(self) -> Mapping[ObjectRef, Objects]:
+        return group((_involved(event), event) for event in sorted(self.all("Event"), key=last_seen))
+
+    @cached_property
+    def _logs(self) -> Mapping[ObjectRef, Sequence[LogTail]]:
+        return group((tail.pod, tail) for tail in self.logs)
+
+    def _entries(self) -> Iterable[tuple[str, JSONObject]]:
+        return ((kind, obj) for kind, objects in self.objects.items() if kind != "Event" for obj in objects)
+
+
+K = TypeVar("K")
+
+
+def group(pairs: Iterable[tuple[K, T]]) -> dict[K, list[T]]:
+    """Group the values of ``pairs`` by their keys, keeping their order."""
+    groups: defaultdict[K, list[T]] = defaultdict(list)
+    for key, value in pairs:
+        groups[key].append(value)
+    return dict(groups)
+
+
+def last_seen(event: JSONObject) -> str:
+    """Return the time of an event's latest occurrence, whichever events API recorded it."""
+    times = ((event.get("series") or {}).get("lastObservedTime"), event.get("lastTimestamp"), event.get("eventTime"))
+    return next(filter(None, times), meta.creation_timestamp(event) or "")
+
+
+def _involved(event: JSONObject) -> ObjectRef:
+    involved = event.get("involvedObject") or {}
+    api_group = (involved.get("apiVersion") or "").rpartition("/")[0]
+    return ObjectRef(involved.get("kind", ""), involved.get("namespace", ""), involved.get("name", ""), api_group)
+
+
+def _controller(obj: JSONObject) -> ObjectRef | None:
+    owner = meta.controller_of(obj)
+    if not owner or owner["kind"] == "Node":  # a static pod's mirror is no part of a workload
+        return None
+    return ObjectRef(owner["kind"], meta.namespace(obj), owner["name"], owner.get("apiVersion", "").rpartition("/")[0])

@@ -1,0 +1,157 @@
+"""What is unusual in a pod's spec and often explains a failure, although it may be intended."""
+
+import posixpath
+import re
+from collections.abc import Iterator
+
+from sextant._diagnosis.findings import ObjectRef
+from sextant._diagnosis.pods import Container, containers, references, status_of, volume_source, workload
+from sextant._diagnosis.snapshot import Snapshot
+from sextant._diagnosis.wording import listing
+from sextant.apimachinery import meta
+from sextant.cri.annotations import EXTENDED_VARIABLES
+from sextant.foundation.jsonio import JSONObject
+
+_STRAY = {
+    "\n": "ends with a newline (encode it with echo -n)",
+    '"': "has quotes around it, which are part of the value",
+    " ": "begins or ends with white space",
+}
+_PROGRAM_FOLDERS = ("/", "/bin", "/sbin", "/lib", "/etc", "/usr", "/usr/bin", "/usr/lib", "/usr/local")
+_DATA_FOLDERS = {
+    "postgres": "/var/lib/postgresql",
+    "postgis": "/var/lib/postgresql",
+    "mysql": "/var/lib/mysql",
+    "mariadb": "/var/lib/mysql",
+    "mongo": "/data/db",
+}
+_BITNAMI_DATABASE = re.compile(r"(?:^|/)bitnami\w*/(mysql|mariadb)(?:[:@]|$)")
+_READ_ENDINGS = {
+    "/etc/nginx/conf.d": (".conf",),
+    "/etc/nginx/templates": (".template",),
+    "/etc/mysql/conf.d": (".cnf",),
+    "/docker-entrypoint-initdb.d": (".sql", ".sh", ".js", ".gz", ".xz", ".zst", ".bz2"),
+}
+_REFERENCE = re.compile(r"(?<!\$)\$(?:\([A-Z_]\w*\)|\{[A-Z_]\w*\})")
+_TRANSIENT_VOLUMES = frozenset({"emptyDir", "ephemeral", "configMap", "secret", "projected", "downwardAPI"})
+_REPLACEMENT_SECONDS = 20
+
+
+def stray_characters(value: bytes) -> str:
+    """Return a newline, a quote or a space if a one-line value has such around it, else "". It reveals no content."""
+    bare = value.strip()
+    if not bare or b"\n" in bare:
+        return ""
+    if value.endswith((b"\n", b"\r")):
+        return "\n"
+    if bare != value:
+        return " "
+    return '"' if re.fullmatch(rb"""(["'])[^"']+\1""", value) else ""
+
+
+def suspicions(snapshot: Snapshot, pod: JSONObject) -> list[str]:
+    """Describe the pod's odd variables, mounts and storage. No value is quoted."""
+    hidden = (
+        f"volume {mount['name']} is mounted at {mount['mountPath']}, and hides the image's own files there"
+        for container in containers(pod)
+        for mount in container.spec.get("volumeMounts") or ()
+        if posixpath.normpath(mount["mountPath"]) in _PROGRAM_FOLDERS
+    )
+    variables = (*stray_values(snapshot, pod), *_odd_variables(pod), *absent_options(snapshot, pod))
+    return list(dict.fromkeys([*variables, *hidden, *_unread_files(snapshot, pod), *unsaved_data(snapshot, pod)]))
+
+
+def _odd_variables(pod: JSONObject) -> Iterator[str]:
+    for container in containers(pod):
+        names: list[str] = []
+        lists = (one.get("value", "") for one in container.spec.get("env") or () if one["name"] == EXTENDED_VARIABLES)
+        extended = ",".join(lists).split(",")  # injected instrumentation adds to the image's values of these
+        for variable in container.spec.get("env") or ():
+            if variable["name"] in names:
+                yield f"variable {variable['name']} is set twice in env, and the last value counts"
+            for text in _REFERENCE.findall(variable.get("value") or "")[:1]:
+                if text.startswith("${") or not (text[2:-1] in (*names, *extended) or container.spec.get("envFrom")):
+                    yield (
+                        f"{text} in variable {variable['name']} is probably not expanded: Kubernetes expands only "
+                        "$(NAME), of a variable that is defined before it"
+                    )
+            names.append(variable["name"])
+
+
+def absent_options(snapshot: Snapshot, pod: JSONObject) -> Iterator[str]:
+    """Describe the optional ConfigMaps, Secrets and keys that do not exist."""
+    for used in references(pod):
+        if not used.is_optional or used.target.kind == "PersistentVolumeClaim":
+            continue
+        if snapshot.lacks(used.target.kind, used.target.namespace, used.target.name):
+            yield f"{used.target} does not exist; it is optional for {used.place}"
+        elif used.key and used.key not in (snapshot.find(used.target) or {}).get("data", (used.key,)):
+            yield f"{used.target} has no key {used.key}; it is optional for {used.place}"
+
+
+def _unread_files(snapshot: Snapshot, pod: JSONObject) -> Iterator[str]:
+    """Describe the volumes at a well-known folder of which the server reads no file, because of the files' names."""
+    for mount in (mount for container in containers(pod) for mount in container.spec.get("volumeMounts") or ()):
+        kind, name, source = volume_source(pod, mount["name"])
+        keys = (snapshot.get(kind, meta.namespace(pod), name) or {}).get("data") or ()
+        files = [item["path"] for item in source.get("items") or ()] or list(keys)
+        endings = _READ_ENDINGS.get(posixpath.normpath(mount["mountPath"]))
+        if endings and files and not any(file.endswith(endings) for file in files):
+            yield f"only *{endings[0]} files are usually read from {mount['mountPath']}, which has {listing(files)}"
+
+
+def stray_values(snapshot: Snapshot, pod: JSONObject) -> Iterator[str]:
+    """Describe the Secrets' and ConfigMaps' values that become variables with stray characters around them."""
+    for used in references(pod):
+        if not used.place.startswith("volume"):
+            for key, value in ((snapshot.find(used.target) or {}).get("data") or {}).items():
+                mark = value if used.target.kind == "Secret" else stray_characters(value.encode())
+                if mark in _STRAY and used.key in ("", key):
+                    yield f"the value of {key} in {used.target} {_STRAY[mark]}"
+
+
+def unsaved_data(snapshot: Snapshot, pod: JSONObject) -> Iterator[str]:
+    """Describe volumes that no container mounts, and databases that are split or have restarted without storage."""
+    volumes = {volume["name"]: volume for volume in pod["spec"].get("volumes") or ()}
+    specs = [container.spec for container in containers(pod)]
+    used = {one["name"] for spec in specs for key in ("volumeMounts", "volumeDevices") for one in spec.get(key) or ()}
+    for name, volume in volumes.items():
+        if name not in used and (claim := volume.get("persistentVolumeClaim")):
+            yield f"no container mounts volume {name}, so nothing is stored in claim {claim.get('claimName')}"
+        elif name not in used and volume.keys() & {"configMap", "secret", "hostPath"}:
+            yield f"no container mounts volume {name}"
+    owner = snapshot.find(workload(snapshot, pod)) or pod
+    for container in containers(pod):
+        is_store = data_folder(container) or (container.image_name == "redis" and container.spec.get("ports"))
+        if is_store and owner["kind"] == "Deployment" and (count := status_of(owner).get("readyReplicas", 0)) > 1:
+            yield f"{container.title} runs in {count} replicas of a Deployment, which probably do not share their data"
+        if (folder := data_folder(container)) and _has_restarted(snapshot, container):
+            paths = [
+                f"{mount['mountPath'].rstrip('/')}/"
+                for mount in container.spec.get("volumeMounts") or ()
+                if _TRANSIENT_VOLUMES.isdisjoint(volumes.get(mount["name"], ()))
+            ]
+            if not any(path.startswith(f"{folder}/") or f"{folder}/".startswith(path) for path in paths):
+                yield (
+                    f"{container.title} was started anew, and its usual data folder {folder} is on no persistent "
+                    "volume: earlier data may be lost"
+                )
+
+
+def data_folder(container: Container) -> str:
+    """Return where a well-known database's image keeps its data, or "" for other images and for their clients."""
+    folder = _DATA_FOLDERS.get(container.image_name, "")
+    if not folder or container.is_init or container.spec.get("command"):
+        return ""
+    if bitnami := _BITNAMI_DATABASE.search(container.spec["image"]):
+        return f"/bitnami/{bitnami[1]}"
+    chosen = (variable.get("value") for variable in container.spec.get("env") or () if variable["name"] == "PGDATA")
+    return str(next(chosen, "") or folder).rstrip("/")
+
+
+def _has_restarted(snapshot: Snapshot, container: Container) -> bool:
+    pod = container.pod
+    owner = workload(snapshot, pod)
+    created = meta.creation_timestamp(snapshot.find(owner) or pod) if owner != ObjectRef.of(pod) else None
+    is_replacement = snapshot.age(created) - snapshot.age(meta.creation_timestamp(pod)) > _REPLACEMENT_SECONDS
+    return bool(container.status.get("restartCount")) or is_replacement

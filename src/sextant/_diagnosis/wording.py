@@ -1,0 +1,87 @@
+"""Phrases that several rules share."""
+
+import shlex
+from collections.abc import Iterable, Mapping
+from difflib import get_close_matches
+from itertools import islice
+
+from sextant._diagnosis.findings import Evidence, ObjectRef
+from sextant._diagnosis.snapshot import Snapshot, group
+from sextant.apimachinery import meta
+from sextant.foundation.jsonio import JSONObject
+
+_MAX_CANDIDATES = 200
+
+
+def listing(items: Iterable[object], limit: int = 5) -> str:
+    """Join distinct items with commas, counting those past ``limit``. No items give "none"."""
+    texts = list(dict.fromkeys(map(str, items)))
+    more = f" and {len(texts) - limit} more" if len(texts) > limit else ""
+    return (", ".join(texts[:limit]) or "none") + more
+
+
+def label_text(labels: Mapping[str, str]) -> str:
+    return ",".join(f"{key}={value}" for key, value in sorted(labels.items()))
+
+
+def shorten(text: str, limit: int = 200) -> str:
+    """Return ``text`` on one line of at most ``limit`` characters."""
+    line = " ".join(text.split())
+    return line if len(line) <= limit else f"{line[: limit - 1]}…"
+
+
+def span_of_time(seconds: float) -> str:
+    if seconds < 120:
+        return f"{max(seconds, 0):.0f} s"
+    return f"{seconds // 60:.0f} min" if seconds < 7200 else f"{seconds // 3600:.0f} h"
+
+
+def ago(seconds: float) -> str:
+    return f"{span_of_time(seconds)} ago"
+
+
+def kubectl(verb: str, ref: ObjectRef, flags: str = "") -> str:
+    """Return the command that applies ``verb`` to the object. Names are quoted: a Role's may be any text."""
+    words = ["kubectl", f"-n {shlex.quote(ref.namespace)}" if ref.namespace else "", verb, shlex.quote(str(ref)), flags]
+    return " ".join(filter(None, words))
+
+
+def closest(name: str, candidates: Iterable[str]) -> str:
+    """Return the candidate of which ``name`` is most likely a misspelling or an abbreviation, or ""."""
+    names = {candidate.lower(): candidate for candidate in islice(candidates, _MAX_CANDIDATES) if candidate != name}
+    wanted = name.lower()
+    matches = get_close_matches(wanted, names, n=1, cutoff=0.7)
+    matches += [known for known in names if wanted in known.split("-") or known in wanted.split("-")]
+    return names[matches[0]] if matches else ""
+
+
+def namesakes(snapshot: Snapshot, missing: ObjectRef) -> list[str]:
+    """Return the other namespaces that have an object with the kind and name of ``missing``."""
+    return snapshot.derived(_namespaces_by_name).get((missing.kind, missing.name), [])
+
+
+def near_misses(snapshot: Snapshot, missing: ObjectRef) -> tuple[Evidence, ...]:
+    """Describe the objects that may have been meant by a reference to ``missing``."""
+    kind, hints = missing.kind, []
+    if similar := closest(missing.name, map(meta.name, snapshot.in_namespace(kind, missing.namespace))):
+        hints.append(f"there is a {kind} named {similar}")
+    elif others := namesakes(snapshot, missing):
+        hints.append(f"a {kind} {missing.name} exists in another namespace: {listing(others, 3)}")
+    return tuple(Evidence("spec", hint) for hint in hints)
+
+
+def from_event(event: JSONObject) -> Evidence:
+    involved = event["involvedObject"]
+    group_name = involved.get("apiVersion", "").rpartition("/")[0]
+    ref = ObjectRef(involved["kind"], involved.get("namespace", ""), involved["name"], group_name)
+    return Evidence("event", shorten(f"{event.get('reason', '')}: {event.get('message', '')}", 600), ref)
+
+
+def from_condition(obj: JSONObject, found: JSONObject) -> Evidence:
+    parts = (f"{found['type']}={found['status']}", found.get("reason"), found.get("message"))
+    return Evidence("status", shorten(": ".join(filter(None, parts)), 600), ObjectRef.of(obj))
+
+
+def _namespaces_by_name(snapshot: Snapshot) -> dict[tuple[str, str], list[str]]:
+    kinds = ("Service", "Secret", "ConfigMap", "PersistentVolumeClaim", "ServiceAccount", "Role", "Gateway")
+    return group(((kind, meta.name(obj)), meta.namespace(obj)) for kind in kinds for obj in snapshot.all(kind))
