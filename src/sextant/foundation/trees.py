@@ -4,7 +4,6 @@
 functions use neither recursion nor long paths, hold a constant number of descriptors, and follow no symbolic link.
 """
 
-import contextlib
 import errno
 import os
 import stat
@@ -40,13 +39,12 @@ def walk(top: Path, *, crosses_mounts: bool = True) -> Iterator[Entry]:
     """
     current = os.open(top, _DIRECTORY)
     try:
-        levels = [_Level("", os.fstat(current), os.listdir(current))]  # noqa: PTH208 - a descriptor
+        levels = [_read_level("", current)]
         while levels[-1].unvisited or len(levels) > 1:
             if not levels[-1].unvisited:
                 finished = levels.pop()
                 current = _change_directory(current, "..")
-                if not os.path.samestat(os.fstat(current), levels[-1].status):
-                    raise OSError(errno.ESTALE, "a directory was moved during the walk", str(top))
+                _require_unmoved(current, levels[-1], top)
                 yield Entry(current, finished.name, finished.status)
                 continue
             name = levels[-1].unvisited.pop()
@@ -62,11 +60,20 @@ def walk(top: Path, *, crosses_mounts: bool = True) -> Iterator[Entry]:
                     raise
                 continue
             if is_directory:
-                levels.append(_Level(name, os.fstat(current), os.listdir(current)))  # noqa: PTH208 - a descriptor
+                levels.append(_read_level(name, current))
             else:
                 yield Entry(current, name, status)
     finally:
         os.close(current)
+
+
+def _read_level(name: str, descriptor: int) -> _Level:
+    return _Level(name, os.fstat(descriptor), os.listdir(descriptor))
+
+
+def _require_unmoved(descriptor: int, level: _Level, top: Path) -> None:
+    if not os.path.samestat(os.fstat(descriptor), level.status):
+        raise OSError(errno.ESTALE, "a directory was moved during the walk", str(top))
 
 
 def _change_directory(current: int, name: str) -> int:
@@ -76,12 +83,87 @@ def _change_directory(current: int, name: str) -> int:
     return opened
 
 
-def remove_tree(top: Path) -> None:
-    """Delete the directory ``top`` and everything in it."""
-    for entry in walk(top):
-        with contextlib.suppress(FileNotFoundError):
-            (os.rmdir if stat.S_ISDIR(entry.status.st_mode) else os.unlink)(entry.name, dir_fd=entry.parent)
-    top.rmdir()
+def remove_tree(top: Path, *, ignore_errors: bool = False, dir_fd: int | None = None) -> None:
+    """Delete the directory ``top`` and everything in it, but nothing in a file system that is mounted at or below it.
+
+    A relative ``top`` starts at the descriptor ``dir_fd``, if that is given.
+
+    Raises:
+        OSError: the first entry that could not be deleted, after all others were. A mount point has ``errno.EBUSY``.
+
+    """
+    try:
+        if not _remove_if_empty(top, dir_fd):
+            _remove_contents(top, dir_fd)
+            os.rmdir(top, dir_fd=dir_fd)
+    except OSError:
+        if not ignore_errors:
+            raise
+
+
+def remove_path(path: Path) -> None:
+    """Delete a file, a link or, like ``remove_tree``, a directory, if it exists."""
+    if path.is_dir() and not path.is_symlink():
+        remove_tree(path)
+    else:
+        path.unlink(missing_ok=True)
+
+
+def _remove_if_empty(directory: Path | str, parent: int | None) -> bool:
+    """Delete a directory if it is empty. False means that it has entries and is no mount point.
+
+    rmdir(2) refuses a mount point before it looks inside. Unlike device numbers, that reveals a bind mount within one
+    file system, and unlike the mount table it needs no /proc.
+    """
+    try:
+        os.rmdir(directory, dir_fd=parent)
+    except OSError as error:
+        if error.errno in (errno.ENOTEMPTY, errno.EEXIST):
+            return False
+        if error.errno == errno.EBUSY:
+            error.strerror = "a file system is mounted there"
+        raise
+    return True
+
+
+def _remove_contents(top: Path, parent: int | None) -> None:
+    first_error = None
+    current = os.open(top, _DIRECTORY, dir_fd=parent)
+    try:
+        levels = [_read_level("", current)]
+        while levels[-1].unvisited or len(levels) > 1:
+            is_emptied = not levels[-1].unvisited
+            if is_emptied:
+                name = levels.pop().name
+                current = _change_directory(current, "..")
+                _require_unmoved(current, levels[-1], top)
+            else:
+                name = levels[-1].unvisited.pop()
+            try:
+                if _remove_entry(name, current, is_emptied=is_emptied):
+                    continue
+                current = _change_directory(current, name)
+            except OSError as error:
+                if first_error is None and error.errno != errno.ENOENT:
+                    error.filename = str(top.joinpath(*(level.name for level in levels), name))
+                    first_error = error
+                continue
+            levels.append(_read_level(name, current))
+    finally:
+        os.close(current)
+    if first_error is not None:
+        raise first_error
+
+
+def _remove_entry(name: str, parent: int, *, is_emptied: bool) -> bool:
+    """Delete one entry. False means that it is a directory whose contents must go first."""
+    if is_emptied:
+        os.rmdir(name, dir_fd=parent)
+    elif stat.S_ISDIR(os.lstat(name, dir_fd=parent).st_mode):
+        return _remove_if_empty(name, parent)
+    else:
+        os.unlink(name, dir_fd=parent)
+    return True
 
 
 def tree_usage(place: Path) -> tuple[int, int]:

@@ -25,6 +25,7 @@ from sextant.cluster.layout import RESTORE_SCRATCH, Layout
 from sextant.cluster.nodes.members import stored_nodes
 from sextant.cluster.settings import ClusterSettings, load_settings, require_restore_finished, supervisor_pid
 from sextant.cluster.supervision import archives
+from sextant.cluster.supervision._forgetting import delete_cluster
 from sextant.cluster.supervision.archives import BackupError as BackupError  # noqa: PLC0414 - callers catch it here
 from sextant.cluster.supervision.node_resources import has_running_pods
 from sextant.cluster.supervision.orphans import leftovers
@@ -33,7 +34,7 @@ from sextant.cluster.systems import systems
 from sextant.foundation._reporting import report_progress, report_warning
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.files import LockFile, fsync_dir, write_atomic
-from sextant.foundation.trees import remove_tree
+from sextant.foundation.trees import remove_path, remove_tree
 from sextant.runtime.system import mounts
 from sextant.store.disk.wal import holds_store
 from sextant.store.engine import StoreError
@@ -344,31 +345,12 @@ def forget(layout: Layout) -> None:
 
     No link is followed: the targets of links that stand for the cluster's files stay, and a warning names each.
     """
-    own = [layout.root.resolve() / name for name in (*KNOWN, *_configurations())]
-    if inside := [path for path in mounts.mount_points() if any(map(path.is_relative_to, own))]:
-        down = to_type("down", layout=layout)
-        raise BackupError(f"{inside[0]} is still mounted: unmount it if you mounted it, else '{down}' first")
-    volumes = [layout.root / archives.VOLUMES, *layout.further_nodes.glob(f"*/{archives.VOLUMES}")]
-    places = [*own, *volumes, *(volume for directory in volumes for volume in directory.glob("*"))]
-    targets = {os.path.realpath(path): path for path in places if path.is_symlink()}
-    for path in own:
-        delete_path(path)
-    for target, link in targets.items():
-        if os.path.lexists(target):
-            report_warning(f"{target} is not deleted: only the link {link} led to it")
-    layout.restore_journal.unlink(missing_ok=True)
-    # Path.is_mount misses a bind mount within one file system
-    is_mounted = layout.root.is_mount() or layout.root.resolve() in mounts.mount_points()
-    if not any(layout.root.iterdir()) and not is_mounted:
-        layout.root.rmdir()
+    delete_cluster(layout, (*KNOWN, *_configurations()))
 
 
 def delete_path(path: Path) -> None:
     """Delete a file, a link or a whole directory, if it exists."""
-    if path.is_dir() and not path.is_symlink():
-        remove_tree(path)
-    else:
-        path.unlink(missing_ok=True)
+    remove_path(path)
 
 
 def done_as_root(layout: Layout, *words: str) -> bool:
