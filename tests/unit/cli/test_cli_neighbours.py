@@ -9,8 +9,8 @@ from types import SimpleNamespace
 import pytest
 
 from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.cli.commands.down import stop_supervisor
 from sextant.client.kubeconfig import load_file, write
+from sextant.cluster._shutdown import stop_supervisor
 from sextant.cluster.kubeconfig_merge import merge_cluster
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, SupervisorLock, supervisor_pid

@@ -42,7 +42,7 @@ def first(tmp_path, monkeypatch):
 def torn_down(monkeypatch):
     """The clusters whose containers and network ``down`` removes; this machine's own network is left alone."""
     layouts: list[Layout] = []
-    monkeypatch.setattr(down, "stop_containers", layouts.append)
+    monkeypatch.setattr("sextant.cluster._shutdown.stop_containers", layouts.append)
     return layouts
 
 

@@ -20,10 +20,10 @@ from cryptography import x509
 
 from sextant.addons.pipelines.controller import PipelinesConfig
 from sextant.apiserver.pki.cluster import ClockBehindError, ClusterPKI
-from sextant.cli.commands import down
 from sextant.cli.main import cli
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
+from sextant.cluster import _shutdown
 from sextant.cluster.defaults.config_files import ALERTS_FILE, write_default_retention
 from sextant.cluster.layout import Layout
 from sextant.cluster.live_backup import add_changing, written_since
@@ -126,17 +126,17 @@ def test_the_watchdog_is_armed_only_after_the_start(tmp_path):
 @pytest.mark.parametrize("text", ["evictionHart: {}", "{"])
 def test_down_goes_on_despite_a_mistake_in_the_kubelet_configuration(tmp_path, capsys, text):
     (tmp_path / "kubelet.yaml").write_text(text)
-    assert down._pods_cgroup(Layout(tmp_path)) == f"{own_cgroup(Layout(tmp_path))}/kubepods"
+    assert _shutdown._pods_cgroup(Layout(tmp_path)) == f"{own_cgroup(Layout(tmp_path))}/kubepods"
     assert "kubelet.yaml" in capsys.readouterr().err
 
 
 def test_down_lifts_the_limits_of_a_cgroup_that_is_not_its_own(tmp_path, monkeypatch):
-    monkeypatch.setattr(down, "is_in_user_namespace", lambda: False)
+    monkeypatch.setattr(_shutdown, "is_in_user_namespace", lambda: False)
     (tmp_path / "cgroup.controllers").write_text("memory pids")
     (group := tmp_path / "kubepods").mkdir()
     for name in ("memory.max", "pids.max"):
         (group / name).write_text("100")
-    down._release_cgroups(Layout(tmp_path), CgroupTree(tmp_path), "/kubepods")
+    _shutdown._release_cgroups(Layout(tmp_path), CgroupTree(tmp_path), "/kubepods")
     assert {file.read_text() for file in group.iterdir()} == {"max"}
 
 

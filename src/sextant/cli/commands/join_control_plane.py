@@ -9,9 +9,9 @@ from typing import Any
 import click
 from msgspec.structs import replace
 
-from sextant.cli.commands.down import stop_supervisor
 from sextant.cli.commands.up import settings_for, up
 from sextant.cli.nodeaddress import source_address
+from sextant.cluster._shutdown import stop_supervisor
 from sextant.cluster.ha.joining import fetch_bundle, is_still_member, join_cluster
 from sextant.cluster.ha.member import Member, MemberError, load_member, store_url
 from sextant.cluster.ha.options import require_member_name

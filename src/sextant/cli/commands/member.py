@@ -81,7 +81,7 @@ def reset(advertise_address: str | None, yes: bool, data_dir: Path) -> int:
     Examples:
       sextant member reset && sextant up --detach
     """
-    from sextant.cli.commands.down import stop_supervisor
+    from sextant.cluster._shutdown import stop_supervisor
     from sextant.cluster.ha.founding import reset_cluster
     from sextant.cluster.ha.member import require_member
     from sextant.cluster.ha.member_lifecycle import why_left_behind

@@ -39,7 +39,7 @@ def stop(name: str, data_dir: Path) -> int:
     Examples:
       sextant node stop laptop-2
     """
-    from sextant.cli.commands.down import stop_containers
+    from sextant.cluster._shutdown import stop_containers
     from sextant.cluster.serve import run_loop
     from sextant.cluster.supervision.node_setup import stop_pods
     from sextant.cluster.supervision.readiness import NotReadyError, wait_until

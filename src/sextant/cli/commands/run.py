@@ -5,7 +5,6 @@ import sys
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 import msgspec
@@ -31,9 +30,6 @@ from sextant.cluster.settings import (
     require_restore_finished,
 )
 from sextant.cluster.systems import NODE_LISTENERS, SEPARATE_LISTENERS_VARIABLE
-
-if TYPE_CHECKING:
-    from sextant.client.kubeconfig import ClientConfig
 
 store_option = click.option(
     "--store",
@@ -228,22 +224,15 @@ def control_plane(
 ) -> int:
     """Run the API server, controllers, scheduler and, unless the state is in etcd, the store in one process."""
     from sextant.cluster.serve import serve
+    from sextant.cluster.wiring._node import expose_backup_metrics
     from sextant.cluster.wiring.controlplane import control_plane_chores, control_plane_stages
 
     layout, settings = _cluster(data_dir, listen, names)
     settings = _with_stores_ranges(layout, settings, store, cluster_cidr, service_cidr)
     stages = control_plane_stages(layout, settings, store)
     chores = control_plane_chores(layout, settings)
-    chores.append(partial(_expose_backup_metrics, layout))
+    chores.append(partial(expose_backup_metrics, layout))
     return serve(stages, log_format=log_format, level=log_level, chores=chores)
-
-
-async def _expose_backup_metrics(layout: Layout, _components: object) -> None:
-    """Add the metrics of the supervisor's backups to this process's, since the supervisor has no endpoint."""
-    from sextant.cluster.supervision.backup_schedule import backup_metrics
-    from sextant.foundation.instruments import PROCESS
-
-    PROCESS.collectors["backups"] = partial(backup_metrics, layout)
 
 
 @run.command()
@@ -352,39 +341,22 @@ def node(
     separate_listeners: bool = False,
 ) -> int:
     """Run the node agent and its container runtime; rootless for users other than root."""
-    from sextant.cluster.serve import serve
-    from sextant.cluster.site_folder.chores import load_images
-    from sextant.cluster.wiring.identity import node_kubeconfig
-    from sextant.cluster.wiring.nodeconfig import node_config, policy_mirror_config, runtime_config
-    from sextant.cluster.wiring.remote import remote_endpoint
+    from sextant.cluster.wiring._node import serve_node
 
     layout, settings = _cluster(data_dir)
     if os.geteuid() != 0:
         from sextant.cluster.rootless.node import run_node
 
         return run_node(layout, settings, sys.argv[1:], has_listeners=not separate_listeners, kubeconfig=kubeconfig)
-    if settings.joined and settings.node_number == 1:  # a further node has its certificates from the control plane
-        from sextant.cluster.balancer.kubeconfigs import redirect_worker
-        from sextant.cluster.wiring.join import keep_certificates
-
-        redirect_worker(layout, settings)
-        keep_certificates(layout, settings)
-    endpoint = remote_endpoint(kubeconfig or node_kubeconfig(layout))
-    # Between machines, a Lease's renewal must not wait for a silently broken connection that all requests share.
-    endpoint = replace(endpoint, multiplexes=not (kubeconfig or settings.joined or settings.has_balancer))
-    settings = _with_clusters_parts(layout, settings, endpoint.config)
-    agent = replace(
-        node_config(layout, settings, has_listeners=not separate_listeners), cri_socket=socket or layout.cri_socket
+    return serve_node(
+        layout,
+        settings,
+        kubeconfig,
+        socket,
+        has_listeners=not separate_listeners,
+        log_format=log_format,
+        level=log_level,
     )
-    if socket:  # which reads the host's CNI directories
-        agent = replace(agent, cni_directories={}, has_bundled_network=False)
-    own_runtime = {} if socket else {"runtime": runtime_config(layout), "image-policy": policy_mirror_config(layout)}
-    configs = {**own_runtime, "node": agent}
-    os.umask(0o022)  # containers of any user read what the node makes; the directories above keep others out
-    chores = [] if socket else [partial(load_images, layout)]
-    if settings.joined:  # a worker has no API server to report its backups
-        chores.append(partial(_expose_backup_metrics, layout))
-    return serve([lambda: configs], {"apiserver": endpoint}, log_format=log_format, level=log_level, chores=chores)
 
 
 @run.command(NODE_LISTENERS)
@@ -394,36 +366,12 @@ def node(
 @log_level_option
 def node_listeners(data_dir: Path, kubeconfig: Path | None, log_format: str, log_level: str) -> int:
     """Run cluster DNS and the published ports beside 'sextant run node --separate-listeners'."""
-    from sextant.client.kubeconfig import load_file
-    from sextant.cluster.nodes.relays import loopback_relays
     from sextant.cluster.serve import serve
-    from sextant.cluster.wiring import listeners
-    from sextant.cluster.wiring.identity import node_kubeconfig
+    from sextant.cluster.wiring._node import listener_components
 
     layout, settings = _cluster(data_dir)
-    api = load_file(kubeconfig or node_kubeconfig(layout)).client_config()
-    settings = _with_clusters_parts(layout, settings, api)
-    if os.geteuid() != 0:
-        from sextant.cluster.rootless.node import rootless_listeners
-
-        components = partial(rootless_listeners, layout, settings, api)
-        return serve([], log_format=log_format, level=log_level, components=components)
-    return serve(
-        [],
-        log_format=log_format,
-        level=log_level,
-        components=lambda: (
-            loopback_relays(layout, settings) | {NODE_LISTENERS: listeners.node_listeners(layout, settings, api)}
-        ),
-    )
-
-
-def _with_clusters_parts(layout: Layout, settings: ClusterSettings, api: "ClientConfig") -> ClusterSettings:
-    if not settings.joined or settings.node_number > 1:
-        return settings
-    from sextant.cluster.supervision.followed_parts import follow_disabled_parts
-
-    return follow_disabled_parts(layout, settings, api)
+    components = listener_components(layout, settings, kubeconfig)
+    return serve([], log_format=log_format, level=log_level, components=components)
 
 
 def _cluster(data_dir: Path, listen: str | None = None, names: tuple[str, ...] = ()) -> tuple[Layout, ClusterSettings]:

@@ -73,7 +73,7 @@ def restore(name: str, no_wait: bool, data_dir: Path) -> int:
     Examples:
       sextant snapshot restore seeded
     """
-    from sextant.cli.commands.down import stop_containers
+    from sextant.cluster._shutdown import stop_containers
     from sextant.cluster.snapshots.catalog import existing
     from sextant.cluster.snapshots.restoring import restore_snapshot
     from sextant.cluster.supervision.backups import done_as_root
@@ -226,7 +226,7 @@ def finish_interrupted(layout: Layout) -> None:
     """Complete a restore of a snapshot that was killed after its commit, or delete what one had prepared."""
     if not (layout.restore_journal.exists() or layout.restore_scratch.exists()):
         return
-    from sextant.cli.commands.down import stop_containers
+    from sextant.cluster._shutdown import stop_containers
     from sextant.cluster.settings import require_restore_finished
     from sextant.cluster.snapshots.restoring import finish_restore
     from sextant.cluster.supervision.backups import done_as_root

@@ -155,8 +155,8 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, ha: bool = 
       sextant up --data-dir ./c --port 7443 --no-node   a second cluster, apart from the first
       sextant up --detach --ha --advertise-address 192.0.2.1   the first of several control planes
     """
-    from sextant.cli.commands.down import stop_containers, stop_supervisor
     from sextant.cli.commands.snapshot import finish_interrupted
+    from sextant.cluster._shutdown import stop_containers, stop_supervisor
     from sextant.cluster.defaults.config_files import write_default_retention
     from sextant.cluster.supervision import preflight, startup
     from sextant.cluster.supervision.host_checks import warn_of_host_conflicts

@@ -1,0 +1,84 @@
+"""The processes of a node: its agent with the runtime, and its listeners. Each imports only what it runs."""
+
+import os
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from sextant.client.kubeconfig import ClientConfig, load_file
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import ClusterSettings
+from sextant.cluster.systems import NODE_LISTENERS
+from sextant.cluster.wiring.identity import node_kubeconfig
+from sextant.foundation.component import Component
+
+
+def serve_node(
+    layout: Layout,
+    settings: ClusterSettings,
+    kubeconfig: Path | None,
+    socket: Path | None,
+    *,
+    has_listeners: bool,
+    log_format: str,
+    level: str,
+) -> int:
+    """Run root's node agent on the CRI runtime at ``socket``, or on the built-in one, and return the exit code."""
+    from sextant.cluster.serve import serve
+    from sextant.cluster.site_folder.chores import load_images
+    from sextant.cluster.wiring.nodeconfig import node_config, policy_mirror_config, runtime_config
+    from sextant.cluster.wiring.remote import remote_endpoint
+
+    if settings.joined and settings.node_number == 1:  # a further node has its certificates from the control plane
+        from sextant.cluster.balancer.kubeconfigs import redirect_worker
+        from sextant.cluster.wiring.join import keep_certificates
+
+        redirect_worker(layout, settings)
+        keep_certificates(layout, settings)
+    endpoint = remote_endpoint(kubeconfig or node_kubeconfig(layout))
+    # Between machines, a Lease's renewal must not wait for a silently broken connection that all requests share.
+    endpoint = replace(endpoint, multiplexes=not (kubeconfig or settings.joined or settings.has_balancer))
+    settings = _with_clusters_parts(layout, settings, endpoint.config)
+    agent = replace(node_config(layout, settings, has_listeners=has_listeners), cri_socket=socket or layout.cri_socket)
+    if socket:  # which reads the host's CNI directories
+        agent = replace(agent, cni_directories={}, has_bundled_network=False)
+    own_runtime = {} if socket else {"runtime": runtime_config(layout), "image-policy": policy_mirror_config(layout)}
+    configs = {**own_runtime, "node": agent}
+    os.umask(0o022)  # containers of any user read what the node makes; the directories above keep others out
+    chores = [] if socket else [partial(load_images, layout)]
+    if settings.joined:  # a worker has no API server to report its backups
+        chores.append(partial(expose_backup_metrics, layout))
+    return serve([lambda: configs], {"apiserver": endpoint}, log_format=log_format, level=level, chores=chores)
+
+
+def listener_components(
+    layout: Layout, settings: ClusterSettings, kubeconfig: Path | None
+) -> Callable[[], Mapping[str, Component]]:
+    """Return the function that makes cluster DNS and the published ports."""
+    from sextant.cluster.nodes.relays import loopback_relays
+    from sextant.cluster.wiring.listeners import node_listeners
+
+    api = load_file(kubeconfig or node_kubeconfig(layout)).client_config()
+    settings = _with_clusters_parts(layout, settings, api)
+    if os.geteuid() != 0:
+        from sextant.cluster.rootless.node import rootless_listeners
+
+        return partial(rootless_listeners, layout, settings, api)
+    return lambda: loopback_relays(layout, settings) | {NODE_LISTENERS: node_listeners(layout, settings, api)}
+
+
+async def expose_backup_metrics(layout: Layout, _components: object) -> None:
+    """Add the metrics of the supervisor's backups to this process's, since the supervisor has no endpoint."""
+    from sextant.cluster.supervision.backup_schedule import backup_metrics
+    from sextant.foundation.instruments import PROCESS
+
+    PROCESS.collectors["backups"] = partial(backup_metrics, layout)
+
+
+def _with_clusters_parts(layout: Layout, settings: ClusterSettings, api: ClientConfig) -> ClusterSettings:
+    if not settings.joined or settings.node_number > 1:
+        return settings
+    from sextant.cluster.supervision.followed_parts import follow_disabled_parts
+
+    return follow_disabled_parts(layout, settings, api)
