@@ -1,5 +1,8 @@
 """Prints each module, name, class member and argument of a release's source that today's package lacks.
 
+Every call that a released function accepted must still bind: its arguments keep their positions, and none is newly
+required. Modules with a private path are not released.
+
 A dataclass or a named tuple must still be one, with its fields in their places. Callers unpack a named tuple, so it may
 not gain a field either.
 
@@ -12,6 +15,7 @@ import dataclasses
 import inspect
 import re
 import sys
+import typing
 import warnings
 from importlib import import_module
 from pathlib import Path
@@ -34,6 +38,7 @@ def definitions(body):
 
 
 def missing_arguments(path, node, function, renamed):
+    function = getattr(function, "__func__", function)  # of a class method
     if not inspect.isfunction(function) or any("overload" in ast.unparse(mark) for mark in node.decorator_list):
         return
     parameters = inspect.signature(function).parameters
@@ -42,6 +47,38 @@ def missing_arguments(path, node, function, renamed):
         is_private = name.startswith("_") or name in {"self", "cls"}
         if not is_private and name not in parameters and (function.__module__, name) not in renamed:
             yield f"{path}({name})"
+    new_names = {old: new for (module, old), new in renamed.items() if module == function.__module__}
+    forms = typing.get_overloads(function) or [function]
+    breaks = [list(broken_calls(path, node.args, inspect.signature(form).parameters, new_names)) for form in forms]
+    if all(breaks):
+        yield from broken_calls(path, node.args, parameters, new_names)
+
+
+def broken_calls(path, released, parameters, new_names):
+    """Yield the arguments that have left their released position, and those that a released call may lack."""
+
+    def current_name(argument):
+        return argument.arg if argument.arg in parameters else new_names.get(argument.arg, argument.arg)
+
+    were_positional = [current_name(argument) for argument in (*released.posonlyargs, *released.args)]
+    positional = [name for name, one in parameters.items() if one.kind <= one.POSITIONAL_OR_KEYWORD]
+    takes_more = any(one.kind is one.VAR_POSITIONAL for one in parameters.values())
+    for position, name in enumerate(were_positional):
+        if position >= len(positional):
+            has_moved = name in parameters or not takes_more
+        else:
+            has_moved = name in parameters and positional[position] != name
+        if has_moved:
+            yield f"{path}({name}):position"
+
+    always_given = set(positional[: len(were_positional) - len(released.defaults)])
+    for argument, default in zip(released.kwonlyargs, released.kw_defaults, strict=True):
+        if default is None:
+            always_given.add(current_name(argument))
+    for name, one in parameters.items():
+        is_variadic = one.kind in (one.VAR_POSITIONAL, one.VAR_KEYWORD)
+        if one.default is one.empty and not is_variadic and name not in always_given:
+            yield f"{path}({name}):required"
 
 
 def missing_fields(path, node, kind, names, positional):
@@ -58,6 +95,25 @@ def missing_fields(path, node, kind, names, positional):
         first = next((at for at, name in enumerate(positional) if name in wanted), 0) if inherits else 0
         if positional[first : first + len(wanted)] != wanted:
             yield f"{path}:order"
+
+
+def newly_required_fields(path, node, kind):
+    """Yield the fields without a default that a dataclass has gained, or that had one."""
+    released = [one for one in node.body if isinstance(one, ast.AnnAssign)]
+    required = [one.target.id for one in released if not has_default(one)]
+    required = [getattr(inspect.getattr_static(kind, name, None), "_name", name) for name in required]
+    for field in dataclasses.fields(kind):
+        is_required = field.init and field.default is field.default_factory is dataclasses.MISSING
+        is_public_and_own = field.name in inspect.get_annotations(kind) and not field.name.startswith("_")
+        if is_required and is_public_and_own and field.name not in required:
+            yield f"{path}({field.name}):required"
+
+
+def has_default(field):
+    if field.value is None:
+        return False
+    value = ast.unparse(field.value)
+    return "default" in value or not value.startswith(("field(", "dataclasses.field("))
 
 
 def missing_protocol(path, node, kind):
@@ -77,6 +133,7 @@ def missing_protocol(path, node, kind):
         fields = dataclasses.fields(kind)
         positional = [field.name for field in fields if not field.kw_only]
         yield from missing_fields(path, node, kind, [field.name for field in fields], positional)
+        yield from newly_required_fields(path, node, kind)
         today = kind.__dataclass_params__
         promised = {
             "eq": "eq=False" not in options,
@@ -105,16 +162,17 @@ def module_name(file, source):
     return ".".join(file.relative_to(source).with_suffix("").parts).removesuffix(".__init__")
 
 
+def public_modules(source):
+    """The files by module name, without those that have a private part in their path."""
+    files = {module_name(file, source): file for file in source.rglob("*.py")}
+    return {name: file for name, file in files.items() if "._" not in name}
+
+
 def main(sources, packages):
     warnings.filterwarnings("ignore", r"sextant\.\S+ is deprecated", DeprecationWarning)
     rows = import_module("sextant.compat.members").RENAMED_MEMBERS
-    renamed = {(row.partition(":")[0], row.partition("(")[2][:-1]) for row in rows}
-    modules = {
-        (module_name(file, source), file.read_text())
-        for source in sources
-        for file in source.rglob("*.py")
-        if file.stem != "__main__"
-    }
+    renamed = {(row.partition(":")[0], row.partition("(")[2][:-1]): new for row, new in rows.items()}
+    modules = {(name, file.read_text()) for source in sources for name, file in public_modules(source).items()}
     missing = set()
     for name, text in sorted(module for module in modules if module[0].startswith(packages)):
         missing.update(missing_members(name, ast.parse(text).body, import_module(name), renamed))

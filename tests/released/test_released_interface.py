@@ -1,6 +1,7 @@
 """The public interface only grows."""
 
 import ast
+import dataclasses
 import re
 import subprocess
 import sys
@@ -9,7 +10,7 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.released.released_names import missing_protocol, module_name
+from tests.released.released_names import missing_arguments, missing_protocol, module_name, public_modules
 from tests.support.releases import RELEASES
 
 HERE = Path(__file__).parent
@@ -59,6 +60,8 @@ def remedy(fact: str) -> str:
             f"{path} is a released named tuple, and its new field {field} breaks callers that unpack it: "
             "remove the field, and carry the value in a new class, an argument or a property"
         )
+    if fact.endswith((":position", ":required")):
+        return f"{fact} breaks released calls: put a new argument last, and give it a default"
     return f"{fact} was released and is gone: restore it, or add its new name to a table in src/sextant/compat"
 
 
@@ -94,6 +97,37 @@ def test_a_new_field_in_a_released_named_tuple_is_refused():
     assert list(missing_protocol("Point", released, Same)) == []
     assert list(missing_protocol("Point", released, Grown)) == ["Point:+z"]
     assert "new field z breaks callers" in remedy("Point:+z")
+
+
+@pytest.mark.parametrize(
+    ("today", "expected"),
+    [
+        (lambda a, b=0, new=0, *, c, d=0: None, []),
+        (lambda a=0, b=0, c=0, d=0: None, []),
+        (lambda a, new=0, b=0, *, c, d=0: None, ["f(b):position"]),
+        (lambda a, *, b=0, c, d=0: None, ["f(b):position"]),
+        (lambda a, b, *, c, d=0: None, ["f(b):required"]),
+        (lambda a, b=0, *, c, d, new: None, ["f(d):required", "f(new):required"]),
+        (lambda a, b=0, *, c: None, ["f(d)"]),
+    ],
+)
+def test_every_released_call_must_still_bind(today, expected):
+    (released,) = ast.parse("def f(a, b=0, *, c, d=0): pass").body
+    assert list(missing_arguments("f", released, today, {})) == expected
+
+
+def test_a_released_dataclass_gains_no_required_field():
+    (released,) = ast.parse("@dataclass\nclass Point:\n  x: int").body
+    grown = dataclasses.make_dataclass("Point", ["x", "y", ("z", int, 0)])
+    assert list(missing_protocol("Point", released, grown)) == ["Point(y):required"]
+
+
+def test_a_new_module_is_private_or_documented(last_release):
+    page = (HERE.parents[1] / "docs/reference/public-interface.md").read_text()
+    first_column = "".join(re.findall(r"\n\|[^|]*", page))
+    documented = set(re.findall(r"`(sextant\.[\w.]+)`", first_column))
+    added = public_modules(HERE.parents[1] / "src").keys() - public_modules(last_release / "src").keys()
+    assert added - documented == set(), "the next release would freeze these: give each a path with an underscore"
 
 
 def logger_names(source: Path) -> set[str]:

@@ -4,7 +4,8 @@ import os
 import re
 import sys
 from collections.abc import Callable, Iterator
-from typing import Any, TypeVar
+from itertools import zip_longest
+from typing import Any, TypeVar, overload
 
 import click
 
@@ -143,10 +144,21 @@ def operation(line: str) -> Operation:
     return request(**given)
 
 
-def txn_lines(output: Output, request: TxnRequest, reply: Fields) -> Iterator[Line]:
+@overload
+def txn_lines(output: Output, reply: Fields) -> Iterator[Line]: ...
+@overload
+def txn_lines(output: Output, request: TxnRequest, reply: Fields) -> Iterator[Line]: ...
+def txn_lines(output: Output, request: Any = None, reply: Any = None) -> Iterator[Line]:  # type: ignore[misc]
+    """Format a transaction's reply. Only with the request does a ``--count-only`` range show its count."""
+    if reply is None:
+        return _reply_lines(output, TxnRequest(), request)
+    return _reply_lines(output, request or TxnRequest(), reply)
+
+
+def _reply_lines(output: Output, request: TxnRequest, reply: Fields) -> Iterator[Line]:
     yield "SUCCESS" if reply.get("succeeded") else "FAILURE"
     operations = request.success if reply.get("succeeded") else request.failure
-    for asked, response in zip(operations, reply.get("responses", ()), strict=True):
+    for asked, response in zip_longest(operations, reply.get("responses", ())):
         yield ""
         ((kind, inner),) = response.items()
         if isinstance(asked, RangeRequest) and asked.count_only:
