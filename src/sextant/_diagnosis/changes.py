@@ -10,10 +10,11 @@ from typing import Any
 
 from sextant._diagnosis.calls import called_services
 from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
-from sextant._diagnosis.pods import references, template_of
+from sextant._diagnosis.pods import references
 from sextant._diagnosis.services import selected_workloads
 from sextant._diagnosis.snapshot import Snapshot, group
 from sextant._diagnosis.wording import ago, kubectl, shorten, span_of_time
+from sextant.api._workloads.templates import template_of
 from sextant.api.changes import Change, diff_lines
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject

@@ -78,7 +78,7 @@ def diagnose(snapshot: Snapshot, target: ObjectRef | str | None = None, rules: S
     if isinstance(target, str):
         chosen = _about_url(snapshot, nodes, URL.parse(target))
     elif target:
-        chosen = _about(snapshot, nodes, {target})
+        chosen = _about(snapshot, nodes, {snapshot.qualified(target)})
     else:
         chosen = [node for node in nodes if node.finding.severity != "info" and _is_in(node, snapshot.namespace)]
     trees = [root.tree() for root in dict.fromkeys(node.root() for node in chosen)]
@@ -88,7 +88,7 @@ def diagnose(snapshot: Snapshot, target: ObjectRef | str | None = None, rules: S
 
 def has_findings(snapshot: Snapshot, target: ObjectRef) -> bool:
     """Whether ``diagnose`` has a finding for an object. The rules run once for all such questions to a snapshot."""
-    return bool(_about(snapshot, snapshot.derived(_forest), {target}))
+    return bool(_about(snapshot, snapshot.derived(_forest), {snapshot.qualified(target)}))
 
 
 def notes(snapshot: Snapshot, target: ObjectRef | str | None = None) -> list[Finding]:
@@ -125,7 +125,7 @@ def _objects(snapshot: Snapshot, target: ObjectRef | str | None) -> set[ObjectRe
     """Return the target, or a URL's Services; nothing for a whole namespace or cluster."""
     if isinstance(target, str):
         return set(follow(snapshot, URL.parse(target)).services)
-    return {target} if target and target.kind != "Namespace" else set()
+    return {snapshot.qualified(target)} if target and target.kind != "Namespace" else set()
 
 
 def _forest(snapshot: Snapshot, rules: Sequence[Rule] = ()) -> list[_Node]:
@@ -158,9 +158,10 @@ def _findings(snapshot: Snapshot, rule: Rule) -> list[Finding]:
     return [
         replace(
             max(same, key=lambda finding: len(finding.evidence)),
+            object=snapshot.qualified(same[0].object),
             rule=rule.name,
-            affected=tuple(dict.fromkeys(ref for finding in same for ref in finding.affected)),
-            depends_on=tuple(dict.fromkeys(ref for finding in same for ref in finding.depends_on)),
+            affected=tuple(dict.fromkeys(snapshot.qualified(ref) for one in same for ref in one.affected)),
+            depends_on=tuple(dict.fromkeys(snapshot.qualified(ref) for one in same for ref in one.depends_on)),
         )
         for same in group(((finding.object, finding.cause), finding) for finding in found).values()
     ]

@@ -1,47 +1,14 @@
 """The results of a diagnosis. All are frozen dataclasses that ``orjson.dumps`` encodes as they are."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Literal
 
-from sextant.foundation.jsonio import JSONObject
+from sextant.api._workloads.references import CORE_KINDS, ObjectRef
+
+__all__ = ["CORE_KINDS", "Evidence", "Finding", "ObjectRef", "Severity", "Source"]
 
 Severity = Literal["error", "warning", "info"]
 Source = Literal["spec", "status", "event", "log", "connection", "alert", "span", "change", "metric"]
-CORE_KINDS = frozenset({"ConfigMap", "Namespace", "Node", "Pod", "Secret", "Service", "ServiceAccount"})
-"""The kinds of the core group whose names other groups use too."""
-
-
-@dataclass(frozen=True, slots=True, order=True)
-class ObjectRef:
-    """Identifies an object. ``namespace`` is empty for cluster-scoped kinds.
-
-    An empty ``group`` is the core group for ``CORE_KINDS``. For other kinds it is unknown, and equals any.
-    So equality is not transitive where two groups have a kind of one name: give the group if you know it.
-    """
-
-    kind: str
-    namespace: str
-    name: str
-    group: str = field(default="", compare=False)
-
-    @classmethod
-    def of(cls, obj: JSONObject) -> "ObjectRef":
-        metadata = obj["metadata"]
-        group = obj.get("apiVersion", "").rpartition("/")[0]
-        return cls(obj["kind"], metadata.get("namespace", ""), metadata["name"], group)
-
-    def __eq__(self, other: object) -> bool:
-        return (
-            isinstance(other, ObjectRef)
-            and (self.kind, self.namespace, self.name) == (other.kind, other.namespace, other.name)
-            and (self.group == other.group or (self.kind not in CORE_KINDS and "" in (self.group, other.group)))
-        )
-
-    def __hash__(self) -> int:
-        return hash((self.kind, self.namespace, self.name))
-
-    def __str__(self) -> str:
-        return f"{self.kind.lower()}/{self.name}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,9 +5,9 @@ from dataclasses import dataclass
 
 from sextant._diagnosis.findings import Evidence, Finding, ObjectRef, Severity
 from sextant._diagnosis.outcomes import REPETITIONS
-from sextant._diagnosis.rollout import condition
 from sextant._diagnosis.snapshot import LogAnalysis, LogTail, Snapshot, group, last_seen
 from sextant._diagnosis.wording import shorten
+from sextant.api._workloads.rollout import condition
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
 
@@ -112,12 +112,6 @@ def workload(snapshot: Snapshot, obj: JSONObject) -> ObjectRef:
     """Return the object whose spec one edits to change ``obj``: its outermost built-in controller, or itself."""
     owners = [owner for owner in snapshot.owners(obj) if owner.kind in _BUILT_IN_OWNERS]
     return owners[-1] if owners else ObjectRef.of(obj)
-
-
-def template_of(obj: JSONObject) -> JSONObject:
-    """Return the pod template of a workload; a pod is its own template."""
-    spec = obj["spec"]["jobTemplate"]["spec"] if obj["kind"] == "CronJob" else obj["spec"]
-    return spec.get("template") or obj
 
 
 def is_superseded(snapshot: Snapshot, job: JSONObject) -> bool:

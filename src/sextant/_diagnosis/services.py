@@ -4,8 +4,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from sextant._diagnosis.findings import ObjectRef
-from sextant._diagnosis.pods import is_live, is_ready, port_number, template_of, workload
+from sextant._diagnosis.pods import is_live, is_ready, port_number, workload
 from sextant._diagnosis.snapshot import Snapshot, group
+from sextant.api._workloads.templates import template_of
 from sextant.apimachinery import meta
 from sextant.apimachinery.labels import selector_from_set
 from sextant.foundation.jsonio import JSONObject

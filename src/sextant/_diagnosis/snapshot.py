@@ -8,6 +8,7 @@ from functools import cached_property
 from typing import Any, Literal, TypeVar
 
 from sextant._diagnosis.findings import ObjectRef
+from sextant.api._workloads.references import BUILT_IN_GROUPS
 from sextant.api.changes import Change
 from sextant.apimachinery import meta
 from sextant.apimachinery.labels import Selector
@@ -199,6 +200,14 @@ class Snapshot:
                 return obj
         return None
 
+    def qualified(self, ref: ObjectRef) -> ObjectRef:
+        """Give a reference to a custom kind that names no group the group of an object with its kind and name."""
+        if ref.group or ref.kind in BUILT_IN_GROUPS:
+            return ref
+        keys = (key for key in self.objects if key.partition(".")[0] == ref.kind)
+        found = filter(None, (self.get(key, ref.namespace, ref.name) for key in keys))
+        return next(map(ObjectRef.of, found), ref)
+
     def has_read(self, kind: str, namespace: str = "") -> bool:
         """Whether the snapshot has all objects of ``kind`` in ``namespace``."""
         return kind in self.objects and (kind not in self.partial or namespace in self.partial[kind])
@@ -276,7 +285,8 @@ class Snapshot:
 
     @cached_property
     def _events(self) -> Mapping[ObjectRef, Objects]:
-        return group((_involved(event), event) for event in sorted(self.all("Event"), key=last_seen))
+        events = sorted(self.all("Event"), key=last_seen)
+        return group((self.qualified(ObjectRef.named_by(event.get("involvedObject") or {})), event) for event in events)
 
     @cached_property
     def _logs(self) -> Mapping[ObjectRef, Sequence[LogTail]]:
@@ -303,14 +313,8 @@ def last_seen(event: JSONObject) -> str:
     return next(filter(None, times), meta.creation_timestamp(event) or "")
 
 
-def _involved(event: JSONObject) -> ObjectRef:
-    involved = event.get("involvedObject") or {}
-    api_group = (involved.get("apiVersion") or "").rpartition("/")[0]
-    return ObjectRef(involved.get("kind", ""), involved.get("namespace", ""), involved.get("name", ""), api_group)
-
-
 def _controller(obj: JSONObject) -> ObjectRef | None:
     owner = meta.controller_of(obj)
     if not owner or owner["kind"] == "Node":  # a static pod's mirror is no part of a workload
         return None
-    return ObjectRef(owner["kind"], meta.namespace(obj), owner["name"], owner.get("apiVersion", "").rpartition("/")[0])
+    return ObjectRef.named_by(owner, meta.namespace(obj))

@@ -71,9 +71,7 @@ def near_misses(snapshot: Snapshot, missing: ObjectRef) -> tuple[Evidence, ...]:
 
 
 def from_event(event: JSONObject) -> Evidence:
-    involved = event["involvedObject"]
-    group_name = involved.get("apiVersion", "").rpartition("/")[0]
-    ref = ObjectRef(involved["kind"], involved.get("namespace", ""), involved["name"], group_name)
+    ref = ObjectRef.named_by(event["involvedObject"])
     return Evidence("event", shorten(f"{event.get('reason', '')}: {event.get('message', '')}", 600), ref)
 
 

@@ -8,11 +8,11 @@ import logging
 from typing import Final
 
 from sextant.api import hostports
+from sextant.api._workloads.templates import template_of
 from sextant.apimachinery import meta
 from sextant.apiserver.egress import WORKLOADS, create_config_map, stored_objects
 from sextant.apiserver.server import ApiServer
 from sextant.foundation.errors import SextantError
-from sextant.foundation.jsonio import JSONObject
 from sextant.store.engine import PutRequest, RangeRequest
 
 RECORDED_KEY: Final = b"/sextant/port-exemptions-recorded"
@@ -29,7 +29,7 @@ async def record_port_exemptions(server: ApiServer) -> None:
     claims = [claim for service in services for claim in hostports.service_claims(service)]
     for kind in (*WORKLOADS, ("", "replicationcontrollers")):
         for workload in await stored_objects(server, *kind):
-            claims += hostports.pod_claims(meta.namespace(workload), _pod_spec(workload))
+            claims += hostports.pod_claims(meta.namespace(workload), template_of(workload).get("spec") or {})
     try:
         if claims:
             data = {hostports.EXEMPTIONS_KEY: "".join(sorted({f"{claim.record}\n" for claim in claims}))}
@@ -37,9 +37,3 @@ async def record_port_exemptions(server: ApiServer) -> None:
         await server.engine.put(PutRequest(RECORDED_KEY, b"1"))
     except SextantError as error:
         logger.warning("exemptions from the port policy are not recorded before the next start: %s", error)
-
-
-def _pod_spec(workload: JSONObject) -> JSONObject:
-    spec: JSONObject = workload.get("spec") or {}
-    template = spec.get("jobTemplate") or spec.get("template")
-    return _pod_spec(template) if template else spec

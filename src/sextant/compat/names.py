@@ -5,6 +5,7 @@ The module is given by its current path, or by its old one if it was split or re
 
 RENAMED: dict[str, str] = {
     "sextant._diagnosis.calls:LOOKUP_FAILURE": "sextant._diagnosis.network_errors:LOOKUP_FAILURE",
+    "sextant._diagnosis.pods:template_of": "sextant.api._workloads.templates:template_of",
     "sextant.addons.admissionpolicy.controller:Policies": "PolicyController",
     "sextant.addons.inference.kserve.controller:InferenceServices": "InferenceServiceController",
     "sextant.addons.inference.kserve.kind:PLACEMENT": "sextant.compat.inference:PLACEMENT",

@@ -11,9 +11,9 @@ from sextant._diagnosis.collector import collect
 from sextant._diagnosis.engine import diagnose
 from sextant._diagnosis.findings import Finding, ObjectRef
 from sextant._diagnosis.report import format_findings
-from sextant._diagnosis.rollout import AWAITED_KINDS
 from sextant._diagnosis.rule import registered_rules
 from sextant._diagnosis.services import selector_of
+from sextant.api._workloads.rollout import is_awaited
 from sextant.client.rest import RestClient
 from sextant.cluster.installed import installed
 from sextant.cluster.invocation import to_type
@@ -77,9 +77,7 @@ async def explain_failed_start(
     client: RestClient, release: Release, namespace: str, hints: Sequence[str] = ()
 ) -> FailedStartError:
     """Return the error that says what works and what ``why`` makes of the rest, and ends with the failures' causes."""
-    workloads = {
-        describe(change.obj): change.obj for change in release.applied if change.resource.kind in AWAITED_KINDS
-    }
+    workloads = {describe(change.obj): change.obj for change in release.applied if is_awaited(change.obj)}
     failed = [ObjectRef.of(obj) for name, obj in workloads.items() if name in release.failures]
     lines = [f"not working: {', '.join(release.failures)}"]
     if working := [name for name in workloads if name not in release.failures]:

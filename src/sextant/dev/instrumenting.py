@@ -17,6 +17,7 @@ from sextant.addons.instrumentation.admission import (
 )
 from sextant.addons.instrumentation.distributions import JAVA, NODEJS, PYTHON, Distribution
 from sextant.addons.instrumentation.image import build_distribution
+from sextant.api._workloads.templates import pod_template
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import suppress_status
 from sextant.client.lookup import find
@@ -91,7 +92,7 @@ def _command(artifact: Artifact) -> str:
 def annotate(distribution: Distribution, users: Sequence[tuple[JSONObject, JSONObject]]) -> None:
     """Ask for the instrumentation of the (workload, container) pairs in ``users``."""
     for obj, container in users:
-        annotations = workloads.section(workloads.pod_template(obj) or {}, "metadata", "annotations")
+        annotations = workloads.section(pod_template(obj) or {}, "metadata", "annotations")
         key = container_names_key(distribution.annotation)
         annotations[distribution.annotation] = "true"
         annotations[key] = f"{annotations.get(key, '')},{container.get('name')}".lstrip(",")
@@ -100,7 +101,7 @@ def annotate(distribution: Distribution, users: Sequence[tuple[JSONObject, JSONO
 
 
 def _annotations_of_pods(obj: JSONObject) -> Mapping[str, str]:
-    return ((workloads.pod_template(obj) or {}).get("metadata") or {}).get("annotations") or {}
+    return ((pod_template(obj) or {}).get("metadata") or {}).get("annotations") or {}
 
 
 def _decides_itself(annotations: Mapping[str, str]) -> bool:

@@ -5,6 +5,7 @@ import posixpath
 from collections.abc import Mapping
 from pathlib import PurePosixPath
 
+from sextant.api._workloads.templates import pod_template
 from sextant.dev import workloads
 from sextant.dev.boundary import Boundary
 from sextant.dev.errors import DevError
@@ -63,7 +64,7 @@ def mount_local_files(source: str, files: Mapping[str, bytes], objects: list[JSO
         if not mounts:
             continue
         container["volumeMounts"] = [*own, *mounts]
-        pod = workloads.section(workloads.pod_template(obj) or {}, "spec")
+        pod = workloads.section(pod_template(obj) or {}, "spec")
         volume = {"name": secret_name, "secret": {"secretName": secret_name}}
         pod["volumes"] = [*(other for other in pod.get("volumes") or () if other != volume), volume]
         namespace = obj["metadata"].get("namespace")

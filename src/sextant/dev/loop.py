@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from sextant._diagnosis.rollout import AWAITED_KINDS, is_rolled_out
+from sextant.api._workloads.rollout import is_awaited, is_rolled_out
 from sextant.apimachinery.status import StatusError
 from sextant.cluster.images import NodeImageStore
 from sextant.dev import workloads
@@ -363,7 +363,7 @@ class WatchLoop:
         failed = [
             change
             for change in release.applied
-            if change.resource.kind in AWAITED_KINDS and workloads.describe(change.obj) in release.failures
+            if is_awaited(change.obj) and workloads.describe(change.obj) in release.failures
         ]
         live = [await self._pipeline.client.get(change.resource, change.name, change.namespace) for change in failed]
         if live and all(map(is_rolled_out, live)) and self._may_recover and release is self._release:

@@ -2,14 +2,15 @@
 
 from collections.abc import Sequence
 
-from sextant._diagnosis.rollout import condition
 from sextant.api import docker_annotations as docker
+from sextant.api._workloads.rollout import condition
+from sextant.api._workloads.templates import pod_template
 from sextant.client.resources import NODES
 from sextant.client.rest import RestClient
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.dev.errors import DevError
-from sextant.dev.workloads import describe, pod_template
+from sextant.dev.workloads import describe
 from sextant.foundation.jsonio import JSONObject
 
 _ESSENTIAL = (docker.SHARED_FOLDERS, docker.FILL_VOLUMES, docker.USER)

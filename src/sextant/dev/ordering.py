@@ -3,8 +3,9 @@
 import enum
 from collections.abc import Container, Mapping, Sequence
 
+from sextant.api._workloads.templates import pod_template
 from sextant.dev.errors import DevError
-from sextant.dev.workloads import describe, pod_template
+from sextant.dev.workloads import describe
 from sextant.foundation.jsonio import JSONObject
 
 DEPENDS_ON_ANNOTATION = "sextant.dev/depends-on"

@@ -6,6 +6,7 @@ import ipaddress
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 
+from sextant.api._workloads.templates import pod_template
 from sextant.api.hostports import POLICY_NAMESPACE, Claim
 from sextant.api.loadbalancers import PUBLISHED_PORTS_ANNOTATION
 from sextant.apimachinery.status import StatusError
@@ -16,7 +17,7 @@ from sextant.cluster.port_table import port_table
 from sextant.cluster.settings import LOOPBACK, ClusterSettings, load_settings
 from sextant.cluster.supervision.ports import PortInUseError, require_free
 from sextant.dev.errors import DevError
-from sextant.dev.workloads import PROJECT_LABEL, PUBLISHES_ANNOTATION, describe, pod_template, service
+from sextant.dev.workloads import PROJECT_LABEL, PUBLISHES_ANNOTATION, describe, service
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.net.localports import FIRST_UNPRIVILEGED_PORT, PORTS_ANNOTATION, local_ports

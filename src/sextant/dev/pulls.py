@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Collection, Sequence
 
+from sextant.api._workloads.templates import pod_template
 from sextant.cluster.images import NodeImageStore
 from sextant.dev import workloads
 from sextant.foundation.errors import SextantError, one_sentence
@@ -27,7 +28,7 @@ class LoginPulls:
         containers = [
             container
             for obj in objects
-            if (template := workloads.pod_template(obj)) and not template["spec"].get("imagePullSecrets")
+            if (template := pod_template(obj)) and not template["spec"].get("imagePullSecrets")
             for container in workloads.containers_of(obj)
             if container.get("imagePullPolicy") in (None, "IfNotPresent") and container.get("image") not in built
         ]

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from sextant.addons.instrumentation.distributions import Distribution
+from sextant.api._workloads.templates import pod_template
 from sextant.dev import workloads
 from sextant.dev.boundary import Boundary
 from sextant.dev.building import Artifact, BuildOptions, check_source, parse_dockerfile
@@ -138,7 +139,7 @@ def _own_sources(root: Path, contents: Contents, objects: list[JSONObject], boun
 def _mounting_containers(source: Source, objects: list[JSONObject]) -> Iterator[JSONObject]:
     """Yield the containers into which a source's folder is mounted, as into Compose's ``image: node``."""
     for obj in objects:
-        volumes = (workloads.pod_template(obj) or {}).get("spec", {}).get("volumes") or ()
+        volumes = (pod_template(obj) or {}).get("spec", {}).get("volumes") or ()
         roots = {volume.get("name"): volume["hostPath"].get("path", "") for volume in volumes if volume.get("hostPath")}
         for container in workloads.containers_of(obj):
             mounts = (mount for mount in container.get("volumeMounts") or () if mount.get("name") in roots)

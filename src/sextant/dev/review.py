@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from sextant.api._workloads.templates import pod_template
 from sextant.apimachinery.meta import labels
 from sextant.apiserver.podsecurity.pod import Pod
 from sextant.apiserver.podsecurity.standards import violations
@@ -13,7 +14,7 @@ from sextant.client.lookup import find
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS
 from sextant.client.rest import RestClient
 from sextant.dev.errors import DevError
-from sextant.dev.workloads import PROJECT_LABEL, describe, pod_template
+from sextant.dev.workloads import PROJECT_LABEL, describe
 from sextant.foundation.jsonio import JSONObject
 
 ENFORCE_LABEL = "pod-security.kubernetes.io/enforce"

@@ -3,8 +3,8 @@
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime
 
-from sextant._diagnosis.rollout import AWAITED_KINDS, Problem, condition, find_problem, is_rolled_out
 from sextant._diagnosis.sockets import application_sockets
+from sextant.api._workloads.rollout import Problem, condition, find_problem, is_awaited, is_rolled_out
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import CORE_EVENTS, NODES, PODS
 from sextant.client.rest import RestClient, Selection
@@ -65,7 +65,7 @@ class Rollout:
         self._track(applied)
 
     def _track(self, applied: Sequence[Applied]) -> None:
-        self._workloads += [change for change in applied if change.resource.kind in AWAITED_KINDS]
+        self._workloads += [change for change in applied if is_awaited(change.obj)]
         self._stages |= {describe(change.obj): Stage.DONE for change in applied if change not in self._workloads}
 
     async def wait(self, seconds: float, queue: StartQueue | None = None, apply: Apply | None = None) -> None:

@@ -3,9 +3,9 @@
 import re
 from collections.abc import Sequence
 
+from sextant.api._workloads.templates import pod_template
 from sextant.client.resources import SERVICES
 from sextant.client.rest import RestClient
-from sextant.dev import workloads
 from sextant.dev.deploying import Applied
 from sextant.dev.ports import Endpoint
 from sextant.dev.rollout import Rollout
@@ -22,7 +22,7 @@ async def explain_missing_upstream(
     answer = f"{endpoint.name} answers {endpoint.gateway_status} at {endpoint.url}"
     lines = [f"{answer}: {verdict} no answer from the server behind it{observed}"]
     called = dict(_ADDRESS.findall(observed.partition("\n")[2]))
-    others = {one.name: one for one in applied if workloads.pod_template(one.obj) and one.name != endpoint.name}
+    others = {one.name: one for one in applied if pod_template(one.obj) and one.name != endpoint.name}
     for name, change in others.items() if called else ():
         selection = (one for one in applied if one.resource == SERVICES and one.name == name)
         services = [await client.get(SERVICES, name, one.namespace) for one in selection]

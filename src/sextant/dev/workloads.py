@@ -2,11 +2,11 @@
 
 import hashlib
 from collections.abc import Collection, Iterator, Sequence
-from typing import Any
 
 import orjson
 
 from sextant.addons.instrumentation.admission import CONTAINER_NAMES, INJECT_SDK
+from sextant.api._workloads.templates import pod_template
 from sextant.dev.errors import DevError
 from sextant.dev.project import resource_name
 from sextant.foundation.jsonio import JSONObject
@@ -30,16 +30,6 @@ SERVERS = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet")
 """The kinds whose pods keep running."""
 
 _UNPROBED_READY_SECONDS = 2
-
-
-def pod_template(obj: JSONObject) -> JSONObject | None:
-    """Return the part of a workload that describes its pods; None for other objects."""
-    paths = {"Pod": (), "CronJob": ("spec", "jobTemplate", "spec", "template")}
-    template: Any = obj
-    for key in paths.get(obj["kind"], ("spec", "template")):
-        template = template.get(key) if isinstance(template, dict) else None
-    pod_spec = template.get("spec") if isinstance(template, dict) else None
-    return template if isinstance(pod_spec, dict) and "containers" in pod_spec else None
 
 
 def containers_of(obj: JSONObject) -> list[JSONObject]:

@@ -5,8 +5,8 @@ import socket
 
 import pytest
 
-from sextant._diagnosis.rollout import find_problem, is_rolled_out
 from sextant._diagnosis.sockets import parse_listeners
+from sextant.api._workloads.rollout import find_problem, is_rolled_out
 from sextant.client.resources import CONFIGMAPS
 from sextant.cluster.layout import Layout
 from sextant.dev import workloads

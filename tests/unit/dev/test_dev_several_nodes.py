@@ -4,9 +4,9 @@ from unittest.mock import Mock
 
 import pytest
 
+from sextant.api._workloads.templates import pod_template
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.dev import workloads
 from sextant.dev.assembly import assemble
 from sextant.dev.errors import DevError
 from sextant.dev.options import DevOptions
@@ -32,7 +32,7 @@ async def nodes_of(root, compose, settings, registry="", ports=None):
     project, image = await read_project(options, "default"), Mock(top=Mock(digest="sha256:0"))
     release = Release(project, {one.name: Mock(source=one, image=image, process={}) for one in project.sources}, {})
     target = Target(layout_with(root, **settings), Mock(), "default", registry=registry)
-    templates = filter(None, map(workloads.pod_template, assemble(release, ports or {}, options, target)[0]))
+    templates = filter(None, map(pod_template, assemble(release, ports or {}, options, target)[0]))
     return [template["spec"].get("nodeSelector", {}).get("kubernetes.io/hostname") for template in templates]
 
 

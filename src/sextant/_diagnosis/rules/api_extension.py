@@ -4,10 +4,10 @@ from collections.abc import Iterator
 
 from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
 from sextant._diagnosis.pods import is_ready
-from sextant._diagnosis.rollout import condition
 from sextant._diagnosis.services import backends, selector_of
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.wording import from_condition, kubectl, listing
+from sextant.api._workloads.rollout import condition
 from sextant.foundation.jsonio import JSONObject
 
 WEBHOOK_KINDS = ("ValidatingWebhookConfiguration", "MutatingWebhookConfiguration")

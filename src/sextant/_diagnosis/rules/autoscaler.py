@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 
 from sextant._diagnosis.findings import Finding, ObjectRef
-from sextant._diagnosis.pods import template_of
-from sextant._diagnosis.rollout import condition
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.wording import from_condition, kubectl, near_misses, shorten
+from sextant.api._workloads.rollout import condition
+from sextant.api._workloads.templates import template_of
 from sextant.foundation.jsonio import JSONObject
 
 _METRICS_SECONDS = 120
@@ -15,9 +15,7 @@ _METRICS_SECONDS = 120
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     for autoscaler in snapshot.all("HorizontalPodAutoscaler"):
         ref, scaled = ObjectRef.of(autoscaler), autoscaler["spec"]["scaleTargetRef"]
-        target = ObjectRef(
-            scaled["kind"], ref.namespace, scaled["name"], scaled.get("apiVersion", "").rpartition("/")[0]
-        )
+        target = ObjectRef.named_by(scaled, ref.namespace)
         unable = condition(autoscaler, "AbleToScale", "False")
         blocked = unable or condition(autoscaler, "ScalingActive", "False") or {}
         evidence = (from_condition(autoscaler, blocked),) if blocked else ()

@@ -4,10 +4,10 @@ from collections.abc import Iterator
 
 from sextant._diagnosis.findings import Finding, ObjectRef
 from sextant._diagnosis.pods import status_of
-from sextant._diagnosis.rollout import condition
 from sextant._diagnosis.services import GATEWAY_ROUTES, ISTIO_GATEWAY
 from sextant._diagnosis.snapshot import Snapshot, group
 from sextant._diagnosis.wording import from_condition, kubectl, label_text, near_misses, shorten
+from sextant.api._workloads.rollout import condition
 from sextant.apimachinery import meta
 from sextant.apimachinery.labels import selector_from_set
 from sextant.foundation.jsonio import JSONObject
@@ -27,7 +27,10 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
     for route in (found for kind in GATEWAY_ROUTES for found in snapshot.all(kind)):
         ref = ObjectRef.of(route)
         for parent in route["spec"].get("parentRefs") or ():
-            gateway = ObjectRef(parent.get("kind", "Gateway"), parent.get("namespace") or ref.namespace, parent["name"])
+            namespace = parent.get("namespace") or ref.namespace
+            gateway = ObjectRef(
+                parent.get("kind", "Gateway"), namespace, parent["name"], parent.get("group", ref.group)
+            )
             attached.append((gateway, ref))
             if snapshot.lacks(gateway.kind, gateway.namespace, gateway.name):
                 cause = f"its parent {gateway.kind} {gateway.name} does not exist in namespace {gateway.namespace}"

@@ -3,9 +3,10 @@
 from collections.abc import Iterator
 
 from sextant._diagnosis.findings import Evidence, Finding, ObjectRef, Severity
-from sextant._diagnosis.pods import status_of, template_of
+from sextant._diagnosis.pods import status_of
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.wording import kubectl, label_text
+from sextant.api._workloads.templates import template_of
 from sextant.apimachinery import meta
 
 

@@ -14,9 +14,9 @@ from sextant._diagnosis.pods import (
     status_of,
     workload,
 )
-from sextant._diagnosis.rollout import condition
 from sextant._diagnosis.snapshot import Snapshot, last_seen
 from sextant._diagnosis.wording import from_condition, from_event, kubectl, listing, shorten
+from sextant.api._workloads.rollout import condition
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
 

@@ -5,10 +5,10 @@ from collections.abc import Iterator
 
 from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
 from sextant._diagnosis.pods import is_live, status_of, workload
-from sextant._diagnosis.rollout import condition
 from sextant._diagnosis.rules.api_extension import WEBHOOK_KINDS
 from sextant._diagnosis.snapshot import Snapshot, last_seen
 from sextant._diagnosis.wording import kubectl, near_misses, shorten
+from sextant.api._workloads.rollout import condition
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
 

@@ -25,10 +25,10 @@ from sextant._diagnosis.pods import (
     troubled_pods,
     workload,
 )
-from sextant._diagnosis.rollout import condition
 from sextant._diagnosis.signatures import key_line
 from sextant._diagnosis.snapshot import Snapshot, last_seen
 from sextant._diagnosis.wording import from_event, listing, shorten
+from sextant.api._workloads.rollout import condition
 from sextant.apimachinery.quantity import Quantity
 from sextant.foundation.jsonio import JSONObject
 

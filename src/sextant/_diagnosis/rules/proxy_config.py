@@ -4,10 +4,10 @@ from collections.abc import Iterator
 
 from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
 from sextant._diagnosis.pods import pod_finding, troubled_containers
-from sextant._diagnosis.rollout import condition
 from sextant._diagnosis.rules.mesh_policy import ROOT_NAMESPACE
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.wording import from_condition, from_event, kubectl, listing
+from sextant.api._workloads.rollout import condition
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
 

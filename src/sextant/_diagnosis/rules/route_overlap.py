@@ -4,9 +4,9 @@ from collections.abc import Iterator
 
 from sextant._diagnosis.findings import Finding, ObjectRef
 from sextant._diagnosis.pods import current_pods
-from sextant._diagnosis.rollout import condition
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.wording import from_condition
+from sextant.api._workloads.rollout import condition
 from sextant.apimachinery import meta
 
 

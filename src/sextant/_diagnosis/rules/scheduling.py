@@ -5,9 +5,9 @@ from collections.abc import Iterator
 
 from sextant._diagnosis.findings import Finding, ObjectRef
 from sextant._diagnosis.pods import is_live, pod_finding, references, status_of, troubled_pods
-from sextant._diagnosis.rollout import condition
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.wording import from_condition, label_text, listing, shorten
+from sextant.api._workloads.rollout import condition
 from sextant.api.podresources import pod_resources
 from sextant.apimachinery import meta
 from sextant.apimachinery.quantity import Quantity

@@ -13,7 +13,6 @@ from sextant._diagnosis.pods import (
     log_of,
     port_number,
     quote_log,
-    template_of,
     workload,
 )
 from sextant._diagnosis.services import (
@@ -28,6 +27,7 @@ from sextant._diagnosis.services import (
 )
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.wording import kubectl, label_text, listing
+from sextant.api._workloads.templates import template_of
 from sextant.api.pod_ports import TOOL_PORTS
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject

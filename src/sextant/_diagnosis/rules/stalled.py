@@ -4,9 +4,9 @@ from collections.abc import Iterator
 
 from sextant._diagnosis.findings import Finding, ObjectRef
 from sextant._diagnosis.pods import containers, is_ready, phase, pod_finding, troubled_pods
-from sextant._diagnosis.rollout import condition, find_problem, is_rolled_out
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.wording import from_condition, from_event, kubectl, shorten
+from sextant.api._workloads.rollout import condition, find_problem, is_rolled_out
 from sextant.apimachinery import meta
 
 _POD_SECONDS = 120

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from sextant.addons.imagepolicy.definition import POLICIES
+from sextant.api._workloads.templates import template_of
 from sextant.apimachinery.admission import DeniedError, Objects, Review, admission_rule
 from sextant.client.egress import stored_egress_policy
 from sextant.foundation.clock import timeout
@@ -20,15 +21,8 @@ INCLUDE_LABEL = "policy.sigstore.dev/include"
 REGISTRY_SECONDS = 10.0
 REMEMBERED_SECONDS = 60.0
 _IMAGE_ID = re.compile(r"sha256:[0-9a-f]+|[0-9a-f]{12,64}")
-_TEMPLATE = ("spec", "template", "spec")
-_POD_SPECS = {
-    "pods": ("spec",),
-    "pods/ephemeralcontainers": ("spec",),
-    "cronjobs.batch": ("spec", "jobTemplate", *_TEMPLATE),
-    **dict.fromkeys(
-        ("daemonsets.apps", "deployments.apps", "replicasets.apps", "statefulsets.apps", "jobs.batch"), _TEMPLATE
-    ),
-}
+_WORKLOADS = ("daemonsets.apps", "deployments.apps", "replicasets.apps", "statefulsets.apps")
+_RESOURCES = ("pods", "pods/ephemeralcontainers", "cronjobs.batch", "jobs.batch", *_WORKLOADS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +57,7 @@ def check_policy(review: Review[object]) -> None:
         _parsed(review.object)
 
 
-@admission_rule(*_POD_SPECS, name="image-policy-digests", mutating=True, timeout_seconds=30, when=_has_policies)
+@admission_rule(*_RESOURCES, name="image-policy-digests", mutating=True, timeout_seconds=30, when=_has_policies)
 async def pin_digests(review: Review[object]) -> None:
     """Rewrite each new image tag in the admitted object to a digest, if an image policy needs the digest."""
     policies = await _policies(review)
@@ -79,7 +73,7 @@ async def pin_digests(review: Review[object]) -> None:
             _object_to(review, use, problem, asking)
 
 
-@admission_rule(*_POD_SPECS, name="image-policy", timeout_seconds=30, when=_is_guarded)
+@admission_rule(*_RESOURCES, name="image-policy", timeout_seconds=30, when=_is_guarded)
 async def verify_images(review: Review[object]) -> None:
     """Verify the images that an admission request introduces against the ClusterImagePolicies.
 
@@ -133,10 +127,8 @@ def _parsed(document: JSONObject) -> Policy:
         raise DeniedError(str(problem)) from problem
 
 
-def _pod_spec(resource: str, document: JSONObject) -> JSONObject:
-    for key in _POD_SPECS[resource]:
-        document = document.get(key) or {}
-    return document
+def _pod_spec(document: JSONObject) -> JSONObject:
+    return template_of(document).get("spec") or {}
 
 
 def _uses(spec: JSONObject) -> Iterator[_Use]:
@@ -160,8 +152,8 @@ def _new_images(review: Review[object]) -> Iterator[tuple[_Use, Reference]]:
     owners = review.object["metadata"].get("ownerReferences") or ()
     if not review.resource.startswith("pods") and any(owner.get("controller") for owner in owners):
         return
-    before = {(use.place, use.text) for use in _uses(_pod_spec(review.resource, review.old or {}))}
-    for use in _uses(_pod_spec(review.resource, review.object)):
+    before = {(use.place, use.text) for use in _uses(_pod_spec(review.old or {}))}
+    for use in _uses(_pod_spec(review.object)):
         if (use.place, use.text) in before:
             continue
         if _IMAGE_ID.fullmatch(use.text):
@@ -178,7 +170,7 @@ async def _access(review: Review[object], image: Reference, policies: list[Polic
     The credentials are the pod's pull secrets. The egress policy does not apply to a registry that an image policy
     names.
     """
-    spec, find = _pod_spec(review.resource, review.object), review.objects.find
+    spec, find = _pod_spec(review.object), review.objects.find
     account = await find("", "serviceaccounts", review.namespace, spec.get("serviceAccountName") or "default")
     names = spec.get("imagePullSecrets") or (account or {}).get("imagePullSecrets") or ()
     secrets = [await find("", "secrets", review.namespace, name.get("name", "")) for name in names]

@@ -4,9 +4,9 @@ from typing import Final, NamedTuple
 
 import orjson
 
+from sextant.api._workloads.diff import diff, mask
 from sextant.api.changes import Change, EventSummary, Operation
 from sextant.apimachinery import meta
-from sextant.apiserver.history.diff import diff, mask
 from sextant.apiserver.objects.verbs import Commit
 from sextant.foundation.jsonio import JSONObject
 

@@ -7,6 +7,7 @@ from typing import Literal, NamedTuple, get_args
 
 import msgspec
 
+from sextant.api._workloads.templates import pod_template
 from sextant.apimachinery import field, meta, status
 from sextant.apimachinery.gvk import GroupKind
 from sextant.apiserver.admission.chain import AdmissionRequest, BasePlugin
@@ -20,12 +21,8 @@ from sextant.foundation.jsonio import JSONObject
 PREFIX = "pod-security.kubernetes.io/"
 _VERSION = re.compile(r"latest|v1\.(0|[1-9][0-9]{0,8})")
 _PODS_CHECKED = 3000
-_TEMPLATES = {
-    "podtemplates": "template",
-    "cronjobs.batch": "spec.jobTemplate.spec.template",
-    **dict.fromkeys(("replicationcontrollers", "jobs.batch", "replicasets.apps"), "spec.template"),
-    **dict.fromkeys(("deployments.apps", "statefulsets.apps", "daemonsets.apps"), "spec.template"),
-}
+_APPS = ("replicasets.apps", "deployments.apps", "statefulsets.apps", "daemonsets.apps")
+_WITH_TEMPLATE = frozenset({"podtemplates", "replicationcontrollers", "cronjobs.batch", "jobs.batch", *_APPS})
 _Label = Literal["enforce", "enforce-version", "audit", "audit-version", "warn", "warn-version"]
 _LABELS = frozenset(PREFIX + label for label in get_args(_Label))
 
@@ -81,7 +78,7 @@ class PodSecurity(BasePlugin):
             await self._check_namespace(request, meta.labels(new), meta.labels(old or {}))
         elif resource == "pods" and (old is None or _images(new) != _images(old)):
             await self._check(request, new, is_enforced=True)
-        elif resource in _TEMPLATES and (template := at(new, _TEMPLATES[resource])):
+        elif resource in _WITH_TEMPLATE and (template := pod_template(new) or new.get("template")):
             await self._check(request, template, is_enforced=False)
 
     async def _check(self, request: AdmissionRequest, pod: JSONObject, *, is_enforced: bool) -> None:

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from sextant.api import docker_annotations
+from sextant.api._workloads.templates import pod_template
 from sextant.dev import workloads
 from sextant.dev.compose import volumes
 from sextant.dev.compose.health import add_health_probes
@@ -84,7 +85,7 @@ def keep_together(
 
 def _own_workloads(translation: Translation, objects: Sequence[JSONObject]) -> list[JSONObject]:
     """Return the translation's workloads among ``objects``, without those whose place a manifest has taken."""
-    own = {workloads.describe(obj) for obj in translation.objects if workloads.pod_template(obj)}
+    own = {workloads.describe(obj) for obj in translation.objects if pod_template(obj)}
     namesakes = (obj for obj in objects if workloads.describe(obj) in own)
     return [obj for obj in namesakes if DEPENDS_ON_ANNOTATION in (obj["metadata"].get("annotations") or {})]
 
@@ -177,7 +178,7 @@ def for_review(
 
     reviewed = []
     for obj in objects:
-        template = workloads.pod_template(obj) if any(obj is own for own in translation.objects) else None
+        template = pod_template(obj) if any(obj is own for own in translation.objects) else None
         if template and is_strict and _can_write_project(template):
             reviewed.append(obj)
         elif template and any(map(is_exempt, pod_volumes := template["spec"].get("volumes", ()))):

@@ -8,6 +8,7 @@ from dataclasses import replace
 from importlib import resources
 from pathlib import Path
 
+from sextant.api._workloads.templates import pod_template
 from sextant.dev import workloads
 from sextant.dev.building import Artifact
 from sextant.foundation.jsonio import JSONObject
@@ -52,7 +53,7 @@ def supervise(artifact: Artifact, users: Sequence[tuple[JSONObject, JSONObject]]
             return obstacle
     for (obj, container), command in zip(users, commands, strict=True):
         container |= {"command": [*SUPERVISOR, "init"], "args": command}
-        annotations = workloads.section(workloads.pod_template(obj) or {}, "metadata", "annotations")
+        annotations = workloads.section(pod_template(obj) or {}, "metadata", "annotations")
         annotations[f"{workloads.SYNC_ANNOTATION}{container.get('name')}"] = token
     return ""
 

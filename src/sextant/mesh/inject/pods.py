@@ -11,6 +11,7 @@ import msgspec
 import orjson
 
 from sextant import __version__
+from sextant.api._workloads.templates import template_of
 from sextant.foundation import yamlio
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONMapping, JSONObject
@@ -110,14 +111,12 @@ def injection_inputs(world: World) -> World:
 
 def inject_manifest(world: World, installation: InjectionConfig, manifest: JSONObject, namespace: str) -> JSONObject:
     """Inject the sidecar into a Pod or a workload's pod template. Other manifests are returned unchanged."""
-    result = holder = copy.deepcopy(manifest)
+    result = copy.deepcopy(manifest)
     if result.get("kind") == "List":
         return result | {
             "items": [inject_manifest(world, installation, item, namespace) for item in result.get("items") or ()]
         }
-    match result.get("spec"):
-        case {"template": dict(template)} | {"jobTemplate": {"spec": {"template": dict(template)}}}:
-            holder = template
+    holder = template_of(result)
     if "containers" in (holder.get("spec") or ()):
         meta = manifest.get("metadata") or {}
         owner = "" if holder is result else meta.get("name", "")

@@ -78,7 +78,7 @@ class HelmFront(Front):
         is_history = resource == self._storage and "owner=helm" in dict(query).get("labelSelector", "")
         if is_history and self._inferred is not None:
             return json_reply({"apiVersion": "v1", "kind": f"{resource.kind}List", "items": self._inferred})
-        ref = ObjectRef(resource.kind, info.namespace if resource.namespaced else "", info.name or "*")
+        ref = ObjectRef(resource.kind, info.namespace if resource.namespaced else "", info.name or "*", resource.group)
         is_seen = self.copy.snapshot.has_seen(resource, ref.namespace)
         if ref in self.written or (is_seen and resource != SECRETS and not is_history):
             return None

@@ -3,9 +3,10 @@
 from collections.abc import Iterable, Iterator
 
 from sextant._diagnosis.findings import ObjectRef
-from sextant._diagnosis.pods import is_live, references, template_of
+from sextant._diagnosis.pods import is_live, references
 from sextant._diagnosis.snapshot import group
 from sextant._diagnosis.wording import listing
+from sextant.api._workloads.templates import template_of
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.consequences.not_run import is_configuration

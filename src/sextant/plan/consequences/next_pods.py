@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from sextant._diagnosis.findings import ObjectRef
-from sextant._diagnosis.pods import template_of
+from sextant.api._workloads.templates import template_of
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import PODS

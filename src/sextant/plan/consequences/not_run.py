@@ -4,10 +4,11 @@ import re
 from collections.abc import Iterator, Mapping
 
 from sextant._diagnosis.findings import Finding, ObjectRef
-from sextant._diagnosis.pods import is_live, template_of
+from sextant._diagnosis.pods import is_live
 from sextant._diagnosis.rules.api_extension import WEBHOOK_KINDS
 from sextant._diagnosis.snapshot import group
 from sextant._diagnosis.wording import listing
+from sextant.api._workloads.templates import template_of
 from sextant.apimachinery import meta
 from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.controllers.daemonset.placement import placement
@@ -107,7 +108,7 @@ def _pod_autoscalers(transition: Transition) -> Iterator[str]:
     for ref, obj in sorted(autoscalers.items()):
         spec = obj.get("spec") or {}
         if named := spec.get("scaleTargetRef") or spec.get("targetRef"):
-            target = ObjectRef(named.get("kind", "Deployment"), ref.namespace, named.get("name", ""))
+            target = ObjectRef.named_by({"kind": "Deployment", **named}, ref.namespace)
             if {ref, target} & transition.touched:
                 is_missing = transition.after.lacks(target.kind, target.namespace, target.name)
                 scaled = f"{target} (missing)" if is_missing else target

@@ -3,11 +3,12 @@
 from collections.abc import Iterator
 
 from sextant._diagnosis.findings import ObjectRef
-from sextant._diagnosis.pods import is_live, status_of, template_of
+from sextant._diagnosis.pods import is_live, status_of
+from sextant.api._workloads.diff import diff
+from sextant.api._workloads.templates import template_of
 from sextant.api.changes import FieldChange
 from sextant.api.podresources import pod_resources
 from sextant.apimachinery.quantity import Quantity
-from sextant.apiserver.history.diff import diff
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.consequences.transition import REPLICATED_KINDS, Transition, disruption, remaining
 from sextant.plan.report import Entry, Report, Requests, Restart

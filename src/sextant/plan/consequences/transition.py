@@ -7,11 +7,11 @@ from typing import NamedTuple
 
 from sextant._diagnosis.findings import Finding, ObjectRef
 from sextant._diagnosis.pods import is_live, is_ready, workload
-from sextant._diagnosis.rollout import condition
 from sextant._diagnosis.rule import Check
 from sextant._diagnosis.rules.api_extension import WEBHOOK_KINDS
 from sextant._diagnosis.snapshot import Snapshot as State
 from sextant._diagnosis.snapshot import group
+from sextant.api._workloads.rollout import condition
 from sextant.apimachinery import meta
 from sextant.client.resources import ResourceType
 from sextant.foundation.jsonio import JSONObject

@@ -5,8 +5,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from sextant._diagnosis.findings import Finding, ObjectRef
-from sextant._diagnosis.pods import Reference, is_live, phase, required_references, status_of, template_of
-from sextant._diagnosis.rollout import condition, find_problem, is_rolled_out
+from sextant._diagnosis.pods import Reference, is_live, phase, required_references, status_of
 from sextant._diagnosis.rules import (
     container_start,
     image_pull,
@@ -17,6 +16,8 @@ from sextant._diagnosis.rules import (
     volume_claim,
 )
 from sextant._diagnosis.snapshot import Snapshot as State
+from sextant.api._workloads.rollout import condition, find_problem, is_rolled_out
+from sextant.api._workloads.templates import template_of
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.consequences.not_run import Producers, node_autoscaling

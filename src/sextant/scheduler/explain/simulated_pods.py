@@ -5,6 +5,7 @@ import uuid
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from sextant.api._workloads.templates import template_of
 from sextant.apimachinery.meta import annotations, clone, controller_of, key_of
 from sextant.client.cache.indexer import NAMESPACE_INDEX
 from sextant.client.resources import (
@@ -118,7 +119,7 @@ class PodSimulator:
         spec = spec["jobTemplate"]["spec"] if kind == "CronJob" else spec
         self._remove_present(workload)
         claims = spec.get("volumeClaimTemplates") or ()
-        model = await self._model(workload if kind == "Pod" else spec["template"], meta, claims)
+        model = await self._model(template_of(workload), meta, claims)
         owner = {"kind": "ReplicaSet" if kind == "Deployment" else kind, "name": meta["name"], "controller": True}
         if owner["kind"] in self._snapshot.owners:
             self._snapshot.owners[owner["kind"]].put(workload)
