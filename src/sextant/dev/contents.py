@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from sextant.cluster.manifests import parse_manifests
+from sextant.client._apply.manifests import parse_manifests
 from sextant.dev.boundary import UNBOUNDED, Boundary
 from sextant.dev.build_commands import find_started_compose_files
 from sextant.dev.compose import Translation, is_compose_file, translate_model

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from sextant.cluster.manifests import SUFFIXES, Manifest, parse_manifests
+from sextant.client._apply.manifests import SUFFIXES, Manifest, parse_manifests
 from sextant.dev.boundary import UNBOUNDED, Boundary
 from sextant.dev.errors import DevError
 from sextant.dev.named_paths import KUSTOMIZATIONS, check_chart, check_kustomization
@@ -20,6 +20,7 @@ _OVERLAYS = ("local", "dev", "development")
 _API_VERSION = re.compile(rb"""^[ \t]{0,4}"?apiVersion"?\s*:\s*["']?([^\s"',]+)""", re.MULTILINE)
 _FLOW_START = re.compile(rb"\s*(?:---\s+)?\{")
 _FLOW_TOKEN = re.compile(rb"""(?:"apiVersion"|apiVersion)\s*:\s*["']?([^\s"',}]+)["']?|"(?:[^"\\]|\\.)*+"|[][{}]""")
+_KUBECONFIG_KIND = re.compile(rb"""kind["']?\s*:\s*["']?Config\b""")  # kind: Config
 # Files of other tools that have the shape of a manifest.
 _OTHER_TOOLS = (
     b"skaffold/",
@@ -67,8 +68,17 @@ def _is_manifest(file: Path) -> bool:
         return False
     text = as_utf8(file.read_bytes())
     version = _API_VERSION.search(text) or _flow_api_version(text)
-    is_kubeconfig = b"current-context" in text
-    return bool(version and b"kind" in text and not version[1].startswith(_OTHER_TOOLS) and not is_kubeconfig)
+    if not version or b"kind" not in text:
+        return False
+    if not version[1].startswith(_OTHER_TOOLS) and not _KUBECONFIG_KIND.search(text):
+        return True
+    try:  # either may be the content of a ConfigMap
+        first = next(filter(None, yamlio.load_all(text)), None)
+    except yamlio.YAMLError:  # reading it reports the error
+        return not version[1].startswith(_OTHER_TOOLS) and b"\nkind: Config\n" not in text
+    if not isinstance(first, dict) or (first.get("apiVersion"), first.get("kind")) == ("v1", "Config"):
+        return False
+    return not str(first.get("apiVersion")).encode().startswith(_OTHER_TOOLS)
 
 
 def _flow_api_version(text: bytes) -> re.Match[bytes] | None:

@@ -156,9 +156,9 @@ class Pipeline:
             await self._instrumenter.deploy(release, lambda: self._deploy(attempt), is_new_run=attempt.is_new_run)
         except (Exception, asyncio.CancelledError):
             if attempt.has_good_version:
-                await self._deployer.roll_back(release.applied)
+                is_whole = await self._deployer.roll_back(release.applied)
                 if any(change.before and workloads.pod_template(change.obj) for change in release.applied):
-                    self.progress("rolled back to the previous version")
+                    self.progress("rolled back to the previous version" if is_whole else "rolled back in part")
             raise
         if self._debugging:
             self._debugging.announce()

@@ -4,16 +4,16 @@ from collections.abc import Sequence
 
 from sextant.apimachinery import meta
 from sextant.apiserver.crd.definition import ESTABLISHED, has_condition
+from sextant.client._apply.applier import FIRST_KINDS, Applier, resource_type_of
+from sextant.client._apply.manifests import Manifest, ManifestError
 from sextant.client.discovery import Discovery
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS
 from sextant.client.rest import RestClient
-from sextant.cluster.applying import FIRST_KINDS, resource_type_of
-from sextant.cluster.manifests import Manifest, ManifestError
+from sextant.foundation._waiting import Patience
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 
 FIELD_MANAGER = "sextant"
-_SERVER_FIELDS = ("resourceVersion", "uid", "managedFields", "creationTimestamp", "generation")
 _ESTABLISHING_SECONDS = 30.0
 
 
@@ -26,9 +26,8 @@ async def apply_manifests(client: RestClient, manifests: Sequence[Manifest]) -> 
     """
     discovery = Discovery(client)
     for manifest in sorted(manifests, key=lambda manifest: manifest.obj["kind"] not in FIRST_KINDS):
-        metadata = {name: value for name, value in manifest.obj["metadata"].items() if name not in _SERVER_FIELDS}
         try:
-            await apply_object(client, discovery, manifest.obj | {"metadata": metadata}, FIELD_MANAGER)
+            await apply_object(client, discovery, manifest.obj, FIELD_MANAGER)
         except SextantError as error:
             raise ManifestError(f'{manifest.source}: {manifest.obj["kind"]} "{manifest.name}": {error}') from error
 
@@ -36,20 +35,16 @@ async def apply_manifests(client: RestClient, manifests: Sequence[Manifest]) -> 
 async def apply_object(client: RestClient, discovery: Discovery, obj: JSONObject, field_manager: str) -> JSONObject:
     """Apply an object, by default in the namespace ``default``, and return it. A CRD is served on return."""
     resource = (await discovery.resource_of(obj)).type
-    metadata = {name: value for name, value in meta.metadata(obj).items() if name != "namespace"}
-    if resource.namespaced:
-        metadata["namespace"] = meta.namespace(obj) or "default"
-    live = await client.apply(resource, obj | {"metadata": metadata}, field_manager=field_manager, force=True)
+    live = await Applier(client, discovery, field_manager).apply(resource, obj)
     return await _served(client, discovery, live) if resource == CUSTOMRESOURCEDEFINITIONS else live
 
 
 async def _served(client: RestClient, discovery: Discovery, crd: JSONObject) -> JSONObject:
     """Wait until a CRD is established and, a moment later, its versions are in discovery. Return its last state."""
-    end = client.clock.monotonic() + _ESTABLISHING_SECONDS
+    patience = Patience(client.clock, _ESTABLISHING_SECONDS, interval=0.005)
     while not has_condition(crd, ESTABLISHED):
-        if client.clock.monotonic() > end:
-            raise SextantError(f"definition {meta.name(crd)} is not established: {crd.get('status')}")
-        await client.clock.sleep(0.005)
+        failure = SextantError(f"definition {meta.name(crd)} is not established: {crd.get('status')}")
+        await patience.sleep_or_raise(failure)
         crd = await client.get(CUSTOMRESOURCEDEFINITIONS, meta.name(crd))
     spec = crd["spec"]
     for version in (version["name"] for version in spec["versions"] if version["served"]):

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from sextant.cluster.manifests import Manifest
+from sextant.client._apply.manifests import Manifest
 from sextant.simulation.nodes import NodeSpec, default_nodes
 from sextant.simulation.outcomes import PodRule
 

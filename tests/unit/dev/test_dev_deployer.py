@@ -4,6 +4,8 @@ import pytest
 
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import (
+    CONFIGMAPS,
+    DEPLOYMENTS,
     NAMESPACES,
     PERSISTENTVOLUMECLAIMS,
     PODS,
@@ -11,6 +13,7 @@ from sextant.client.resources import (
     SERVICEACCOUNTS,
     SERVICES,
     STATEFULSETS,
+    STORAGECLASSES,
 )
 from sextant.dev import workloads
 from sextant.dev.deploying import Deployer
@@ -135,7 +138,7 @@ def stateful_set():
 
 
 async def test_a_stateful_set_stays_until_its_controller_has_given_up_its_claims(client, monkeypatch, caplog):
-    monkeypatch.setattr("sextant.dev.deploying._POLLS", 2)
+    monkeypatch.setattr("sextant.client._apply.pruning._CONFIRM_SECONDS", 0.1)
     deployer = Deployer(client, "shop", "default")
     applied = await deploy(client, "shop", service()) + await deploy(client, "shop", stateful_set())
     await create_claim(client, "data-db-0", applied[1].obj)
@@ -184,3 +187,65 @@ async def test_a_rollback_keeps_the_definition_of_an_object_that_owns_a_claim(cl
     await deployer.roll_back(applied)
     for change in applied:
         assert "deletionTimestamp" not in (await client.get(change.resource, change.name, change.namespace))["metadata"]
+
+
+def manifest(kind, name, **fields):
+    return {"apiVersion": "v1", "kind": kind, "metadata": {"name": name, "namespace": "default"}, **fields}
+
+
+async def test_a_rollback_restores_all_that_it_can_and_names_the_rest(client, caplog):
+    async def release(value, size, **fields):
+        spec = CLAIM_SPEC | {"storageClassName": "big", "resources": {"requests": {"storage": size}}}
+        return [
+            *await deploy(client, "shop", manifest("ConfigMap", "settings", data={"a": value})),
+            *await deploy(client, "shop", manifest("ConfigMap", "frozen", data={"a": value}, **fields)),
+            *await deploy(client, "shop", manifest("PersistentVolumeClaim", "data", spec=spec)),
+        ]
+
+    await client.create(STORAGECLASSES, {"metadata": {"name": "big"}, "provisioner": "a", "allowVolumeExpansion": True})
+    await release("good", "1Gi")
+    bound = {"status": {"phase": "Bound", "capacity": {"storage": "1Gi"}}}
+    await client.patch(PERSISTENTVOLUMECLAIMS, "data", bound, "default", subresource="status")
+    applied = await release("broken", "2Gi", immutable=True)
+    await client.patch(CONFIGMAPS, "settings", {"data": {"theirs": "1"}}, "default")
+    assert not await Deployer(client, "shop", "default").roll_back(applied)
+    assert (await client.get(CONFIGMAPS, "settings", "default"))["data"] == {"a": "good", "theirs": "1"}
+    assert "persistentvolumeclaim/data is not rolled back: it keeps its new size" in caplog.text
+    assert "configmap/frozen is not rolled back" in caplog.text
+    (next_one,) = await deploy(client, "shop", manifest("ConfigMap", "settings", data={"b": "1"}))
+    assert next_one.obj["data"] == {"b": "1", "theirs": "1"}
+
+
+def deployment(**spec):
+    obj = stateful_set() | {"kind": "Deployment"}
+    return obj | {"spec": {key: obj["spec"][key] for key in ("selector", "template")} | spec}
+
+
+async def test_a_refused_deployment_keeps_its_strategy(client, monkeypatch):
+    recreate = {"type": "Recreate"}
+    (first,) = await deploy(client, "shop", deployment())
+    with pytest.raises(DevError, match=r"is invalid: spec\.replicas"):
+        await deploy(client, "shop", deployment(strategy=recreate, replicas=-1))
+    assert await client.get(DEPLOYMENTS, "db", "default") == first.obj
+
+    applied = await deploy(client, "shop", deployment(strategy=recreate))
+    assert applied[0].obj["spec"]["strategy"] == recreate
+    assert await Deployer(client, "shop", "default").roll_back(applied)
+    real = type(client).apply
+
+    async def denied_after_validation(self, *arguments, **options):
+        await real(self, *arguments, **options, dry_run=True)
+        raise StatusError({"code": 403, "message": "denied by a webhook"})
+
+    monkeypatch.setattr(type(client), "apply", denied_after_validation)
+    with pytest.raises(DevError, match="denied by a webhook"):
+        await deploy(client, "shop", deployment(strategy=recreate))
+    assert (await client.get(DEPLOYMENTS, "db", "default"))["spec"] == first.obj["spec"]
+
+
+async def test_a_replaced_object_that_does_not_go_is_reported(client, monkeypatch):
+    monkeypatch.setattr("sextant.client._apply.journal._DELETION_SECONDS", 0)
+    await deploy(client, "shop", service())
+    await client.patch(SERVICES, "db", {"metadata": {"finalizers": ["a.example/hold"]}}, "default")
+    with pytest.raises(DevError, match=r"service/db .* still there .*finalizers: a.example/hold"):
+        await deploy(client, "shop", service(clusterIP="None"))

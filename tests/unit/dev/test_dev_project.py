@@ -294,3 +294,15 @@ async def test_the_python_base_image_is_cached_by_the_trusted_authorities(tmp_pa
     await _host_python(cache)
     first, same, other = cache.image.call_args_list
     assert first == same != other
+
+
+def test_only_the_top_level_makes_a_file_a_kubeconfig_or_another_tools(tmp_path):
+    kubeconfig = "apiVersion: v1\nkind: Config\ncurrent-context: a"
+    holder = "data:\n  file: |\n    {}\napiVersion: v1\nkind: ConfigMap\nmetadata: {{name: a}}"
+    manifests = {
+        "comment.yaml": "# check kubectl config current-context first\n" + POD,
+        "holds-kubeconfig.yaml": holder.format(kubeconfig.replace("\n", "\n    ")),
+        "holds-other.yaml": holder.format("apiVersion: backstage.io/v1alpha1"),
+    }
+    fill(tmp_path, manifests | {"admin.yaml": kubeconfig, "admin.json": '{"apiVersion": "v1", "kind": "Config"}'})
+    assert [path.name for path in find_manifests([tmp_path])] == list(manifests)

@@ -17,7 +17,7 @@ from sextant.cli.kubectl import session
 from sextant.cli.options import Connection, connection_options
 from sextant.cli.output import show
 from sextant.cli.tables import format_table
-from sextant.cluster.manifests import read_manifests
+from sextant.client._apply.manifests import read_manifests
 from sextant.foundation import exit_codes, yamlio
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.terminal import escape_terminal

@@ -79,7 +79,7 @@ def test(ctx: click.Context, /, nodes: str, pod_rules: Path | None, files: tuple
 def _session_options(nodes: str, pod_rules: Path | None, files: tuple[str, ...], controllers: str) -> "SessionOptions":
     import asyncio
 
-    from sextant.cluster.manifests import fetch_manifests
+    from sextant.client._apply.manifests import fetch_manifests
     from sextant.simulation.nodes import default_nodes, load_nodes
     from sextant.simulation.outcomes import load_pod_rules
     from sextant.testing.options import SessionOptions

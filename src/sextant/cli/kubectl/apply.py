@@ -16,11 +16,11 @@ from sextant.cli.kubectl.printing.formats import printer_for
 from sextant.cli.kubectl.session import Session
 from sextant.cli.kubectl.targets import qualified
 from sextant.cli.output import show, show_exactly
+from sextant.client._apply.manifests import Manifest, fetch_manifests
 from sextant.client.discovery import UnknownResourceError
 from sextant.client.lookup import find
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
 from sextant.client.rest import APPLY_PATCH
-from sextant.cluster.manifests import Manifest, fetch_manifests
 from sextant.foundation import exit_codes
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import ClientResponse

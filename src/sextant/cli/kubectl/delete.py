@@ -12,12 +12,12 @@ from sextant.cli.kubectl.apply import locate
 from sextant.cli.kubectl.session import Session
 from sextant.cli.kubectl.targets import qualified, resolve, scope, spoken
 from sextant.cli.output import show
+from sextant.client._apply.manifests import fetch_manifests
 from sextant.client.discovery import UnknownResourceError
 from sextant.client.lookup import find
 from sextant.client.resources import ResourceType
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import DeleteOptions, Selection
-from sextant.cluster.manifests import fetch_manifests
 from sextant.foundation import exit_codes
 
 POLL_SECONDS = 0.1

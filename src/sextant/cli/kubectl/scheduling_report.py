@@ -13,8 +13,8 @@ from sextant.apimachinery.status import StatusError
 from sextant.cli.kubectl.session import Session
 from sextant.cli.output import show
 from sextant.cli.tables import format_table
+from sextant.client._apply.manifests import fetch_manifests
 from sextant.client.resources import PODS, SCHEDULERPROFILES
-from sextant.cluster.manifests import fetch_manifests
 from sextant.foundation import exit_codes
 from sextant.foundation.jsonio import JSONObject
 from sextant.scheduler.explain import whatif

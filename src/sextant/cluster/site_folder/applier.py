@@ -10,23 +10,17 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from sextant.apimachinery import meta
-from sextant.apimachinery.status import StatusError, suppress_status
+from sextant.apimachinery.status import StatusError
+from sextant.client._apply.applier import FIRST_KINDS, Applier
+from sextant.client._apply.pruning import Pruner
 from sextant.client.discovery import Discovery, UnknownResourceError
 from sextant.client.lookup import find
 from sextant.client.resources import ResourceType
 from sextant.client.rest import RestClient, Selection
-from sextant.cluster.applying import (
-    DATA_KINDS,
-    FIRST_KINDS,
-    allow_recreate_strategy,
-    claim_holders,
-    delete_object,
-    resource_type_of,
-)
 from sextant.cluster.site_folder.folders import MANIFESTS, Listing
 from sextant.cluster.site_folder.inventory import Entry, Inventory, ObjectId, read_inventories, write_inventory
 from sextant.cluster.site_folder.manifest_files import ManifestFiles, Wanted
-from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.errors import SextantError
 
 FIELD_MANAGER: Final = "sextant-manifests"
 LABEL: Final = "sextant.dev/from-manifests"
@@ -60,15 +54,13 @@ class ManifestApplier:
         await self._read_inventories()
         problems, notes = contents.problems, list[str]()
         targets: dict[ObjectId, _Target] = {}
-        defined: set[tuple[str, str]] = set()
+        applier = Applier(self._client, self._discovery, FIELD_MANAGER)
         for is_first in (True, False):
             objects = [wanted for wanted in contents.objects if (wanted.obj["kind"] in FIRST_KINDS) == is_first]
-            wave = await self._resolve(objects, defined, problems)
+            wave = await self._resolve(applier, objects, problems)
             targets |= wave
             await self._save(self._own | {key: self._claim(key, target.wanted) for key, target in wave.items()})
-            for stored in await self._apply(self._without_superseded(wave, notes), problems):
-                if stored.get("kind") == "CustomResourceDefinition":
-                    defined.add((stored["spec"]["group"], stored["spec"]["names"]["kind"]))
+            await self._apply(applier, self._without_superseded(wave, notes), problems)
         self._applied = {key: state for key, state in self._applied.items() if key in targets}
         released = {key for key, entry in self._own.items() if entry.file in contents.skipped} - targets.keys()
         await self._save({key: entry for key, entry in self._own.items() if key not in released})
@@ -111,20 +103,16 @@ class ManifestApplier:
                 notes.append(f"{entry.file}: {key} is not applied: the folder of {machine} has a later version")
         return current
 
-    async def _resolve(
-        self, objects: list[Wanted], defined: set[tuple[str, str]], problems: list[str]
-    ) -> dict[ObjectId, _Target]:
-        """Identify objects. The groups and kinds in ``defined`` have a new definition, which is waited for."""
+    async def _resolve(self, applier: Applier, objects: list[Wanted], problems: list[str]) -> dict[ObjectId, _Target]:
+        """Identify objects."""
         targets: dict[ObjectId, _Target] = {}
         resources: dict[tuple[str, str], ResourceType | str] = {}
         for wanted in objects:
             obj = wanted.obj
             version, kind = obj["apiVersion"], obj["kind"]
             if (version, kind) not in resources:
-                may_appear = (version.rpartition("/")[0], kind) in defined
                 try:
-                    found = await resource_type_of(self._discovery, obj, self._client.clock, may_appear=may_appear)
-                    resources[version, kind] = found
+                    resources[version, kind] = await applier.resource_of(obj)
                 except UnknownResourceError as error:
                     resources[version, kind] = str(error)
             if isinstance(resource := resources[version, kind], str):
@@ -137,29 +125,24 @@ class ManifestApplier:
                 problems.append(f"{wanted.file}: {key} is not applied: {first.file} has another version of it")
         return targets
 
-    async def _apply(self, targets: dict[ObjectId, _Target], problems: list[str]) -> list[JSONObject]:
-        """Apply the objects that have changed in the folder or in the cluster, and return them as stored."""
+    async def _apply(self, applier: Applier, targets: dict[ObjectId, _Target], problems: list[str]) -> None:
+        """Apply the objects that have changed in the folder or in the cluster."""
         versions = {
             resource: await self._versions(resource) for resource in {each.resource for each in targets.values()}
         }
-        applied = []
         for key, (resource, wanted) in targets.items():
             version = versions[resource].get((key.namespace, key.name))
             if self._applied.get(key) == (wanted.digest, version):
                 continue
-            obj = _labelled(wanted.obj, key.namespace)
+            metadata = wanted.obj["metadata"] | {"labels": {**meta.labels(wanted.obj), LABEL: "true"}}
             try:
-                if key.kind == "Deployment" and (live := await find(self._client, resource, key.name, key.namespace)):
-                    await allow_recreate_strategy(self._client, resource, live, obj)
-                stored = await self._client.apply(resource, obj, field_manager=FIELD_MANAGER, force=True)
-            except StatusError as error:
+                stored = await applier.apply(resource, wanted.obj | {"metadata": metadata})
+            except SextantError as error:
                 problems.append(f"{wanted.file}: {key} was refused: {error}")
                 continue
             if meta.resource_version(stored) != version:
                 logger.info("applied %s of %s", key, wanted.file)
             self._applied[key] = (wanted.digest, meta.resource_version(stored))
-            applied.append(stored)
-        return applied
 
     async def _versions(self, resource: ResourceType) -> dict[tuple[str, str], str]:
         """Return the resource versions of a kind's labelled objects. If it cannot be listed, applying says why."""
@@ -199,19 +182,7 @@ class ManifestApplier:
         live = await find(self._client, resource, key.name, key.namespace)
         if live is None or LABEL not in meta.labels(live):
             return ""
-        if key.kind in DATA_KINDS:
-            return f"it holds data: delete it yourself, or remove its label {LABEL}"
-        if meta.uid(live) in await claim_holders(self._client, self._discovery, key.namespace):
-            return f"it owns a volume claim: delete it yourself, with that data, or remove its label {LABEL}"
-        with suppress_status(409):  # it was replaced by someone else's
-            await delete_object(self._client, resource, key.name, key.namespace, meta.uid(live))
-            logger.info("pruned %s", key)
+        if reason := await Pruner(self._client, self._discovery).prune(resource, live["metadata"]):
+            return f"{reason}: delete it yourself, with that data, or remove its label {LABEL}"
+        logger.info("pruned %s", key)
         return ""
-
-
-def _labelled(obj: JSONObject, namespace: str) -> JSONObject:
-    """Return an object for applying, without the server's own metadata, which an exported manifest has."""
-    dropped = ("namespace", "resourceVersion", "uid", "managedFields", "creationTimestamp", "generation")
-    metadata = {name: value for name, value in obj["metadata"].items() if name not in dropped}
-    metadata["labels"] = {**(metadata.get("labels") or {}), LABEL: "true"}
-    return {**obj, "metadata": metadata | ({"namespace": namespace} if namespace else {})}

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 import orjson
 
-from sextant.cluster.manifests import SUFFIXES, ManifestError, parse_manifests
+from sextant.client._apply.manifests import SUFFIXES, ManifestError, parse_manifests
 from sextant.cluster.site_folder.folders import MANIFESTS, Listing, Stamp, printable
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.oci.documents import as_utf8

@@ -14,6 +14,7 @@ from sextant.addons.pipelines.model.kinds import PIPELINES, TASKS
 from sextant.addons.pipelines.triggers.kinds import EVENTLISTENERS, GITPOLLERS, TEMPLATES
 from sextant.apimachinery.status import StatusError
 from sextant.client import resources
+from sextant.client._apply.applier import Applier
 from sextant.client.controller.operator import install_definitions
 from sextant.client.discovery import Discovery
 from sextant.client.lookup import find
@@ -99,11 +100,12 @@ class Installation:
             )
         await self._install_tasks(documents, flow.namespace, image_of)
         source: JSONObject = {}
+        applier = Applier(self._client, self._discovery, _APPLY_MANAGER, force=False)
         for obj in (*roles, *flow.policies(*keys), *documents):
-            resource = (await self._discovery.resource_of(obj)).type
+            resource = await applier.resource_of(obj)
             if resource.kind == GITPOLLERS.kind:
                 await self._delete_failed_poller(obj["metadata"]["name"], flow.namespace)
-            applied = await self._client.apply(resource, obj, field_manager=_APPLY_MANAGER)
+            applied = await applier.apply(resource, obj)
             if resource.kind in (EVENTLISTENERS.kind, GITPOLLERS.kind):
                 source = await self._ready(resource, applied["metadata"])
         return source

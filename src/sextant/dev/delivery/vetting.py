@@ -8,8 +8,8 @@ from pathlib import Path
 
 from sextant.addons.pipelines.catalogue import catalogue_text
 from sextant.addons.pipelines.triggers.kinds import EVENTLISTENERS, GITPOLLERS
+from sextant.client._apply.manifests import parse_manifests
 from sextant.client.resources import CLUSTERROLEBINDINGS, ROLEBINDINGS, ROLES, SERVICEACCOUNTS
-from sextant.cluster.manifests import parse_manifests
 from sextant.dev.boundary import Boundary
 from sextant.dev.building import BUILD_INPUTS
 from sextant.dev.delivery.manifests import ACCOUNTS, APPLICATION, BUILD_CACHE, MOUNTS_TOKEN, PIPELINE, TRIGGERS, Flow

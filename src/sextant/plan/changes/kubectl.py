@@ -9,8 +9,8 @@ import orjson
 
 from sextant._diagnosis.findings import ObjectRef
 from sextant.apimachinery import meta
+from sextant.client._apply.manifests import SUFFIXES, Manifest, ManifestError, fetch_manifests, parse_manifests
 from sextant.client.rest import RestClient
-from sextant.cluster.manifests import SUFFIXES, Manifest, ManifestError, fetch_manifests, parse_manifests
 from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.changes.front import Front

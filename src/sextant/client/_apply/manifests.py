@@ -53,7 +53,7 @@ async def fetch_manifests(names: Sequence[str], *, recursive: bool = False) -> l
     found: list[Manifest] = []
     for name in names:
         if name.startswith(("http://", "https://")):
-            from sextant.images.locations import fetch_file
+            from sextant.images.locations import fetch_file  # noqa: PLC0415 - slow to load, and seldom needed
 
             found += parse_manifests(name, await fetch_file(name, MAX_DOWNLOAD_BYTES))
         else:
@@ -98,7 +98,8 @@ def parse_manifests(label: str, data: bytes) -> Iterator[Manifest]:
 
 def _json_values(data: bytes) -> list[Any]:
     """Parse concatenated JSON values, as jq writes them; empty for other input. YAML lacks some of JSON's escapes."""
-    values, end = [], 0
+    values = []
+    end = 0
     try:
         text = data.decode(json.detect_encoding(data))
         while following := _NOT_SPACE.search(text, end):

@@ -1,0 +1,1 @@
+"""Reading, applying, undoing and pruning manifests: for ``dev``, pipelines, tests and the folder ``manifests/``."""
