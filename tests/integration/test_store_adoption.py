@@ -160,7 +160,8 @@ def test_going_back_to_the_etcd(tmp_path):
         server.process.wait()
         with started(sextant_server(data)) as ours:
             asyncio.run(write(ours))
-        for path in (*data.glob("*.log"), *data.glob("mark")):
+        assert server.start().process.wait(60) != 0, "etcd must not serve an empty store"
+        for path in (*data.glob("*.log"), *data.glob("mark"), data / "member"):
             path.unlink()
         (data / "member.old").rename(data / "member")
         assert asyncio.run(state_of(server.start())) == before

@@ -19,6 +19,7 @@ from sextant.foundation.clock import VirtualClock
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import LockHeldError, fsync_dir, make_dir
 from sextant.foundation.lifecycle import StandaloneHost
+from sextant.store._etcd_guard import RETIRED_MEMBER
 from sextant.store.disk.segment import SCRATCH_PREFIX, open_segment
 from sextant.store.disk.wal import Durability, FileOptions, SegmentLog
 from sextant.store.embedded import VERSION, EmbeddedEngine, EngineOptions
@@ -107,7 +108,7 @@ def _refuse_two_stores(directory: Path) -> Path:
             f"{directory} holds two stores, an etcd's in member and another in {others[0].name}: move away the one "
             f"not wanted"
         )
-    retired = directory / "member.old"
+    retired = directory / RETIRED_MEMBER
     if retired.exists():
         raise AdoptionError(f"{directory / ETCD_MEMBER} cannot be taken over while {retired} exists: move that away")
     return retired

@@ -4,6 +4,7 @@ from importlib import import_module
 from pathlib import Path
 
 from sextant.foundation.clock import Clock
+from sextant.store._etcd_guard import keep_etcd_out
 from sextant.store.disk.segment import OLDER_STORE
 from sextant.store.disk.wal import FileOptions, SegmentLog
 from sextant.store.embedded import EmbeddedEngine, EngineOptions
@@ -24,6 +25,7 @@ class FileLog(SegmentLog):
         # the converters are loaded only by the one start that needs them
         if (self._directory / ETCD_MEMBER).exists():
             import_module("sextant.store.etcd_directory").adopt(self._directory, self._etcd_wal)
+        keep_etcd_out(self._directory)
         if (self._directory / OLDER_STORE).exists():
             import_module("sextant.store.disk.sqlite_upgrade").upgrade_sqlite(self._directory / OLDER_STORE)
         super()._open_files()

@@ -62,6 +62,7 @@ async def test_a_store_goes_on_from_an_etcd(member, open_store):
         "00000001.log",
         "00000002.log",
         "lock",
+        "member",
         "member.old",
     ]
 
@@ -161,6 +162,7 @@ async def test_a_takeover_that_was_interrupted_is_done_again(member, open_store)
 async def test_an_etcds_data_put_back_beside_a_store_that_went_on(member, open_store):
     async with open_store():
         pass
+    (member.directory / "member").unlink()
     (member.directory / "member.old").rename(member.directory / "member")
     with pytest.raises(AdoptionError, match=r"another in 00000001\.log: move away the one not wanted"):
         async with open_store():

@@ -2,25 +2,37 @@
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 
 from sextant.foundation.errors import SextantError
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.engine import Engine
+from sextant.store.embedded import EmbeddedEngine
+from sextant.store.etcd_client import EtcdEngine, EtcdOptions
 from sextant.store.factory import SCHEME, StoreConfig, cluster_at, create_engine
+from sextant.wire.tls import ClientTLS
 
 
 @asynccontextmanager
-async def engine_of(place: str) -> AsyncIterator[Engine]:
-    """Open a storage engine for a data directory or an ``etcd://`` URL."""
+async def engine_of(place: str, options: EtcdOptions | None = None) -> AsyncIterator[EmbeddedEngine | EtcdEngine]:
+    """Open a storage engine for a data directory or an ``etcd://`` URL, whose files override those of ``options``."""
     try:
         config = cluster_at(place) if place.startswith(SCHEME) else StoreConfig(Path(place))
     except ValueError as error:
         raise SextantError(str(error)) from None
-    engine = create_engine(config, {})
+    engine = _remote(config, options) if config.endpoints and options else create_engine(config, {})
     async with StandaloneHost("store") as host:
         await engine.start(host)
         try:
             yield engine
         finally:
             await engine.stop()
+
+
+def _remote(config: StoreConfig, options: EtcdOptions) -> EtcdEngine:
+    tls = options.tls
+    if config.ca_file:
+        tls = replace(tls or ClientTLS(), ca_file=config.ca_file)
+    if config.cert_file:
+        tls = replace(tls or ClientTLS(), cert_file=config.cert_file, key_file=config.key_file)
+    return EtcdEngine(config.endpoints, replace(options, tls=tls))
