@@ -1,5 +1,5 @@
 """The rollout status, for modules that do not import it from ``api`` yet."""
 
-from sextant.api._workloads.rollout import condition, is_rolled_out
+from sextant.api._workloads.rollout import condition, find_problem, is_rolled_out
 
-__all__ = ["condition", "is_rolled_out"]
+__all__ = ["condition", "find_problem", "is_rolled_out"]
