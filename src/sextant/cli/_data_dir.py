@@ -9,6 +9,11 @@ from sextant.cluster.layout import default_data_dir, require_owner
 
 def _owned(ctx: click.Context, param: click.Parameter, value: Path) -> Path:
     del ctx, param
+    if value.is_symlink() and not value.exists():
+        raise click.ClickException(
+            f"the data directory {value} is a link to {value.readlink()}, whose disk is probably not mounted: "
+            "mount the disk, or make that directory to start a new cluster"
+        )
     require_owner(value)
     return value.resolve()  # runc refuses a root behind a link, and processes are found by this one spelling
 

@@ -4,6 +4,7 @@ The data directory's inventory lists the systems' stores, and each node's invent
 fails the start. A missing volume fails only the pods that mount it.
 """
 
+import asyncio
 import logging
 import os
 from collections.abc import Iterable
@@ -13,6 +14,7 @@ from typing import NamedTuple
 from sextant.cluster.invocation import forget_advice, to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import load_settings
+from sextant.cluster.site_folder._held import hold_earlier_folders
 from sextant.foundation._inventory import (
     FILE_NAME,
     Entry,
@@ -109,13 +111,12 @@ def _volume_places(inventory: Inventory) -> list[Path]:
     return [volumes, *sorted(volumes.glob("pvc-*"))]
 
 
-def places(layout: Layout) -> list[Path]:
-    """Return every path at which a user may have linked or mounted a disk for a store."""
-    return [*(layout.root / name for name in STORES), layout.runtime, layout.further_nodes, layout.run, layout.logs]
-
-
-def volume_places(layout: Layout) -> list[Path]:
-    return [place for inventory in volume_inventories(layout) for place in _volume_places(inventory)]
+def other_disks(layout: Layout) -> list[Path]:
+    """Return the real paths of the cluster's directories that are links or mount points."""
+    places = [layout.root / name for name in STORES]
+    places += [layout.runtime, layout.further_nodes, layout.run, layout.logs]
+    places += [inventory.root / "volumes" for inventory in volume_inventories(layout)]
+    return [place.resolve() for place in places if place.is_symlink() or place.is_mount()]
 
 
 def describe(layout: Layout, missing: Missing) -> str:
@@ -144,11 +145,23 @@ def record_stores(layout: Layout) -> None:
         logger.warning("the cluster's stores cannot be recorded: %s", error)
 
 
-async def keep_recording(layout: Layout, clock: Clock) -> None:
-    """Record the stores that systems make after their start."""
-    while True:
+def open_data_directory(layout: Layout, systems: Iterable[str]) -> None:
+    """Require the stores of the systems that a supervisor is about to start, and adopt an earlier release's."""
+    require_stores(layout, systems)
+    if not store_inventory(layout).file.exists():
+        hold_earlier_folders(layout)
+    record_stores(layout)
+
+
+async def keep_recording(layout: Layout, has_started: asyncio.Event, clock: Clock) -> None:
+    """Record the stores once their systems have started, regularly, and when cancelled."""
+    try:
+        await has_started.wait()
+        while True:
+            await asyncio.to_thread(record_stores, layout)
+            await clock.sleep(_RECORD_SECONDS)
+    finally:
         record_stores(layout)
-        await clock.sleep(_RECORD_SECONDS)
 
 
 def record_restored(layout: Layout, replaced: Iterable[str] = (".",)) -> None:

@@ -2,6 +2,7 @@
 
 import os
 import pwd
+import shlex
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -126,6 +127,12 @@ class Layout:
     def create(self) -> "Layout":
         """Create the data directory and its subdirectories, accessible only to their owner."""
         for path in (self.root, self.store, self.runtime, self.node, self.run, self.logs):
+            if path.is_symlink() and not path.exists():
+                command = shlex.join(["sextant", "start-afresh", str(path), "--data-dir", str(self.root)])
+                raise CommandError(
+                    f"{path} is missing: it is a link to {path.readlink()}, whose disk is probably not mounted. "
+                    f"Mount the disk; to go on without this data, run '{command}'"
+                )
             path.mkdir(mode=0o700, parents=True, exist_ok=True)
         return self
 

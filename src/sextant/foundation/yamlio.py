@@ -15,6 +15,9 @@ from sextant.foundation.errors import SextantError
 from sextant.foundation.yamlscalars import resolve_scalar
 
 MAX_DEPTH = 1000
+_FREE_ALIASED_TEXT = 16 << 20
+_ALIASED_TEXT_RATIO = 10
+"""Aliases may repeat ``_FREE_ALIASED_TEXT`` characters, and this many times the text that is written out."""
 
 
 class YAMLError(SextantError):
@@ -78,9 +81,9 @@ _NO_KEY: Any = object()
 class _Frame:
     """A mapping or sequence on the parser's stack."""
 
-    __slots__ = ("anchor", "is_mapping", "key", "line", "merged", "start_size", "tag", "value")
+    __slots__ = ("anchor", "is_mapping", "key", "line", "merged", "start_size", "start_text", "tag", "value")
 
-    def __init__(self, *, is_mapping: bool, anchor: str | None, start_size: int) -> None:
+    def __init__(self, *, is_mapping: bool, anchor: str | None, start_size: int, start_text: int) -> None:
         self.is_mapping = is_mapping
         self.value: Any = {} if is_mapping else []
         self.key: Any = _NO_KEY
@@ -89,10 +92,11 @@ class _Frame:
         self.anchor = anchor
         self.tag: str | None = None
         self.start_size = start_size
+        self.start_text = start_text
 
 
 class _Builder:
-    """Builds documents from YAML parser events without recursion, and counts the nodes that aliases expand to."""
+    """Builds documents from YAML parser events without recursion, and measures what aliases expand to."""
 
     def __init__(
         self, duplicates: list[str] | None, resolve: Callable[..., Any], tagged: Callable[[Any, str], Any] | None
@@ -102,9 +106,11 @@ class _Builder:
         self._tagged = tagged
         self._duplicates = duplicates
         self._stack: list[_Frame] = []
-        self._anchors: dict[str, tuple[Any, int] | None] = {}
+        self._anchors: dict[str, tuple[Any, int, int] | None] = {}
         self._size = 0
         self._aliased_size = 0
+        self._text = 0
+        self._aliased_text = 0
 
     def feed(self, event: Any) -> None:
         kind = type(event)
@@ -121,6 +127,7 @@ class _Builder:
 
     def _scalar(self, event: Any) -> None:
         self._size += 1
+        self._text += len(event.value)
         line = event.start_mark.line + 1
         is_plain = event.implicit[0] and not event.style
         if is_plain and event.value == "<<" and self._expects_key():
@@ -131,7 +138,7 @@ class _Builder:
         except ValueError as exc:
             raise YAMLError(str(exc), line) from exc
         if event.anchor:
-            self._anchors[event.anchor] = (value, 1)
+            self._anchors[event.anchor] = (value, 1, len(event.value))
         self._add(value, line)
 
     def _open(self, event: Any, *, is_mapping: bool) -> None:
@@ -143,7 +150,9 @@ class _Builder:
             raise YAMLError("invalid map key: a mapping or a sequence", line)
         if event.anchor:
             self._anchors[event.anchor] = None
-        self._stack.append(_Frame(is_mapping=is_mapping, anchor=event.anchor, start_size=self._size - 1))
+        self._stack.append(
+            _Frame(is_mapping=is_mapping, anchor=event.anchor, start_size=self._size - 1, start_text=self._text)
+        )
         self._stack[-1].line = line
         self._stack[-1].tag = event.tag
 
@@ -155,7 +164,7 @@ class _Builder:
         if frame.tag and self._tagged:
             frame.value = self._tagged(frame.value, frame.tag)
         if frame.anchor:
-            self._anchors[frame.anchor] = (frame.value, self._size - frame.start_size)
+            self._anchors[frame.anchor] = (frame.value, self._size - frame.start_size, self._text - frame.start_text)
         self._add(frame.value, frame.line)
 
     def _alias(self, event: Any) -> None:
@@ -165,7 +174,12 @@ class _Builder:
         anchored = self._anchors[event.anchor]
         if anchored is None:
             raise YAMLError(f"anchor '{event.anchor}' value contains itself", line)
-        value, size = anchored
+        value, size, text = anchored
+        self._text += text
+        self._aliased_text += text
+        allowed = _FREE_ALIASED_TEXT + _ALIASED_TEXT_RATIO * (self._text - self._aliased_text)
+        if self._aliased_text > allowed:
+            raise YAMLError(f"document contains excessive aliasing: it repeats over {allowed >> 20} MiB of text", line)
         self._size += size
         self._aliased_size += size
         if (

@@ -234,9 +234,11 @@ def _checked_settings(
     layout: Layout, last: ClusterSettings, choices: dict[str, Any], *, has_etcd: bool
 ) -> ClusterSettings:
     """Return the settings of this start, after the checks that do not need the cluster to be stopped."""
+    from sextant.cluster._stores import require_stores
     from sextant.cluster.store_choice import require_usable_store
     from sextant.cluster.supervision import preflight
     from sextant.cluster.supervision.node_setup import require_nodes
+    from sextant.cluster.systems import chosen
     from sextant.cluster.wiring.ranges import with_ranges
 
     preflight.require_room(layout)
@@ -244,6 +246,7 @@ def _checked_settings(
     preflight.require_node_files(layout)
     preflight.require_confinement_file(layout)
     settings = settings_for(last, **_without_ranges(choices))
+    require_stores(layout, (system.name for system in chosen(settings)))
     if has_etcd:
         from sextant.cluster.ha.options import with_managed_etcd
         from sextant.cluster.supervision.etcd_preflight import require_etcd_ports

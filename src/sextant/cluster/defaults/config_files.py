@@ -3,10 +3,12 @@
 import hashlib
 import json
 import os
+import re
 from pathlib import Path
 
 import orjson
 
+from sextant.cluster.bundled.parts import POD_LOGS_FILE
 from sextant.cluster.defaults.scrape_jobs import JOB_NAMES, cluster_jobs
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings
@@ -135,6 +137,8 @@ def write_default_retention(layout: Layout) -> None:
 
 
 def telemetry_configuration(layout: Layout) -> Path:
+    if former := _former_place(layout):
+        relocate_telemetry(former, layout)
     settings = load_settings(layout) or ClusterSettings(node=False)
     left_out = {*settings.without, *settings.displaced}
     has_bridge = settings.node and os.geteuid() == 0  # a rootless node forwards its pods' connections to loopback
@@ -177,6 +181,24 @@ def relocate_telemetry(old: Layout, new: Layout) -> None:
         for name in ("telemetry", _KUBECONFIG):
             text = text.replace(_quoted(old.root / name).encode(), _quoted(new.root / name).encode())
         write_atomic(path, text, mode=0o600)
+
+
+def _former_place(layout: Layout) -> Layout | None:
+    """Return where the data directory was before it was moved or copied, if ``telemetry.yaml`` still points there."""
+    for name, tail in (("telemetry.yaml", _KUBECONFIG), (POD_LOGS_FILE, "telemetry/pod-logs")):
+        if root := _root_named_in(layout.root / name, tail):
+            return None if root == layout.root else Layout(root)
+    # This path alone may also be the user's choice of another disk.
+    root = _root_named_in(layout.root / "telemetry.yaml", "telemetry")
+    return Layout(root) if root and not root.exists() and (layout.root / "telemetry/explorer.db").exists() else None
+
+
+def _root_named_in(file: Path, tail: str) -> Path | None:
+    """Return the start of the first quoted path in a collector's configuration that ends with ``tail``."""
+    text = file.read_bytes().decode(errors="replace") if file.exists() else ""
+    # a line such as directory: "/var/lib/sextant/telemetry"
+    found = re.search(rf'"(/(?:[^"\\\n]|\\["\\])*)/{re.escape(tail)}"', text)
+    return Path(json.loads(f'"{found[1]}"', strict=False).replace("$$", "$")) if found else None
 
 
 def _quoted(path: Path) -> str:

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from sextant.cluster.layout import Layout
+from sextant.cluster.site_folder._held import hold_marker
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.files import write_if_changed
@@ -20,6 +21,7 @@ IMAGES: Final = "images"
 LOOK_SECONDS: Final = 2.0
 RESYNC_SECONDS: Final = 10.0
 _SHOWN_PROBLEMS: Final = 10
+_MAX_DEPTH: Final = 64
 
 Stamp = tuple[int, int, int]
 Listing = dict[str, Stamp | None]
@@ -31,7 +33,10 @@ logger = logging.getLogger("sextant.site")
 
 
 def list_folder(folder: Path) -> Listing:
-    """List the files below a folder, through links, without hidden ones. Unreadable directories count as files."""
+    """List the files below a folder, through links, without hidden ones.
+
+    Directories that are unreadable or nested too deeply count as unreadable files.
+    """
     return dict(_walk(folder, "", frozenset()))
 
 
@@ -49,7 +54,9 @@ def _walk(path: Path, name: str, above: frozenset[Path]) -> Iterator[tuple[str, 
     except OSError:
         yield name, None
         return
-    if (real := path.resolve()) not in above:
+    if len(above) > _MAX_DEPTH:
+        yield name, None
+    elif (real := path.resolve()) not in above:
         for child in children:
             yield from _walk(path / child, f"{name}/{child}" if name else child, above | {real})
 
@@ -71,14 +78,18 @@ async def follow_folder(layout: Layout, name: str, create: Callable[[], Sync], c
         listing = await asyncio.to_thread(_list_if_present, folder)
         if listing is None:
             _report(layout, name, [])
+        elif (marker := hold_marker(layout, name)).exists():
+            _report(layout, name, [f"{name}/ is ignored, as it was before the upgrade: delete {marker} to use it"])
         elif listing == seen and (listing != synced or clock.monotonic() >= due):
-            sync = sync or create()
             try:
+                sync = sync or create()
                 problems = await sync(listing)
             except Exception as error:
                 if not isinstance(error, SextantError | OSError):
                     logger.exception("%s was not synced", folder)
                 problems = [f"{name}/ was not synced: {one_sentence(error)}"]
+            if any(stamp is None and path.count("/") >= _MAX_DEPTH for path, stamp in listing.items()):
+                problems = [f"{name}/ has folders nested over {_MAX_DEPTH} deep, which are not read", *problems]
             _report(layout, name, problems)
             synced, due = listing, clock.monotonic() + RESYNC_SECONDS
         seen = listing

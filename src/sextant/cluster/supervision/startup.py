@@ -12,7 +12,7 @@ from functools import cache, partial
 
 from msgspec.structs import replace
 
-from sextant.cluster import outbound
+from sextant.cluster import _stores, outbound
 from sextant.cluster.balancer.kubeconfigs import redirect_worker
 from sextant.cluster.bundled.parts import POD_NETWORK
 from sextant.cluster.confinement.sandbox import is_confined
@@ -139,6 +139,7 @@ def join_running(layout: Layout) -> int:
 
 def supervise(layout: Layout, settings: ClusterSettings) -> int:
     """Run the supervisor until it receives a signal."""
+    _stores.open_data_directory(layout, (system.name for system in chosen(settings)))
     declare_code(layout)
     lock = SupervisorLock(layout.supervisor_lock)
     if not lock.acquire():
@@ -195,6 +196,7 @@ async def _run_parts(
             group.create_task(notifier.ping_watchdog(clock)),
             group.create_task(maintenance.keep_reserve(layout, clock)),
             group.create_task(maintenance.keep_logs_short(log_files, clock)),
+            group.create_task(_stores.keep_recording(layout, has_started, clock)),
             group.create_task(back_up_on_schedule(layout, clock)),
             group.create_task(look_after_nodes(layout, settings, clock)),
         ]

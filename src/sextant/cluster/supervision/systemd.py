@@ -4,6 +4,7 @@ import os
 import sys
 from pathlib import Path
 
+from sextant.cluster._stores import other_disks
 from sextant.cluster.layout import Layout
 from sextant.cluster.supervision.supervisor import WATCHDOG_SECONDS
 from sextant.foundation.errors import SextantError
@@ -15,7 +16,7 @@ _UNIT = """\
 [Unit]
 Description=Sextant cluster
 After=network.target time-set.target
-RequiresMountsFor={root}
+RequiresMountsFor={disks}
 StartLimitIntervalSec=0
 
 [Service]
@@ -52,7 +53,7 @@ def unit_text(layout: Layout, *, is_user: bool) -> str:
     """
     own, data = (sys.executable, "-P", "-m", "sextant"), ("--data-dir", str(layout.root))
     return HEADER + _UNIT.format(
-        root=_quoted(str(layout.root)),
+        disks=" ".join(_quoted(str(path)) for path in (layout.root, *other_disks(layout))),
         up=_command(*own, "up", *data),
         down=_command(*_UNLESS_CRASHED, *own, "down", *data),
         watchdog=WATCHDOG_SECONDS,

@@ -3,6 +3,7 @@
 In two stages: the API server is ready before the controllers and the scheduler (and what they import) are even loaded.
 """
 
+import asyncio
 from dataclasses import replace
 from functools import partial
 from ipaddress import IPv4Network
@@ -21,6 +22,7 @@ from sextant.apiserver.objects.allocators import ServiceRanges
 from sextant.apiserver.persistence.ciphers import read_encryption_config
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.server import ApiServer, ApiServerConfig
+from sextant.cluster._stores import record_stores, require_stores
 from sextant.cluster.bundled.parts import CLUSTER_DNS, INGRESS, LOCAL_STORAGE, METRICS_SERVER, SERVICE_LB
 from sextant.cluster.bundled.registry_route import RegistryRoute
 from sextant.cluster.bundled.switches import switch_parts
@@ -54,6 +56,8 @@ def control_plane_stages(layout: Layout, settings: ClusterSettings, store: str =
     """
     store = store or settings.store
     require_current_store(layout, store)
+    if not store:
+        require_stores(layout, ["control-plane"])
     pki = ensure_identity(layout, settings, settings.certificate_names)
     return [
         lambda: api_configs(layout, settings, pki, store),
@@ -69,6 +73,7 @@ def control_plane_chores(layout: Layout, settings: ClusterSettings) -> list[Chor
     """Return the control plane's background tasks: certificate renewal, what backups need, and ``manifests/``."""
     return [
         lambda _components: keep_identity(layout, settings, SystemClock()),
+        lambda _components: asyncio.to_thread(record_stores, layout),
         partial(serve_snapshots, layout),
         partial(apply_manifests, layout, settings.effective_node_name),
     ]

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from sextant.foundation.jsonio import JSONMapping
 from sextant.foundation.trees import walk
+from sextant.node.volumes._earlier_policy import ON_GROUP_MISMATCH, sole_user
 from sextant.node.volumes.layout import PodLayout
 
 _FILE_BITS, _DIRECTORY_BITS = 0o660, 0o2770
@@ -28,7 +29,7 @@ def apply_fs_group(pod: JSONMapping, layout: PodLayout, volume: str, directory: 
         return
     policy = pod["spec"]["securityContext"].get("fsGroupChangePolicy") or "Always"
     # a pod of version 1 was running before there were markers
-    give_to_group(directory, group, policy if layout.version > 1 else "OnRootMismatch")
+    give_to_group(directory, group, policy if layout.version > 1 else "OnRootMismatch", sole_user(pod))
     skip_fs_group(layout, volume)
 
 
@@ -39,18 +40,22 @@ def skip_fs_group(layout: PodLayout, volume: str) -> None:
     marker.touch()
 
 
-def give_to_group(place: Path, group: int, policy: str = "OnRootMismatch") -> None:
+def give_to_group(place: Path, group: int, policy: str = "OnRootMismatch", user: int | None = None) -> None:
     """Give all files to ``group``, let owner and group read and write them, and let new files inherit the group.
 
     With the ``policy`` OnRootMismatch, nothing changes if the root already matches. Symbolic links, which containers
     can create, are not followed. Files that the file system refuses to change are logged, as by the kubelet.
+    ``user`` matters only to the policy ``ON_GROUP_MISMATCH``.
     """
     place = place.resolve()
     root = place.stat()
     if os.geteuid() != 0 or (policy == "OnRootMismatch" and _is_given(root, group)):
         return
+    keeps_modes = policy == ON_GROUP_MISMATCH and _is_given(root, group)
     refusal = None
     for entry in walk(place) if stat.S_ISDIR(root.st_mode) else ():
+        if keeps_modes and entry.status.st_gid == group and user in (None, entry.status.st_uid):
+            continue
         if not _is_given(entry.status, group):
             refusal = _give(entry.name, group, entry.parent) or refusal
     refusal = _give(str(place), group, None) or refusal  # last: a walk that was cut short is begun again

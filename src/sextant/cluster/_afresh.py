@@ -1,0 +1,61 @@
+"""Giving up a missing store or volume on purpose."""
+
+from pathlib import Path
+
+from sextant.cluster import _stores
+from sextant.cluster.layout import Layout
+from sextant.foundation._inventory import Inventory, InventoryError, is_broken_link
+from sextant.foundation._reporting import report_warning
+from sextant.foundation.files import fsync_dir, make_dir
+
+
+def give_up(layout: Layout, path: Path) -> list[Path]:
+    """Put an empty directory at the missing ``path``, and at the volumes that were in it. Return them.
+
+    Raises:
+        InventoryError: ``path`` is no missing store or volume.
+
+    """
+    stores = {missing.path: missing for missing in _stores.missing_stores(layout)}
+    if path == layout.etcd and path in stores:  # a member that has lost its log must not vote again
+        raise InventoryError(_stores.describe(layout, stores[path]))
+    if path in stores or (path.parent == layout.root and is_broken_link(path)):
+        _give_up_store(layout, path)
+        return [path]
+    missing = [missing.path for missing in _stores.missing_volumes(layout)]
+    for inventory in _stores.volume_inventories(layout):
+        volumes = inventory.root / "volumes"
+        # on a replaced machine, only the PersistentVolume knows of it
+        is_unrecorded = path.parent == volumes and path.name.startswith("pvc-") and not path.exists()
+        if is_unrecorded or (path in missing and path.is_relative_to(volumes)):
+            if path != volumes and volumes in missing:
+                raise InventoryError(f"all of {volumes} is missing: mount its disk, or name that directory")
+            lost = sorted({path, *(other for other in missing if other.parent == path)})
+            for directory in lost:
+                _give_up_volume(inventory, directory, mode=0o700 if directory == volumes else 0o777)
+            return lost
+    names = ", ".join(map(str, (*stores, *missing))) or "none"
+    raise InventoryError(f"{path} is not a missing store or volume of the cluster in {layout.root} (missing: {names})")
+
+
+def _give_up_store(layout: Layout, path: Path) -> None:
+    _make_empty(path)
+    _stores.record_stores(layout)
+    _stores.store_inventory(layout).discard(path.name)
+
+
+def _give_up_volume(inventory: Inventory, path: Path, mode: int) -> None:
+    make_dir(path.parent)
+    _make_empty(path)
+    path.chmod(mode)
+    fsync_dir(path)
+    name = str(path.relative_to(inventory.root))
+    inventory.discard(name)
+    inventory.record(name)
+
+
+def _make_empty(path: Path) -> None:
+    if is_broken_link(path):
+        report_warning(f"the link from {path} to {path.readlink()} is removed")
+        path.unlink()
+    make_dir(path)
