@@ -119,14 +119,14 @@ async def test_a_policy_on_everything_does_not_block_the_election_of_its_server(
 
 
 @pytest.mark.slow
-async def test_a_module_that_misbehaves_meets_its_failure_policy(tmp_path):
+async def test_a_module_that_misbehaves_denies_whatever_its_failure_policy(tmp_path):
     faults = [(NO, ENDLESS), (NO, GREEDY), (NO, call("respond", -9, 99)), ({"accepted": "yes"}, ""), (CHANGED, "")]
     async with policed() as client:
         for number, fault in enumerate(faults):
             path = module(tmp_path / str(number), *fault)
-            await enact(client, path, timeoutEvalSeconds=1)
-            assert "failed calling webhook" in await outcome(client)
             await enact(client, path, timeoutEvalSeconds=1, failurePolicy="Ignore")
+            assert "denied the request: the policy failed" in await outcome(client)
+            await enact(client, path, timeoutEvalSeconds=1, mode="monitor")
             assert set(await outcome(client)) == set(MAP)
 
 
@@ -139,7 +139,7 @@ async def test_a_policy_reads_only_the_kinds_that_it_was_granted(tmp_path):
         )
         assert "not today" in await outcome(client)
         await enact(client, path)
-        assert "failed calling webhook" in await outcome(client)
+        assert "the policy failed" in await outcome(client)
 
 
 async def test_what_is_absent_is_told_in_kubewardens_words(monkeypatch):

@@ -61,7 +61,7 @@ class Evaluator:
         """Evaluate a request and return the AdmissionReview response, without its uid.
 
         Raises:
-            WasmError: the module returned no valid verdict; the webhook's failure policy then applies.
+            WasmError: the module returned no valid verdict.
 
         """
         verdict = await self._ask("validate", {"request": request, "settings": self.spec.settings or {}}, _Verdict)

@@ -85,7 +85,9 @@ class Webhook:
             return text_page(400, f"not an AdmissionReview: {error}")
         except WasmError as error:
             logger.warning("%s failed: %r", name, str(error))
-            return text_page(500, str(error))
+            # An HTTP error would leave it to the failure policy, and so admit any object that crashes the module.
+            denial = {"allowed": False, "status": {"code": 500, "message": f"the policy failed: {error}"}}
+            response = {"allowed": True} if evaluator.spec.mode == "monitor" else denial
         review = {
             "apiVersion": "admission.k8s.io/v1",
             "kind": "AdmissionReview",
