@@ -13,6 +13,7 @@ from sextant.addons.inference.kserve.kind import InferenceService
 from sextant.addons.pipelines.controller import Pipelines, PipelinesConfig
 from sextant.addons.pipelines.model.kinds import TASKRUNS, TASKS
 from sextant.addons.pipelines.model.kinds import definition as pipelines_definition
+from sextant.api import bundled
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
 from sextant.cli.commands.crds import crds
@@ -35,6 +36,8 @@ from sextant.foundation.config import ConfigError
 from sextant.foundation.errors import flatten
 from sextant.foundation.lifecycle import running
 from sextant.mesh.kubernetes.definitions import define
+from sextant.mesh.model.ingress import served_ingresses
+from sextant.mesh.model.ingress_tls import certificates
 from sextant.mesh.model.kinds import CUSTOM_KINDS, definitions
 from sextant.mesh.server.config import MeshConfig
 from sextant.mesh.server.pilot import Pilot
@@ -42,6 +45,8 @@ from sextant.store.engine import DeleteRangeRequest, PutRequest
 from sextant.testing.ports import free_port
 from sextant.wire.http.messages import TransportError
 from tests.support.cli_runner import CliRunner
+from tests.support.ingresses import certificate, ingress, ingress_class
+from tests.support.meshes import world_of
 from tests.support.peers import peer
 from tests.support.waits import becomes
 
@@ -238,6 +243,35 @@ async def test_disabled_kinds_are_not_served_and_come_back_with_their_objects(up
         await becomes(lambda: bool_of(find(cluster.admin, CLASSES, "istio")))
     async with up() as cluster:
         assert await names(cluster.admin, ENTRIES) == ["kept"]
+
+
+async def test_disabling_the_kinds_leaves_stored_policies_in_force(up, tmp_path):
+    async with up() as cluster:
+        await create(cluster.admin, CUSTOM_KINDS["AuthorizationPolicy"], "deny-all", "default", spec={})
+    async with up(disabled=("mesh-crds",)) as cluster, mesh_of(cluster, tmp_path, existing_crds_only=True) as mesh:
+        assert mesh.control.world.peek("AuthorizationPolicy", "default", "deny-all")
+        assert not await versions(cluster.admin, CUSTOM_KINDS["PeerAuthentication"])
+
+
+@pytest.mark.parametrize(
+    ("release", "served", "holder"), [("0.1.0", {"site"}, "istio-system"), ("0.2.0", {"site", "chart"}, "default")]
+)
+async def test_ingresses_are_served_as_by_the_release_that_stored_them(up, release, served, holder):
+    secrets = certificate("cert"), certificate("istio-system/cert")
+    async with up() as cluster:
+        await create(cluster.admin, resources.NAMESPACES, "istio-system")
+        for secret in secrets:
+            await cluster.admin.create(resources.SECRETS, secret, meta.namespace(secret))
+        for site in (ingress(tls="cert"), ingress("chart", by="nginx")):
+            await cluster.admin.create(resources.INGRESSES, site, "default")
+        if release == "0.1.0":
+            await store_like_the_third_release(cluster, "ServiceEntry")
+            await cluster.admin.delete(resources.CONFIGMAPS, bundled.CONFIG_MAP, bundled.NAMESPACE)
+    async with up() as cluster:
+        stored = [await cluster.admin.get(resources.INGRESSES, name, "default") for name in ("site", "chart")]
+    world = world_of(ingress_class(), *secrets, *stored)
+    assert {config.name for config in served_ingresses(world, "")} == served
+    assert certificates(world) == {(holder, "cert"): ["a.test"]}
 
 
 async def test_the_pipelines_system_ends_when_tekton_is_installed(up, monkeypatch):

@@ -6,6 +6,7 @@ A cluster without such an Ingress runs no proxy. An Ingress that cannot be serve
 
 import asyncio
 
+from sextant.api._ingress_annotations import STAND_IN
 from sextant.api.loadbalancers import PUBLISHED_PORTS_ANNOTATION
 from sextant.apimachinery import meta
 from sextant.client import resources
@@ -70,7 +71,10 @@ class IngressInstaller:
             if not has_waited and not (name == NGINX_CLASS and CLASS in classes):
                 self._awaiting_class.add(key)
                 return Result(after=_CLASS_GRACE_SECONDS)
-            if name == NGINX_CLASS:
+            if name == NGINX_CLASS and meta.annotations(ingress).get(STAND_IN) == "false":
+                message = f"there is no IngressClass {name!r}; without the annotation {STAND_IN}, the gateway serves it"
+                self._events.warning(ingress, "UnknownIngressClass", message)
+            elif name == NGINX_CLASS:
                 self._standing_in.add(key)
                 await self._serve(ingress, is_only_class=is_only_class)
             elif _CLASS_ANNOTATION not in meta.annotations(ingress):
@@ -131,7 +135,7 @@ def _class_of(ingress: JSONObject) -> str:
 
 
 def _is_new_or_changed(old: JSONObject | None, new: JSONObject | None) -> bool:
-    return old is None or new is None or (old["spec"], _class_of(old)) != (new["spec"], _class_of(new))
+    return old is None or new is None or (old["spec"], meta.annotations(old)) != (new["spec"], meta.annotations(new))
 
 
 def _is_nginx_class_added_or_deleted(old: JSONObject | None, new: JSONObject | None) -> bool:

@@ -13,10 +13,11 @@ from sextant.apiserver.crd.unstoring import unstore_definition
 from sextant.apiserver.endpoint_reconciler import has_server_without_fallbacks
 from sextant.apiserver.server import ApiServer
 from sextant.cluster.bundled import removal
+from sextant.cluster.bundled._mesh_objects import annotate_early_ingresses, protecting_definitions
 from sextant.cluster.bundled.kinds import SYSTEM_KINDS
 from sextant.cluster.bundled.objects import MANAGED_BY
 from sextant.cluster.bundled.otlp_ports import OTLPHostPorts
-from sextant.cluster.bundled.parts import CLUSTER_DNS, INGRESS, LOCAL_STORAGE, SERVICE_LB
+from sextant.cluster.bundled.parts import CLUSTER_DNS, INGRESS, LOCAL_STORAGE, MESH_CRDS, SERVICE_LB
 from sextant.foundation.jsonio import JSONObject
 from sextant.store.engine import StoreError
 
@@ -35,6 +36,8 @@ async def switch_parts(
     server.admission.add(OTLPHostPorts(server))
     switches = _Switches(disabled, running, server, definitions)
     await switches.find_stored_definitions()
+    if MESH_CRDS in disabled and ("mesh" in running or server.config.shared_store):
+        definitions.add_fallbacks(await protecting_definitions(server.engine, definitions.stored_names))
     await switches.reconcile()
     server.spawn(switches.follow(), "bundled parts")
 
@@ -103,6 +106,8 @@ class _Switches:
             if part in self._disabled:
                 await remove(registry)
         # What follows happens once per change, since a user may have deleted or made these objects on purpose.
+        if not record and self._stored:  # 0.1.0 kept no record, and stored its CRDs
+            await annotate_early_ingresses(registry)
         if LOCAL_STORAGE in self._disabled - before:
             await removal.remove_storage_class(registry)
         elif LOCAL_STORAGE in before - self._disabled:

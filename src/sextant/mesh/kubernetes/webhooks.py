@@ -8,6 +8,7 @@ import orjson
 
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.inject._loaded_image import with_loaded_image
 from sextant.mesh.inject.pods import InjectionConfig, idle_annotations, inject, injection_inputs
 from sextant.mesh.model.kinds import ISTIO_KINDS
 from sextant.mesh.model.push_context import World
@@ -30,7 +31,7 @@ async def review(world: World, installation: InjectionConfig, request: Request) 
     if hook not in ("inject", "validate"):
         return not_found()
     body = await request.body(MAX_REVIEW_BYTES)
-    return await asyncio.to_thread(_answer, injection_inputs(world), installation, hook, body)
+    return await asyncio.to_thread(_answer, injection_inputs(world), with_loaded_image(world, installation), hook, body)
 
 
 def _answer(world: World, installation: InjectionConfig, hook: str, body: bytes) -> Response:

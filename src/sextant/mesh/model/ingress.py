@@ -7,6 +7,7 @@ from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
+from sextant.api._ingress_annotations import STAND_IN
 from sextant.api.hostports import PORTS_ANNOTATION, local_ports
 from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject
@@ -73,7 +74,8 @@ def is_served(world: World, ingress: Config) -> bool:
     """
     if is_nginx_class(ingress) and world.get("IngressClass", "", NGINX_CLASS) is None:
         own = world.get("IngressClass", "", "istio")
-        return own is not None and _BUNDLED.items() <= own.labels.items()
+        is_bundled = own is not None and _BUNDLED.items() <= own.labels.items()
+        return is_bundled and ingress.annotations.get(STAND_IN) != "false"
     if _CLASS_ANNOTATION in ingress.annotations:
         return ingress.annotations[_CLASS_ANNOTATION] == "istio"
     name = ingress.spec.get("ingressClassName")

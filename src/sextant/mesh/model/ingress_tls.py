@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
+from sextant.api._ingress_annotations import SHARED_SECRET_FIRST
 from sextant.mesh.model.config import TLS_HOSTS_KEY, Config
 from sextant.mesh.model.credentials import key_pair
 from sextant.mesh.model.graph import derived
@@ -53,9 +54,11 @@ def secret_problem(world: World, namespace: str, name: str) -> str:
 
 
 def claims_of(world: World, ingress: Config) -> Iterator[Claim]:
+    namespaces = [ingress.namespace, world.settings.root_namespace]
+    if ingress.annotations.get(SHARED_SECRET_FIRST) == "true":
+        namespaces.reverse()
     for entry in ingress.spec.get("tls") or ():
         if name := entry.get("secretName"):
-            namespaces = (ingress.namespace, world.settings.root_namespace)
             holder = next((namespace for namespace in namespaces if not secret_problem(world, namespace, name)), "")
             listed = entry.get("hosts") or ["*"]
             yield from (Claim(host, ingress, name, holder, host in listed) for host in _entry_hosts(ingress, listed))
