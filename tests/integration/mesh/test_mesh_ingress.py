@@ -347,6 +347,39 @@ async def test_a_protected_path_is_protected_when_it_is_percent_encoded(mesh, pa
     assert await status_of_raw(mesh, b"GET %s HTTP/1.1\r\nhost: a.test\r\n\r\n" % spelling.encode()) == 401
 
 
+async def raw(mesh, path):
+    return await status_of_raw(mesh, b"GET %s HTTP/1.1\r\nhost: a.test\r\n\r\n" % path.encode())
+
+
+@pytest.mark.parametrize(
+    ("pattern", "spelling"),
+    [
+        ("/@me", "/%40me"),
+        ("/(@|%40)me", "/%40me"),
+        (r"/u/[\w@:]{2,3}/edit", "/u/a%3A%40/edit"),
+        (r"/a\+.b", "/a%2b%3Bb"),
+        (r"/\Q$a/\E[/]?b", "/%24a%2F/b"),
+        ("/büro/[äö]", "/b%C3%BCro/%c3%a4"),
+    ],
+)
+async def test_a_protected_expression_matches_the_decoded_path(mesh, pattern, spelling):
+    await serve(mesh, USERS, ingress("open"), ingress("admin", pattern, use_regex="true", **BASIC))
+    assert [await raw(mesh, path) for path in (spelling, "/%40you")] == [401, 200]
+
+
+async def test_an_open_expression_does_not_take_what_it_excludes_when_that_is_encoded(mesh):
+    await serve(mesh, USERS, ingress("open", "/files/[^/@]+$", use_regex="true"), ingress("rest", **BASIC))
+    expected = {"/files/a%20%C3%A4": 200, "/files/a%2Fb": 401, "/files/%40a": 401}
+    assert {path: await raw(mesh, path) for path in expected} == expected
+
+
+async def test_a_path_is_protected_without_normalization_and_at_any_length(mesh):
+    sites = ingress("open"), ingress("admin", "/admin", **BASIC), ingress("long", "/" + "😀" * 1500, **BASIC)
+    await serve(mesh, USERS, *sites, options="pathNormalization: {normalization: NONE}")
+    paths = ("/%61dmin", "/x/../admin", "/" + "%F0%9F%98%80" * 1500, "/a%20b")
+    assert [await raw(mesh, path) for path in paths] == [400, 400, 401, 200]
+
+
 def with_default(manifest, to, *, has_rules=True):
     rules = manifest["spec"]["rules"] if has_rules else []
     backend = {"service": {"name": to, "port": {"number": 80}}}

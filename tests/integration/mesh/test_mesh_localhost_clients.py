@@ -20,11 +20,12 @@ async def status(mesh, client, host, header="accept: */*"):
     return int(line.split()[1])
 
 
-async def serve(mesh, address, *manifests):
+async def serve(mesh, address, *manifests, **spec):
     labels = {"istio": "ingressgateway", LOCALHOST_NAMES_LABEL: "true"}
-    pod = obj("Pod", "serviceAccountName: ingressgateway", "ingressgateway", labels=labels)
+    pod = obj("Pod", "serviceAccountName: ingressgateway, nodeName: it", "ingressgateway", labels=labels)
     node = obj("Node", "podCIDRs: [127.0.8.0/24]") | {"status": {"addresses": [{"address": NODE}, {"address": "it"}]}}
     service = obj("Service", "type: LoadBalancer, clusterIP: 10.96.0.9, ports: [{port: 80}]", "istio-ingressgateway")
+    service["spec"] |= spec
     service["status"] = {"loadBalancer": {"ingress": [{"ip": address}]}}
     mesh_settings = settings("rootNamespace: default, defaultConfig: {gatewayTopology: {numTrustedProxies: 1}}")
     await mesh.apply(mesh_settings, ingress_class(), pod, node, service, *manifests)
@@ -47,3 +48,25 @@ async def test_a_published_gateway_serves_the_added_names_only_to_the_cluster():
         assert await status(mesh, STRANGER, "named.default.localhost") == 200
         await serve(mesh, "192.0.2.1", ingress(allowlist_source_range=f"{NODE},{STRANGER}"))
         assert [await status(mesh, client, ALIASES[0]) for client in (BRIDGE, NODE, STRANGER)] == [403, 200, 403]
+
+
+async def test_a_client_that_a_node_masquerades_does_not_get_the_added_names():
+    far = obj("Node", "podCIDRs: [127.0.11.0/24]", "far") | {"status": {"addresses": [{"address": "127.0.9.2"}]}}
+    site = far, ingress(tls="cert", ssl_redirect="true"), certificate("cert")
+    clients = {"tunnel": "127.0.11.0", "far node": "127.0.9.2", "far pod": "127.0.11.7", "bridge": BRIDGE}
+    node_ports = [{"port": 80, "nodePort": 30080}]
+
+    async def admitted():
+        return {name for name, client in clients.items() if await status(mesh, client, ALIASES[0]) == 200}
+
+    async with LocalMesh() as mesh:
+        await mesh.service("other")
+        await mesh.gateway()
+        await serve(mesh, "192.0.2.1", *site)
+        assert await admitted() == {"far pod", "bridge"}
+        await serve(mesh, "10.96.0.9", *site, ports=node_ports)
+        assert await admitted() == {"far pod"}
+        await serve(mesh, "10.96.0.9", far, ingress(), ports=node_ports)
+        assert await admitted() == {"far pod", "bridge"}
+        await serve(mesh, "192.0.2.1", *site, ports=node_ports, externalTrafficPolicy="Local")
+        assert await admitted() == set(clients)

@@ -58,11 +58,15 @@ def source_ranges(ingress: Config, annotations: Annotations) -> JSONObject:
     return {SOURCE_RANGES: typed("filters.http.rbac.v3.RBACPerRoute", rbac={"rules": rules})} if denied else {}
 
 
-def only_for(route: Route, networks: Sequence[str]) -> Route:
-    """Return a route that also denies a request unless both its peer and its client are in one of ``networks``."""
+def only_for(route: Route, networks: Sequence[str], excluded: Sequence[str] = ()) -> Route:
+    """Return a route that also denies a request unless both its peer and its client are in one of ``networks``.
+
+    A peer with an ``excluded`` address is denied too.
+    """
     peers = [Principal(direct_remote_ip=cidr(network)) for network in networks]
     clients = [Principal(remote_ip=cidr(network)) for network in networks]
     denied: list[Principal] = [{"not_id": {"or_ids": {"ids": ids}}} for ids in (peers, clients)]
+    denied += (Principal(direct_remote_ip=cidr(address)) for address in excluded)
     filters: JSONObject = dict(route.get("typed_per_filter_config") or {})
     policies = filters[SOURCE_RANGES]["rbac"]["rules"]["policies"] if SOURCE_RANGES in filters else {}
     rules: RBACRules = {

@@ -15,6 +15,9 @@ from sextant.mesh.generate.envoy import glob, header_values, provenance, regex
 from sextant.mesh.generate.httproutes import UNKNOWN_SERVICE
 from sextant.mesh.generate.schema import HeaderMatcher, RegexMatchAndSubstitute, Route, RouteAction, RouteMatch
 from sextant.mesh.generate.virtual_service_routes import EVERY_PATH, RouteContext, route_action, takes_everything
+from sextant.mesh.model._forwarders import forwarders, forwarding_nodes
+from sextant.mesh.model._ingress_protection import has_protected_paths, path_problem, protects
+from sextant.mesh.model._path_spellings import narrowed
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.hosts import generalizations
 from sextant.mesh.model.ingress import is_nginx_class, localhost_clients, localhost_ports, rule_hosts
@@ -28,10 +31,10 @@ from sextant.mesh.model.ingress_paths import (
     literal_start,
     path_pattern,
     paths_of,
-    pattern_problem,
     rewrite_target,
 )
 from sextant.mesh.model.ingress_tls import claims_by_host, has_certificate, hosts_without_secret, owners, reserved_for
+from sextant.mesh.model.push_context import World
 from sextant.mesh.model.services import cluster_name
 
 _ACME_PATH: Final = "/.well-known/acme-challenge"
@@ -58,6 +61,11 @@ _IS_WEBSOCKET: Final[HeaderMatcher] = {"name": "upgrade", "string_match": {"exac
 _IS_OPTIONS: Final[HeaderMatcher] = {"name": ":method", "string_match": {"exact": "OPTIONS"}}
 _ENCODED_DOT_SEGMENT: Final = r"(?i).*(?:%2f(?:\.|%2e){1,2}(?:/|%2f|$)|/(?:\.|%2e){1,2}%2f).*"
 """Matches a path such as ``/x/..%2Fadmin``, which Envoy does not normalize and a backend may serve as ``/admin``."""
+_NOT_NORMAL: Final = rf"{_ENCODED_DOT_SEGMENT}|.*(?:/\.\.?(?:/|$)|%(?:2[de]|3\d|[46][1-9a-f]|[57][\da]|5f|7e)).*"
+"""Also matches ``/x/../admin`` and ``/%61dmin``, for a mesh that does not normalize paths."""
+_POLICY_KINDS: Final = ("AuthorizationPolicy", "EnvoyFilter", "WasmPlugin")
+"""The kinds that can restrict access by a request's host."""
+_MAX_SPELLED_CHARACTERS: Final = 1024  # keeps a literal path's expression within the size that Envoy accepts
 _ORIGINS_PER_ROUTE: Final = 32  # keeps each expression within the size that Envoy accepts
 
 
@@ -89,24 +97,24 @@ def ingress_routes(
                 defaults[path.host] = ingress, _path_routes(context, ingress, path, is_alias=is_alias)
         for host in rule_hosts(ingress):
             ranked.setdefault(host, [])
-            if _is_protected(context, ingress, host):
+            if protects(context.world, ingress, host):
                 protectors.setdefault(host, ingress)
             if annotations.app_root:
                 route = _redirect(Redirect(f"$scheme://$http_host{annotations.app_root}", 302))
                 route |= {"match": {"path": "/"}, "metadata": provenance(ingress, "metadata.annotations")}
                 ranked[host].append(_Location((float("inf"), True, ""), [route]))
         for path in paths_of(context.world, ingress):
-            text, kind = _interpreted(ingress, annotations, path)
-            if path.kind == "Regex" and _is_protected(context, ingress, path.host):
+            text, kind = _interpreted(context.world, ingress, path)
+            if path.kind == "Regex" and protects(context.world, ingress, path.host):
                 text = path.path or "/"  # an invalid expression keeps its rank, or open rules would serve its requests
             precedence = len(text), kind == "Exact", text
             ranked[path.host].append(_Location(precedence, _path_routes(context, ingress, path, is_alias=is_alias)))
     by_host = {}
     for host, locations in ranked.items():
         owner, default = defaults.get(host) or defaults.get("*") or (None, [])
-        if owner and _is_protected(context, owner, host):
+        if owner and protects(context.world, owner, host):
             protectors.setdefault(host, owner)
-        refusal = [_dot_segment_refusal(protectors[host])] if host in protectors else []
+        refusal = [_dot_segment_refusal(context.world, protectors[host])] if host in protectors else []
         locations.sort(key=lambda location: location.precedence, reverse=True)
         by_host[host] = refusal + _reachable([*(route for one in locations for route in one.routes), *default])
     return by_host
@@ -153,9 +161,9 @@ def localhost_routes(context: RouteContext, ingresses: Sequence[Config]) -> dict
     protected_defaults: dict[str, list[Config]] = {}
     for config in ingresses:
         for host in set(rule_hosts(config)):
-            if _is_protected(context, config, host):
+            if protects(context.world, config, host):
                 protected.setdefault((host, config.namespace), []).append(config)
-        if default_path(config) and _is_protected(context, config, "*"):
+        if default_path(config) and protects(context.world, config, "*"):
             protected_defaults.setdefault(config.namespace, []).append(config)
     for config in sorted(ingresses, key=lambda ingress: ingress.seniority):
         first_host = next(iter(rule_hosts(config)), "*")
@@ -164,7 +172,8 @@ def localhost_routes(context: RouteContext, ingresses: Sequence[Config]) -> dict
         serving = sorted(by_name.values(), key=lambda ingress: ingress.seniority)
         routes = ingress_routes(context, serving, is_alias=True).get(first_host, [])
         if clients := localhost_clients(context.world):
-            routes = [ingress_filters.only_for(route, clients) for route in routes]
+            refused = _refused_peers(context, serving)
+            routes = [ingress_filters.only_for(route, clients, refused) for route in routes]
         if (host := f"{config.name}.localhost") not in hosts:
             short.setdefault(host, routes)
         if (host := qualified_host(config), config.namespace) in named:
@@ -179,16 +188,25 @@ def qualified_host(ingress: Config) -> str:
     return f"{ingress.name}.{ingress.namespace}.localhost"
 
 
-def _is_protected(context: RouteContext, ingress: Config, host: str) -> bool:
-    """Whether an Ingress's paths on ``host`` ask for a password, admit only some addresses, or are closed."""
-    annotations = annotations_of(context.world, ingress)
-    is_restricted = annotations.basic_auth or annotations.allowed_ranges or annotations.denied_ranges
-    return bool(is_restricted or closures(context.world, ingress, host))
+def _refused_peers(context: RouteContext, ingresses: Sequence[Config]) -> Sequence[str]:
+    """Return the cluster's addresses that may not use the added names of ``ingresses``, as outsiders can have them.
+
+    With node ports, those include the address of the gateway's own machine. It keeps the names that escape nothing.
+    """
+    world = context.world
+    for ingress in ingresses:
+        namespaces = (world.settings.root_namespace, ingress.namespace)
+        has_policies = any(world.all(kind, namespace) for kind in _POLICY_KINDS for namespace in namespaces)
+        paths = (*paths_of(world, ingress), *_default_paths(ingress))
+        if has_policies or any(_requires_https(context, ingress, path, is_alias=False) for path in paths):
+            return forwarders(world)
+    return forwarding_nodes(world)
 
 
-def _dot_segment_refusal(ingress: Config) -> Route:
+def _dot_segment_refusal(world: World, ingress: Config) -> Route:
+    is_normalized = world.settings.path_normalization.get("normalization") != "NONE"
     return {
-        "match": {"safe_regex": {"regex": _ENCODED_DOT_SEGMENT}},
+        "match": {"safe_regex": {"regex": _ENCODED_DOT_SEGMENT if is_normalized else _NOT_NORMAL}},
         "direct_response": {"status": 400},
         "metadata": provenance(ingress, "metadata.annotations"),
     }
@@ -198,7 +216,7 @@ def _reachable(routes: list[Route]) -> list[Route]:
     return routes[: next((index + 1 for index, route in enumerate(routes) if takes_everything(route)), None)]
 
 
-def _interpreted(ingress: Config, annotations: Annotations, path: IngressPath) -> tuple[str, str]:
+def _interpreted(world: World, ingress: Config, path: IngressPath) -> tuple[str, str]:
     """Return a path's text and how it matches: ``Exact``, ``Prefix`` by segments, ``Characters`` or ``Regex``.
 
     ``ImplementationSpecific`` is a prefix for the class ``nginx`` and with ``rewrite-target``. Otherwise, as in
@@ -207,7 +225,7 @@ def _interpreted(ingress: Config, annotations: Annotations, path: IngressPath) -
     """
     text = path.path
     if path.kind == "Regex":
-        if not pattern_problem(text):
+        if not path_problem(world, path):
             return text or "/", "Regex"
         start = literal_start(text)
         return start, "Characters" if start == "/" else "Regex"
@@ -215,7 +233,7 @@ def _interpreted(ingress: Config, annotations: Annotations, path: IngressPath) -
         return (text.rstrip("/"), "Prefix") if text.rstrip("/") else ("/", "Characters")
     if path.kind != "Exact" and (text in ("", "*") or text.endswith(("/*", ".*"))):
         return text[:-2] or "/", "Characters"
-    is_for_nginx = is_nginx_class(ingress) or annotations.rewrite_target
+    is_for_nginx = is_nginx_class(ingress) or annotations_of(world, ingress).rewrite_target
     return text, "Characters" if path.kind != "Exact" and is_for_nginx else "Exact"
 
 
@@ -225,9 +243,9 @@ def _match(text: str, kind: str, *, is_protected: bool) -> RouteMatch:
         return {"safe_regex": {"regex": path_pattern(text, merges_slashes=is_protected)}}
     if is_protected and (text, kind) != ("/", "Characters"):
         rest = {"Exact": "", "Prefix": f"(?:{ANY_SLASHES}.*)?", "Characters": ".*"}[kind]
-        # a longer path is matched literally, as its expression might be too large for Envoy
-        if len(text.encode()) <= 1024:
-            return {"safe_regex": {"regex": "".join(map(_spellings, text)) + rest}}
+        if len(text) > _MAX_SPELLED_CHARACTERS:
+            rest = ".*"
+        return {"safe_regex": {"regex": "".join(map(_spellings, text[:_MAX_SPELLED_CHARACTERS])) + rest}}
     if kind == "Prefix" and not re.search(r"[?#]", text):  # Envoy rejects those, and no request's path has them
         return {"path_separated_prefix": text}
     return {"prefix": text} if kind == "Characters" else {"path": text}
@@ -243,9 +261,12 @@ def _spellings(character: str) -> str:
 
 def _path_routes(context: RouteContext, ingress: Config, path: IngressPath, *, is_alias: bool) -> list[Route]:
     world, annotations = context.world, annotations_of(context.world, ingress)
-    is_closed = bool(closures(world, ingress, path.host) or (path.kind == "Regex" and pattern_problem(path.path)))
-    is_protected = is_closed or _is_protected(context, ingress, path.host)
-    match = _match(*_interpreted(ingress, annotations, path), is_protected=is_protected)
+    is_closed = bool(closures(world, ingress, path.host) or path_problem(world, path))
+    is_protected = is_closed or protects(context.world, ingress, path.host)
+    text, kind = _interpreted(world, ingress, path)
+    if kind == "Regex" and not is_protected and has_protected_paths(world, path.host):
+        text = narrowed(text)
+    match = _match(text, kind, is_protected=is_protected)
     base: Route = {"match": match, "metadata": provenance(ingress, path.field)}
     if is_closed:
         body = "This Ingress is closed; its events say why.\n"

@@ -9,13 +9,14 @@ from typing import Final, NamedTuple
 from cryptography import x509
 
 from sextant.foundation.jsonio import JSONObject
+from sextant.mesh.model._ingress_protection import path_problem
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.credentials import key_pair
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.ingress import gateway_services, ingress_status, localhost_ports, rule_hosts
 from sextant.mesh.model.ingress_access import SUPPORTED_HASHES, closures, password_file
 from sextant.mesh.model.ingress_annotations import PREFIX, annotations_of
-from sextant.mesh.model.ingress_paths import paths_of, pattern_problem
+from sextant.mesh.model.ingress_paths import paths_of
 from sextant.mesh.model.ingress_tls import (
     Claim,
     claims_of,
@@ -70,7 +71,7 @@ def _route_notices(world: World, ingress: Config) -> Iterator[Notice]:
         for reason in closures(world, ingress, host):
             yield Notice("AccessClosed", f"requests get 503, as access cannot be checked: {reason}", 80)
     for path in paths_of(world, ingress):
-        if path.kind == "Regex" and (problem := pattern_problem(path.path)):
+        if problem := path_problem(world, path):
             yield Notice("InvalidPath", f"requests for {path.field} get 503: {problem}", 80)
     auth = annotations.basic_auth
     if auth and (passwords := password_file(world, ingress.namespace, auth)) and passwords.unsupported:

@@ -90,6 +90,11 @@ class Annotations:
     closes_hosts: bool = False
     """Whether one of those protects the whole host in ingress-nginx, and not only this Ingress's paths."""
 
+    @property
+    def is_restricted(self) -> bool:
+        """Whether not everybody may use the Ingress."""
+        return bool(self.basic_auth or self.allowed_ranges or self.denied_ranges or self.unenforced)
+
 
 class _Reader:
     """Reads annotations by name, and records those that are invalid or that nothing has read."""

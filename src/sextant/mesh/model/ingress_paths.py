@@ -6,13 +6,14 @@ from typing import Final, NamedTuple
 
 from sextant.foundation.jsonio import JSONMapping
 from sextant.foundation.regex import PatternError, Regex
+from sextant.mesh.model._path_spellings import SLASHES, narrowed, widened
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.ingress import is_nginx_class, rule_hosts, served_ingresses
 from sextant.mesh.model.ingress_annotations import annotations_of
 from sextant.mesh.model.push_context import World
 
-ANY_SLASHES: Final = "(?:(?:/|%2[fF])+)"
+ANY_SLASHES: Final = SLASHES
 """What nginx takes for one slash, as it decodes a path and merges slashes before it matches."""
 _SLASH_OR_ATOM: Final = re.compile(r"(\\?/)|\\Q.*?\\E|\\.|\[\^?\]?(?:\[:\^?\w+:\]|\\.|[^]\\])*\]")
 _MAX_PROGRAM_SIZE: Final = 30_000  # a proxy's bootstrap allows 32768
@@ -57,17 +58,24 @@ def rewrite_target(world: World, ingress: Config, path: IngressPath) -> str:
 
 
 def path_pattern(path: str, *, merges_slashes: bool) -> str:
-    """Return the expression for the request paths that begin with a match of ``path``, in any letter case."""
+    """Return the expression for the request paths that begin with a match of ``path``, in any letter case.
+
+    With ``merges_slashes`` it matches every spelling of them: with repeated slashes, and percent-encoded.
+    """
     if merges_slashes:
-        path = _SLASH_OR_ATOM.sub(lambda match: ANY_SLASHES if match[1] else match[0], path)
+        path = widened(path)
     return f"(?i)^(?:{path or '/'}).*"
 
 
-def pattern_problem(path: str) -> str:
-    """Return why Envoy would reject a path as a regular expression, or "" if it would not."""
+def pattern_problem(path: str, *, is_decoded: bool = True) -> str:
+    """Return why Envoy would reject a path as a regular expression, or "" if it would not.
+
+    ``is_decoded`` says that it must read percent-encoding, as on a host with protected paths, which makes it larger.
+    """
     try:
         Regex(path)  # on its own too, or it could close the group around it
-        size = max(Regex(path_pattern(path, merges_slashes=merges)).program_size for merges in (False, True))
+        forms = (widened(path), narrowed(path)) if is_decoded else (path,)
+        size = max(Regex(path_pattern(form, merges_slashes=False)).program_size for form in forms)
     except PatternError as error:
         return str(error)
     return f"the regular expression {path[:80]!r} is too large" if size > _MAX_PROGRAM_SIZE else ""
