@@ -205,7 +205,8 @@ def _smoke_input(bundle: Path, clamps: HostLimits) -> SpecInput:
             (rootfs / name).symlink_to(host.readlink())
         elif host.is_dir():
             mounts.append({"hostPath": str(host), "containerPath": str(host), "readonly": True})
-    context = {"namespaceOptions": {"pid": "CONTAINER"}, "seccomp": {"profileType": "RuntimeDefault"}}
+    profile = "RuntimeDefault" if clamps.has_seccomp else "Unconfined"
+    context = {"namespaceOptions": {"pid": "CONTAINER"}, "seccomp": {"profileType": profile}}
     return SpecInput(
         config={"command": ["/bin/true"], "mounts": mounts, "linux": {"securityContext": context}},
         sandbox_config={},

@@ -5,6 +5,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from sextant.runtime import probe
+from sextant.runtime.spec.oci_spec import HostLimits, build_spec
 
 
 @pytest.mark.parametrize(
@@ -37,3 +38,8 @@ async def test_apparmor_and_overlayfs_get_a_second_try(recovers, monkeypatch, tm
         monkeypatch.setattr(probe, name, fake)
     found = await probe.probe("runc", tmp_path, Mock(version=2))
     assert (found.has_overlay, found.clamps.has_apparmor) == (recovers, recovers)
+
+
+def test_the_test_container_of_a_host_without_seccomp_asks_for_none(tmp_path):
+    spec = build_spec(probe._smoke_input(tmp_path, HostLimits(frozenset(), has_seccomp=False)))
+    assert "seccomp" not in spec["linux"]

@@ -89,9 +89,7 @@ def test_without_control_groups_nothing_asks_for_one() -> None:
 
 def test_clamps_hold() -> None:
     clamps = HostLimits(ALL - {"SYS_ADMIN"}, oom_score_adj_minimum=0, has_seccomp=False)
-    config = context(
-        capabilities={"addCapabilities": ["SYS_ADMIN", "NET_ADMIN"]}, seccomp={"profileType": "RuntimeDefault"}
-    )
+    config = context(capabilities={"addCapabilities": ["SYS_ADMIN", "NET_ADMIN"]})
     config["linux"]["resources"] = {"oomScoreAdj": -997}
     spec = build_spec(given(config, clamps=clamps))
     assert spec["process"]["oomScoreAdj"] == 0
@@ -127,22 +125,23 @@ def test_privileged_needs_a_privileged_sandbox() -> None:
 
 
 def test_the_default_seccomp_profile_follows_the_capabilities() -> None:
-    def refused(add: list[str]) -> set[str]:
+    def allowed(add: list[str]) -> set[str]:
         config = context(seccomp={"profileType": "RuntimeDefault"}, capabilities={"addCapabilities": add})
         rules = build_spec(given(config))["linux"]["seccomp"]["syscalls"]
-        return {name for rule in rules for name in rule["names"] if "args" not in rule}
+        outright = [rule for rule in rules if rule["action"] == "SCMP_ACT_ALLOW" and "args" not in rule]
+        return {name for rule in outright for name in rule["names"]}
 
-    assert {"mount", "kexec_load", "reboot", "setns"} <= refused([])
-    assert "mount" not in refused(["SYS_ADMIN"])
-    assert "kexec_load" in refused(["SYS_ADMIN"])
+    assert allowed([]).isdisjoint({"mount", "kexec_load", "reboot", "setns", "clone", "clone3", "socket"})
+    assert "mount" in allowed(["SYS_ADMIN"])
+    assert allowed(["ALL"]).isdisjoint({"kexec_load", "keyctl", "userfaultfd", "io_uring_setup"})
     for capability, call in (
         ("SYS_NICE", "mbind"),
         ("BPF", "bpf"),
         ("PERFMON", "perf_event_open"),
         ("SYSLOG", "syslog"),
     ):
-        assert call in refused([])
-        assert call not in refused([capability])
+        assert call not in allowed([])
+        assert call in allowed([capability])
     with pytest.raises(InvalidArgumentError, match="seccomp profile"):
         build_spec(given(context(seccomp={"profileType": "Localhost", "localhostRef": "/no/such/file"})))
     with pytest.raises(InvalidArgumentError, match="apparmor is not supported on this node"):
@@ -250,9 +249,9 @@ def test_ambient_capabilities_are_in_every_set() -> None:
 
 @pytest.mark.parametrize("asked", [{"seccomp": {}}, {"seccompProfilePath": "runtime/default"}])
 def test_every_way_to_ask_for_the_default_seccomp_profile(asked: dict[str, Any]) -> None:
-    rules = build_spec(given(context(**asked)))["linux"]["seccomp"]["syscalls"]
-    assert [rule["args"][0]["valueTwo"] for rule in rules if rule["names"] == ["socket"]] == [38, 40]
-    assert [rule["action"] for rule in rules if "socketcall" in rule["names"]] == ["SCMP_ACT_LOG"]
+    assert build_spec(given(context(**asked)))["linux"]["seccomp"]["defaultAction"] == "SCMP_ACT_ERRNO"
+    with pytest.raises(InvalidArgumentError, match="seccomp is not supported on this node"):
+        build_spec(given(context(**asked), clamps=HostLimits(ALL, has_seccomp=False)))
 
 
 def test_a_local_seccomp_profile_is_never_passed_over(tmp_path: Path) -> None:

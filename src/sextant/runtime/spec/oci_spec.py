@@ -81,7 +81,7 @@ def build_spec(given: SpecInput) -> dict[str, Any]:
     mounts = _mounts(given, privileged=privileged)
     asked = seccomp.requested(context)
     filter_profile = seccomp.profile(asked, granted, privileged=privileged)
-    if filter_profile and asked["profileType"] == "Localhost" and not given.clamps.has_seccomp:
+    if filter_profile and not given.clamps.has_seccomp:
         raise InvalidArgumentError("seccomp is not supported on this node")
     linux: dict[str, Any] = {
         "namespaces": _namespaces(given),
@@ -95,7 +95,7 @@ def build_spec(given: SpecInput) -> dict[str, Any]:
         linux["resources"] = {**oci_resources(_resources(given.config), given.clamps), "devices": rules}
     if propagation := mount_rules.rootfs_propagation(mounts):
         linux["rootfsPropagation"] = propagation
-    if filter_profile and given.clamps.has_seccomp:
+    if filter_profile:
         linux["seccomp"] = filter_profile
     return {
         "ociVersion": "1.0.2",

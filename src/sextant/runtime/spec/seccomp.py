@@ -1,26 +1,22 @@
-"""The default seccomp profile: system calls that affect the host fail with EPERM.
+"""The default seccomp profile: an allow-list, like containerd's. Any other system call fails with EPERM.
 
-It is a denylist, so unknown new system calls are allowed. A call is also allowed if the container has the corresponding
-capability.
+A call is allowed to every container, or to one that has the capability for it, or only with certain arguments.
 """
 
 import errno
+import platform
 from pathlib import Path
 from typing import Any
 
 import orjson
 
 from sextant.runtime.errors import InvalidArgumentError
+from sextant.runtime.spec._syscalls import UNRESTRICTED
 
-_ALWAYS = (
-    "_sysctl", "add_key", "create_module", "get_kernel_syms", "kexec_file_load", "kexec_load",
-    "keyctl", "migrate_pages", "move_pages", "nfsservctl", "query_module", "request_key",
-    "swapoff", "swapon", "sysfs", "uselib", "userfaultfd", "ustat", "vm86", "vm86old", "io_uring_setup",
-    "io_uring_enter", "io_uring_register",
-)  # fmt: skip
 _BY_CAPABILITY = {
     "CAP_SYS_ADMIN": (
         "bpf",
+        "clone",
         "clone3",
         "fanotify_init",
         "fsconfig",
@@ -58,37 +54,40 @@ _BY_CAPABILITY = {
     "CAP_SYS_TTY_CONFIG": ("vhangup",),
     "CAP_SYSLOG": ("syslog",),
 }
-# The kernel's crypto interface and the way to a hypervisor: no namespace confines them.
-_AF_ALG, _AF_VSOCK = 38, 40
-_CLONE_NEWUSER = 0x10000000
+# Left out are AF_ALG (38) and AF_VSOCK (40), which no namespace confines, and families that Linux does not have yet.
+_AF_ALG = 38
+_FAMILIES_AFTER_ALG = (39, 41, 42, 43, 44, 45)
+# PER_LINUX and PER_LINUX32, each also with UNAME26, and the value that only asks.
+_PERSONALITIES = (0, 0x8, 0x20000, 0x20008, 0xFFFFFFFF)
+_CLONE_NAMESPACE_FLAGS = 0x7E020000
+# The programs that a machine runs. The filter is compiled for each of them whenever a process is started.
+_ARCHITECTURES = {
+    "x86_64": ("SCMP_ARCH_X86_64", "SCMP_ARCH_X86", "SCMP_ARCH_X32"),
+    "aarch64": ("SCMP_ARCH_AARCH64", "SCMP_ARCH_ARM"),
+}
 
 
 def default_profile(capabilities: list[str]) -> dict[str, Any]:
     """Return the default profile, which denies a restricted call unless one of ``capabilities`` covers it."""
-    every = {call for calls in _BY_CAPABILITY.values() for call in calls}
     granted = {call for capability in capabilities for call in _BY_CAPABILITY.get(capability, ())}
-    refused = {*_ALWAYS, *(every - granted)}
-    # C libraries fall back to clone(2) only when clone3 does not exist at all; its flags cannot be filtered
-    missing = {"names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": errno.ENOSYS}
     rules: list[dict[str, Any]] = [
-        {"names": sorted(refused - {"clone3"}), "action": "SCMP_ACT_ERRNO", "errnoRet": errno.EPERM}
+        {"names": sorted(UNRESTRICTED | granted), "action": "SCMP_ACT_ALLOW"},
+        _allowed_with("socket", "SCMP_CMP_LT", _AF_ALG),
+        *(_allowed_with("socket", "SCMP_CMP_EQ", family) for family in _FAMILIES_AFTER_ALG),
+        *(_allowed_with("personality", "SCMP_CMP_EQ", persona) for persona in _PERSONALITIES),
     ]
-    rules += [_refused_with("socket", family, mask=0xFFFFFFFF) for family in (_AF_ALG, _AF_VSOCK)]
-    # No filter sees the family in 32-bit x86's socketcall, so libseccomp would refuse every socket made by it.
-    # LOG lets it pass, as containerd does; runc leaves out a rule that has the default action.
-    rules.append({"names": ["socketcall"], "action": "SCMP_ACT_LOG"})
-    if "clone3" in refused:
-        rules += [missing, _refused_with("clone", _CLONE_NEWUSER, mask=_CLONE_NEWUSER)]
-    return {"defaultAction": "SCMP_ACT_ALLOW", "architectures": _architectures(), "syscalls": rules}
+    if "clone" not in granted:
+        rules.append(_allowed_with("clone", "SCMP_CMP_MASKED_EQ", _CLONE_NAMESPACE_FLAGS))
+        # C libraries fall back to clone(2) only when clone3 does not exist at all; its flags cannot be filtered
+        rules.append({"names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": errno.ENOSYS})
+    architectures = list(_ARCHITECTURES.get(platform.machine(), ()))
+    return {"defaultAction": "SCMP_ACT_ERRNO", "architectures": architectures, "syscalls": rules}
 
 
-def _refused_with(call: str, first_argument: int, *, mask: int) -> dict[str, Any]:
-    condition = {"index": 0, "value": mask, "valueTwo": first_argument, "op": "SCMP_CMP_MASKED_EQ"}
-    return {"names": [call], "action": "SCMP_ACT_ERRNO", "errnoRet": errno.EPERM, "args": [condition]}
-
-
-def _architectures() -> list[str]:
-    return ["SCMP_ARCH_X86_64", "SCMP_ARCH_X86", "SCMP_ARCH_X32", "SCMP_ARCH_AARCH64", "SCMP_ARCH_ARM"]
+def _allowed_with(call: str, comparison: str, value: int) -> dict[str, Any]:
+    """Return the rule that allows a call by its first argument. A mask allows it if none of its bits is set."""
+    condition = {"index": 0, "op": comparison, "value": value, "valueTwo": 0}
+    return {"names": [call], "action": "SCMP_ACT_ALLOW", "args": [condition]}
 
 
 def requested(context: dict[str, Any]) -> dict[str, Any]:

@@ -43,7 +43,7 @@ def restrict(spec: JSONObject, *, has_seccomp: bool) -> None:
     rules = [_refusal(call, {index: stat.S_ISUID}) for call, index in _MODE_ARGUMENT.items()]
     for call, index in _FLAGS_ARGUMENT.items():
         rules += [_refusal(call, {index: flag, index + 1: stat.S_ISUID}) for flag in _CREATING_FLAGS]
-    spec["linux"]["seccomp"] = {**seccomp.default_profile([]), "syscalls": rules}
+    spec["linux"]["seccomp"] = {**seccomp.default_profile([]), "defaultAction": "SCMP_ACT_ALLOW", "syscalls": rules}
 
 
 def _refusal(call: str, bits: dict[int, int]) -> JSONObject:
