@@ -130,6 +130,12 @@ def test_the_node_says_that_it_is_rootless(web: Kubectl) -> None:
     assert "rootless" in web.cluster.sextant("status").out
 
 
+def test_the_token_is_in_memory(web: Kubectl) -> None:
+    token = "/var/run/secrets/kubernetes.io/serviceaccount/token"
+    assert web.ok(f"exec deployment/hello -- busybox stat -f -c %T {token}") == "tmpfs\n"
+    assert not list(web.cluster.data_dir.glob("node/pods/*/volumes/*/*/token"))
+
+
 def test_logs_exec_services_and_port_forward(web: Kubectl) -> None:
     until(lambda: "response:200" in web.ok("logs deployment/hello"), what="a probe in the log")
     assert web.ok("exec deployment/hello -- id -u").strip() == "65534"

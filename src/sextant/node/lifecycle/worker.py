@@ -360,6 +360,8 @@ class PodWorker:
         if (freezer := self._services.freezer) is not None and freezer.epoch() is None:
             self._is_stuck, self._retry = True, FROZEN_SECONDS
             return
+        if plan.create_sandbox:
+            await self._services.volumes.discard_secrets(self.pod)
         try:
             volumes = await self._services.make_volumes(self._current())
         except VolumeSourceError as error:

@@ -21,6 +21,7 @@ from sextant.node.plugins.drivers import Driver
 from sextant.node.pod.criconfig import mount
 from sextant.node.pod.environment import EnvironmentSourceError, expand
 from sextant.node.pod.resources import pod_amounts
+from sextant.node.volumes._secret_storage import can_use_tmpfs, holds_secrets, mount_tmpfs, secret_directories
 from sextant.node.volumes.atomic_writer import DATA_LINK, PayloadPathError, payload_sub_path, write_payload
 from sextant.node.volumes.claims import (
     ClaimError,
@@ -163,6 +164,8 @@ class VolumeManager:
         if files is not None:
             if earlier:
                 earlier.content = None  # unknown, should the write fail halfway
+            if self._has_real_pods and holds_secrets(volume):
+                await self._keep_in_memory(context.pod, directory)
             await asyncio.to_thread(write_payload, directory, files, group)
         elif "emptyDir" in volume or len(volume) == 1:
             await asyncio.to_thread(_empty_dir, directory, volume.get("emptyDir") or {}, group, _memory_bound(context))
@@ -170,6 +173,19 @@ class VolumeManager:
             kind = next(key for key in volume if key != "name")
             raise VolumeSourceError(f"volume {volume['name']!r}: type {kind!r} is not supported by this node")
         return PodVolume(directory, plugin, content=content)
+
+    async def _keep_in_memory(self, pod: JSONMapping, directory: Path) -> None:
+        if can_use_tmpfs(pod):
+            await asyncio.to_thread(mount_tmpfs, directory)
+        elif not await asyncio.to_thread(directory.exists):
+            reason = "with hostUsers: false, a volume in memory needs Linux 6.3"
+            self._warn(pod, "SecretOnDisk", f'The volume "{directory.name}" is written to the disk: {reason}')
+
+    async def discard_secrets(self, pod: JSONMapping) -> None:
+        """Remove the Secret and token volumes of a pod in which nothing runs. ``make`` sets them up anew, in memory."""
+        if self._has_real_pods:
+            for directory in secret_directories(pod, self.layout(pod["metadata"]["uid"])):
+                await asyncio.to_thread(_unmount_and_remove, directory)
 
     def _translate(self, path: Path) -> Path:
         return self.host_paths.translate(path) if self.host_paths else path
@@ -283,9 +299,10 @@ class VolumeManager:
         self._exclusive_users = {claim: user for claim, user in self._exclusive_users.items() if user != uid}
 
     async def release(self, pod: JSONMapping) -> None:
-        """Unmount the persistent and CSI volumes of a pod that has ended. Idempotent; a failure becomes an event."""
+        """Unmount the persistent, CSI and Secret volumes of an ended pod. Idempotent; a failure becomes an event."""
         try:
             await self._unmount(pod["metadata"]["uid"])
+            await self.discard_secrets(pod)
         except OSError as error:
             self._warn(pod, "FailedUnmount", str(error))
 
@@ -530,5 +547,7 @@ def _unmount_and_remove(root: Path) -> None:
     unmount_below(root)
     if left := mounts_below(root):
         raise OSError(f"{left[0]} is still mounted: what it shows must not be deleted")
+    if root.is_mount():
+        run_umount(root)
     if root.exists():
         remove_tree(root)

@@ -9,7 +9,9 @@ from pathlib import Path
 from sextant.foundation.mountinfo import mount_of, mount_table
 
 COMMAND_SECONDS = 30
-_mounting = threading.RLock()  # a mount made during ``make_shared`` would be hidden by it
+_mounting = (
+    threading.RLock()
+)  # a mount made during ``make_shared`` would be hidden by it, and one removed would fail it
 
 
 class MountError(OSError):
@@ -30,7 +32,8 @@ def run_mount(*arguments: str | Path) -> None:
 
 def run_umount(*arguments: str | Path) -> None:
     """Detach a mount with umount(8), even if it is busy. Raises ``MountError``."""
-    _run("umount", "--lazy", *arguments)
+    with _mounting:
+        _run("umount", "--lazy", *arguments)
 
 
 def _run(*command: str | Path) -> None:

@@ -1,0 +1,50 @@
+"""Where the files of ``secret`` and ``projected`` volumes are kept: on a tmpfs each, as by the kubelet.
+
+Earlier releases wrote them to the disk. A running container does not see a mount on top of such a directory, and its
+token would expire. So a directory that has files stays in use until the pod gets a new sandbox.
+"""
+
+import platform
+import re
+from pathlib import Path
+
+from sextant.foundation.jsonio import JSONMapping
+from sextant.foundation.privileges import is_in_user_namespace
+from sextant.node.volumes.atomic_writer import DATA_LINK
+from sextant.node.volumes.layout import PodLayout, api_plugin
+from sextant.node.volumes.mounter import run_mount
+
+_IDMAPPED_TMPFS_SINCE = (6, 3)
+_NOSWAP_SINCE = (6, 4)
+
+
+def holds_secrets(volume: JSONMapping) -> bool:
+    return "secret" in volume or "projected" in volume
+
+
+def secret_directories(pod: JSONMapping, layout: PodLayout) -> list[Path]:
+    """Return the directories that exist for a pod's volumes with secrets."""
+    volumes = filter(holds_secrets, pod["spec"].get("volumes") or ())
+    directories = (layout.plugin_directory(api_plugin(volume)) / volume["name"] for volume in volumes)
+    return [directory for directory in directories if directory.is_dir()]
+
+
+def can_use_tmpfs(pod: JSONMapping) -> bool:
+    """Whether the pod's containers can mount a tmpfs volume. In a user namespace, it must be idmapped."""
+    return pod["spec"].get("hostUsers") is not False or _kernel_version() >= _IDMAPPED_TMPFS_SINCE
+
+
+def mount_tmpfs(directory: Path) -> None:
+    """Mount a tmpfs at a volume's directory, unless it has one or is in use. Raises ``MountError``."""
+    if directory.is_mount() or (directory / DATA_LINK).is_symlink():
+        return
+    directory.mkdir(parents=True, exist_ok=True, mode=0o755)
+    options = "mode=0755"
+    if _kernel_version() >= _NOSWAP_SINCE and not is_in_user_namespace():
+        options += ",noswap"
+    run_mount("-t", "tmpfs", "-o", options, "tmpfs", directory)
+
+
+def _kernel_version() -> tuple[int, ...]:
+    numbers = re.findall(r"\d+", platform.release())  # 6.1.0-37-amd64
+    return tuple(map(int, numbers[:2]))
