@@ -1,5 +1,6 @@
 """The change history of running API servers: authors, rights, bounds, faults and a shared store."""
 
+import asyncio
 import base64
 import shutil
 import sqlite3
@@ -16,6 +17,7 @@ from sextant.apiserver.history import archive, recorder
 from sextant.apiserver.history.config import HistoryConfig, discard_archive, read_history_config
 from sextant.apiserver.history.replication import KEY
 from sextant.apiserver.persistence.ciphers import read_encryption_config
+from sextant.apiserver.persistence.keyrange import ObjectStorage
 from sextant.apiserver.server import ApiServerConfig
 from sextant.cli.kubectl.changes import ChangesRequest, print_changes
 from sextant.cli.kubectl.session import Session
@@ -37,6 +39,7 @@ from sextant.foundation.config import ConfigError
 from sextant.foundation.lifecycle import running
 from sextant.store.disk.wal import Durability, FileOptions
 from sextant.store.engine import RangeRequest
+from sextant.store.etcd_client.errors import UnknownOutcomeError
 from sextant.store.local import local_engine
 from tests.support.apiservers import CLOCK, eventually
 from tests.support.applications import workload
@@ -189,6 +192,56 @@ async def test_the_history_outlives_a_restart_a_full_disk_and_damage(engine, tmp
     async with serving(engine, tmp_path) as server:
         await create(server, "third")
         assert (await names(alice(server)), await reasons(server)) == (["third"], ["the archive was damaged"])
+
+
+async def test_a_write_is_recorded_although_its_client_disconnects(engine, tmp_path, monkeypatch):
+    committed, answered = asyncio.Event(), asyncio.Event()
+    create = ObjectStorage.create
+
+    async def slow_create(*arguments):
+        revision = await create(*arguments)
+        committed.set()
+        await answered.wait()
+        return revision
+
+    async with serving(engine, tmp_path) as server:
+        monkeypatch.setattr(ObjectStorage, "create", slow_create)
+        request = asyncio.create_task(alice(server).create(CONFIGMAPS, named("left"), "default"))
+        await committed.wait()
+        request.cancel()
+        await asyncio.wait([request])
+        assert await names(alice(server)) == []
+        answered.set()
+    async with serving(engine, tmp_path) as server:
+        assert await names(alice(server)) == ["left"]
+        assert (await list_changes(alice(server))).gaps == []
+
+
+async def test_a_write_with_an_unknown_outcome_is_a_gap(engine, tmp_path, monkeypatch):
+    async def lost(*_):
+        raise UnknownOutcomeError("the connection was closed")
+
+    async with serving(engine, tmp_path) as server:
+        monkeypatch.setattr(ObjectStorage, "create", lost)
+        with pytest.raises(StatusError):
+            await alice(server).create(CONFIGMAPS, named("doubtful"), "default")
+        gaps = (await list_changes(alice(server))).gaps
+    assert {gap.reason for gap in gaps} == {"the store did not say whether it took a write"}
+
+
+async def test_what_a_kill_leaves_behind_gets_one_gap_around_the_lost_write(engine, tmp_path, monkeypatch):
+    monkeypatch.setattr(recorder, "LINGER_SECONDS", 3600)
+    async with serving(engine, tmp_path) as server:
+        await alice(server).create(CONFIGMAPS, named("kept"), "default")
+        await names(alice(server))
+        await alice(server).create(CONFIGMAPS, named("lost"), "default")
+        shutil.copytree(tmp_path / "history", tmp_path / "killed/history")
+        (lost,) = (await list_changes(alice(server), name="lost")).items
+    for _ in range(2):
+        async with serving(engine, tmp_path / "killed") as server:
+            assert await names(alice(server)) == ["kept"]
+            (gap,) = (await list_changes(alice(server))).gaps
+        assert gap.start < lost.time < gap.end
 
 
 async def test_a_flood_fills_only_half_of_the_queue(engine, tmp_path, monkeypatch):

@@ -5,6 +5,7 @@ import logging
 from functools import cache
 from typing import Final
 
+from sextant.apiserver.history._interruptions import mark_closed, mark_open
 from sextant.apiserver.history.archive import Archive
 from sextant.apiserver.history.config import HistoryConfig
 from sextant.apiserver.history.handler import HistoryHandler
@@ -30,7 +31,9 @@ class History:
         self._replicator = Replicator(server.engine, self._recorder, server.clock) if is_shared else None
 
     async def __call__(self, server: ApiServer) -> None:
-        server.builder.commit_observers.append(self._recorder.observe)
+        if gap := await asyncio.to_thread(mark_open, self._recorder.archive, self._clock.now()):
+            self._recorder.add_gap(gap)
+        server.builder.commit_wrappers.append(self._recorder.record)
         server.routes.middlewares.insert(0, attribute_writes)
         server.routes.middlewares.append(HistoryHandler(server, self._recorder))
         server.spawn(self._recorder.run(), "history")
@@ -44,9 +47,11 @@ class History:
         """Archive and share what is queued, within a few seconds. Idempotent."""
         try:
             async with timeout(self._clock, _CLOSE_SECONDS):
+                await asyncio.gather(self._recorder.flush(), self._recorder.finish_writes())
                 await self._recorder.flush()
-                if self._replicator:
-                    await self._replicator.send()
+                is_shared = self._replicator is None or await self._replicator.send()
                 await asyncio.to_thread(self._recorder.archive.close)
+                if is_shared and not self._recorder.unsaved_gaps:
+                    mark_closed(self._recorder.archive)
         except TimeoutError:
             _log.warning("the last changes may be missing from the history: the disk or the store does not answer")

@@ -1,12 +1,13 @@
 """Queues the API server's commits, and writes them to the archive in the background.
 
 A write only appends to a bounded queue, so neither a slow nor a broken archive can delay or fail it. Whatever is
-dropped becomes a gap that readers are told about.
+dropped becomes a gap that readers are told about. A write that is worth recording runs in a task of its own, since the
+store commits it even if its request is cancelled meanwhile.
 """
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass
 from itertools import chain, repeat
@@ -21,6 +22,8 @@ from sextant.apiserver.request.body import manager_of
 from sextant.apiserver.request.context import ApiHandler, RequestContext
 from sextant.apiserver.request.user import LOOPBACK
 from sextant.foundation.clock import Clock
+from sextant.store.engine import StoreError
+from sextant.store.errors import RefusedError
 from sextant.wire.http.messages import Reply
 
 MAX_QUEUED_BYTES: Final = 32 << 20
@@ -82,19 +85,50 @@ class Recorder:
         self._queue: list[Write] = []
         self._queued_keys: set[bytes] = set()
         self._queued_bytes = 0
-        self._dropped: list[Gap] = []
+        self._dropped: dict[str, Gap] = {}
+        self._writing: set[asyncio.Task[int | None]] = set()
         self._unsaved: Gap | None = None
         self._is_due = asyncio.Event()
         self._flushing = asyncio.Lock()
 
-    def observe(self, commit: Commit) -> None:
-        """Queue a commit. Once the queue is half full, it takes no further writes of the objects that are in it."""
+    async def record(self, planned: Commit, transaction: Callable[[], Awaitable[int | None]]) -> int | None:
+        """Perform a write and return its revision. It is queued at its commit, even if the caller is cancelled."""
         author = _author()
+        if is_churn(planned, author):
+            return await transaction()
+
+        async def write() -> int | None:
+            try:
+                revision = await transaction()
+            except StoreError as error:
+                if not isinstance(error, RefusedError):
+                    self._note_loss("the store did not say whether it took a write")
+                raise
+            if revision is not None:
+                self.observe(planned._replace(revision=revision), author)
+            return revision
+
+        task = asyncio.create_task(write())
+        self._writing.add(task)
+        task.add_done_callback(self._forget)
+        return await asyncio.shield(task)
+
+    async def finish_writes(self) -> None:
+        """Wait for the writes that have outlived their requests. Cancelling this cancels them."""
+        await asyncio.gather(*self._writing, return_exceptions=True)
+
+    def add_gap(self, gap: Gap) -> None:
+        self._dropped[gap.reason] = gap
+        self._is_due.set()
+
+    def observe(self, commit: Commit, author: Author | None = None) -> None:
+        """Queue a commit. Once the queue is half full, it takes no further writes of the objects that are in it."""
+        author = author or _author()
         if is_churn(commit, author):
             return
         self._is_due.set()
         if self._queued_bytes > MAX_QUEUED_BYTES // (2 if commit.key in self._queued_keys else 1):
-            self._dropped = [self._extended(next(iter(self._dropped), None), "writes came faster than the archive")]
+            self._note_loss("writes came faster than the archive")
             return
         group, plural = commit.resource.group, commit.resource.plural
         is_core_too = group == "events.k8s.io"  # its events are stored as the core group's
@@ -149,7 +183,8 @@ class Recorder:
         async with self._flushing:
             self._is_due.clear()
             writes, self._queue, self._queued_keys, self._queued_bytes = self._queue, [], set(), 0
-            gaps, self._dropped = self._dropped, []
+            gaps = list(self._dropped.values())
+            self._dropped.clear()
             while writes or gaps:
                 changes = await _records(
                     writes[:_BATCH], self._clock, 1 + (len(writes) + len(self._queue)) // _BACKLOG_SHARE
@@ -161,10 +196,17 @@ class Recorder:
                     await self.store(changes, gaps)
                 gaps = []
 
-    def _extended(self, gap: Gap | None, reason: str) -> Gap:
-        """Return a gap that ends now. It starts with the minute, so that those of one burst are stored as one."""
+    def _forget(self, task: asyncio.Task[int | None]) -> None:
+        self._writing.discard(task)
+        if not task.cancelled() and task.exception():  # its request, which would report it, may be gone
+            _log.debug("a write has failed: %r", task.exception())
+
+    def _note_loss(self, reason: str) -> None:
+        """Add a gap that ends now. It starts with the minute, so that those of one burst are stored as one."""
         now = self._clock.now()
-        return Gap(gap.start if gap else meta.rfc3339_micro(now - now % _GAP_SECONDS), meta.rfc3339_micro(now), reason)
+        earlier = self._dropped.get(reason)
+        start = earlier.start if earlier else meta.rfc3339_micro(now - now % _GAP_SECONDS)
+        self.add_gap(Gap(start, meta.rfc3339_micro(now), reason))
 
 
 async def _records(writes: Sequence[Write], clock: Clock, per_turn: int) -> list[Change]:

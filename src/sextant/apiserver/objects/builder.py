@@ -1,7 +1,7 @@
 """Builds registered resources: built-in kinds from the catalogue, custom ones from their CRDs."""
 
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import lru_cache, partial
 from typing import Any
 
@@ -56,6 +56,8 @@ class ResourceBuilder:
         self.kinds: dict[bytes, ResourceStorage] = {}
         self.hooks: dict[tuple[str, str], WriteHooks] = {}
         self.commit_observers: list[CommitObserver] = []
+        self.commit_wrappers: list[Callable[..., Awaitable[int | None]]] = []
+        """Each is given a Commit without a revision and the function that performs it, and returns that one's result."""
 
     def storage(self, group: str, plural: str, storage_version: str, *, built_in: bool) -> ResourceStorage:
         """Return the storage that all versions of a resource share, creating it on first use.
@@ -98,7 +100,7 @@ class ResourceBuilder:
         rules = KindRules(resource, schema, strategy, hooks=hooks, canonicalize=canonicalize, zero_object=zero_object)
         return RegisteredResource(
             resource=resource,
-            store=GenericStore(rules, kind, view, self._clock, self._rng, self.commit_observers),
+            store=GenericStore(rules, kind, view, self._clock, self._rng, self.commit_observers, self.commit_wrappers),
             schema=schema,
             strategy=strategy,
             columns=partial(printers.columns, gvk),
@@ -132,7 +134,7 @@ class ResourceBuilder:
         rules = KindRules(resource, schema, strategy, validate_schema=True, expressions=expressions)
         return RegisteredResource(
             resource=resource,
-            store=GenericStore(rules, kind, view, self._clock, self._rng, self.commit_observers),
+            store=GenericStore(rules, kind, view, self._clock, self._rng, self.commit_observers, self.commit_wrappers),
             schema=schema,
             strategy=strategy,
             columns=columns,

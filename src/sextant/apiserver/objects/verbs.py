@@ -5,7 +5,7 @@ counterpart: apiserver/pkg/registry/generic/registry.Store.
 """
 
 import random
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
@@ -96,6 +96,8 @@ class Commit(NamedTuple):
 
 CommitObserver = Callable[[Commit], None]
 """Called in the writer's task after each commit. It must neither block nor raise."""
+_Transaction = Callable[[], Awaitable[int | None]]
+"""Performs a write and returns its revision, or None if it lost a race."""
 
 NO_HOOKS = WriteHooks()
 Expressions = Callable[[JSONObject, JSONObject | None, list[FieldError]], list[FieldError]]
@@ -150,7 +152,9 @@ class GenericStore:
         clock: Clock,
         rng: random.Random,
         observers: Sequence[CommitObserver] = (),
+        wrappers: Sequence[Callable[[Commit, _Transaction], Awaitable[int | None]]] = (),
     ) -> None:
+        self._wrappers = wrappers
         self._observers = observers
         self.rules = rules
         self.kind = kind
@@ -257,7 +261,7 @@ class GenericStore:
 
         async def write(conditions: tuple[Compare, ...]) -> int | None:
             value = await self.view.dump(obj, self.kind.storage_version)
-            return self._committed(key, await self.kind.objects.create(key, value, conditions), None, value)
+            return await self._commit(key, partial(self.kind.objects.create, key, value, conditions), None, value)
 
         if options.dry_run:
             await self.view.dump(obj, self.kind.storage_version)  # a conversion may fail
@@ -356,8 +360,8 @@ class GenericStore:
         async def write(conditions: tuple[Compare, ...]) -> int | None:
             # Rechecking a reservation may have allocated other values.
             final = await self.view.dump(new, self.kind.storage_version) if conditions else value
-            replaced = await self.kind.objects.replace(found.key, final, found.revision, conditions)
-            return self._committed(found.key, replaced, found.value, final)
+            replace = partial(self.kind.objects.replace, found.key, final, found.revision, conditions)
+            return await self._commit(found.key, replace, found.value, final)
 
         if not options.dry_run:
             revision = await write_fenced(reservations, write)
@@ -367,16 +371,18 @@ class GenericStore:
         return WriteResult(new)
 
     async def _remove(self, found: StoredObject, obj: JSONObject, *, dry_run: bool) -> WriteResult | None:
-        revision = found.revision if dry_run else await self.kind.objects.remove(found.key, found.revision)
+        remove = partial(self.kind.objects.remove, found.key, found.revision)
+        revision = found.revision if dry_run else await self._commit(found.key, remove, found.value, None)
         if revision is None:
             return None
-        if not dry_run:
-            self._committed(found.key, revision, found.value, None)
         obj["metadata"]["resourceVersion"] = str(revision)
         return WriteResult(obj, gone=True)
 
-    def _committed(self, key: bytes, revision: int | None, old: bytes | None, new: bytes | None) -> int | None:
-        """Tell the observers of a write, unless it lost a race and so has no revision. Return ``revision``."""
+    async def _commit(self, key: bytes, transaction: _Transaction, old: bytes | None, new: bytes | None) -> int | None:
+        """Perform a write within the wrappers and return its revision. Tell the observers, unless it lost a race."""
+        for wrapper in self._wrappers:
+            transaction = partial(wrapper, Commit(self.rules.resource, key, 0, old, new), transaction)
+        revision = await transaction()
         if revision is not None:
             for observe in self._observers:
                 observe(Commit(self.rules.resource, key, revision, old, new))
