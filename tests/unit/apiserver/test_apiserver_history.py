@@ -244,6 +244,32 @@ async def test_what_a_kill_leaves_behind_gets_one_gap_around_the_lost_write(engi
         assert gap.start < lost.time < gap.end
 
 
+async def test_a_purge_erases_values_from_the_files_of_every_server(engine, tmp_path, capsys):
+    async def has(place, *expected):
+        stored = b"".join(path.read_bytes() for path in (tmp_path / place / "history").iterdir())
+        assert tuple(word for word in (b"swordfish", b"harmless") if word in stored) == expected
+
+    async with (
+        serving(engine, tmp_path / "1", shared_store=True) as first,
+        serving(engine, tmp_path / "2", shared_store=True),
+    ):
+        client = alice(first)
+        await client.create(CONFIGMAPS, named("web", data={"word": "swordfish"}), "default")
+        await client.create(CONFIGMAPS, named("other", data={"word": "harmless"}), "default")
+        await eventually(has, "2", b"swordfish", b"harmless")
+        with pytest.raises(StatusError, match="cannot deletecollection"):
+            await client_for(first, "bob").call("DELETE", PATH)
+        with pytest.raises(StatusError, match="takes only"):
+            await client.call("DELETE", PATH, [("dryRun", "All")])
+        request = ChangesRequest("cm", "web", False, 0, False, False, 100, "text", purge=True)
+        assert await print_changes(Session(client, Discovery(client), "default"), request) == 0
+        for place in "12":
+            await eventually(has, place, b"harmless")
+        (record,) = (await list_changes(client, name="web")).items
+    assert (record.user, *diff_lines(record)) == ("alice", "+ data.word (value not recorded)")
+    assert capsys.readouterr().out == "Records whose values were erased: 1\n"
+
+
 async def test_a_flood_fills_only_half_of_the_queue(engine, tmp_path, monkeypatch):
     monkeypatch.setattr(recorder, "MAX_QUEUED_BYTES", 100_000)
     monkeypatch.setattr(recorder, "LINGER_SECONDS", 3600)

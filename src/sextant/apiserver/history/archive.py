@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from sextant.api.changes import Change, Gap
+from sextant.api.changes import Change, FieldChange, Gap
 from sextant.apimachinery import meta
 from sextant.apiserver.history.config import HistoryConfig
 from sextant.foundation.errors import SextantError
@@ -126,12 +126,27 @@ class Archive(VersionedDatabase):
 
         self.transact(delete)
 
+    def purge(self, query: Query) -> int:
+        """Erase the values and messages of the query's objects from the files. Return the number of records."""
+        equal = _subject(query)
+        statement = "UPDATE records SET record = purged(record) WHERE time <= ?"
+        statement += "".join(f" AND {column} = ?" for column in equal)
+
+        def erase(connection: sqlite3.Connection) -> int:
+            connection.create_function("purged", 1, _purged)
+            count = connection.execute(statement, (query.until, *equal.values())).rowcount
+            connection.executescript("PRAGMA temp_store = MEMORY; VACUUM")  # the free space of pages has old copies
+            if connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]:
+                raise OSError("another program is reading it")
+            self.path.with_suffix(".damaged").unlink(missing_ok=True)
+            return count
+
+        return self.transact(erase)
+
     def page(self, query: Query, after: Row | None, limit: int) -> list[Row]:
         """Return up to ``limit`` records, newest first, continuing ``after`` the last row of the previous page."""
         since = max(query.since, self._now() - self._config.retention_seconds)
-        equal = {"namespace": query.namespace, "kind": query.kind, "name": query.name}
-        equal = {column: value for column, value in equal.items() if value}
-        equal |= {"api_group": query.group} if query.kind else {}
+        equal = _subject(query)
         # Left to itself, SQLite takes the namespace's index and sorts all of its records for each page.
         index = "records_by_object" if query.name else "records_by_time"
         statement = f"""SELECT time, rowid, category, namespace, api_group, resource, name, record
@@ -181,6 +196,20 @@ class Archive(VersionedDatabase):
         period = (meta.rfc3339_micro(max(now - self._config.retention_seconds, 0)), meta.rfc3339_micro(now))
         with self._connected() as connection:
             connection.execute("INSERT INTO gaps VALUES (?,?,'the archive was damaged')", period)
+
+
+def _subject(query: Query) -> dict[str, str]:
+    """Return the columns and values that select the query's objects."""
+    columns = {"namespace": query.namespace, "kind": query.kind, "name": query.name}
+    group = {"api_group": query.group} if query.kind else {}
+    return {column: value for column, value in columns.items() if value} | group
+
+
+def _purged(record: bytes) -> bytes:
+    change = msgspec.json.decode(record, type=Change)
+    fields = tuple(FieldChange(field.path, field.op, concealed=True) for field in change.fields)
+    event = change.event and msgspec.structs.replace(change.event, message="")
+    return msgspec.json.encode(msgspec.structs.replace(change, fields=fields, event=event))
 
 
 def _category(change: Change) -> str:

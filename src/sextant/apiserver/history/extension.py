@@ -35,7 +35,7 @@ class History:
             self._recorder.add_gap(gap)
         server.builder.commit_wrappers.append(self._recorder.record)
         server.routes.middlewares.insert(0, attribute_writes)
-        server.routes.middlewares.append(HistoryHandler(server, self._recorder))
+        server.routes.middlewares.append(HistoryHandler(server, self._recorder, self._replicator))
         server.spawn(self._recorder.run(), "history")
         server.spawn(self._recorder.expire_regularly(), "history expiry")
         if self._replicator:

@@ -10,6 +10,7 @@ from sextant.api.changes import MAX_LIMIT, PATH
 from sextant.apimachinery import meta, status
 from sextant.apiserver.history.archive import ArchiveError, Query, Row
 from sextant.apiserver.history.recorder import Recorder
+from sextant.apiserver.history.replication import Replicator
 from sextant.apiserver.objects.lookup import RegistryLookup
 from sextant.apiserver.request.authorization import Attributes, attributes_of, refusal
 from sextant.apiserver.request.context import ApiHandler, RequestContext
@@ -25,16 +26,36 @@ _MAX_RESPONSE_BYTES: Final = 16 << 20
 
 
 class HistoryHandler:
-    """Middleware that answers the history's path. It has no RBAC resource of its own: each record is authorized."""
+    """Middleware that answers the history's path. Reading needs no right of its own: each record is authorized."""
 
-    def __init__(self, server: ApiServer, recorder: Recorder) -> None:
-        self._server, self._recorder = server, recorder
+    def __init__(self, server: ApiServer, recorder: Recorder, replicator: Replicator | None = None) -> None:
+        self._server = server
+        self._recorder = recorder
+        self._replicator = replicator
 
     def __call__(self, handler: ApiHandler) -> ApiHandler:
         async def handle(context: RequestContext) -> Reply:
-            return await (self._list(context) if context.info.path == PATH else handler(context))
+            if context.info.path != PATH:
+                return await handler(context)
+            return await (self._purge(context) if context.request.method == "DELETE" else self._list(context))
 
         return handle
+
+    async def _purge(self, context: RequestContext) -> Reply:
+        attributes = attributes_of(context)
+        if not (await self._server.chain.authorizer.authorize(attributes)).allowed:
+            raise refusal(attributes, "")
+        if any(map(context.param, ("since", "until", "limit", "dryRun"))):
+            raise status.bad_request("a purge takes only namespace, group, kind and name")
+        query = replace(_query(context), until=self._server.clock.now())
+        await self._recorder.flush()
+        try:
+            if self._replicator:
+                await self._replicator.share_purge(query)
+            count = await asyncio.to_thread(self._recorder.archive.purge, query)
+        except ArchiveError as error:
+            raise status.service_unavailable(f"the history of changes cannot be purged: {error}") from error
+        return bytes_reply(msgspec.json.encode({"purged": count}), "application/json")
 
     async def _list(self, context: RequestContext) -> Reply:
         if context.request.method != "GET" or context.user.name == ANONYMOUS.name:

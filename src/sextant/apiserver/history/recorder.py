@@ -23,7 +23,7 @@ from sextant.apiserver.request.context import ApiHandler, RequestContext
 from sextant.apiserver.request.user import LOOPBACK
 from sextant.foundation.clock import Clock
 from sextant.store.engine import StoreError
-from sextant.store.errors import RefusedError
+from sextant.store.errors import CodedError, RefusedError
 from sextant.wire.http.messages import Reply
 
 MAX_QUEUED_BYTES: Final = 32 << 20
@@ -101,7 +101,7 @@ class Recorder:
             try:
                 revision = await transaction()
             except StoreError as error:
-                if not isinstance(error, RefusedError):
+                if not isinstance(error, RefusedError | CodedError):
                     self._note_loss("the store did not say whether it took a write")
                 raise
             if revision is not None:

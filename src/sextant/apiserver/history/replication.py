@@ -14,7 +14,7 @@ import msgspec
 
 from sextant.api.changes import Change, ChangeList, Gap
 from sextant.apimachinery import meta
-from sextant.apiserver.history.archive import ArchiveError, Position
+from sextant.apiserver.history.archive import ArchiveError, Position, Query
 from sextant.apiserver.history.recorder import Recorder
 from sextant.foundation.clock import Clock, timeout
 from sextant.store.engine import CompactedError, Engine, KeyValue, PutRequest, RangeRequest, StoreError, WatchRequest
@@ -26,6 +26,10 @@ _BATCH_BYTES: Final = 512 << 10
 _MAX_UNSENT_BYTES: Final = 8 << 20
 
 _log = logging.getLogger("sextant.apiserver")
+
+
+class _Batch(ChangeList, frozen=True):
+    purge: Query | None = None
 
 
 class Replicator:
@@ -74,6 +78,12 @@ class Replicator:
                 self._gaps = {reason: gap for reason, gap in self._gaps.items() if gaps.get(reason) != gap}
             self._is_due.clear()
             return True
+
+    async def share_purge(self, query: Query) -> None:
+        """Have every server purge its archive, after the records that this one has yet to send."""
+        if not await self.send():
+            raise ArchiveError("the other API servers cannot be reached through the store")
+        await self._engine.put(PutRequest(KEY, msgspec.json.encode(_Batch(purge=query))))
 
     async def follow(self) -> None:
         """Archive every batch, beginning after the last one that the archive has."""
@@ -124,9 +134,12 @@ class Replicator:
         last, now = self._position or Position(), meta.rfc3339_micro(self._clock.now())
         since = last.time or meta.rfc3339_micro(0)
         try:
-            batch = msgspec.json.decode(entry.value, type=ChangeList)
+            batch = msgspec.json.decode(entry.value, type=_Batch)
         except msgspec.DecodeError:
-            batch = ChangeList(gaps=[Gap(since, now, "another API server's changes could not be decoded")])
+            batch = _Batch(gaps=[Gap(since, now, "another API server's changes could not be decoded")])
+        if batch.purge:
+            await self._recorder.flush()
+            await asyncio.to_thread(self._recorder.archive.purge, batch.purge)
         gaps = list(batch.gaps)
         if entry.version > last.version + 1:
             end = batch.items[0].time if batch.items else now

@@ -57,7 +57,7 @@ class ResourceBuilder:
         self.hooks: dict[tuple[str, str], WriteHooks] = {}
         self.commit_observers: list[CommitObserver] = []
         self.commit_wrappers: list[Callable[..., Awaitable[int | None]]] = []
-        """Each is given a Commit without a revision and the function that performs it, and returns that one's result."""
+        """Each is given a Commit without a revision and the function that performs it, and returns the revision."""
 
     def storage(self, group: str, plural: str, storage_version: str, *, built_in: bool) -> ResourceStorage:
         """Return the storage that all versions of a resource share, creating it on first use.

@@ -18,6 +18,7 @@ from sextant.cli.options import Connection, ResourceCommand, connection_options
     "--limit", type=click.IntRange(1, 5000), default=100, show_default=True, help="Show only this many, the newest."
 )
 @click.option("-o", "--output", type=click.Choice(["text", "json"]), default="text", help="The output format.")
+@click.option("--purge", is_flag=True, help="Erase the recorded values, such as a password. Who changed what stays.")
 @connection_options
 def changes(words: tuple[str, ...], connection: Connection, **options: Any) -> int:
     """Show who changed which object and how, oldest first.
@@ -38,4 +39,6 @@ def changes(words: tuple[str, ...], connection: Connection, **options: Any) -> i
     if "/" in name or (slash and not (kind and name)):
         raise click.UsageError("name one TYPE, or one object as TYPE/NAME")
     request = ChangesRequest(kind, name, **options)
+    if request.purge and (request.since, request.limit, request.output) != (0, 100, "text"):
+        raise click.UsageError("--purge covers all records of the objects, and takes no --since, --limit or --output")
     return session.run(connection, lambda opened: print_changes(opened, request))

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 import click
 import msgspec
 
-from sextant.api.changes import Change, diff_lines
+from sextant.api.changes import PATH, Change, diff_lines
 from sextant.apimachinery import meta
 from sextant.cli.kubectl.session import Session
 from sextant.cli.output import show
@@ -29,19 +29,23 @@ class ChangesRequest:
     automatic: bool
     limit: int
     output: str
+    purge: bool = False
 
 
 async def print_changes(session: Session, request: ChangesRequest) -> int:
     """Print the changes that the request selects, and return the exit code."""
     resource = (await session.discovery.resource_for(request.type)).type if request.type else None
     namespace = "" if request.all_namespaces or (resource and not resource.namespaced) else session.namespace
+    subject = {"namespace": namespace, "name": request.name}
+    subject |= {"group": resource.group, "kind": resource.kind} if resource else {}
+    if request.purge:
+        answer = await session.client.call("DELETE", PATH, list(subject.items()))
+        show(f"Records whose values were erased: {answer['purged']}")
+        return exit_codes.OK
     history = await list_changes(
         session.client,
         session.clock.now() - request.since if request.since else 0,
-        namespace=namespace,
-        group=resource.group if resource else "",
-        kind=resource.kind if resource else "",
-        name=request.name,
+        **subject,
         events=request.events,
         automatic=request.automatic or bool(resource),
         limit=request.limit,
