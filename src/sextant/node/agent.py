@@ -5,7 +5,6 @@ After a restart it rebuilds its state from the API and the runtime's labels; run
 
 import asyncio
 import logging
-import shutil
 from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Any
@@ -22,6 +21,7 @@ from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.component import Host
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.tasks import guard
+from sextant.foundation.trees import remove_tree
 from sextant.node import pleg
 from sextant.node.cleanup.localstorage import LocalStorageWatch
 from sextant.node.cleanup.sweep import Sweeper, orphan_pods
@@ -334,7 +334,7 @@ class NodeAgent:
         async def remove() -> None:
             await self._client.clock.sleep(self._config.log_grace_seconds)
             if uid not in self._workers or self._workers[uid].released.is_set():  # else it runs again
-                await asyncio.to_thread(shutil.rmtree, directory, ignore_errors=True)
+                await asyncio.to_thread(remove_tree, directory, ignore_errors=True)
             self._lingering_logs.discard(uid)
 
         assert self._host is not None

@@ -1,11 +1,11 @@
 """What keeps a simulated pod off the host: its probes and hooks dial nothing, and its volumes are only checked."""
 
 import math
-import shutil
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.foundation.trees import remove_tree
 from sextant.node.volumes.claims import bound_claim, claim_name
 from sextant.node.volumes.manager import PodVolume, VolumeManager
 from sextant.node.volumes.sources import Context, files_of
@@ -62,4 +62,4 @@ class SimulatedVolumes(VolumeManager):
     async def remove(self, uid: str) -> None:
         self.mark_unused(uid)
         if self.pod_dir(uid).exists():
-            shutil.rmtree(self.pod_dir(uid))
+            remove_tree(self.pod_dir(uid))

@@ -8,7 +8,6 @@ state is used exactly once, wherever the process is killed. The Collector's file
 import fcntl
 import itertools
 import logging
-import shutil
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
@@ -17,6 +16,7 @@ from typing import Final
 from sextant.foundation.bbolt import Database, DatabaseError
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import fsync_dir, make_dir
+from sextant.foundation.trees import remove_tree
 
 BUCKET: Final = b"default"
 """The bucket that has all of a component's keys."""
@@ -55,7 +55,7 @@ def take_over(original: Path, directory: Path, convert: Convert, logger: logging
     except BlockingIOError:
         raise TakeoverError(f"cannot take over {original}: a running Collector uses it; stop that first") from None
     except (OSError, ValueError, DatabaseError) as error:
-        shutil.rmtree(staging, ignore_errors=True)
+        remove_tree(staging, ignore_errors=True)
         raise TakeoverError(
             f"cannot take over the Collector's {original}: {error}; to start without its contents, move it away"
         ) from error
@@ -81,6 +81,6 @@ def resume(root: Path, directory: Path, logger: logging.Logger) -> list[Path]:
         fsync_dir(root)
         logger.info("The Collector's file is kept as %s, which is no longer needed", aside)
     if staging.exists():
-        shutil.rmtree(staging)
+        remove_tree(staging)
         fsync_dir(directory)
     return placed

@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import shutil
 import sys
 import tempfile
 from pathlib import Path
@@ -11,6 +10,7 @@ from sextant.cluster.confinement import sandbox
 from sextant.cluster.confinement.profile import profile_of
 from sextant.cluster.layout import Layout, default_data_dir
 from sextant.cluster.systems import CONFINE_VARIABLE, SYSTEMS, System
+from sextant.foundation.trees import remove_path
 
 
 def confine_as_told() -> None:
@@ -48,7 +48,7 @@ def _use_scratch(scratch: Path) -> None:
     """
     (temporary := scratch / "tmp").mkdir(exist_ok=True)
     for entry in temporary.iterdir():
-        shutil.rmtree(entry) if entry.is_dir() and not entry.is_symlink() else entry.unlink()
+        remove_path(entry)
     # A cache of its own: the node runs the compiled WebAssembly that it finds in root's.
     os.environ.update(TMPDIR=str(temporary), XDG_CACHE_HOME=str(scratch / "cache"))
     tempfile.tempdir = None

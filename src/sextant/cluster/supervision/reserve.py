@@ -8,12 +8,12 @@ import contextlib
 import errno
 import logging
 import os
-import shutil
 from pathlib import Path
 
 from sextant.cluster.layout import Layout
 from sextant.cluster.supervision.node_resources import has_running_pods
 from sextant.foundation.files import can_allocate
+from sextant.foundation.trees import remove_tree
 
 PIECES = 4
 PIECE_BYTES, PIECE_INODES = 8 << 20, 64
@@ -65,7 +65,7 @@ class DiskReserve:
         held = [piece for piece in self._pieces if piece.exists()]
         if len(held) <= keep:
             return False
-        shutil.rmtree(held[-1])
+        remove_tree(held[-1])
         return True
 
 

@@ -8,7 +8,6 @@ import asyncio
 import functools
 import os
 import re
-import shutil
 import subprocess
 import tempfile
 import uuid
@@ -20,6 +19,7 @@ import orjson
 
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.programs import find_program, run_program
+from sextant.foundation.trees import remove_tree
 from sextant.images.building.buildah_dialect import BuildahDialect
 from sextant.images.building.cache import BuildCache, link_or_copy
 from sextant.images.building.dockerfile import Dockerfile
@@ -110,7 +110,7 @@ async def clear_cache(cache: BuildCache) -> None:
     if (cache.root / "buildah").exists() and os.geteuid() != 0:  # its files belong to the user's subordinate ids
         await run_step("deleting buildah's layers", [find_program("buildah"), "unshare", "rm", "-rf", str(cache.root)])
     else:
-        await asyncio.to_thread(shutil.rmtree, cache.root)
+        await asyncio.to_thread(remove_tree, cache.root)
 
 
 def _build_arguments(dockerfile: Dockerfile) -> list[str]:
@@ -164,7 +164,7 @@ class _Buildah:
         if (storage / "overlay-images").exists() or not (await run_program(*self._command, option, "images")).code:
             self._command.append(option)
         else:  # this kernel or file system has no overlay mounts for users; the attempt's files would suggest it has
-            await asyncio.to_thread(shutil.rmtree, storage, ignore_errors=True)
+            await asyncio.to_thread(remove_tree, storage, ignore_errors=True)
             self._command.append("--storage-driver=vfs")
 
     async def _create_storage(self) -> None:

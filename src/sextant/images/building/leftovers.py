@@ -3,13 +3,13 @@
 import asyncio
 import contextlib
 import os
-import shutil
 import signal
 from collections.abc import Collection
 from pathlib import Path
 
 from sextant.foundation.clock import Clock
 from sextant.foundation.programs import find_program
+from sextant.foundation.trees import remove_tree
 from sextant.images.building.steps import Progress, run_step
 
 WORK_PREFIX = "work-"
@@ -46,7 +46,7 @@ async def remove_leftovers(cache_root: Path, clock: Clock, progress: Progress) -
     if (cache_root / "buildah").exists() and find_program("buildah"):
         await run_step("removing buildah's containers", [*buildah_command(cache_root), "rm", "--all"])
     for directory in directories:
-        await asyncio.to_thread(shutil.rmtree, directory)
+        await asyncio.to_thread(remove_tree, directory)
 
 
 async def stop_build_processes(cache_root: Path, clock: Clock) -> None:

@@ -1,7 +1,6 @@
 """``promtool tsdb bench write``: a benchmark of ingestion throughput."""
 
 import asyncio
-import shutil
 import sys
 from collections.abc import Callable, Sequence
 from itertools import islice
@@ -13,6 +12,7 @@ import numpy as np
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.go.floats import format_general
 from sextant.foundation.lifecycle import StandaloneHost
+from sextant.foundation.trees import remove_path
 from sextant.metrics.promtool.tsdb import exit_code
 from sextant.metrics.promtool.tsdb_format import shown_duration
 from sextant.metrics.tsdb import Storage
@@ -54,8 +54,7 @@ class _Bench:
         return result, seconds
 
     async def run(self, file: Path, metrics: int, scrapes: int) -> None:
-        if self._directory.exists():
-            shutil.rmtree(self._directory)
+        remove_path(self._directory / "storage")
         series, _ = self._measure("readData", lambda: read_labels(file, metrics))
         storage = Storage(self._directory / "storage")
         async with StandaloneHost("bench", self._clock) as host:

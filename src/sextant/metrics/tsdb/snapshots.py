@@ -1,10 +1,10 @@
 """Converts a snapshot to Prometheus' block format, which Prometheus, Thanos and Mimir read."""
 
-import shutil
 from pathlib import Path
 from typing import Final
 
 from sextant.foundation.files import fsync_dir, make_dir
+from sextant.foundation.trees import remove_tree
 from sextant.metrics.tsdb.core.errors import Corruption, CorruptionError
 from sextant.metrics.tsdb.disk.ulids import new_ulid
 from sextant.metrics.tsdb.prometheus.blockwriter import write_prometheus_block
@@ -37,13 +37,13 @@ def convert_snapshot(source: Path, target: Path, now: int) -> None:
         unfinished.rename(target)
         fsync_dir(target.parent)
     finally:
-        shutil.rmtree(source)
+        remove_tree(source)
 
 
 def remove_unfinished(snapshots: Path) -> None:
     """Delete what a killed conversion left in the directory ``snapshots``. Its links keep blocks on the disk."""
     for path in snapshots.glob(f"*Z-*{UNFINISHED}"):
-        shutil.rmtree(path)
+        remove_tree(path)
 
 
 def _refuse(damage: Corruption) -> None:

@@ -5,7 +5,6 @@ Upstream counterparts: kubelet's ``HandlePodCleanups``, container log manager an
 
 import asyncio
 import logging
-import shutil
 from collections.abc import Awaitable, Callable, Collection
 from functools import partial
 from pathlib import Path
@@ -13,6 +12,7 @@ from pathlib import Path
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.trees import remove_tree
 from sextant.node.cleanup.imagegc import ImageGCManager
 from sextant.node.cleanup.localstorage import LocalStorageWatch
 from sextant.node.cri import POD_NAME, POD_NAMESPACE, POD_UID, CRIClient, CRIError
@@ -150,4 +150,4 @@ def remove_strange_logs(root: Path, known: Collection[str]) -> None:
     for directory in root.iterdir():
         parts = directory.name.split("_")
         if len(parts) == 3 and parts[2] not in known and not directory.is_symlink():
-            shutil.rmtree(directory, ignore_errors=True)
+            remove_tree(directory, ignore_errors=True)

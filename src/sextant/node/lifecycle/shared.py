@@ -1,7 +1,6 @@
 """The dependencies that all pod workers share: runtime, volumes, images, API client and node information."""
 
 import asyncio
-import shutil
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -14,7 +13,7 @@ from sextant.client.resources import PODS
 from sextant.client.rest import DeleteOptions, RestClient
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.jsonio import JSONObject
-from sextant.foundation.trees import tree_usage
+from sextant.foundation.trees import remove_tree, tree_usage
 from sextant.node.cri import CRIClient, CRIError
 from sextant.node.kubeletconfig import KubeletConfiguration
 from sextant.node.lifecycle.cgroup import PodCgroups
@@ -229,7 +228,7 @@ class PodServices:
         if self.remove_logs_later and (await asyncio.to_thread(tree_usage, directory))[0] <= _MAX_LINGERING_BYTES:
             self.remove_logs_later(directory)
         else:
-            await self.run_blocking(shutil.rmtree, directory, ignore_errors=True)
+            await self.run_blocking(remove_tree, directory, ignore_errors=True)
 
 
 def field_path(pod: Mapping[str, Any], name: str) -> str:

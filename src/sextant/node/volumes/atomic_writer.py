@@ -2,11 +2,11 @@
 
 import os
 import secrets
-import shutil
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from sextant.foundation.trees import remove_tree
 from sextant.node.volumes.mounter import is_mount_point
 
 DATA_LINK = "..data"
@@ -61,7 +61,7 @@ def _drop_old_sets(target: Path, current: str) -> None:
     """Remove earlier data directories, including any left incomplete by a crash."""
     for path in target.iterdir():
         if path.name.startswith("..") and path.name != current and path.is_dir() and not path.is_symlink():
-            shutil.rmtree(path)
+            remove_tree(path)
 
 
 def _holds(directory: Path, files: Mapping[str, PayloadFile]) -> bool:

@@ -2,7 +2,6 @@
 
 import hashlib
 import posixpath
-import shutil
 import tempfile
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -11,6 +10,7 @@ from typing import Any
 
 import orjson
 
+from sextant.foundation.trees import remove_tree
 from sextant.images.content import ContentStore
 from sextant.images.oci.manifest import (
     DOCKER_CONFIG,
@@ -57,7 +57,7 @@ def import_archive(archive: Path, content: ContentStore, host: Platform, name: s
         if "manifest.json" in contents.documents:
             return list(_docker_images(contents, content, name))
     finally:
-        shutil.rmtree(staging)
+        remove_tree(staging)
     raise InvalidArgumentError(f"{archive}: neither an OCI layout (index.json) nor a docker archive (manifest.json)")
 
 

@@ -5,7 +5,6 @@ import base64
 import contextlib
 import os
 import secrets
-import shutil
 import signal
 import sys
 from pathlib import Path
@@ -13,6 +12,7 @@ from pathlib import Path
 import orjson
 
 from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.trees import remove_tree
 from sextant.runtime.shim.process_proxy import ProcessProxy
 from sextant.runtime.shim.task import ShimError, Task
 
@@ -34,7 +34,7 @@ def _delete(task: Task) -> None:
             sys.stderr.write(f"failed to clean up after the shim: {error}\n")
     with contextlib.suppress(ShimError):  # it may end before it answers
         task.call("Shutdown")
-    shutil.rmtree(task.directory)
+    remove_tree(task.directory)
 
 
 def _act(task: Task, given: argparse.Namespace) -> None:

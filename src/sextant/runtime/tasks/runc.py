@@ -2,13 +2,13 @@
 
 import contextlib
 import logging
-import shutil
 from pathlib import Path
 from typing import Any
 
 import orjson
 
 from sextant.foundation.programs import run_program
+from sextant.foundation.trees import remove_tree
 from sextant.images.oci.platform import Platform
 from sextant.runtime.errors import CRIError, InternalError, InvalidArgumentError, NotFoundError
 from sextant.runtime.system.keyed_lock import KeyedLocks
@@ -76,7 +76,7 @@ class Runc:
     def discard(self, container: str) -> None:
         """Delete a container's state without running the OCI runtime: its processes are known to be gone."""
         with contextlib.suppress(FileNotFoundError):
-            shutil.rmtree(self._root / container)
+            remove_tree(self._root / container)
 
     async def update(self, container: str, resources: dict[str, Any]) -> None:
         argv = self._argv(None, "update", "--resources", "-", container)

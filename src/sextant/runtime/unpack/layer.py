@@ -3,7 +3,6 @@
 import errno
 import os
 import posixpath
-import shutil
 import stat
 from collections import OrderedDict
 from collections.abc import Callable
@@ -13,6 +12,7 @@ from types import TracebackType
 from typing import Any, Self
 
 from sextant.foundation.privileges import is_in_user_namespace
+from sextant.foundation.trees import remove_tree
 from sextant.runtime.errors import ImageError
 from sextant.runtime.unpack.inroot import open_directory
 from sextant.runtime.unpack.tar import (
@@ -276,7 +276,7 @@ class LayerApplier:
         """Remove a path that a later tar entry replaces, and drop cached directory descriptors that may be below it."""
         self._forget_other_directories(parent)
         if stat.S_ISDIR(os.stat(base, dir_fd=parent, follow_symlinks=False).st_mode):
-            shutil.rmtree(base, dir_fd=parent)
+            remove_tree(Path(base), dir_fd=parent)
         else:
             os.unlink(base, dir_fd=parent)
 

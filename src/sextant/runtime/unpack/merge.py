@@ -6,6 +6,7 @@ import stat
 from collections.abc import Sequence
 from pathlib import Path
 
+from sextant.foundation.trees import remove_tree
 from sextant.runtime.unpack.layer import OPAQUE_XATTR, is_whiteout
 
 
@@ -112,7 +113,7 @@ def _remove(path: Path) -> None:
     if status is None:
         return
     if stat.S_ISDIR(status.st_mode):
-        shutil.rmtree(path)
+        remove_tree(path)
     else:
         path.unlink()
 

@@ -7,7 +7,6 @@ syncing. Mostly obsolete segments are merged with their neighbours in the backgr
 
 import errno
 import os
-import shutil
 import threading
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -20,6 +19,7 @@ from typing import Final, NamedTuple
 from sextant.foundation.aio import DurableWriter
 from sextant.foundation.files import LockFile, fsync_dir, make_dir
 from sextant.foundation.syscalls import fdatasync
+from sextant.foundation.trees import remove_tree
 from sextant.store.disk.appender import FULL_DISK, Appender, settle_tail
 from sextant.store.disk.commit_mark import CommitMark
 from sextant.store.disk.defragmentation import NO_ROW, rewrite, view_of
@@ -154,7 +154,7 @@ class SegmentLog:
         for path in self._directory.glob(f"{SCRATCH_PREFIX}*"):
             if path.is_dir():
                 # whoever asked for a snapshot may have gone, and it is still being written
-                shutil.rmtree(path, ignore_errors=True)
+                remove_tree(path, ignore_errors=True)
             else:
                 path.unlink(missing_ok=True)
 

@@ -4,13 +4,13 @@ import asyncio
 import contextlib
 import hashlib
 import os
-import shutil
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.files import fsync_dir
+from sextant.foundation.trees import remove_tree
 from sextant.images.registry.dependencies.download import Download, write_pieces
 from sextant.images.registry.dependencies.errors import ChecksumError, MissingError, ProxyError
 
@@ -36,7 +36,7 @@ class DependencyCache:
         self._host = host
         self._downloads: dict[str, Download] = {}
         self._checked: dict[str, float] = {}
-        shutil.rmtree(self._partial, ignore_errors=True)
+        remove_tree(self._partial, ignore_errors=True)
 
     def path(self, key: str) -> Path:
         return self._directory / hashlib.sha256(key.encode()).hexdigest()
