@@ -21,9 +21,9 @@ from sextant.cluster.ha.joining import _claim_pod_range
 from sextant.cluster.ha.node_removal import NodeRemovalError, confirm_revocation, remove_node, remove_worker
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
-from sextant.cluster.wiring.join import connected
+from sextant.cluster.wiring.join import _note_machine_key, connected
 from sextant.foundation.lifecycle import running
-from sextant.node.machine.tls_bootstrap import certificate_request, request_certificate
+from sextant.node.machine.tls_bootstrap import BootstrapError, certificate_request, request_certificate
 from sextant.wire.http.messages import TransportError
 from tests.support.apiservers import CLOCK, bare_cluster, eventually
 from tests.support.joining import JOIN_CONTROLLERS, invite, join
@@ -160,3 +160,21 @@ async def test_a_server_that_still_accepts_the_node_is_named(cluster, monkeypatc
 async def test_this_machines_node_is_not_removed(cluster):
     with pytest.raises(NodeRemovalError, match="runs on this machine"):
         await remove(cluster, "first")
+
+
+async def test_a_token_gives_the_name_of_a_node_only_to_its_machine(cluster, tmp_path):
+    await cluster.client().create(NODES, {"metadata": {"name": "first"}})
+    await joined(cluster, tmp_path / "own")
+    for name in ("worker", "first"):
+        with pytest.raises(BootstrapError, match=f'Denied: another machine is the node "{name}"'):
+            await joined(cluster, tmp_path / "other", name)
+    assert await status_for(await joined(cluster, tmp_path / "own")) == 200
+
+
+async def test_a_worker_of_an_earlier_release_gets_a_machine_key(cluster, tmp_path):
+    config = await joined(cluster, tmp_path)
+    (tmp_path / "pki/machine.key").unlink()
+    await cluster.client().patch(NODES, "worker", {"metadata": {"annotations": {"sextant.dev/machine-key.v1": None}}})
+    assert await status_for(await renewed(config)) == 200
+    await _note_machine_key(Layout(tmp_path), ClusterSettings(node_name="worker"))
+    assert await status_for(await joined(cluster, tmp_path)) == 200

@@ -2,6 +2,7 @@
 
 from cryptography import x509
 
+from sextant.api._machine_keys import TOKEN_GROUP
 from sextant.client.kubeconfig import load_file
 from sextant.client.resources import CLUSTERROLEBINDINGS, CONFIGMAPS, SECRETS
 from sextant.cluster.settings import ClusterSettings
@@ -21,6 +22,7 @@ async def invite(cluster):
     """Create ``TOKEN``, its rights, and a cluster-info that everybody may read."""
     client, (name, secret) = cluster.client(), TOKEN.split(".")
     data = {"token-id": name, "token-secret": secret, "usage-bootstrap-authentication": "true"}
+    data["auth-extra-groups"] = TOKEN_GROUP
     token = {"metadata": {"name": f"bootstrap-token-{name}"}, "type": "bootstrap.kubernetes.io/token"}
     await client.create(SECRETS, token | {"stringData": data}, "kube-system")
     info = {"metadata": {"name": "cluster-info"}, "data": {"kubeconfig": cluster.kubeconfig.read_text()}}

@@ -7,6 +7,7 @@ from typing import Any
 
 from cryptography import x509
 
+from sextant.api._machine_keys import TOKEN_GROUP
 from sextant.apimachinery.meta import rfc3339
 from sextant.client.resources import CLUSTERROLEBINDINGS, CONFIGMAPS, ROLEBINDINGS, ROLES, SECRETS
 from sextant.client.rest import RestClient
@@ -16,12 +17,11 @@ from sextant.cluster.settings import ClusterSettings
 from sextant.foundation import yamlio
 from sextant.node.machine.tls_bootstrap import pin_of
 
-_GROUP = "system:bootstrappers:sextant:default-node-token"
 SECRET_TYPE = "bootstrap.kubernetes.io/token"  # noqa: S105
 _RBAC = "rbac.authorization.k8s.io"
 _GRANTS = {
-    "kubelet-bootstrap": (_GROUP, "system:node-bootstrapper"),
-    "node-autoapprove-bootstrap": (_GROUP, "system:certificates.k8s.io:certificatesigningrequests:nodeclient"),
+    "kubelet-bootstrap": (TOKEN_GROUP, "system:node-bootstrapper"),
+    "node-autoapprove-bootstrap": (TOKEN_GROUP, "system:certificates.k8s.io:certificatesigningrequests:nodeclient"),
     "node-autoapprove-rotation": (
         "system:nodes",
         "system:certificates.k8s.io:certificatesigningrequests:selfnodeclient",
@@ -38,7 +38,7 @@ async def create_token(
         await client.apply(kind, obj, field_manager="sextant", force=True)
     name = _random_text(6)
     secret = _random_text(16)
-    data = {"token-id": name, "token-secret": secret, "auth-extra-groups": _GROUP}
+    data = {"token-id": name, "token-secret": secret, "auth-extra-groups": TOKEN_GROUP}
     data |= {"usage-bootstrap-authentication": "true", "usage-bootstrap-signing": "true"}
     if ttl:
         data["expiration"] = rfc3339(client.clock.now() + ttl)

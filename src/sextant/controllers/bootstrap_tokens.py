@@ -9,10 +9,12 @@ import hmac
 import orjson
 from cryptography.x509.oid import NameOID
 
+from sextant.api._machine_keys import TOKEN_GROUP, is_from_machine_of
+from sextant.api.removed_nodes import USER_PREFIX
 from sextant.apimachinery import meta
 from sextant.client.cache.informer import SharedInformer
 from sextant.client.controller.runner import Result, Runner
-from sextant.client.resources import CERTIFICATESIGNINGREQUESTS, CONFIGMAPS, SECRETS
+from sextant.client.resources import CERTIFICATESIGNINGREQUESTS, CONFIGMAPS, NODES, SECRETS
 from sextant.client.rest import DeleteOptions, Selection
 from sextant.controllers import conditions
 from sextant.controllers.certificates import check_kubelet_client, read_request
@@ -85,6 +87,7 @@ class KubeletApprover:
     def __init__(self, context: ControllerContext) -> None:
         self._client, self._clock = context.client, context.clock
         self._requests = context.informers.informer(CERTIFICATESIGNINGREQUESTS)
+        self._nodes = context.informers.informer(NODES).store
         self.runner = Runner("certificate-approver", self.sync, context.clock)
         self.runner.watch(self._requests)
 
@@ -99,14 +102,28 @@ class KubeletApprover:
         wanted = read_request(spec["request"])
         if check_kubelet_client(wanted, set(spec.get("usages") or ())):
             return None
-        names = [attribute.value for attribute in wanted.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
+        names = [str(attribute.value) for attribute in wanted.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
         is_renewal = names == [spec.get("username")] and await self._may(spec, "selfnodeclient")
         if not is_renewal and not await self._may(spec, "nodeclient"):
             return Result(after=_RECHECK_SECONDS)
         text = f"Auto approving {'self ' if is_renewal else ''}kubelet client certificate after SubjectAccessReview."
-        status = {"conditions": [conditions.make("Approved", "True", "AutoApproved", text, self._clock.now())]}
+        verdict = conditions.make("Approved", "True", "AutoApproved", text, self._clock.now())
+        if taken := self._name_in_use(request, names):
+            text = f"another machine is the node \"{taken}\": give --node-name, or run 'sextant node remove {taken}'"
+            verdict = conditions.make("Denied", "True", "NodeNameInUse", text, self._clock.now())
+        status = {"conditions": [verdict]}
         await self._client.update(CERTIFICATESIGNINGREQUESTS, {**request, "status": status}, subresource="approval")
         return None
+
+    def _name_in_use(self, request: JSONObject, users: list[str]) -> str:
+        """Return the name of another machine's Node that a join token asks to act as, or ""."""
+        if TOKEN_GROUP not in (request["spec"].get("groups") or ()):
+            return ""
+        for user in users:
+            node = self._nodes.get(user.removeprefix(USER_PREFIX))
+            if node is not None and not is_from_machine_of(node, request):
+                return meta.name(node)
+        return ""
 
     async def _may(self, spec: JSONObject, subresource: str) -> bool:
         kind = CERTIFICATESIGNINGREQUESTS

@@ -37,7 +37,7 @@ def token() -> None:
 @click.option("--print-join-command", is_flag=True, help="Print the whole command for the other machine.")
 @data_dir_option
 def create(ttl: float | None, print_join_command: bool, data_dir: Path, control_plane: bool = False) -> int:
-    """Create a bootstrap token. Anyone who has it can join as any node; with --control-plane, they own the cluster."""
+    """Create a bootstrap token. Anyone who has it can add nodes; with --control-plane, they own the cluster."""
     from sextant.cluster._bootstrap_tokens import create_token, join_command
 
     layout = Layout(data_dir.absolute())

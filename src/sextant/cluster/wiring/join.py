@@ -13,11 +13,14 @@ from ipaddress import IPv4Network
 from typing import TypeVar
 
 import msgspec
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
+from sextant.api._machine_keys import node_annotations
+from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import ClientConfig, load_file, single_user, write
-from sextant.client.resources import CONFIGMAPS
+from sextant.client.resources import CONFIGMAPS, NODES
 from sextant.client.rest import RestClient
 from sextant.client.retries import retrying
 from sextant.cluster.layout import Layout
@@ -83,6 +86,7 @@ def keep_certificates(layout: Layout, settings: ClusterSettings) -> None:
     async def renew_later() -> None:
         clock = SystemClock()
         while True:
+            await _note_machine_key(layout, settings)
             # in steps, since the machine may sleep or have its clock set
             left = _seconds_left(layout)
             await clock.sleep(min(left + 1, _CHECK_SECONDS) if left > 0 else _CHECK_SECONDS)
@@ -110,14 +114,35 @@ async def _renew_if_due(layout: Layout, settings: ClusterSettings) -> bool:
     return True
 
 
+def _machine_key(layout: Layout) -> Ed25519PrivateKey:
+    file = layout.pki / "machine.key"
+    if not file.exists():
+        make_dir(layout.pki)
+        write_atomic(file, Ed25519PrivateKey.generate().private_bytes_raw(), mode=0o600)
+    return Ed25519PrivateKey.from_private_bytes(file.read_bytes())
+
+
+async def _note_machine_key(layout: Layout, settings: ClusterSettings) -> None:
+    """Put the key on a Node that lacks it: one that an earlier release has made, or the agent after a deletion."""
+    name = settings.effective_node_name
+    try:
+        annotations = node_annotations(_machine_key(layout))
+        async with connected(load_file(node_kubeconfig(layout)).client_config()) as client:
+            if not annotations.items() <= meta.annotations(await client.get(NODES, name)).items():
+                await client.patch(NODES, name, {"metadata": {"annotations": annotations}})
+    except (SextantError, TransportError, OSError, ValueError) as error:
+        logger.info("the machine's key could not be compared with its Node's: %s", error)
+
+
 async def _certify(layout: Layout, settings: ClusterSettings, requester: ClientConfig) -> ClusterSettings:
     name, authority = settings.effective_node_name, requester.ca_data or b""
+    machine_key = _machine_key(layout)
     async with connected(requester) as client:
-        own = await request_certificate(client, name)
+        own = await request_certificate(client, name, machine_key=machine_key)
     async with connected(replace(requester, token="", cert_data=own.certificate, key_data=own.key)) as node:
-        settings = msgspec.structs.replace(settings, pod_cidr=await claim_range(node, name, settings.advertise_address))
+        pod_cidr = await claim_range(node, name, settings.advertise_address, machine_key=machine_key)
+        settings = msgspec.structs.replace(settings, pod_cidr=pod_cidr)
         serving = await request_certificate(node, name, settings.gateway)
-    make_dir(layout.pki)
     for file, data in (
         ("ca.crt", authority),
         (f"node-{name}.key", serving.key),

@@ -13,9 +13,11 @@ from typing import NamedTuple
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 from cryptography.x509.oid import NameOID
 
+from sextant.api._machine_keys import node_annotations, request_annotations
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import CERTIFICATESIGNINGREQUESTS, CONFIGMAPS, NODES, ResourceType
 from sextant.client.response_status import is_already_exists
@@ -88,18 +90,28 @@ def certificate_request(key: ec.EllipticCurvePrivateKey, node: str, serving: str
     }
 
 
-async def request_certificate(client: RestClient, node: str, serving: str = "") -> Credential:
+async def request_certificate(
+    client: RestClient, node: str, serving: str = "", *, machine_key: Ed25519PrivateKey | None = None
+) -> Credential:
     key = ec.generate_private_key(ec.SECP256R1())
     spec = certificate_request(key, node, serving)
-    made = await client.create(CERTIFICATESIGNINGREQUESTS, {"metadata": {"generateName": "csr-"}, "spec": spec})
+    metadata: JSONObject = {"generateName": "csr-"}
+    if machine_key is not None:
+        metadata["annotations"] = request_annotations(machine_key, spec)
+    made = await client.create(CERTIFICATESIGNINGREQUESTS, {"metadata": metadata, "spec": spec})
     issued = await _wait_for(client, CERTIFICATESIGNINGREQUESTS, made["metadata"]["name"], "status", "certificate")
     return Credential(base64.b64decode(issued), key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
 
 
-async def claim_range(client: RestClient, node: str, address: str) -> str:
+async def claim_range(
+    client: RestClient, node: str, address: str, *, machine_key: Ed25519PrivateKey | None = None
+) -> str:
     """Create the Node for the host at ``address`` and return its allocated pod CIDR."""
+    annotations = {ADDRESS_ANNOTATION: address}
+    if machine_key is not None:
+        annotations |= node_annotations(machine_key)
     try:
-        await client.create(NODES, {"metadata": {"name": node, "annotations": {ADDRESS_ANNOTATION: address}}})
+        await client.create(NODES, {"metadata": {"name": node, "annotations": annotations}})
     except StatusError as error:
         if not is_already_exists(error):
             raise
