@@ -6,8 +6,10 @@ import pytest
 
 from sextant.apiserver.bootstrap import Bootstrap, BootstrapConfig
 from sextant.cli.commands.run import run
+from sextant.cli.commands.store import store
 from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.cli_runner import CliRunner
+from tests.support.etcd_servers import etcd_server, needs_etcd
 
 RANGES = ["--cluster-cidr", "10.42.0.0/16", "--service-cidr", "10.43.0.0/20"]
 
@@ -26,12 +28,34 @@ def configs(monkeypatch):
     return found
 
 
+@pytest.fixture
+def etcd(tmp_path):
+    with etcd_server(tmp_path) as server:
+        yield server.address
+
+
+@needs_etcd
+def test_it_takes_the_ranges_of_the_cluster_in_the_store(tmp_path, configs, etcd):
+    for key, value in {
+        "servicecidrs/kubernetes": '{"spec": {"cidrs": ["10.43.0.0/20"]}}',
+        "configmaps/kube-public/cluster-info": '{"data": {"cluster-cidr": "10.42.0.0/16"}}',
+    }.items():
+        assert CliRunner().invoke(store, ["--endpoints", etcd, "put", f"/registry/{key}", value]).exit_code == 0
+    words = ["control-plane", "--data-dir", str(tmp_path / "data"), "--store", f"etcd://{etcd}"]
+    refused = CliRunner().invoke(run, [*words, "--service-cidr", "10.44.0.0/20"])
+    assert "the cluster in this store has 10.43.0.0/20" in refused.output
+    assert CliRunner().invoke(run, words).exit_code == 0
+    assert configs["apiserver"].core.service_ranges.cluster_ips == IPv4Network("10.43.0.0/20")
+    assert configs["controllers"].cluster_cidr == "10.42.0.0/16"
+
+
+@needs_etcd
 @pytest.mark.parametrize("command", ["control-plane", "apiserver"])
-def test_it_takes_the_ranges_of_its_flags(tmp_path, configs, command):
+def test_it_takes_the_ranges_of_its_flags(tmp_path, configs, command, etcd):
     words = [command, "--data-dir", str(tmp_path), *RANGES]
     assert "need --store" in CliRunner().invoke(run, words).output
     for _ in range(2):
-        assert CliRunner().invoke(run, [*words, "--store", "etcd://etcd.invalid:2379"]).exit_code == 0
+        assert CliRunner().invoke(run, [*words, "--store", f"etcd://{etcd}"]).exit_code == 0
     assert configs["apiserver"].core.service_ranges.cluster_ips == IPv4Network("10.43.0.0/20")
     assert command == "apiserver" or configs["controllers"].cluster_cidr == "10.42.0.0/16"
 

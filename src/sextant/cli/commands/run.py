@@ -388,15 +388,19 @@ def _cluster(data_dir: Path, listen: str | None = None, names: tuple[str, ...] =
 def _with_stores_ranges(
     layout: Layout, settings: ClusterSettings, store: str, cluster_cidr: str | None, service_cidr: str | None
 ) -> ClusterSettings:
-    """Return ``settings`` with the ranges of the cluster in an external store, as far as the flags give them."""
-    if not (cluster_cidr or service_cidr):
+    """Return ``settings`` with the ranges of the cluster in an external store; a new one gets those of the flags."""
+    store = store or settings.store
+    if not (cluster_cidr or service_cidr) and (settings.ha or not store):  # 'join' has saved a member's ranges
         return settings
-    if not (store := store or settings.store):
+    if not store:
         raise click.UsageError("--cluster-cidr and --service-cidr need --store; otherwise give them to 'sextant up'")
+    from sextant.cluster.wiring._stored_ranges import Ranges, ranges_for
     from sextant.cluster.wiring.ranges import with_ranges
 
     ranged = with_ranges(layout, msgspec.structs.replace(settings, store=store), cluster_cidr, service_cidr)
-    return msgspec.structs.replace(ranged, store=settings.store)
+    # saved settings may be those of a machine that was started with another range than its cluster's
+    service_cidr = ranges_for(layout, store, Ranges(None, service_cidr)).service_cidr or ranged.service_cidr
+    return msgspec.structs.replace(ranged, store=settings.store, service_cidr=service_cidr)
 
 
 def _host_port(text: str) -> tuple[str, int]:

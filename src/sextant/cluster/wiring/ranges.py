@@ -31,7 +31,11 @@ def with_ranges(
         _require_unchanged(layout, "--service-cidr", settings.service_cidr, service_cidr)
         return settings
     if settings.store and not settings.ha:  # an external store may hold a cluster
-        cluster_cidr, service_cidr = cluster_cidr or settings.cluster_cidr, service_cidr or settings.service_cidr
+        from sextant.cluster.wiring._stored_ranges import Ranges, ranges_for
+
+        stored = ranges_for(layout, settings.store, Ranges(cluster_cidr, service_cidr))
+        cluster_cidr = stored.cluster_cidr or settings.cluster_cidr
+        service_cidr = stored.service_cidr or settings.service_cidr
     taken = read_routes() + [Route(IPv4Network(server)) for server in read_resolv_conf().reachable_by_pods]
     taken += [Route(IPv4Network(_SHARED_SPACE))] if overlapping(taken, _SHARED_SPACE) else []
     taken += [Route(IPv4Network(cidr)) for cidr in (cluster_cidr, service_cidr) if cidr]
