@@ -2,6 +2,7 @@
 
 import base64
 import shutil
+import socket
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -10,7 +11,8 @@ from cryptography import x509
 from sextant.addons.admissionpolicy.webhook import Webhook
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.cli.commands.certs import certs
-from sextant.cluster.ha import joining, member_lifecycle, membership, shared_keys
+from sextant.cluster.defaults.scrape_jobs import cluster_jobs
+from sextant.cluster.ha import _drift, _metrics_port, joining, member_lifecycle, membership, programs, shared_keys
 from sextant.cluster.ha.certificates import EtcdPKI
 from sextant.cluster.ha.member import Member, MemberError, member_file, save_member, store_url
 from sextant.cluster.ha.options import with_managed_etcd
@@ -21,9 +23,12 @@ from sextant.cluster.systems import SYSTEMS
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.lifecycle import running
 from sextant.store.engine import StoreError
+from sextant.store.etcd_client import EtcdClient
 from sextant.store.factory import cluster_at
 from sextant.store.migration_marker import mark_migrated
+from sextant.testing.ports import free_port
 from tests.support.cli_runner import CliRunner
+from tests.support.etcd_servers import etcd_server, needs_etcd, patience
 
 TOKEN = JoinToken.parse(f"abcdef.0123456789abcdef.{'5a' * 32}")
 SETTINGS = ClusterSettings(ha=True, store="etcd://127.0.0.1:2379", advertise_address="192.0.2.1", node_name="cp1")
@@ -99,6 +104,7 @@ def answer_with_cluster_ids(monkeypatch, cluster_ids):
 async def test_a_join_that_must_wait_names_the_member_in_its_way(layout, monkeypatch, is_learner, advice):
     peers = [membership.Peer(1, "cp1", "192.0.2.1", False), membership.Peer(2, "cp2", "192.0.2.2", is_learner)]
     monkeypatch.setattr(membership, "agreed_peers", AsyncMock(return_value=peers))
+    monkeypatch.setattr(membership, "is_listening", AsyncMock(return_value=False))
     monkeypatch.setattr(membership, "_RETRY_SECONDS", 0)
     answer_with_cluster_ids(monkeypatch, {"192.0.2.1": 7})
     client, told = Mock(member_add=AsyncMock(side_effect=[StoreError("refused"), StoreError("refused"), None])), []
@@ -110,7 +116,7 @@ async def test_a_join_that_must_wait_names_the_member_in_its_way(layout, monkeyp
 
 async def test_a_peer_in_a_new_cluster_does_not_count_towards_the_quorum(layout, monkeypatch):
     save_member(layout, Member(1, "cp1", "192.0.2.1", "member", {"cp2": "192.0.2.2", "cp3": "192.0.2.3"}, 7))
-    monkeypatch.setattr(member_lifecycle, "open_stream", AsyncMock(return_value=(None, Mock())))
+    monkeypatch.setattr(member_lifecycle, "is_listening", AsyncMock(return_value=True))
     answer_with_cluster_ids(monkeypatch, {"192.0.2.2": 7})
     assert (await member_lifecycle.missing_majority(layout), await member_lifecycle.why_left_behind(layout)) == ([], "")
     answer_with_cluster_ids(monkeypatch, {"192.0.2.2": 8, "192.0.2.3": 8})
@@ -142,3 +148,67 @@ async def test_the_policy_webhook_is_served_on_the_pod_network(layout):
     assert [str(name.value) for name in names.get_extension_for_class(x509.SubjectAlternativeName).value] == [
         "127.0.0.2"
     ]
+
+
+@pytest.fixture
+async def etcd(tmp_path):
+    with etcd_server(tmp_path) as server:
+        async with EtcdClient([server.address], patience()) as client:
+            yield client
+
+
+@needs_etcd
+async def test_an_interrupted_join_expires_once_its_learner_is_down(layout, etcd, monkeypatch):
+    port = free_port()
+    monkeypatch.setattr("sextant.cluster.ha.member.ETCD_PEER_PORT", port)
+    monkeypatch.setattr("sextant.cluster.ha._peer_port.ETCD_PEER_PORT", port)
+    monkeypatch.setattr(membership, "_ABANDONED_SECONDS", 0)
+    answer_with_cluster_ids(monkeypatch, {"127.0.0.1": 7})
+    told = []
+    await membership.add_learner(layout, etcd, "cp2", "127.0.0.2", told.append)
+    with socket.create_server(("127.0.0.2", port)) as learner:
+
+        def stop_learner(line):
+            told.append(line)
+            learner.close()
+
+        peers = await membership.add_learner(layout, etcd, "cp3", "127.0.0.3", stop_learner)
+    assert "too many learner" in told[0]
+    assert "the interrupted join of 127.0.0.2 has expired" in told
+    assert [peer.address for peer in peers] == ["127.0.0.1"]
+    assert {peer.address for peer in await membership.list_peers(etcd)} == {"127.0.0.1", "127.0.0.3"}
+
+
+@needs_etcd
+async def test_files_that_differ_between_control_planes_are_named(layout, etcd, tmp_path):
+    (layout.root / "encryption.yaml").write_text("one key")
+    other = Layout(shutil.copytree(layout.root, tmp_path / "other"))
+    save_member(other, Member(1, "cp2", "192.0.2.2", "member"))
+    for _ in range(2):
+        await _drift.publish(other, etcd)
+        assert await _drift.differences(layout, etcd, ["cp1", "cp2"]) == []
+    (layout.root / "admission.yaml").touch()
+    (other.root / "scheduler.yaml").touch()
+    (other.root / "encryption.yaml").write_text("another key")
+    await _drift.publish(other, etcd)
+    assert await _drift.differences(layout, etcd, ["cp1", "cp2", "cp3"]) == [
+        "admission.yaml is missing on cp2",
+        "encryption.yaml differs on cp2",
+        "scheduler.yaml is missing here, and cp2 has it",
+        "not compared with cp3, which is stopped, starting or of an earlier release",
+    ]
+
+
+def test_etcds_metrics_move_if_their_port_is_taken(layout, monkeypatch):
+    def flags():
+        return programs.server_arguments(programs.Etcd("", "", (3, 5)), layout, Member(1, "cp1", "192.0.2.1", "member"))
+
+    taken = free_port()
+    monkeypatch.setattr(_metrics_port, "ETCD_METRICS_PORT", taken)
+    with socket.create_server(("127.0.0.1", taken)):
+        assert "--listen-metrics-urls" not in str(flags())
+        _metrics_port.choose_metrics_port(layout)
+        (job,) = (job for job in cluster_jobs(layout, 6443) if job["job_name"] == "etcd")
+        (target,) = job["static_configs"][0]["targets"]
+        assert target != f"127.0.0.1:{taken}"
+        assert f"--listen-metrics-urls=http://{target}" in flags()

@@ -4,6 +4,7 @@ import asyncio
 import sys
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 import msgspec
@@ -15,6 +16,9 @@ from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings, save_settings, supervisor_pid
 from sextant.foundation import exit_codes
+
+if TYPE_CHECKING:
+    from sextant.cluster.ha.report import Report
 
 
 @click.group()
@@ -31,7 +35,10 @@ def member() -> None:
 @member.command("list")
 @data_dir_option
 def list_members(data_dir: Path) -> int:
-    """List etcd's members and the leaders. Exits with 1 if there is no quorum."""
+    """List etcd's members, the leaders, and files that differ between control planes.
+
+    Exits with 1 if there is no quorum.
+    """
     return exit_codes.OK if show_members(Layout(data_dir.absolute())) else exit_codes.FAILURE
 
 
@@ -41,9 +48,26 @@ def show_members(layout: Layout) -> bool:
 
     report = asyncio.run(survey(layout))
     click.echo(f"{format_table(HEADER, report.rows())}\n{report.summary}")
+    if report.has_quorum and len(report.members) > 1:
+        for line in asyncio.run(_compare_configuration(layout, report)):
+            click.echo(f"configuration: {line}")
     if report.has_quorum and (holders := asyncio.run(lease_holders(layout))):
         click.echo("\n" + format_table(["LEASE", "LEADER"], [list(entry) for entry in holders.items()]))
     return report.has_quorum
+
+
+async def _compare_configuration(layout: Layout, report: "Report") -> list[str]:
+    from sextant.cluster.ha._drift import differences
+    from sextant.cluster.ha.membership import connect_etcd
+    from sextant.store.engine import StoreError
+
+    voters = [peer.address for peer, status in report.members if status and status.leader and not peer.is_learner]
+    try:
+        async with connect_etcd(layout, voters) as client:
+            lines = await differences(layout, client, (peer.label for peer, _ in report.members))
+    except StoreError as error:
+        return [f"not compared: {error}"]
+    return lines or ["the same files on all control planes"]
 
 
 @member.command()

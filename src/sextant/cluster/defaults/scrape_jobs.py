@@ -4,8 +4,8 @@ from pathlib import Path
 from typing import Final
 
 from sextant.cluster.defaults import alertmanager
+from sextant.cluster.ha._metrics_port import metrics_port
 from sextant.cluster.layout import Layout
-from sextant.cluster.ports import ETCD_METRICS_PORT
 from sextant.cluster.roles import credentials_directory
 from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.foundation.jsonio import JSONObject
@@ -49,7 +49,7 @@ def cluster_jobs(layout: Layout, port: int, *, has_kube_state: bool = True) -> l
         *(job | access for job in (*control_plane, *kubelets)),
         *([_static("kube-state-metrics", ADDRESS, {}, metrics_path="/metrics/kube-state")] if has_kube_state else []),
         _static("prometheus", ADDRESS, own),
-        *([_static("etcd", f"127.0.0.1:{ETCD_METRICS_PORT}", own)] if settings.ha else []),
+        *([_static("etcd", f"127.0.0.1:{metrics_port(layout)}", own)] if settings.ha else []),
         *([_static("alertmanager", alertmanager.ADDRESS, own)] if settings.runs_optional("alertmanager") else []),
     ]
 

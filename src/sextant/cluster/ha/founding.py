@@ -14,6 +14,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from sextant.cluster.ha._metrics_port import choose_metrics_port
 from sextant.cluster.ha.certificates import EtcdPKI
 from sextant.cluster.ha.member import Member, MemberError, data_directory, has_data, member_file, save_member, store_url
 from sextant.cluster.ha.membership import connect_etcd
@@ -54,6 +55,7 @@ def ensure_member(layout: Layout, name: str, address: str) -> None:
         _found(layout, layout.store, Member(1, name, address, "member"))
     if migrated_to(layout.store) != store_url(layout):
         mark_migrated(layout.store, store_url(layout))
+    choose_metrics_port(layout)
 
 
 def reset_cluster(layout: Layout, member: Member) -> None:

@@ -7,10 +7,11 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
+from sextant.cluster.ha._drift import keep_publishing
+from sextant.cluster.ha._peer_port import is_listening
 from sextant.cluster.ha.certificates import EtcdPKI
 from sextant.cluster.ha.member import Member, require_member, save_member
 from sextant.cluster.ha.membership import (
-    ASK_SECONDS,
     agreed_peers,
     connect_etcd,
     list_peers,
@@ -20,11 +21,10 @@ from sextant.cluster.ha.membership import (
     voter_among,
 )
 from sextant.cluster.layout import Layout
-from sextant.cluster.settings import ETCD_PEER_PORT, LOOPBACK
+from sextant.cluster.settings import LOOPBACK
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError
 from sextant.store.engine import StoreError
-from sextant.wire.dialer import open_stream
 
 CHECK_SECONDS = 3.0
 _POLL_SECONDS, _LONGEST_POLL_SECONDS = 0.1, 1.0
@@ -63,20 +63,7 @@ async def _is_voter(layout: Layout) -> bool:
 
 
 async def missing_majority(layout: Layout) -> list[str]:
-    """Return the members that accept no connections or have left, if the rest cannot form a quorum; else nothing.
-
-    It connects to the peer port, since etcd serves no clients before it has had a quorum.
-    """
-
-    async def is_listening(address: str) -> bool:
-        try:
-            async with asyncio.timeout(ASK_SECONDS):
-                _, writer = await open_stream(address, ETCD_PEER_PORT)
-        except OSError:
-            return False
-        writer.close()
-        return True
-
+    """Return the members that accept no connections or have left, if the rest cannot form a quorum; else nothing."""
     member = require_member(layout)
     peers = member.peers if member.phase == "member" else {}
     answers = await asyncio.gather(*map(is_listening, peers.values()))
@@ -93,7 +80,14 @@ async def why_left_behind(layout: Layout) -> str:
 
 
 async def watch_membership(layout: Layout, clock: Clock, on_removed: Callable[[], None]) -> None:
-    """Keep the member's record current, until cancelled or until the cluster has removed the member."""
+    """Keep the member's records current, until cancelled or until the cluster has removed the member."""
+    async with asyncio.TaskGroup() as group:
+        publishing = group.create_task(keep_publishing(layout, clock))
+        await _follow_members(layout, clock, on_removed)
+        publishing.cancel()
+
+
+async def _follow_members(layout: Layout, clock: Clock, on_removed: Callable[[], None]) -> None:
     while True:
         await clock.sleep(CHECK_SECONDS)
         try:

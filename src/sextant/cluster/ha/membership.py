@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import TypeVar
 from urllib.parse import urlsplit
 
+from sextant.cluster.ha._peer_port import is_listening
 from sextant.cluster.ha.certificates import client_tls
 from sextant.cluster.ha.member import Member, MemberError, client_url, peer_url
 from sextant.cluster.invocation import to_type
@@ -21,6 +22,8 @@ ASK_SECONDS = 3.0
 CHANGE_SECONDS = 90.0
 """How long a change is retried. etcd refuses one until its members have been connected for 5 seconds."""
 _RETRY_SECONDS = 0.5
+_ABANDONED_SECONDS = 60.0
+"""How long another machine's learner may be down before a join removes it. etcd admits one learner at a time."""
 
 T = TypeVar("T")
 
@@ -140,9 +143,22 @@ async def add_learner(
 
     """
     peers: list[Peer] = []
+    down_since: dict[int, float] = {}
+
+    async def is_abandoned(learner: Peer) -> bool:
+        if await is_listening(learner.address):
+            down_since.pop(learner.id, None)
+            return False
+        now = SystemClock().monotonic()
+        return now - down_since.setdefault(learner.id, now) >= _ABANDONED_SECONDS
 
     async def attempt() -> list[Peer]:
         peers[:] = await agreed_peers(client)
+        for peer in list(peers):
+            if peer.is_learner and peer.address != address and await is_abandoned(peer):
+                await client.member_remove(peer.id)
+                peers.remove(peer)
+                tell(f"the interrupted join of {peer.label} has expired")
         require_vacant(peers, name, address)
         own = next((peer for peer in peers if peer.address == address), None)
         if own is not None and own.name:  # it has run, and the leader remembers its progress
@@ -162,7 +178,8 @@ async def _obstacle(layout: Layout, peers: list[Peer]) -> str:
     statuses = await asyncio.gather(*(status_of(layout, peer.address) for peer in peers))
     for peer, status in zip(peers, statuses, strict=True):
         if status is None:
-            remedy = "has not finished joining: repeat its join" if peer.is_learner else "is down: start it"
+            joining = "has not finished joining: wait a minute for that to expire"
+            remedy = joining if peer.is_learner else "is down: start it"
             return f"{peer.label} {remedy}, or run 'sextant member remove {peer.label}' on a control plane"
     return ""
 

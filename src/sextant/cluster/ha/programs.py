@@ -8,12 +8,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NoReturn
 
+from sextant.cluster.ha._metrics_port import is_free, metrics_port
 from sextant.cluster.ha.certificates import EtcdPKI
 from sextant.cluster.ha.member import Member, MemberError, client_url, data_directory, has_data, peer_url
 from sextant.cluster.invocation import forget_advice, to_type
 from sextant.cluster.layout import Layout
-from sextant.cluster.ports import ETCD_METRICS_PORT
 from sextant.cluster.settings import LOOPBACK
+from sextant.foundation._reporting import report_warning
 from sextant.foundation.programs import ProgramError, find_program
 
 PACKAGES = {"etcd": "etcd-server", "etcdctl": "etcd-client"}
@@ -108,7 +109,7 @@ def server_arguments(etcd: Etcd, layout: Layout, member: Member) -> list[str]:
     return [
         *(f"--name={member.name}", f"--data-dir={data_directory(layout)}"),
         f"--listen-client-urls={client_url(LOOPBACK)},{client_url(member.address)}",
-        f"--listen-metrics-urls=http://{LOOPBACK}:{ETCD_METRICS_PORT}",  # so that no scraper needs a key to the data
+        *_metrics_flags(layout),
         f"--advertise-client-urls={client_url(member.address)}",
         *(f"--listen-peer-urls={own}", f"--initial-advertise-peer-urls={own}"),
         f"--initial-cluster={','.join(f'{name}={peer_url(address)}' for name, address in members.items())}",
@@ -121,6 +122,15 @@ def server_arguments(etcd: Etcd, layout: Layout, member: Member) -> list[str]:
         "--pre-vote",  # a member that returns from a partition does not depose the leader
         *("--logger=zap", "--log-outputs=stderr"),
     ]
+
+
+def _metrics_flags(layout: Layout) -> list[str]:
+    """Return the flag for a port of plain HTTP, so that no scraper needs a key to the data."""
+    port = metrics_port(layout)
+    if not is_free(port):
+        report_warning(f"etcd starts without metrics, since port {port} is in use")
+        return []
+    return [f"--listen-metrics-urls=http://{LOOPBACK}:{port}"]
 
 
 def exec_server(layout: Layout, member: Member) -> NoReturn:

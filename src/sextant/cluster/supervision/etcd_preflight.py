@@ -4,7 +4,6 @@ import subprocess
 from pathlib import Path
 
 from sextant.cluster.ha.programs import PACKAGES
-from sextant.cluster.ports import ETCD_METRICS_PORT
 from sextant.cluster.settings import ETCD_CLIENT_PORT, ETCD_PEER_PORT, LOOPBACK, ClusterSettings
 from sextant.cluster.supervision.ports import PortInUseError, require_free
 from sextant.cluster.supervision.preflight import install_programs
@@ -38,8 +37,7 @@ def disable_packaged_service(unit: str) -> None:
 def require_etcd_ports(settings: ClusterSettings) -> None:
     """Raise if etcd could not listen: the advertised address is not this machine's, or a port is in use."""
     own = settings.advertise_address
-    on_loopback = ((LOOPBACK, ETCD_CLIENT_PORT), (LOOPBACK, ETCD_METRICS_PORT))
-    for address, port in ((own, ETCD_PEER_PORT), (own, ETCD_CLIENT_PORT), *on_loopback):
+    for address, port in ((own, ETCD_PEER_PORT), (own, ETCD_CLIENT_PORT), (LOOPBACK, ETCD_CLIENT_PORT)):
         try:
             require_free(address, port, "")
         except PortInUseError as error:

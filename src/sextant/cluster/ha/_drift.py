@@ -1,0 +1,88 @@
+"""Finds the keys and configuration files that differ between control planes. See docs/format/shared-store.md.
+
+Each running supervisor keeps digests of its files in etcd. They are keyed with the key of etcd's CA, so that a copy of
+etcd's data does not help to guess a password in a file.
+"""
+
+import hmac
+import logging
+from collections.abc import Iterable
+
+import msgspec
+
+from sextant.cluster.ha.member import require_member
+from sextant.cluster.ha.membership import connect_etcd
+from sextant.cluster.ha.shared_keys import CONFIGURATION
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import LOOPBACK
+from sextant.foundation.clock import Clock
+from sextant.foundation.errors import SextantError
+from sextant.store.engine import StoreError
+from sextant.store.etcd_client import EtcdClient
+
+_PREFIX = b"/sextant/configuration/v1/"
+_PUBLISH_SECONDS = 10.0
+_RETRY_SECONDS = 1.0
+_LEASE_SECONDS = 30
+# Not the CAs' certificates, which each machine extends by itself.
+_COMPARED = ("pki/ca.key", *(name for name in CONFIGURATION if name != "mesh/ca-cert.pem"))
+
+Digests = dict[str, str]
+
+logger = logging.getLogger("sextant.etcd")
+
+
+async def keep_publishing(layout: Layout, clock: Clock) -> None:
+    while True:
+        try:
+            async with connect_etcd(layout, [LOOPBACK]) as client:
+                await publish(layout, client)
+        except (SextantError, StoreError, OSError) as error:  # 'status' names a member without digests
+            logger.debug("the digests of the configuration were not published: %s", error)
+            await clock.sleep(_RETRY_SECONDS)
+        else:
+            await clock.sleep(_PUBLISH_SECONDS)
+
+
+async def publish(layout: Layout, client: EtcdClient) -> None:
+    key = _PREFIX + require_member(layout).name.encode()
+    value = msgspec.json.encode(_digests(layout))
+    present = await client.get(key)
+    if present is not None and present.value == value:
+        await client.lease_keep_alive(present.lease)
+    else:
+        lease = await client.lease_grant(_LEASE_SECONDS)
+        await client.put(key, value, lease=lease.id)
+
+
+async def published(client: EtcdClient) -> dict[str, Digests]:
+    """Return the digests by member. Members that are stopped or run release 0.2.0 have none."""
+    return {
+        entry.key.removeprefix(_PREFIX).decode(): msgspec.json.decode(entry.value, type=Digests)
+        for entry in await client.get_prefix(_PREFIX)
+    }
+
+
+async def differences(layout: Layout, client: EtcdClient, members: Iterable[str]) -> list[str]:
+    """Return a line for each file that differs between this machine and one of ``members``, or cannot be compared."""
+    own = _digests(layout)
+    others = await published(client)
+    lines = []
+    for member in sorted(set(members) - {require_member(layout).name}):
+        if member not in others:
+            lines.append(f"not compared with {member}, which is stopped, starting or of an earlier release")
+            continue
+        for name in _COMPARED:
+            if name in own and name not in others[member]:
+                lines.append(f"{name} is missing on {member}")
+            elif name not in own and name in others[member]:
+                lines.append(f"{name} is missing here, and {member} has it")
+            elif own.get(name) != others[member].get(name):
+                lines.append(f"{name} differs on {member}")
+    return lines
+
+
+def _digests(layout: Layout) -> Digests:
+    key = (layout.etcd_pki / "ca.key").read_bytes()
+    present = (name for name in _COMPARED if (layout.root / name).exists())
+    return {name: hmac.digest(key, (layout.root / name).read_bytes(), "sha256").hex() for name in present}
