@@ -144,10 +144,10 @@ async def test_pods_follow_the_nodes_description_and_their_addresses_are_never_d
         assert len(addresses) == 3
         await create(cluster, SERVICES, {**pod("a"), "spec": {"selector": {"app": "a"}, "ports": [{"port": 443}]}})
         server = cluster.api.server  # neither look-up below opens a connection
-        resolver = ServiceResolver(ObjectLister(server.registry), random.Random(0), server.simulated)
+        resolver = ServiceResolver(ObjectLister(server.registry), random.Random(0), server.dialer)
         with pytest.raises(UnreachableServiceError, match="simulated pod"):
             await resolver.address("default", "a", 443)
-        clients = KubeletClients(RegistryLookup(server.registry), None, server.clock, server.simulated)
+        clients = KubeletClients(RegistryLookup(server.registry), None, server.clock, server.dialer)
         with pytest.raises(StatusError, match="simulated pod"):
             await clients.backend(f"http://{addresses.pop()}:80")
 

@@ -1,9 +1,11 @@
 """Wires authentication, authorization, admission, discovery and the subresources into an API server."""
 
-from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from sextant.apiserver._dialer import Dialer
+from sextant.apiserver._features import Feature
 from sextant.apiserver.admission.builtin import optional_plugins
 from sextant.apiserver.admission.config import AdmissionConfig
 from sextant.apiserver.admission.config_cache import follow
@@ -114,8 +116,10 @@ class FeaturesConfig:
     on_assembled: Callable[[ApiServer, CRDController], Awaitable[None]] | None = None
     """Called before the server serves its first request."""
     is_copy: bool = False
-    """Whether the store holds a copy of another cluster. The server then adds no objects of its own, and dials none of
-    the webhooks, extension API servers, nodes and pods that they name. It needs ``authorization`` to be off."""
+    """Deprecated: the same as no ``features`` and a ``dialer`` that refuses all."""
+    features: Collection[Feature] = frozenset(Feature)
+    dialer: Dialer | None = None
+    """Used instead of the server's own, which reaches any host."""
 
 
 class ControlPlaneFeatures:
@@ -126,6 +130,8 @@ class ControlPlaneFeatures:
 
     def __init__(self, config: FeaturesConfig | None = None) -> None:
         self.config = config or FeaturesConfig()
+        if self.config.is_copy:
+            self.config = replace(self.config, features=(), dialer=Dialer(refuses_all=True))
         pki = self.config.pki
         self._credentials = self.config.credentials or (Credentials.of(pki) if pki else Credentials())
         self.roles = RoleIndex()
@@ -138,7 +144,9 @@ class ControlPlaneFeatures:
     async def __call__(self, server: ApiServer) -> None:
         if server.config.shared_store and self.config.pki and not self.config.credentials:
             await require_cluster_keys(server, self._credentials, self.config.pki.ca_file.parent)
-        if not self.config.is_copy:
+        features = self.config.features
+        server.dialer = self.config.dialer or server.dialer
+        if Feature.BOOTSTRAP in features:
             bootstrap = Bootstrap(server.registry, self._bootstrap_config(server), server.clock)
             hook = "poststarthook/bootstrap"
             server.routes.readiness[hook] = lambda: None if bootstrap.is_done else "not finished"
@@ -147,11 +155,10 @@ class ControlPlaneFeatures:
         authorizer = UnionAuthorizer([mode for name, mode in modes.items() if name in self.config.authorizers])
         if self.config.authorization:
             server.chain.authorizer = authorizer
-        if not self.config.is_copy:  # roles that were not copied would be missing from the aggregated ones
+        if Feature.ROLES in features:
             await self._follow(server)
-        server.simulated.is_everything = self.config.is_copy
-        services = ServiceResolver(ObjectLister(server.registry), server.rng, server.simulated)
-        calls = self._calls = None if self.config.is_copy else WebhookClient(services, server.clock)
+        services = ServiceResolver(ObjectLister(server.registry), server.rng, server.dialer)
+        calls = self._calls = WebhookClient(services, server.clock) if Feature.WEBHOOKS in features else None
         fallbacks = self.config.fallback_definitions
         custom = CRDController(server.registry, server.builder, server.clock, server.spawn, calls, fallbacks)
         self._add_authentication(server)
@@ -162,9 +169,10 @@ class ControlPlaneFeatures:
         await custom.start()
         if self.config.on_assembled is not None:
             await self.config.on_assembled(server, custom)
-        if not self.config.is_copy:
+        if Feature.AGGREGATION in features:
             await RemoteAvailabilityController(server, services, self._credentials.front_proxy).start()
             await AutoRegisterController(server).start()
+        if Feature.POLICY_TYPE_CHECKING in features:
             await TypeCheckingController(server.registry, custom.openapi).start(server.spawn)
         if self.config.seats:
             await FlowControl(server, self.config.seats).start()
@@ -258,7 +266,7 @@ class ControlPlaneFeatures:
         issuer = TokenIssuer(key, clock, config.issuer)
         TokenRequests(objects, issuer, accounts.audiences, server.admission).install(routes)
         IssuerDiscovery(config.issuer, accounts).install(routes)
-        self._kubelets = KubeletClients(objects, self._credentials.kubelet, server.clock, server.simulated)
+        self._kubelets = KubeletClients(objects, self._credentials.kubelet, server.clock, server.dialer)
         StreamHandlers(objects, self._kubelets, server.chain.authorizer).install(routes)
         admit_connections(routes, server.admission)
         PodSubresources(server.registry, server.environment).install(routes)

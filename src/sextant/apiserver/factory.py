@@ -7,6 +7,7 @@ from importlib import import_module
 from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
+from sextant.apiserver._features import Feature
 from sextant.apiserver.assembly import ControlPlaneFeatures, FeaturesConfig
 from sextant.apiserver.egress import publish_local_registry, record_exemptions
 from sextant.apiserver.history.config import HistoryConfig
@@ -44,13 +45,14 @@ class CompleteApiServer:
         self._edges = ControlPlaneFeatures(config.edges)
         self._history: History | None = None
         extensions: list[Extension] = [self._edges]
-        if not config.edges.is_copy:
+        if Feature.BOOTSTRAP in self._edges.config.features:
             extensions += [
                 record_exemptions,
                 record_port_exemptions,
                 partial(publish_local_registry, config.local_registry),
-                partial(self._add_history, config.history),
             ]
+        if Feature.HISTORY in self._edges.config.features:
+            extensions.append(partial(self._add_history, config.history))
         self.server = ApiServer(engine, config.core, self.clock, extensions=extensions)
 
     async def start(self, host: Host) -> None:

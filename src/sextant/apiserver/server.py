@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from sextant.apiserver import health
+from sextant.apiserver._dialer import Dialer
 from sextant.apiserver.admission.builtin import built_in_plugins
 from sextant.apiserver.admission.chain import AdmissionChain
 from sextant.apiserver.cache.watchers import WatchTimers
@@ -28,7 +29,6 @@ from sextant.apiserver.request.authorization import AllowAll, Attributes, Author
 from sextant.apiserver.request.chain import REQUEST_TIMEOUT_SECONDS, HandlerChain
 from sextant.apiserver.request.routes import Routes
 from sextant.apiserver.request.user import Authenticator
-from sextant.apiserver.simulated_hosts import SimulatedHosts
 from sextant.apiserver.store_health import StoreHealth
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.component import Host, Status
@@ -84,7 +84,7 @@ class ApiServer:
         self.rng = random.Random(self.config.seed)  # noqa: S311 - names, not secrets
         self.registry = ResourceRegistry()
         self.routes = Routes()
-        self.simulated = SimulatedHosts()
+        self.dialer = Dialer()
         self._timers = WatchTimers(self.clock)
         self.builder = ResourceBuilder(
             engine,

@@ -7,7 +7,7 @@ simulated nodes, pods run without processes. Upstream counterparts: envtest, and
 import logging
 import shutil
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from importlib import import_module
@@ -35,14 +35,13 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.lifecycle import running
 from sextant.foundation.registry import Factory, Registry
 from sextant.scheduler.config.settings import SchedulerConfig
+from sextant.simulation._builder import Blueprint, build_cluster
 from sextant.simulation.clock import SimulationClock
 from sextant.simulation.fake_cri import FakeRuntime
 from sextant.simulation.nodes import NodeSpec
 from sextant.simulation.outcomes import PodRule
-from sextant.simulation.settling import SETTLE_SECONDS, monitoring_tasks
+from sextant.simulation.settling import SETTLE_SECONDS
 from sextant.simulation.workers import Workers
-from sextant.store.disk.wal import Durability, FileOptions
-from sextant.store.local import local_engine
 from sextant.wire.http.server import TCPListener
 from sextant.wire.tls import ServerTLS
 
@@ -84,13 +83,19 @@ class Cluster:
     """A test cluster. ``async with Cluster() as cluster`` starts it, and leaving the block stops it."""
 
     def __init__(
-        self, options: ClusterOptions | None = None, *, clock: Clock | None = None, directory: Path | None = None
+        self,
+        options: ClusterOptions | None = None,
+        *,
+        clock: Clock | None = None,
+        directory: Path | None = None,
+        _blueprint: Callable[[], Blueprint] | None = None,
     ) -> None:
         """``directory`` is an existing folder to use in place of a temporary one. The caller removes it."""
         self.options = options or ClusterOptions()
         self.runtime: FakeRuntime | None = None
         self.clock = clock if isinstance(clock, SimulationClock) else SimulationClock(clock)
         self._given_clock = None if clock is self.clock else clock
+        self._blueprint = _blueprint or self._blueprint_of_options
         self._stack = AsyncExitStack()
         self._directory = directory or Path()
         self._owns_directory = directory is None
@@ -156,26 +161,23 @@ class Cluster:
         await self._workers.restore_node(name)
 
     async def _start(self) -> None:
-        self._stack.enter_context(monitoring_tasks())  # from here, so that settling covers the API server's tasks
-        pki = self.pki = ClusterPKI(self._directory / "pki", SystemClock())
-        self._api = await self._start_api(pki)
+        self.pki = ClusterPKI(self._directory / "pki", SystemClock())
+        self._api, workers = await build_cluster(self._stack, self._blueprint(), self.clock)
+        assert workers is not None, "they control the time"
+        self._workers = workers
         if self.options.listen:
-            self._write_kubeconfig(pki)
-        self._workers = self._create_workers(pki)
-        components: dict[str, Component] = {"workers": self._workers}
+            self._write_kubeconfig(self.pki)
         if self.options.fake_node:
-            self._workers.connected.add(self.options.node_name)
-            components |= self._fake_node()
-        await self._stack.enter_async_context(running(components, clock=self._given_clock or self.clock.wall))
+            workers.connected.add(self.options.node_name)
+            await self._stack.enter_async_context(
+                running(self._fake_node(), clock=self._given_clock or self.clock.wall)
+            )
 
-    async def _start_api(self, pki: ClusterPKI) -> CompleteApiServer:
-        engine = local_engine(self._directory / "store", SystemClock(), files=FileOptions(Durability.RELAXED))
-        core = ApiServerConfig([_listener(pki)] if self.options.listen else [])
+    def _blueprint_of_options(self) -> Blueprint:
+        core = ApiServerConfig([_listener(self.pki)] if self.options.listen else [])
         audit = audit_config(self.options.audit_log) if self.options.audit_log else None
-        features = FeaturesConfig(pki, admission=self._admission(), audit=audit)
-        api = CompleteApiServer(ServerConfig(core, features), engine, self.clock.wall)
-        await self._stack.enter_async_context(running({"simulation.store": engine, "apiserver": api}))
-        return api
+        features = FeaturesConfig(self.pki, admission=self._admission(), audit=audit)
+        return Blueprint(self._directory / "store", ServerConfig(core, features), self._create_workers)
 
     def _admission(self) -> AdmissionConfig:
         registry = Registry(BUILTIN_FACTORIES)
@@ -184,13 +186,14 @@ class Cluster:
         settings = self.options.admission_settings
         return AdmissionConfig(list(rules.values()), settings, enabled=frozenset(settings))
 
-    def _create_workers(self, pki: ClusterPKI) -> Workers:
+    def _create_workers(self, api: CompleteApiServer) -> Workers:
+        pki = self.pki
         options = self.options
         config = ControllersConfig(
             options.controllers, pki.ca_bundle().decode(), str(pki.ca_file), str(pki.ca_key_file)
         )
         return Workers(
-            self.api,
+            api,
             self.clock,
             self._directory / "nodes",
             controllers=config if options.controllers else None,

@@ -8,7 +8,7 @@ from pathlib import Path
 from sextant.api.bootstrap import storage_classes
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
-from sextant.apiserver.simulated_hosts import SimulatedHosts
+from sextant.apiserver._dialer import Dialer
 from sextant.client.cache.factory import InformerFactory
 from sextant.client.cache.informer import Deleted, EventHandler, last_state
 from sextant.client.endpoint import ApiEndpoint, client_for
@@ -41,7 +41,7 @@ class NodePool:
     def __init__(
         self,
         endpoint: ApiEndpoint,
-        hosts: SimulatedHosts,
+        hosts: Dialer,
         directory: Path,
         nodes: Sequence[NodeSpec],
         rules: Sequence[PodRule],

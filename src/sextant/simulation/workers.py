@@ -1,7 +1,7 @@
 """The controllers, the scheduler and the simulated nodes of an in-process API server, and the control of their time."""
 
 import asyncio
-from collections.abc import Collection, Coroutine, Sequence
+from collections.abc import Callable, Collection, Coroutine, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from logging import Logger, getLogger
@@ -53,10 +53,12 @@ class Workers:
         pod_rules: Sequence[PodRule] = (),
         ignore_other_nodes: bool = False,
         initial_list: InitialList | None = None,
+        adapt_controllers: Callable[[dict[str, Constructor]], dict[str, Constructor]] = dict,
+        adapt_scheduler_client: Callable[[RestClient], RestClient] = lambda client: client,
     ) -> None:
         self.clock = clock
         self._endpoint = endpoint = MonitoredEndpoint(api, clock, initial_list)
-        self._pool = NodePool(endpoint, api.server.simulated, directory, nodes, pod_rules)
+        self._pool = NodePool(endpoint, api.server.dialer, directory, nodes, pod_rules)
         self.connected = self._pool.connected
         """The names of the nodes that stay Ready without heartbeats."""
         self._monitored = {node.name for node in nodes} if ignore_other_nodes else None
@@ -65,10 +67,12 @@ class Workers:
         self._namespaces: NamespaceController | None = None
         self._components: dict[str, Component] = {"node": self._pool}
         if controllers is not None:
-            self._components["controllers"] = manager_on(endpoint, controllers, built_in=self._constructors())
+            constructors = adapt_controllers(self._constructors())
+            self._components["controllers"] = manager_on(endpoint, controllers, built_in=constructors)
         self._scheduler: Scheduler | None = None
         if scheduler is not None:
-            self._scheduler = self._components["scheduler"] = Scheduler(self._scheduler_client(), scheduler)
+            client = adapt_scheduler_client(client_for(endpoint, "system:kube-scheduler"))
+            self._scheduler = self._components["scheduler"] = Scheduler(client, scheduler)
         self._stack = AsyncExitStack()
         self._controlling = asyncio.Lock()
 
@@ -143,9 +147,6 @@ class Workers:
         if self._namespaces is not None and self._namespaces.runner.queue.waiting and skipped < LONGEST_WAIT_SECONDS:
             return True
         return self.clock.has_brief_timer or (self._scheduler is not None and self._scheduler.is_backing_off)
-
-    def _scheduler_client(self) -> RestClient:
-        return client_for(self._endpoint, "system:kube-scheduler")
 
     def _constructors(self) -> dict[str, Constructor]:
         return {

@@ -7,7 +7,7 @@ import pytest
 
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
-from sextant.apiserver.simulated_hosts import SimulatedHosts
+from sextant.apiserver._dialer import Dialer
 from sextant.client import resources
 from sextant.client.endpoint import RemoteEndpoint
 from sextant.client.kubeconfig import load_file
@@ -144,7 +144,7 @@ async def original_snapshot(directory):
             command = [name, f"--kubeconfig={config}", "--secure-port=0", "--leader-elect=false"]
             stack.callback(Server(command, "", directory / f"{name}.log").start().kill)
         await apply(client, definition())
-        async with running({"nodes": NodePool(endpoint, SimulatedHosts(), directory / "nodes", default_nodes(2), ())}):
+        async with running({"nodes": NodePool(endpoint, Dialer(), directory / "nodes", default_nodes(2), ())}):
             for version in (1, 2):
                 await eventually(apply, client, *everything(version))
                 snapshot = await eventually(rolled_out, client, version)

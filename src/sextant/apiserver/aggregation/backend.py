@@ -12,8 +12,7 @@ from sextant.apiserver.request.user import UserInfo
 from sextant.apiserver.webhooks.services import ServiceResolver, UnreachableServiceError
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import ClientResponse, Reply, Response
+from sextant.wire.http.messages import ClientResponse, Reply, Response, Transport
 from sextant.wire.limits import ClientLimits
 from sextant.wire.urls import join_host_port
 
@@ -26,7 +25,7 @@ _LIMITS = ClientLimits(connections=4096, response_bytes=32 << 20, connect_second
 @dataclass(frozen=True, slots=True)
 class _Endpoint:
     url: str
-    transport: HttpClient
+    transport: Transport
 
 
 class APIServiceProxy:
@@ -102,7 +101,7 @@ class APIServiceProxy:
             insecure=bool(self.spec.get("insecureSkipTLSVerify")),
             server_name="{name}.{namespace}.svc".format_map(self.spec["service"]),
         )
-        return _Endpoint(url, HttpClient(url, tls, limits=_LIMITS, clock=self._clock))
+        return _Endpoint(url, self._services.dialer.connect(url, tls, self._clock, _LIMITS))
 
 
 def identity_headers(user: UserInfo) -> list[tuple[str, str]]:

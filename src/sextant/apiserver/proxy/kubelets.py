@@ -6,11 +6,10 @@ from urllib.parse import urlsplit
 from sextant.apimachinery import meta
 from sextant.apimachinery.gvk import GroupResource
 from sextant.apimachinery.status import not_found, service_unavailable
+from sextant.apiserver._dialer import Dialer
 from sextant.apiserver.objects.lookup import ObjectLookup
-from sextant.apiserver.simulated_hosts import SimulatedHosts
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
-from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import Transport
 from sextant.wire.tls import ClientTLS
 from sextant.wire.urls import is_ip_address
@@ -34,14 +33,14 @@ class KubeletClients:
     """Clients for the cluster's kubelets, with pooled connections."""
 
     def __init__(
-        self, objects: ObjectLookup, tls: ClientTLS | None, clock: Clock, simulated: SimulatedHosts | None = None
+        self, objects: ObjectLookup, tls: ClientTLS | None, clock: Clock, dialer: Dialer | None = None
     ) -> None:
         self._objects = objects
-        self._simulated = simulated or SimulatedHosts()
+        self._dialer = dialer or Dialer()
         self._tls = tls
         self._clock = clock
         # A URL alone is no key: a proxied backend may have a kubelet's address, and must not get our certificate.
-        self._clients: dict[tuple[str, ClientTLS | None], HttpClient] = {}
+        self._clients: dict[tuple[str, ClientTLS | None], Transport] = {}
 
     async def of(self, node_name: str) -> Kubelet:
         """Return a client for a node's kubelet.
@@ -54,7 +53,7 @@ class KubeletClients:
         if node is None:
             raise not_found(GroupResource("", "nodes"), node_name)
         url = endpoint(node)
-        if transport := self._simulated.kubelets.get(node_name):
+        if transport := self._dialer.kubelets.get(node_name):
             return Kubelet(url, transport)
         if not url:
             raise service_unavailable(f'no preferred addresses found; known addresses of node "{node_name}": none')
@@ -68,10 +67,10 @@ class KubeletClients:
         return await self._at(url, ClientTLS(insecure=True) if url.startswith("https:") else None)
 
     async def _at(self, url: str, tls: ClientTLS | None) -> Kubelet:
-        if refusal := self._simulated.refusal(urlsplit(url).hostname or ""):
+        if refusal := self._dialer.refusal(urlsplit(url).hostname or ""):
             raise service_unavailable(refusal)
         key = (url, tls)
-        client = self._clients.pop(key, None) or HttpClient(url, tls, clock=self._clock)
+        client = self._clients.pop(key, None) or self._dialer.connect(url, tls, self._clock)
         self._clients[key] = client
         if len(self._clients) > _CLIENTS_KEPT:
             oldest = next(iter(self._clients))

@@ -13,8 +13,7 @@ from sextant.apiserver.webhooks.services import ServiceResolver, UnreachableServ
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
-from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import TransportError
+from sextant.wire.http.messages import Transport, TransportError
 from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS
 from sextant.wire.urls import join_host_port
@@ -34,7 +33,7 @@ class WebhookClient:
     def __init__(self, services: ServiceResolver, clock: Clock) -> None:
         self._services = services
         self._clock = clock
-        self._clients: OrderedDict[_Key, HttpClient] = OrderedDict()
+        self._clients: OrderedDict[_Key, Transport] = OrderedDict()
 
     async def ask(self, config: JSONObject, document: JSONObject, seconds: int) -> JSONObject:
         """POST ``document`` to the webhook that the clientConfig ``config`` names, and return the decoded response.
@@ -93,13 +92,13 @@ class WebhookClient:
             path if path.startswith("/") else f"/{path}",
         )
 
-    async def _client(self, key: _Key) -> HttpClient:
+    async def _client(self, key: _Key) -> Transport:
         client = self._clients.get(key)
         if client is None:
             origin, bundle, server_name = key
             tls = ClientTLS(ca_data=_certificates(bundle), server_name=server_name)
             limits = ClientLimits(response_bytes=_LONGEST_ANSWER)
-            client = self._clients[key] = HttpClient(origin, tls, clock=self._clock, limits=limits, host=server_name)
+            client = self._clients[key] = self._services.dialer.connect(origin, tls, self._clock, limits, server_name)
         self._clients.move_to_end(key)
         if len(self._clients) > _CLIENTS_KEPT:
             await self._clients.popitem(last=False)[1].close()

@@ -3,8 +3,8 @@
 import random
 
 from sextant.apimachinery import meta
+from sextant.apiserver._dialer import Dialer
 from sextant.apiserver.admission.listers import ObjectLister
-from sextant.apiserver.simulated_hosts import SimulatedHosts
 from sextant.apiserver.subresources.streams import is_proxyable
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
@@ -21,9 +21,9 @@ class UnreachableServiceError(SextantError):
 class ServiceResolver:
     """Resolves a Service on every call, so that new endpoints are used as soon as they are ready."""
 
-    def __init__(self, objects: ObjectLister, rng: random.Random, simulated: SimulatedHosts | None = None) -> None:
+    def __init__(self, objects: ObjectLister, rng: random.Random, dialer: Dialer | None = None) -> None:
         self._objects = objects
-        self._simulated = simulated or SimulatedHosts()
+        self.dialer = dialer or Dialer()
         self._rng = rng
 
     async def address(self, namespace: str, name: str, port: int) -> tuple[str, int]:
@@ -50,7 +50,7 @@ class ServiceResolver:
         if not ready:
             raise UnreachableServiceError(f'no endpoints available for service "{name}"', "MissingEndpoints")
         host, target_port = self._rng.choice(ready)
-        if refusal := self._simulated.refusal(host):
+        if refusal := self.dialer.refusal(host):
             raise UnreachableServiceError(f'service "{name}": {refusal}', "MissingEndpoints")
         return host, target_port
 

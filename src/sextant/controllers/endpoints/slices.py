@@ -41,7 +41,7 @@ def services_of_pod(services: Indexer, pod: JSONObject) -> Iterable[str]:
 class EndpointSliceController:
     """Keeps the EndpointSlices of each Service that has a selector in sync with the selected pods."""
 
-    def __init__(self, context: ControllerContext) -> None:
+    def __init__(self, context: ControllerContext, *, follows_pods: bool = True) -> None:
         self._client, self._recorder = context.client, context.recorder
         informers = context.informers
         services, pod_informer = informers.informer(SERVICES), informers.informer(PODS)
@@ -58,7 +58,7 @@ class EndpointSliceController:
             "endpointslice", self.sync, context.clock, concurrency=context.concurrency("endpointslice")
         )
         self.runner.watch(services)
-        self.runner.watch(pod_informer, self._services_of)
+        self.runner.watch(pod_informer, self._services_of if follows_pods else lambda _pod: ())
         self.runner.watch(slices, lambda one: by_service(one) if _is_ours(one) else ())
         self.runner.watch(nodes, lambda _node: self._services.keys(), when=_has_changed_zone)
         self.runner.watch(nodes, lambda _node: self._topology_aware_services(), when=_has_changed_capacity)

@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from collections.abc import Container
 
 from sextant.apimachinery.meta import owner_references
 from sextant.apimachinery.status import StatusError, suppress_status
@@ -31,7 +32,9 @@ class UnknownKindError(SextantError):
 class GarbageCollector:
     """Deletes objects whose owners are gone. It confirms the object and its owners with the server before deleting."""
 
-    def __init__(self, context: ControllerContext) -> None:
+    def __init__(self, context: ControllerContext, *, assumed_owners: Container[str] = ()) -> None:
+        """The owners whose UIDs are ``assumed_owners`` count as existing, without a look."""
+        self._assumed_owners = assumed_owners
         self._client = context.client
         self._clock = polling(context.clock)
         self._discovery = Discovery(context.client)
@@ -164,6 +167,8 @@ class GarbageCollector:
 
     async def _owner_state(self, reference: JSONObject, node: Node) -> OwnerState:
         uid = reference["uid"]
+        if uid in self._assumed_owners:
+            return OwnerState.SOLID
         resource = await self._resource(reference["apiVersion"], reference["kind"])
         if resource is None:
             # Of a kind nobody serves nothing is known: better to keep what may be owned.

@@ -8,14 +8,13 @@ from pathlib import Path
 
 import msgspec
 
+from sextant.apiserver._dialer import Dialer
 from sextant.apiserver.assembly import FeaturesConfig
 from sextant.apiserver.factory import CompleteApiServer, ServerConfig
 from sextant.apiserver.objects.allocators import ServiceRanges, values_of
-from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.server import ApiServerConfig
 from sextant.client.resources import PODS, SERVICECIDRS, SERVICES
 from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
 from sextant.plan.copy.assumptions import Assumptions
 from sextant.plan.copy.contents import completed, contents, schemaless_definitions
 from sextant.plan.copy.failures import FailureLog
@@ -24,12 +23,11 @@ from sextant.plan.copy.workers import CopyWorkers
 from sextant.plan.model import Snapshot
 from sextant.scheduler.config.file import NamedPlugin, PluginSet, ProfileConfig
 from sextant.scheduler.config.settings import SchedulerConfig
+from sextant.simulation._builder import Blueprint
 from sextant.simulation.clock import SimulationClock
 from sextant.simulation.cluster import Cluster
-from sextant.store.disk.wal import Durability, FileOptions
 from sextant.store.embedded import EngineOptions
 from sextant.store.engine import Engine
-from sextant.store.local import local_engine
 from sextant.store.validation import RequestLimits
 
 
@@ -37,40 +35,45 @@ class CopiedCluster(Cluster):
     """A cluster with the objects of a snapshot. Its clock stands at the snapshot's time until it is told to skip."""
 
     def __init__(self, snapshot: Snapshot, scheduler: SchedulerConfig | None, directory: Path) -> None:
-        super().__init__(clock=SimulationClock(_StoppedClock(snapshot.taken_at + 1)), directory=directory)
+        clock = SimulationClock(_StoppedClock(snapshot.taken_at + 1))
+        super().__init__(clock=clock, directory=directory, _blueprint=self._blueprint_of_snapshot)
         self.mirror = Mirror(self.clock)
         self.assumptions = Assumptions(snapshot, self.mirror)
         self.failures = FailureLog(self.assumptions.note)
         self._snapshot = snapshot
+        self._schemaless = schemaless_definitions(snapshot)
         self._scheduler = scheduler or SchedulerConfig()
 
-    async def _start_api(self, pki: ClusterPKI) -> CompleteApiServer:
-        schemaless = schemaless_definitions(self._snapshot)
+    def _blueprint_of_snapshot(self) -> Blueprint:
         core = ApiServerConfig(service_ranges=_service_ranges(self._snapshot), compaction_interval_seconds=0)
         features = FeaturesConfig(
-            pki, authorization=False, seats=0, fallback_definitions=tuple(schemaless.values()), is_copy=True
+            self.pki,
+            features=(),
+            dialer=Dialer(refuses_all=True),
+            authorization=False,
+            seats=0,
+            fallback_definitions=tuple(self._schemaless.values()),
         )
-        api = CompleteApiServer(ServerConfig(core, features), await self._start_store(), self.clock.wall)
-        api.server.builder.commit_observers.append(self.mirror.observe)
-        await self._stack.enter_async_context(running({"apiserver": api}))
-        self.assumptions.install(api.server, schemaless)
-        return api
+        return Blueprint(
+            self.directory / "store",
+            ServerConfig(core, features),
+            self._copy_workers,
+            EngineOptions(quota_bytes=sys.maxsize, limits=RequestLimits(max_request_bytes=sys.maxsize)),
+            fill_store=self._fill_store,
+            before_serving=lambda server: server.builder.commit_observers.append(self.mirror.observe),
+        )
 
-    async def _start_store(self) -> Engine:
-        options = EngineOptions(quota_bytes=sys.maxsize, limits=RequestLimits(max_request_bytes=sys.maxsize))
-        engine = local_engine(self.directory / "store", SystemClock(), options, FileOptions(Durability.RELAXED))
-        await self._stack.enter_async_context(running({"simulation.store": engine}))
+    async def _fill_store(self, engine: Engine) -> None:
         for resource, objects in contents(self._snapshot, self.assumptions.note).items():
             await self.mirror.load(engine, resource, objects)
         others = [completed(pod, PODS, self._snapshot) for pod in self._snapshot.other_pods or ()]
         await self.mirror.load(engine, PODS, others, hidden=True)
         await engine.compact((await engine.status()).revision)  # or each watch cache would replay the loading
-        return engine
 
-    def _create_workers(self, pki: ClusterPKI) -> CopyWorkers:
-        del pki
+    def _copy_workers(self, api: CompleteApiServer) -> CopyWorkers:
+        self.assumptions.install(api.server, self._schemaless)
         self.workers = CopyWorkers(
-            self.api, self.clock, self.directory / "nodes", self.assumptions, self.mirror, self._scheduler_config()
+            api, self.clock, self.directory / "nodes", self.assumptions, self.mirror, self._scheduler_config()
         )
         return self.workers
 

@@ -1,19 +1,17 @@
 """Shortcuts for the work that the copy repeats for every pod. None of them changes a report."""
 
-from collections.abc import Iterable
 from typing import Any
 
-from sextant.api import zerovalues
 from sextant.apimachinery import meta
 from sextant.apimachinery.patch import strategic_merge
+from sextant.apiserver._direct_status import write_status
 from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
-from sextant.apiserver.objects.verbs import Commit
-from sextant.apiserver.persistence.encoded import copy, encode
-from sextant.apiserver.request.body import clean
+from sextant.apiserver.persistence.encoded import copy
 from sextant.client import resources
 from sextant.client.events import EventRecorder, EventType
 from sextant.client.resources import PODS, ResourceType
 from sextant.client.rest import STRATEGIC_PATCH, RestClient
+from sextant.controllers.context import ControllerContext
 from sextant.controllers.endpoints.slices import EndpointSliceController
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.copy.mirror import SHARED_RESOURCES, Mirror
@@ -43,8 +41,8 @@ class QuietRecorder(EventRecorder):
 class SlicesOfServices(EndpointSliceController):
     """Follows Services but not pods: a report takes the endpoints of a selector from the pods themselves."""
 
-    def _services_of(self, _pod: JSONObject, /) -> Iterable[str]:
-        return ()
+    def __init__(self, context: ControllerContext) -> None:
+        super().__init__(context, follows_pods=False)
 
 
 class DirectClient(RestClient):
@@ -92,22 +90,7 @@ class DirectClient(RestClient):
         return old if old and metadata.items() <= old["metadata"].items() else None
 
     async def _write_status(self, resource: ResourceType, old: JSONObject, status: JSONObject) -> JSONObject | None:
-        """Store and return an object that shares all but its status with ``old``. None if another write came first."""
-        registered, part = self._registered(resource), {"status": status}
-        _, errors = clean(part, registered)
-        assert not errors, errors
-        zerovalues.normalize(resource.api_version, resource.kind, part)
-        new, store = old | {"metadata": dict(old["metadata"]), "status": part["status"]}, registered.store
-        store.rules.strategy.prepare_status_update(new, old)
-        if new == old:
-            return old
-        key, value = store.kind.objects.key(meta.namespace(old), meta.name(old)), encode(new)
-        revision = await store.kind.objects.replace(key, value, int(meta.resource_version(old)))
-        if revision is None:
-            return None
-        new["metadata"]["resourceVersion"] = str(revision)
-        self._mirror.observe(Commit(store.rules.resource, key, revision, None, value), new)
-        return new
+        return await write_status(self._registered(resource), old, status, self._mirror.observe)
 
     def _registered(self, resource: ResourceType) -> RegisteredResource:
         registered = self._registry.lookup(resource.group, resource.version, resource.plural)

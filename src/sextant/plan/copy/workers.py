@@ -17,12 +17,9 @@ from sextant.client.controller.runner import Result, Runner
 from sextant.client.resources import NODES, PODS
 from sextant.controllers.context import Controller, ControllerContext, ControllersConfig
 from sextant.controllers.garbage.controller import GarbageCollector
-from sextant.controllers.garbage.decisions import OwnerState
-from sextant.controllers.garbage.graph import Node
 from sextant.controllers.manager import Constructor
 from sextant.controllers.nodes.health import ready_status
 from sextant.foundation.component import Host
-from sextant.foundation.jsonio import JSONObject
 from sextant.plan.copy import stand_ins
 from sextant.plan.copy.assumptions import Assumptions
 from sextant.plan.copy.kubelets import Kubelets
@@ -77,6 +74,8 @@ class CopyWorkers(Workers):
             controllers=config,
             scheduler=scheduler if has_nodes else None,
             initial_list=mirror.initial_list,
+            adapt_controllers=self._choose_controllers,
+            adapt_scheduler_client=partial(DirectClient, registry=self._registry, mirror=mirror),
         )
         self.connected.update(meta.name(node) for node in mirror.objects(NODES) if ready_status(node) != "Unknown")
 
@@ -104,11 +103,7 @@ class CopyWorkers(Workers):
         """Return the monotonic time of the next retry, deadline or end of a grace period; infinity if there is none."""
         return min((due for runner in self._awaited if (due := runner.queue.next_due) is not None), default=math.inf)
 
-    def _scheduler_client(self) -> DirectClient:
-        return DirectClient(super()._scheduler_client(), self._registry, self._mirror)
-
-    def _constructors(self) -> dict[str, Constructor]:
-        built_in = super()._constructors()
+    def _choose_controllers(self, built_in: dict[str, Constructor]) -> dict[str, Constructor]:
         chosen = {name: built_in[f"{name}-controller"] for name in (*_AWAITED, *_OTHERS)}
         kinds: list[type[stand_ins.StandIn]] = [
             stand_ins.Provisioner,
@@ -148,16 +143,12 @@ class _CautiousCollector(GarbageCollector):
     """A garbage collector for which the owners that are missing from the snapshot exist."""
 
     def __init__(self, context: ControllerContext, snapshot: Snapshot) -> None:
-        super().__init__(context)
         objects = [obj for found in (*snapshot.objects.values(), snapshot.other_pods or ()) for obj in found]
         self._owners = {owner["uid"] for obj in objects for owner in meta.owner_references(obj)}
-        self._unseen = self._owners.difference(map(meta.uid, objects))
+        super().__init__(context, assumed_owners=self._owners.difference(map(meta.uid, objects)))
 
     async def attempt_to_delete(self, uid: str) -> Result | None:
         node = self._graph.get(uid)
         if uid in self._owners and node is not None and node.is_virtual:
             return None  # it is unseen, or its monitor is about to report it
         return await super().attempt_to_delete(uid)
-
-    async def _owner_state(self, reference: JSONObject, node: Node) -> OwnerState:
-        return OwnerState.SOLID if reference["uid"] in self._unseen else await super()._owner_state(reference, node)

@@ -6,24 +6,21 @@ import tempfile
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from importlib import import_module
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from sextant.apiserver.factory import CompleteApiServer, ServerConfig
+from sextant.apiserver.factory import ServerConfig
 from sextant.apiserver.health import Health
 from sextant.client.rest import RestClient
 from sextant.controllers.context import ControllersConfig
 from sextant.foundation import exit_codes
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.lifecycle import running
 from sextant.scheduler.config.settings import SchedulerConfig
+from sextant.simulation._builder import Blueprint, build_cluster
 from sextant.simulation.clock import SimulationClock
 from sextant.simulation.cluster import ADMIN, MASTERS, audit_config
-from sextant.simulation.settling import monitoring_tasks
 from sextant.simulation.workers import Workers
-from sextant.store.disk.wal import Durability, FileOptions
-from sextant.store.local import local_engine
 from sextant.testing.cluster_logs import cluster_logs
 from sextant.testing.control import control_endpoint
 from sextant.testing.envtest.assets import read_settings
@@ -60,27 +57,31 @@ async def _cluster(
     directory: Path, config: ServerConfig, etcd: str, options: SessionOptions
 ) -> AsyncIterator[RestClient]:
     """Run the cluster. ``/healthz``, which envtest polls, fails until the nodes and the manifests are there."""
-    clock, listener, is_ready = SimulationClock(), _listener(config), False
-    store = directory / "stores" / str(urlsplit(etcd).port) / "store"
-    engine = local_engine(store, SystemClock(), files=FileOptions(Durability.RELAXED))
+    clock = SimulationClock()
+    listener = _listener(config)
+    is_ready = False
     features = replace(config.edges, authorizers=config.edges.authorizers | {"Node"})  # envtest asks for RBAC alone
-    api = CompleteApiServer(ServerConfig(replace(config.core, shared_store=False), features), engine, clock.wall)
-    checks = {"ping": lambda: None, "simulation": lambda: None if is_ready else "starting"}
-    api.server.routes.paths["/healthz"] = Health("/healthz", checks)
+    health = Health("/healthz", {"ping": lambda: None, "simulation": lambda: None if is_ready else "starting"})
     async with AsyncExitStack() as stack:
-        stack.enter_context(monitoring_tasks())
-        await stack.enter_async_context(running({"store": engine, "apiserver": api}))
-        workers = Workers(
-            api,
-            clock,
-            Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="nodes-", dir=directory))),
+        create_workers = partial(
+            Workers,
+            clock=clock,
+            directory=Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="nodes-", dir=directory))),
             controllers=_controllers(config, options.controllers) if options.controllers else None,
             scheduler=SchedulerConfig(),
             nodes=options.nodes,
             pod_rules=options.pod_rules,
             ignore_other_nodes=True,
         )
-        await stack.enter_async_context(running({"workers": workers}, clock=clock.wall))
+        blueprint = Blueprint(
+            directory / "stores" / str(urlsplit(etcd).port) / "store",
+            ServerConfig(replace(config.core, shared_store=False), features),
+            create_workers,
+            store_logger="store",
+            before_serving=lambda server: server.routes.paths.update({"/healthz": health}),
+        )
+        api, workers = await build_cluster(stack, blueprint, clock)
+        assert workers is not None
         client = RestClient(api.transport(ADMIN, MASTERS), clock=clock.wall)
         await apply_manifests(client, options.manifests)
         host = f"[{listener.host}]" if ":" in listener.host else listener.host

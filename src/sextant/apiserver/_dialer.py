@@ -1,0 +1,34 @@
+"""The API server's one way to the hosts that objects name: webhooks, extension API servers, nodes and pods."""
+
+from dataclasses import dataclass, field
+from ipaddress import IPv4Network, ip_address
+
+from sextant.foundation.clock import Clock
+from sextant.wire.http.client import HttpClient
+from sextant.wire.http.messages import Transport, TransportError
+from sextant.wire.limits import ClientLimits
+from sextant.wire.tls import ClientTLS
+from sextant.wire.urls import is_ip_address
+
+
+@dataclass(slots=True)
+class Dialer:
+    kubelets: dict[str, Transport] = field(default_factory=dict)
+    """In-process kubelet APIs, by node name."""
+    networks: list[IPv4Network] = field(default_factory=list)
+    """The ranges of simulated pods and nodes. They are not dialed, since a real machine may have the same address."""
+    refuses_all: bool = False
+
+    def connect(
+        self, url: str, tls: ClientTLS | None, clock: Clock, limits: ClientLimits | None = None, host: str = ""
+    ) -> HttpClient:
+        if self.refuses_all:
+            raise TransportError(f"{url} is not called: this API server makes no connections", sent=False)
+        return HttpClient(url, tls, clock=clock, limits=limits, host=host)
+
+    def refusal(self, host: str) -> str:
+        """Return why the pod or node at ``host`` cannot be dialed, or ""."""
+        is_simulated = is_ip_address(host) and any(ip_address(host) in network for network in self.networks)
+        if is_simulated or self.refuses_all:
+            return f"{host} belongs to a simulated pod or node, which accepts no connections"
+        return ""

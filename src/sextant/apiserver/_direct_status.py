@@ -1,0 +1,34 @@
+"""A status write for trusted code in the server's process, without admission, validation or a field manager."""
+
+from collections.abc import Callable
+
+from sextant.api import zerovalues
+from sextant.apimachinery import meta
+from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.objects.verbs import Commit
+from sextant.apiserver.persistence.encoded import encode
+from sextant.apiserver.request.body import clean
+from sextant.foundation.jsonio import JSONObject
+
+
+async def write_status(
+    registered: RegisteredResource, old: JSONObject, status: JSONObject, observe: Callable[[Commit, JSONObject], None]
+) -> JSONObject | None:
+    """Store and return an object that shares all but its status with ``old``. None if another write came first."""
+    store = registered.store
+    part = {"status": status}
+    _, errors = clean(part, registered)
+    assert not errors, errors
+    zerovalues.normalize(old["apiVersion"], old["kind"], part)
+    new = old | {"metadata": dict(old["metadata"]), "status": part["status"]}
+    store.rules.strategy.prepare_status_update(new, old)
+    if new == old:
+        return old
+    key = store.kind.objects.key(meta.namespace(old), meta.name(old))
+    value = encode(new)
+    revision = await store.kind.objects.replace(key, value, int(meta.resource_version(old)))
+    if revision is None:
+        return None
+    new["metadata"]["resourceVersion"] = str(revision)
+    observe(Commit(store.rules.resource, key, revision, None, value), new)
+    return new

@@ -1,0 +1,57 @@
+"""The one builder of in-process clusters: those of tests, of envtest suites, and the copies of ``plan``.
+
+It starts a store, fills it, starts an API server on it, and then the workers. They stop in the reverse order.
+"""
+
+from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from sextant.apiserver.factory import CompleteApiServer, ServerConfig
+from sextant.apiserver.server import ApiServer
+from sextant.foundation.clock import SystemClock
+from sextant.foundation.lifecycle import running
+from sextant.simulation.clock import SimulationClock
+from sextant.simulation.settling import monitoring_tasks
+from sextant.store.disk.wal import Durability, FileOptions
+from sextant.store.embedded import EngineOptions
+from sextant.store.engine import Engine
+from sextant.store.local import local_engine
+
+if TYPE_CHECKING:  # an API server alone does not load the controllers
+    from sextant.simulation.workers import Workers
+
+
+@dataclass(frozen=True, slots=True)
+class Blueprint:
+    """The parts of a cluster. ``server`` has its features and its dialer. Without ``workers`` it runs alone."""
+
+    store: Path
+    server: ServerConfig
+    workers: "Callable[[CompleteApiServer], Workers] | None" = None
+    store_options: EngineOptions | None = None
+    store_logger: str = "simulation.store"
+    fill_store: Callable[[Engine], Awaitable[None]] | None = None
+    before_serving: Callable[[ApiServer], None] | None = None
+
+
+async def build_cluster(
+    stack: AsyncExitStack, blueprint: Blueprint, clock: SimulationClock
+) -> "tuple[CompleteApiServer, Workers | None]":
+    """Start a cluster that runs until ``stack`` is closed."""
+    stack.enter_context(monitoring_tasks())  # from here, so that settling covers the API server's tasks
+    engine = local_engine(blueprint.store, SystemClock(), blueprint.store_options, FileOptions(Durability.RELAXED))
+    await stack.enter_async_context(running({blueprint.store_logger: engine}))
+    if blueprint.fill_store:
+        await blueprint.fill_store(engine)
+    api = CompleteApiServer(blueprint.server, engine, clock.wall)
+    if blueprint.before_serving:
+        blueprint.before_serving(api.server)
+    await stack.enter_async_context(running({"apiserver": api}))
+    if blueprint.workers is None:
+        return api, None
+    workers = blueprint.workers(api)
+    await stack.enter_async_context(running({"workers": workers}, clock=clock.wall))
+    return api, workers

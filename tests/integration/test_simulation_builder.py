@@ -1,0 +1,51 @@
+"""An API server alone, with the features and the dialer that its blueprint gives it."""
+
+import socket
+from contextlib import AsyncExitStack
+
+import pytest
+
+from sextant.apimachinery.status import StatusError
+from sextant.apiserver._dialer import Dialer
+from sextant.apiserver.assembly import FeaturesConfig
+from sextant.apiserver.factory import ServerConfig
+from sextant.client import resources
+from sextant.client.endpoint import client_for
+from sextant.simulation._builder import Blueprint, build_cluster
+from sextant.simulation.clock import SimulationClock
+
+
+async def start(stack, directory, **settings):
+    blueprint = Blueprint(directory, ServerConfig(edges=FeaturesConfig(**settings)))
+    api, workers = await build_cluster(stack, blueprint, SimulationClock())
+    assert workers is None
+    return client_for(api, "admin", ("system:masters",))
+
+
+@pytest.mark.parametrize("settings", [{"features": ()}, {"is_copy": True}])
+async def test_a_server_without_features_adds_no_objects(tmp_path, settings):
+    async with AsyncExitStack() as stack:
+        client = await start(stack, tmp_path, authorization=False, seats=0, **settings)
+        for resource in (resources.NAMESPACES, resources.CLUSTERROLES, resources.CONFIGMAPS, resources.APISERVICES):
+            assert not (await client.list(resource))["items"]
+
+
+async def test_a_dialer_that_refuses_holds_back_a_feature_that_is_on(tmp_path):
+    async with AsyncExitStack() as stack:
+        listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+        listener.settimeout(0)
+        client = await start(stack, tmp_path, dialer=Dialer(refuses_all=True))
+        webhook = {
+            "name": "check.a.example",
+            "clientConfig": {"url": f"https://127.0.0.1:{listener.getsockname()[1]}"},
+            "rules": [{"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["secrets"]}],
+            "admissionReviewVersions": ["v1"],
+            "sideEffects": "None",
+        }
+        await client.create(
+            resources.VALIDATINGWEBHOOKCONFIGURATIONS, {"metadata": {"name": "a"}, "webhooks": [webhook]}
+        )
+        with pytest.raises(StatusError, match="this API server makes no connections"):
+            await client.create(resources.SECRETS, {"metadata": {"name": "a"}}, "default")
+        with pytest.raises(BlockingIOError):
+            listener.accept()
