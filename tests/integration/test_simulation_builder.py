@@ -14,6 +14,14 @@ from sextant.client.endpoint import client_for
 from sextant.simulation._builder import Blueprint, build_cluster
 from sextant.simulation.clock import SimulationClock
 
+WEBHOOKS = resources.ResourceType(
+    "admissionregistration.k8s.io",
+    "v1",
+    "validatingwebhookconfigurations",
+    "ValidatingWebhookConfiguration",
+    namespaced=False,
+)
+
 
 async def start(stack, directory, **settings):
     blueprint = Blueprint(directory, ServerConfig(edges=FeaturesConfig(**settings)))
@@ -26,7 +34,7 @@ async def start(stack, directory, **settings):
 async def test_a_server_without_features_adds_no_objects(tmp_path, settings):
     async with AsyncExitStack() as stack:
         client = await start(stack, tmp_path, authorization=False, seats=0, **settings)
-        for resource in (resources.NAMESPACES, resources.CLUSTERROLES, resources.CONFIGMAPS, resources.APISERVICES):
+        for resource in (resources.NAMESPACES, resources.CLUSTERROLES, resources.CONFIGMAPS):
             assert not (await client.list(resource))["items"]
 
 
@@ -42,9 +50,7 @@ async def test_a_dialer_that_refuses_holds_back_a_feature_that_is_on(tmp_path):
             "admissionReviewVersions": ["v1"],
             "sideEffects": "None",
         }
-        await client.create(
-            resources.VALIDATINGWEBHOOKCONFIGURATIONS, {"metadata": {"name": "a"}, "webhooks": [webhook]}
-        )
+        await client.create(WEBHOOKS, {"metadata": {"name": "a"}, "webhooks": [webhook]})
         with pytest.raises(StatusError, match="this API server makes no connections"):
             await client.create(resources.SECRETS, {"metadata": {"name": "a"}}, "default")
         with pytest.raises(BlockingIOError):

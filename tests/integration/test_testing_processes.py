@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from sextant.foundation._children.processes import started, temporary_directory
+from sextant.foundation._children.reaper import parents
 from sextant.testing.control_client import ControlError, Endpoint, find_endpoint
 from sextant.testing.environment import command_environment
-from sextant.testing.processes import started, temporary_directory
-from sextant.testing.reaper import parents
 from tests.support.waits import until
 
 DAEMON = "(setsid sleep 300 & echo $!)"
@@ -53,7 +53,7 @@ async def test_what_a_command_leaves_running_can_be_given_time_to_stop(tmp_path)
 async def test_nothing_survives_a_sigkill_of_the_starters_process_group(tmp_path):
     program = f"""
 import asyncio, os
-from sextant.testing.processes import started, temporary_directory
+from sextant.foundation._children.processes import started, temporary_directory
 async def main():
     with temporary_directory() as directory:
         script = "{DAEMON}; while :; do mkdir -p $0/busy; done"

@@ -10,12 +10,12 @@ from pathlib import Path
 import click
 
 from sextant.cli.output import show
+from sextant.foundation._children.processes import Child, foreground_group, started, temporary_directory
+from sextant.foundation._children.reaper import SIGNALLED
 from sextant.foundation.errors import one_sentence
 from sextant.testing.cluster_logs import cluster_logs
 from sextant.testing.envtest import assets
 from sextant.testing.options import SessionOptions
-from sextant.testing.processes import Child, foreground_group, started, temporary_directory
-from sextant.testing.reaper import SIGNALLED
 
 GRACE_SECONDS = 10.0
 _KEYBOARD_SIGNALS = (signal.SIGINT, signal.SIGQUIT)

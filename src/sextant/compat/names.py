@@ -39,6 +39,7 @@ RENAMED: dict[str, str] = {
     "sextant.apimachinery.managedfields:Owned": "VersionedSet",
     "sextant.apimachinery.managedfields:Writer": "ManagerKey",
     "sextant.apimachinery.managedfields:misfit": "schema_mismatch_error",
+    "sextant.apiserver._dialer:SimulatedHosts": "Dialer",
     "sextant.apiserver.admission.chain:PassivePlugin": "BasePlugin",
     "sextant.apiserver.admission.config_cache:Followed": "ConfigCache",
     "sextant.apiserver.admission.expressions:Conditions": "MatchConditions",

@@ -13,9 +13,9 @@ from sextant.explore.faults import ExploreError, Fault
 from sextant.explore.mirror import Mirror
 from sextant.explore.proxy import FaultProxy
 from sextant.explore.records import Record
+from sextant.foundation._children.processes import Child, started
 from sextant.foundation.clock import SystemClock
 from sextant.simulation.cluster import ADMIN, MASTERS, Cluster
-from sextant.testing.processes import Child, started
 
 TICK_SECONDS = 0.04
 _START_SECONDS = 120.0

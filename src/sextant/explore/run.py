@@ -19,12 +19,12 @@ from sextant.explore.faults import STALE_VIEWS, Fault, Kind
 from sextant.explore.mirror import Mirror
 from sextant.explore.oracle import WRONGLY_DELETED, Reference
 from sextant.explore.records import Record, Step
+from sextant.foundation._children.processes import Child, started
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.lifecycle import running
 from sextant.simulation.cluster import ADMIN, MASTERS
-from sextant.testing.processes import Child, started
 from sextant.testing.session import Session, SessionOptions, session
 from sextant.wire.http.messages import BodyStream, Reply, Request, StreamingResponse
 from sextant.wire.http.server import HttpServer, TCPListener

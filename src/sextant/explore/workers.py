@@ -17,7 +17,7 @@ from typing import Any
 from sextant.cluster.serve import run_loop
 from sextant.explore.records import Record
 from sextant.explore.run import RunSpec, execute
-from sextant.testing.processes import started, temporary_directory
+from sextant.foundation._children.processes import started, temporary_directory
 
 _Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 

@@ -6,12 +6,12 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 
 from sextant.client.resources import ResourceType
+from sextant.foundation._children.processes import temporary_directory
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.copy.cluster import CopiedCluster
 from sextant.plan.copy.mirror import Subscriber
 from sextant.plan.model import PlanError, Snapshot
 from sextant.scheduler.config.settings import SchedulerConfig
-from sextant.testing.processes import temporary_directory
 
 _QUIET_SECONDS = 16.0
 """How long after a write every timer fires on time. It exceeds the retry periods of the scheduler and the kubelet."""

@@ -7,9 +7,9 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from sextant.foundation._children.reaper import parents
 from sextant.foundation.errors import SextantError
 from sextant.testing.environment import CONTROL_VARIABLE
-from sextant.testing.reaper import parents
 
 
 class ControlError(SextantError):

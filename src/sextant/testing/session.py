@@ -5,12 +5,12 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from sextant.foundation._children.processes import temporary_directory
 from sextant.simulation.cluster import Cluster, ClusterOptions
 from sextant.testing.control import control_endpoint
 from sextant.testing.environment import command_environment
 from sextant.testing.manifests import apply_manifests
 from sextant.testing.options import SessionOptions
-from sextant.testing.processes import temporary_directory
 
 __all__ = ["Session", "SessionOptions", "session"]
 

@@ -8,12 +8,12 @@ from pathlib import Path
 
 from sextant.client.resources import CONFIGMAPS, SECRETS, ResourceType
 from sextant.client.rest import RestClient
+from sextant.foundation._children.processes import temporary_directory
 from sextant.plan.changes.helm_front import HelmFront
 from sextant.plan.changes.programs import TEMPORARY_PREFIX, flags, read_input, run
 from sextant.plan.model import Applied, PlanError
 from sextant.plan.redaction import Redactor
 from sextant.plan.rehearsal import Rehearsal
-from sextant.testing.processes import temporary_directory
 
 _DRIVERS = {"": SECRETS, "secret": SECRETS, "secrets": SECRETS, "configmap": CONFIGMAPS, "configmaps": CONFIGMAPS}
 _REFUSED = re.compile(

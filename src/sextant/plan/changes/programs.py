@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import IO
 
 from sextant.client.kubeconfig import Kubeconfig, write
+from sextant.foundation._children.processes import started, temporary_directory
 from sextant.plan.model import PlanError
-from sextant.testing.processes import started, temporary_directory
 
 TEMPORARY_PREFIX = "sextant-plan-"
 _DEADLINE_MINUTES = 15

@@ -15,7 +15,7 @@ from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from typing import IO
 
-from sextant.testing import reaper
+from sextant.foundation._children import reaper
 
 _REMOVE_LATER = (
     'trap "" HUP INT TERM; read -r _; rm -rf -- "$1" 2>/dev/null || { chmod -R u+rwx "$1"; rm -rf -- "$1"; }'
@@ -30,7 +30,8 @@ class Child:
     def __init__(self, process: subprocess.Popen[bytes], channel: socket.socket) -> None:
         self.pid: int | None = None
         self.reaper_pid = process.pid
-        self._reaper, self._channel = process, channel
+        self._reaper = process
+        self._channel = channel
         self._reading = asyncio.Lock()
 
     @property
@@ -87,11 +88,13 @@ async def started(
         with theirs, ExitStack() as files:
             sink = files.enter_context(output.open("ab")) if isinstance(output, Path) else output
             process = _start_reaper(theirs.fileno(), stdin, sink)
-        child, loop = Child(process, ours), asyncio.get_running_loop()
+        child = Child(process, ours)
+        loop = asyncio.get_running_loop()
         try:
             ours.settimeout(0)
             await loop.sock_sendall(ours, json.dumps([list(argv), dict(env), group, grace_seconds]).encode() + b"\n")
-            child.pid = int(answer) if (answer := await loop.sock_recv(ours, 64)) else None
+            answer = await loop.sock_recv(ours, 64)
+            child.pid = int(answer) if answer else None
             yield child
         finally:
             child.kill()

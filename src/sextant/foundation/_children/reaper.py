@@ -1,6 +1,6 @@
-"""The reaper: the parent of a test's command, which kills whatever the command leaves behind.
+"""The reaper: the parent of a command, which kills whatever the command leaves behind.
 
-``testing.processes`` runs this file as a script, so it imports only the standard library. It shares a socket with its
+``processes`` runs this file as a script, so it imports only the standard library. It shares a socket with its
 starter. The first line on it describes the command, each further byte is a signal to forward, and end of file means
 that the starter is done or dead. The reaper answers with the command's process ID and exits with its exit code.
 """
@@ -15,7 +15,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-NOT_EXECUTABLE, NOT_FOUND, SIGNALLED = 126, 127, 128
+NOT_EXECUTABLE = 126
+NOT_FOUND = 127
+SIGNALLED = 128
 _PR_SET_CHILD_SUBREAPER = 36
 _POLL_SECONDS = 0.005
 
