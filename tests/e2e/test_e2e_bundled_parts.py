@@ -129,7 +129,7 @@ def replace_the_bundled_network(cluster):
     assert (status.code, "overlaps" in status.err) == (0, False), status
 
 
-def test_a_cluster_of_the_third_release_loses_the_meshs_crds_and_keeps_their_objects(tmp_path, third_release):
+def test_a_cluster_of_the_third_release_keeps_the_meshs_crds_until_it_takes_todays_defaults(tmp_path, third_release):
     with network_namespace() as prefix:
         cluster = Cluster(tmp_path, prefix)
         released = Cluster(tmp_path, [*prefix, "env", f"PYTHONPATH={third_release / 'src'}"])
@@ -140,6 +140,9 @@ def test_a_cluster_of_the_third_release_loses_the_meshs_crds_and_keeps_their_obj
             kubectl.apply(ENTRY)
             released.stop()
             cluster.start("--only", "control-plane")
+            kubectl.ok("get crd/serviceentries.networking.istio.io apiservice/v1beta1.metrics.k8s.io")
+            cluster.stop()
+            cluster.start("--defaults", "0.2.0")
             assert kubectl.ok("get crd,mutatingwebhookconfigurations -o name") == ""
             assert kubectl.path("serviceentry kept", "{.spec.hosts[0]}") == "kept.example"
         finally:

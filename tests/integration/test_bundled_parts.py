@@ -191,6 +191,27 @@ async def test_the_crds_of_the_third_release_become_fallbacks_unless_a_user_chan
 
 
 @pytest.mark.slow
+async def test_with_the_old_defaults_the_crds_and_the_metrics_api_service_are_stored(up):
+    metrics_api = "v1beta1.metrics.k8s.io"
+    async with up(without=("mesh",)) as cluster:
+        await cluster.system("mesh").create(CUSTOMRESOURCEDEFINITIONS, users_crd(ENTRIES, "v1"))  # an outdated one
+        await cluster.admin.create(CUSTOMRESOURCEDEFINITIONS, users_crd(GRANTS, "v1beta1"))
+        await becomes(lambda: bool_of(versions(cluster.admin, ENTRIES)))
+        await create(cluster.admin, ENTRIES, "kept", "default", spec=ENTRY)
+    async with up(defaults="0.1.0") as cluster:
+        assert await names(cluster.admin, CUSTOMRESOURCEDEFINITIONS) == sorted(map(meta.name, definitions().values()))
+        bundled_versions = {version["name"] for version in definitions()["ServiceEntry"]["spec"]["versions"]}
+        await becomes(lambda: versions(cluster.admin, ENTRIES), bundled_versions)
+        assert await versions(cluster.admin, GRANTS) == {"v1beta1"}
+        await becomes(lambda: bool_of(find(cluster.admin, APISERVICES, f"v1.{CLASSES.group}")))
+        assert metrics_api in await names(cluster.admin, APISERVICES)
+    async with up(defaults="0.2.0") as cluster:
+        await becomes(lambda: names(cluster.admin, CUSTOMRESOURCEDEFINITIONS), [GRANTS.group_resource])
+        assert metrics_api not in await names(cluster.admin, APISERVICES)
+        assert await names(cluster.admin, ENTRIES) == ["kept"]
+
+
+@pytest.mark.slow
 async def test_the_printed_crds_can_be_stored_and_outlast_a_restart(up):
     printed = CliRunner().invoke(
         crds, ["inference", "mesh", "metrics", "pipelines", "policies"], catch_exceptions=False

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import msgspec
 
+from sextant.cluster._old_defaults import CURRENT_DEFAULTS, OLD_DEFAULTS, is_of_old_release
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.foundation.errors import SextantError
@@ -69,6 +70,12 @@ class ClusterSettings(msgspec.Struct, frozen=True):
     """How many nodes this machine runs."""
     node_number: int = 1
     """Which of those nodes the data directory belongs to. A further node has ``joined`` the first one's loopback."""
+    defaults: str = CURRENT_DEFAULTS
+    """The release whose defaults the cluster has."""
+
+    @property
+    def has_old_defaults(self) -> bool:
+        return self.defaults == OLD_DEFAULTS
 
     @property
     def link_cidr(self) -> IPv4Network:
@@ -153,7 +160,9 @@ def load_settings(layout: Layout) -> ClusterSettings | None:
     """Load the settings saved by the last ``sextant up``, or return None if there are none."""
     if not layout.cluster_file.exists():
         return None
-    return msgspec.json.decode(layout.cluster_file.read_bytes(), type=ClusterSettings)
+    saved = layout.cluster_file.read_bytes()
+    settings = msgspec.json.decode(saved, type=ClusterSettings)
+    return msgspec.structs.replace(settings, defaults=OLD_DEFAULTS) if is_of_old_release(saved) else settings
 
 
 def require_restore_finished(layout: Layout) -> None:

@@ -105,7 +105,7 @@ class NodeAgent:
         """The UIDs of the deleted pods whose logs are in their grace period."""
         self._informers = InformerFactory(client)
         self._mine = Selection(fields=f"spec.nodeName={config.name}")
-        self._host_paths = HostPaths(config.data_dir, config.log_root, config.cni_directories)
+        self._host_paths = HostPaths(config.data_dir, config.log_root, config.cni_directories, config.paths_of_host)
         self._devices = DeviceManager(
             config.data_dir / "device-plugins", self._is_active, self._status_changed, self._host_paths.translate
         )

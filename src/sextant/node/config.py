@@ -58,6 +58,8 @@ class NodeConfig:
     """The network namespace whose loopback ports pods may ask for, if it is not the agent's."""
     log_grace_seconds: float = 0.0
     """How long the logs of a deleted pod stay, so that a collector that polls for files finds them."""
+    paths_of_host: tuple[Path, ...] = ()
+    """The kubelet's standard paths at which pods get the host's directory, not the node's."""
 
     @property
     def internal_ip(self) -> str:

@@ -258,10 +258,9 @@ def test_whoever_writes_the_egress_allow_list_is_warned_of_what_allows_nothing()
     assert for_kind("", "ConfigMap").warnings(obj) == []
 
 
-def test_composite_templates_are_refused_unless_the_stored_workload_has_them():
+def test_composite_templates_are_accepted_with_a_warning():
     plain = {"apiVersion": "scheduling.k8s.io/v1beta1", "kind": "Workload", "metadata": {"name": "w"}, "spec": {}}
     composite = {**plain, "spec": {"compositePodGroupTemplates": [{"name": "all"}]}}
     strategy = for_kind("scheduling.k8s.io", "Workload")
-    for errors in (strategy.check(composite), strategy.check_update(composite, plain)):
-        assert [error.field for error in errors] == ["spec.compositePodGroupTemplates"]
-    assert strategy.check_update(composite, composite) == []
+    assert strategy.check(composite) == strategy.check_update(composite, plain) == []
+    assert "spec.compositePodGroupTemplates has no effect" in strategy.warnings(composite)[-1]

@@ -21,16 +21,14 @@ class PodGroupWorkloadStrategy(Strategy):
     immutable_spec_fields = ("controllerRef",)
 
     def check(self, obj: JSONObject) -> list[FieldError]:
-        return self.check_update(obj, {})
+        templates = checks.items(obj.get("spec") or {}, "podGroupTemplates", SPEC)
+        return [error for template, path in templates for error in _check_group(template, path)]
 
-    def check_update(self, new: JSONObject, old: JSONObject) -> list[FieldError]:
-        """Refuse composite templates, unless the stored object has some: it must stay writable."""
-        spec = new.get("spec") or {}
-        templates = checks.items(spec, "podGroupTemplates", SPEC)
-        errors = [error for template, path in templates for error in _check_group(template, path)]
-        if spec.get(_COMPOSITES) and not (old.get("spec") or {}).get(_COMPOSITES):
-            errors.append(field.forbidden(SPEC.child(_COMPOSITES), "not supported"))
-        return errors
+    def warnings(self, obj: JSONObject) -> list[str]:
+        warnings = super().warnings(obj)
+        if (obj.get("spec") or {}).get(_COMPOSITES):
+            warnings.append(f"spec.{_COMPOSITES} has no effect: the scheduler has no composite pod groups")
+        return warnings
 
 
 def _check_group(spec: JSONObject, path: Path) -> list[FieldError]:

@@ -15,7 +15,8 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.store.engine import StoreError
 
 MANAGED = "kube-aggregator.kubernetes.io/automanaged"
-_UNREGISTERED = (GROUP, "metrics.k8s.io")
+_METRICS = "metrics.k8s.io"
+_UNREGISTERED = (GROUP, _METRICS)
 """The groups without a local APIService. One for the resource metrics would conflict with metrics-server's."""
 # Nothing waits for these objects: they are written behind the start, and behind a burst of definitions.
 _DELAY_SECONDS = 0.5
@@ -64,7 +65,8 @@ class AutoRegisterController:
                 live = await self._store.create(_api_service(name))
             if live is None or live["spec"].get("service"):
                 return
-            if not is_served and MANAGED in meta.labels(live):
+            is_own = MANAGED in meta.labels(live) and live["spec"].get("group") != _METRICS
+            if is_own and not is_served:
                 await self._store.delete("", name, DeleteOptions(uid=meta.uid(live)))
             elif not LOCAL.is_shown_by(live):
                 await LOCAL.write(self._store, name, self._clock.now())

@@ -14,10 +14,19 @@ from sextant.apiserver.endpoint_reconciler import has_server_without_fallbacks
 from sextant.apiserver.server import ApiServer
 from sextant.cluster.bundled import removal
 from sextant.cluster.bundled._mesh_objects import annotate_early_ingresses, protecting_definitions
+from sextant.cluster.bundled._stored_kinds import register_metrics_api, store_definition, unregister_metrics_api
 from sextant.cluster.bundled.kinds import SYSTEM_KINDS
 from sextant.cluster.bundled.objects import MANAGED_BY
 from sextant.cluster.bundled.otlp_ports import OTLPHostPorts
-from sextant.cluster.bundled.parts import CLUSTER_DNS, INGRESS, LOCAL_STORAGE, MESH_CRDS, SERVICE_LB
+from sextant.cluster.bundled.parts import (
+    CLUSTER_DNS,
+    INGRESS,
+    LOCAL_STORAGE,
+    MESH_CRDS,
+    METRICS_SERVER,
+    MONITORING_CRDS,
+    SERVICE_LB,
+)
 from sextant.foundation.jsonio import JSONObject
 from sextant.store.engine import StoreError
 
@@ -27,14 +36,20 @@ logger = logging.getLogger("sextant.cluster")
 
 
 async def switch_parts(
-    disabled: Collection[str], running: Collection[str], server: ApiServer, definitions: CRDController
+    disabled: Collection[str],
+    running: Collection[str],
+    server: ApiServer,
+    definitions: CRDController,
+    *,
+    stores_kinds: bool = False,
 ) -> None:
     """Serve the systems' kinds, remove what ``disabled`` parts had made, and record the state for other machines.
 
     ``running`` are this machine's systems. If the store rejects writes, the server starts anyway and tries again.
+    With ``stores_kinds``, the kinds that 0.1.0 had also get their CRDs and APIService.
     """
     server.admission.add(OTLPHostPorts(server))
-    switches = _Switches(disabled, running, server, definitions)
+    switches = _Switches(disabled, running, server, definitions, stores_kinds=stores_kinds)
     await switches.find_stored_definitions()
     if MESH_CRDS in disabled and ("mesh" in running or server.config.shared_store):
         definitions.add_fallbacks(await protecting_definitions(server.engine, definitions.stored_names))
@@ -44,7 +59,13 @@ async def switch_parts(
 
 class _Switches:
     def __init__(
-        self, disabled: Collection[str], running: Collection[str], server: ApiServer, definitions: CRDController
+        self,
+        disabled: Collection[str],
+        running: Collection[str],
+        server: ApiServer,
+        definitions: CRDController,
+        *,
+        stores_kinds: bool = False,
     ) -> None:
         self._disabled = set(disabled)
         self._running = {kinds.system for kinds in SYSTEM_KINDS if kinds.system in running}
@@ -57,6 +78,10 @@ class _Switches:
         self._stored: list[JSONObject] = []
         """The CRDs that the systems have stored and nobody else has changed."""
         self._is_recorded = False
+        self._has_metrics_api = stores_kinds and METRICS_SERVER not in disabled
+        self._with_crds = [
+            kinds for kinds in SYSTEM_KINDS if stores_kinds and kinds.part not in (*disabled, MONITORING_CRDS)
+        ]
 
     async def find_stored_definitions(self) -> None:
         store = self._server.registry.store_of(definition.GROUP, definition.PLURAL)
@@ -65,8 +90,9 @@ class _Switches:
                 with suppress_status(404):
                     crd = await store.get("", name)
                     if meta.field_managers(crd) == {kinds.field_manager}:
-                        self._stored.append(definition.outline(crd))
                         self._defined.add(kinds.system)
+                        if kinds not in self._with_crds:
+                            self._stored.append(definition.outline(crd))
 
     async def follow(self) -> None:
         """Finish what is left. On a shared store, also serve the kinds of systems that other control planes add."""
@@ -81,6 +107,7 @@ class _Switches:
             self._serve_kinds()
             if not self._is_recorded:
                 await self._switch(record)
+                await self._store_kinds()
                 await self._write_record()
                 self._is_recorded = True
             if self._stored and not await has_server_without_fallbacks(self._server.engine):
@@ -95,6 +122,17 @@ class _Switches:
             if kinds.system in self._defined - self._served and kinds.part not in self._disabled:
                 self._definitions.add_fallbacks(kinds.definitions())
                 self._served.add(kinds.system)
+
+    async def _store_kinds(self) -> None:
+        registry = self._server.registry
+        for kinds in self._with_crds:
+            if kinds.system in self._defined:
+                for crd in kinds.definitions():
+                    await store_definition(registry, crd, kinds.field_manager)
+        if self._has_metrics_api:
+            await register_metrics_api(registry)
+        else:
+            await unregister_metrics_api(registry)
 
     async def _switch(self, record: dict[str, set[str]]) -> None:
         registry, before = self._server.registry, record.get(bundled.DISABLED_KEY, set())

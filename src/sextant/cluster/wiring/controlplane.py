@@ -155,7 +155,7 @@ def _with_bundled_parts(features: FeaturesConfig, layout: Layout, settings: Clus
         TelemetryRoute(server, explorer_socket(layout)).install()
         if settings.advertise_address:
             await RegistryRoute(offered_registries(layout, settings)).install(server)
-        await switch_parts(settings.disabled, systems, server, definitions)
+        await switch_parts(settings.disabled, systems, server, definitions, stores_kinds=settings.has_old_defaults)
 
     return replace(
         features,

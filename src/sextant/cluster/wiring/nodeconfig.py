@@ -2,6 +2,7 @@
 
 import os
 import zlib
+from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -18,10 +19,12 @@ from sextant.foundation.cgroups import DEFAULT_ROOT
 from sextant.images.policy.pull import CLUSTER_FILE
 from sextant.node.config import KubeletTLS, NodeConfig
 from sextant.node.kubeletconfig import KubeletConfiguration, read_kubelet_configuration
+from sextant.node.logs.links import POD_LOGS as LOGS_ROOT
 from sextant.node.net.routes import mtu_at, uplink_mtu
 from sextant.node.net.selftest import PROBES
 from sextant.node.net.tunnel import HEADER_BYTES
 from sextant.node.pod.cni import CONFIGS, PROGRAMS, cni_directories
+from sextant.node.volumes.hostpaths import CONTAINER_LOGS, KUBELET_ROOT
 from sextant.runtime.config import ImageSharing, RuntimeConfig
 from sextant.runtime.configfile import configured, read_document
 from sextant.runtime.net.bridge import BridgeConfig
@@ -114,12 +117,26 @@ def node_config(layout: Layout, settings: ClusterSettings, *, has_listeners: boo
         allowed_unsafe_sysctls=kubelet.allowed_unsafe_sysctls,
         kubelet=kubelet,
         cluster_cidr=settings.cluster_cidr,
-        cni_directories={} if has_configured_cni else cni_directories(layout.node),
+        cni_directories={} if has_configured_cni else _own_cni_directories(layout, settings),
+        paths_of_host=_paths_of_host(settings, (KUBELET_ROOT, LOGS_ROOT, CONTAINER_LOGS)),
         has_bundled_network=POD_NETWORK not in settings.disabled and not has_configured_cni,
         # the parent of a further node is the supervisor, which is in the network of the machine
         machine_network=Path(f"/proc/{os.getppid()}/ns/net") if settings.node_number > 1 else None,
         log_grace_seconds=0.0 if POD_LOGS in settings.disabled else 5.0,
     )
+
+
+def _paths_of_host(settings: ClusterSettings, standard_paths: Iterable[Path]) -> tuple[Path, ...]:
+    """Return the paths that stay the host's: under 0.1.0 all were, so pods may have data in those that exist."""
+    return tuple(path for path in standard_paths if settings.has_old_defaults and os.path.lexists(path))
+
+
+def _own_cni_directories(layout: Layout, settings: ClusterSettings) -> dict[Path, Path]:
+    directories = cni_directories(layout.node)
+    if POD_NETWORK in settings.disabled:  # the runtime reads what a plug-in installs there
+        return directories
+    of_host = _paths_of_host(settings, directories)
+    return {path: own for path, own in directories.items() if not any(map(path.is_relative_to, of_host))}
 
 
 def _has_configured_cni(layout: Layout) -> bool:

@@ -7,7 +7,7 @@ in the host's /var/lib or /var/log for that, and no mount propagates to them.
 import contextlib
 import os
 import posixpath
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from types import MappingProxyType
 
@@ -26,12 +26,21 @@ class HostPaths:
     A pod that mounts a parent gets them mounted on top. Where the host lacks the mount points, it gets a *view* of the
     parent: a directory of the node with the mount points, and a link into ``..host`` for each entry of the host's.
     ``others`` maps further host paths to directories of the node; mounts of their parents are left as they are.
+    The standard paths in ``of_host`` are not translated.
     """
 
-    def __init__(self, root: Path, log_root: Path, others: Mapping[Path, Path] = MappingProxyType({})) -> None:
+    def __init__(
+        self,
+        root: Path,
+        log_root: Path,
+        others: Mapping[Path, Path] = MappingProxyType({}),
+        of_host: Collection[Path] = (),
+    ) -> None:
         self.root = root
         directories = {KUBELET_ROOT: root, POD_LOGS: log_root, CONTAINER_LOGS: links_directory(log_root)}
-        self._kubelet_paths = {standard: actual for standard, actual in directories.items() if standard != actual}
+        self._kubelet_paths = {
+            standard: actual for standard, actual in directories.items() if standard not in (actual, *of_host)
+        }
         self._translated = {**self._kubelet_paths, **others}
         self._parents = sorted({parent for standard in self._kubelet_paths for parent in standard.parents})
 

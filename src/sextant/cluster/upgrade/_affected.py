@@ -1,0 +1,55 @@
+"""Names, before an upgrade from 0.1.0 starts, what will behave differently although the cluster keeps its defaults."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+from sextant.apimachinery import meta
+from sextant.client.resources import DEPLOYMENTS
+from sextant.client.rest import RestClient
+from sextant.cluster._old_defaults import is_of_old_release
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import ClusterSettings
+from sextant.cluster.wiring.remote import remote_endpoint
+from sextant.foundation._reporting import report_warning
+from sextant.foundation.errors import SextantError, one_sentence
+
+Check = Callable[[RestClient], Awaitable[list[str]]]
+"""Returns a sentence for each change: the objects, what will differ, and the remedy."""
+
+
+def report_affected(layout: Layout, settings: ClusterSettings) -> None:
+    """Warn of each object of the running cluster that the upgrade affects. A worker leaves that to its cluster."""
+    if settings.joined or not layout.cluster_file.exists() or not is_of_old_release(layout.cluster_file.read_bytes()):
+        return
+    for line in asyncio.run(_ask_cluster(layout)):
+        report_warning(line)
+
+
+async def _ask_cluster(layout: Layout) -> list[str]:
+    async with remote_endpoint(layout.kubeconfig).client("sextant") as client:
+        return await find_affected(client)
+
+
+async def find_affected(client: RestClient) -> list[str]:
+    lines = []
+    for subject, check in CHECKS.items():
+        try:
+            lines += await check(client)
+        except (SextantError, OSError) as error:
+            lines.append(f"not checked whether the upgrade affects {subject}: {one_sentence(error)}")
+    return lines
+
+
+async def _dev_projects(client: RestClient) -> list[str]:
+    deployments = (await client.list(DEPLOYMENTS, ""))["items"]
+    projects = {meta.labels(deployment).get("sextant.dev/project", "") for deployment in deployments} - {""}
+    if not projects:
+        return []
+    change = (
+        "the next 'sextant dev' may also deploy folders of Node.js, Go, Java or static files, and prefer a Compose "
+        "file to manifests (-f FOLDER chooses them); file sync needs BusyBox and the right to pods/exec"
+    )
+    return [f"projects {', '.join(sorted(projects))}: {change}"]
+
+
+CHECKS: dict[str, Check] = {"projects of 'sextant dev'": _dev_projects}
