@@ -6,37 +6,36 @@ where there is none, from revisions and field managers.
 
 import re
 from collections.abc import Iterator
-from typing import Any
 
 from sextant._diagnosis.calls import called_services
 from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
 from sextant._diagnosis.pods import references
+from sextant._diagnosis.rule import Trait
 from sextant._diagnosis.services import selected_workloads
 from sextant._diagnosis.snapshot import Snapshot, group
 from sextant._diagnosis.wording import ago, kubectl, shorten, span_of_time
+from sextant.api._workloads.diff import template_diff
 from sextant.api._workloads.templates import template_of
-from sextant.api.changes import Change, diff_lines
+from sextant.api.changes import Change, FieldChange, diff_lines
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
 
 _WINDOW_SECONDS = 3600
 _MAX_DIFFERENCES = 4
-_SENSITIVE = re.compile(r"(?i)passw|secret(?!KeyRef|Ref|Name|\.)|token|credential|api_?key|://[^/\s]*@")
 _INSTRUMENTATION = re.compile(r"instrumentation\.opentelemetry\.io/|env\[OTEL_BSP_SCHEDULE_DELAY\]")
 _MAX_CHANGES = 3
 _MAX_DIFF_LINES = 8
 _SAME_STEP_SECONDS = 120
 _WORKLOADS = ("Deployment", "StatefulSet", "DaemonSet", "CronJob", "Job")
-_GENERATED = ("pod-template-hash", "creationTimestamp", "$patch")
 
 
-def recent_changes(snapshot: Snapshot, finding: Finding) -> Iterator[Evidence]:
+def changes_before(snapshot: Snapshot, finding: Finding, traits: Trait) -> Iterator[Evidence]:
     """Yield the last change before the trouble, and those that came with it, newest first, each with its diff."""
-    return _inferred(snapshot, finding) if snapshot.changes is None else _archived(snapshot, finding)
+    return _inferred(snapshot, finding, traits) if snapshot.changes is None else _archived(snapshot, finding, traits)
 
 
-def _archived(snapshot: Snapshot, finding: Finding) -> Iterator[Evidence]:
-    by_object, related = snapshot.derived(_changes_by_object), _related(snapshot, finding)
+def _archived(snapshot: Snapshot, finding: Finding, traits: Trait) -> Iterator[Evidence]:
+    by_object, related = snapshot.derived(_changes_by_object), _related(snapshot, finding, traits)
     pods = filter(None, (snapshot.find(ref) for ref in finding.affected[:100] if ref.kind == "Pod"))
     created = snapshot.now - max((snapshot.age(meta.creation_timestamp(pod)) for pod in pods), default=0)
     end, installed = finding.since or snapshot.now, _installation_time(snapshot, finding)
@@ -63,7 +62,7 @@ def _archived(snapshot: Snapshot, finding: Finding) -> Iterator[Evidence]:
         ref = subject_of(change)
         text = [f"{when}, {shorten(change.summary, 400)}", *(line[:240] for line in lines[:_MAX_DIFF_LINES]), *more]
         rollouts = list(filter(_is_rollout, by_object[ref]))
-        is_suspect = rollouts[-1:] == [change] and _may_undo(finding, ref)
+        is_suspect = rollouts[-1:] == [change] and ref == finding.object and Trait.NO_UNDO not in traits
         undo = [f"if this is the cause, to undo it: {kubectl('rollout undo', ref)}"] if is_suspect else []
         yield Evidence("change", "\n".join([*text, *undo]), ref)
 
@@ -109,12 +108,6 @@ def leaves_alone(snapshot: Snapshot, ref: ObjectRef, keys: set[str], since: floa
     return is_known and since >= snapshot.changes_complete_since and not is_touched
 
 
-def _may_undo(finding: Finding, workload: ObjectRef) -> bool:
-    """Whether the finding is about the workload's current template. Otherwise its last rollout may be the repair."""
-    is_current = finding.rule not in ("outdated-pod", "idle-workload", "change")
-    return is_current and finding.object == workload
-
-
 def _is_rollout(change: Change) -> bool:
     is_edit = change.operation == "update" and change.kind in ("Deployment", "StatefulSet", "DaemonSet")
     return is_edit and any(field.path.startswith("spec.template.") for field in change.fields)
@@ -147,7 +140,7 @@ def _changes_by_object(snapshot: Snapshot) -> dict[ObjectRef, list[Change]]:
     return group((subject_of(change), change) for change in changes)
 
 
-def _related(snapshot: Snapshot, finding: Finding) -> set[ObjectRef]:
+def _related(snapshot: Snapshot, finding: Finding, traits: Trait) -> set[ObjectRef]:
     """Return the objects whose change could explain a finding.
 
     They are its object, the first workloads that fail with their configuration, and for an error of the application
@@ -155,7 +148,7 @@ def _related(snapshot: Snapshot, finding: Finding) -> set[ObjectRef]:
     """
     related = {finding.object, *[ref for ref in finding.affected if ref.kind in _WORKLOADS][:2]}
     related.update(evidence.object for evidence in finding.evidence if evidence.object and evidence.source == "spec")
-    if finding.rule in ("logged-error", "failing-span", "crash", "probe", "url", "change"):
+    if Trait.MAY_BE_REMOTE in traits:
         pods = filter(None, map(snapshot.find, [ref for ref in finding.affected if ref.kind == "Pod"][:2]))
         services = {service for pod in pods for service in called_services(snapshot, pod)}
         behind = (
@@ -169,13 +162,13 @@ def _related(snapshot: Snapshot, finding: Finding) -> set[ObjectRef]:
     return related
 
 
-def _inferred(snapshot: Snapshot, finding: Finding) -> Iterator[Evidence]:
+def _inferred(snapshot: Snapshot, finding: Finding, traits: Trait) -> Iterator[Evidence]:
     """Yield the last hour's changes to the finding's object, to its workloads and to their configuration."""
     workloads = [ref for ref in finding.affected if ref.kind in ("Deployment", "StatefulSet", "DaemonSet")]
     edited = [finding.object]
     for ref in dict.fromkeys([finding.object, *workloads[:2]]):
         if ref.kind in ("Deployment", "StatefulSet", "DaemonSet") and (obj := snapshot.find(ref)):
-            yield from _rollout(snapshot, obj, finding)
+            yield from _rollout(snapshot, obj, may_undo=ref == finding.object and Trait.NO_UNDO not in traits)
             pod = {**template_of(obj), "metadata": obj["metadata"]}
             edited += [used.target for used in references(pod) if used.target.kind != "PersistentVolumeClaim"]
     for ref in dict.fromkeys(edited):
@@ -196,35 +189,22 @@ def _revision(obj: JSONObject) -> int:
     return int(number) if number.isdecimal() else 0
 
 
-def _rollout(snapshot: Snapshot, workload: JSONObject, finding: Finding) -> Iterator[Evidence]:
+def _rollout(snapshot: Snapshot, workload: JSONObject, *, may_undo: bool) -> Iterator[Evidence]:
     revisions = sorted(filter(_revision, snapshot.owned_by(workload)), key=_revision)
     if len(revisions) < 2 or (age := snapshot.age(meta.creation_timestamp(revisions[-1]))) > _WINDOW_SECONDS:
         return
-    old, new = (dict(_leaves((obj.get("data") or obj).get("spec", {}).get("template"), "")) for obj in revisions[-2:])
-    paths = [path for path in {**old, **new} if old.get(path) != new.get(path) and not path.endswith(_GENERATED)]
-    lines = [_difference(path, old.get(path), new.get(path)) for path in paths[:_MAX_DIFFERENCES]]
-    lines += [f"and {len(paths) - _MAX_DIFFERENCES} more"] if len(paths) > _MAX_DIFFERENCES else []
+    fields = template_diff(*(template_of(obj.get("data") or obj) for obj in revisions[-2:]))
+    lines = [_difference(field) for field in fields[:_MAX_DIFFERENCES]]
+    lines += [f"and {len(fields) - _MAX_DIFFERENCES} more"] if len(fields) > _MAX_DIFFERENCES else []
     ref = ObjectRef.of(workload)
     heading = f"revision {_revision(revisions[-1])} was rolled out {ago(age)}"
-    lines += [f"if this is the cause, to undo it: {kubectl('rollout undo', ref)}"] if _may_undo(finding, ref) else []
+    lines += [f"if this is the cause, to undo it: {kubectl('rollout undo', ref)}"] if may_undo else []
     yield Evidence("change", "\n".join([heading, *lines]), ref)
 
 
-def _difference(path: str, old: str | None, new: str | None) -> str:
-    name = path.removeprefix(".spec").removeprefix(".")
-    if _SENSITIVE.search(f"{path} {old} {new}"):
+def _difference(field: FieldChange) -> str:
+    name = field.path.removeprefix("spec.")
+    if field.concealed or field.lines or field.old == field.new:
         return f"{name} changed"
-    return f"{name}: {shorten(old or '(unset)', 60)} -> {shorten(new or '(unset)', 60)}"
-
-
-def _leaves(value: Any, path: str) -> Iterator[tuple[str, str]]:
-    """Flatten a pod template to paths and values. List items are identified by name where they have one."""
-    if isinstance(value, dict):
-        for key, inner in value.items():
-            if key != "name" or not path.endswith("]"):
-                yield from _leaves(inner, f"{path}.{key}")
-    elif isinstance(value, list) and all(isinstance(item, dict) for item in value):
-        for index, item in enumerate(value):
-            yield from _leaves(item, f"{path}[{item.get('name', index)}]")
-    elif value is not None:
-        yield path, " ".join(map(str, value)) if isinstance(value, list) else str(value)
+    values = (" ".join(map(str, value)) if isinstance(value, list) else value for value in (field.old, field.new))
+    return f"{name}: " + " -> ".join("(unset)" if value is None else shorten(str(value), 60) for value in values)

@@ -38,6 +38,7 @@ from sextant.client.discovery import Discovery
 from sextant.client.resources import CONFIGMAPS, NAMESPACES, SECRETS, SERVICES, ResourceType
 from sextant.client.rest import RestClient, Selection
 from sextant.client.stored_telemetry import CLUSTER_EXPLORER, failing_spans
+from sextant.foundation._secrets import mask_secrets
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError, UpgradeRefusedError
@@ -156,12 +157,18 @@ class _Reader:
                 await read()
         except _FAILURES as error:
             if source and not (isinstance(error, StatusError) and error.code == 404):
-                self._unreadable[source, namespace] = Unreadable(source, namespace, one_sentence(error))
+                self._unreadable[source, namespace] = Unreadable(source, namespace, mask_secrets(one_sentence(error)))
 
     async def read_objects(self) -> None:
-        found = (await Discovery(self._client).mapper()).preferred()
+        mapper = await Discovery(self._client).mapper()
+        for version, reason in mapper.failed_groups.items():
+            self._unreadable[version, ""] = Unreadable(version.removeprefix("/"), "", reason)
+        found = mapper.preferred()
         types = [resource.type for resource in found if "list" in resource.verbs and _is_wanted(resource.type)]
         await self._list_all(types, [self._namespace])
+        if "Pod" not in self._objects:
+            unserved = Unreadable("Pod", self._namespace, "the API server does not serve pods")
+            self._unreadable.setdefault(("Pod", self._namespace), unserved)
         if self._namespace:
             await self._list_all([SERVICES, SECRETS, CONFIGMAPS], [""], is_optional=True)  # for near misses
             if "Namespace" not in self._objects:

@@ -6,12 +6,13 @@ from itertools import islice
 
 from sextant._diagnosis.calls import called_services
 from sextant._diagnosis.catalog import BUILTIN_RULES
-from sextant._diagnosis.changes import recent_changes
+from sextant._diagnosis.changes import changes_before
 from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
 from sextant._diagnosis.leads import circumstances, leads
 from sextant._diagnosis.log_analysis import route_of
+from sextant._diagnosis.masking import without_secrets
 from sextant._diagnosis.pods import is_live, is_ready, workload
-from sextant._diagnosis.rule import Rule
+from sextant._diagnosis.rule import Rule, Trait
 from sextant._diagnosis.rules import logged_error
 from sextant._diagnosis.services import backends, routes, selected_workloads
 from sextant._diagnosis.snapshot import Snapshot, group
@@ -21,23 +22,7 @@ from sextant.foundation.errors import one_sentence
 
 _RANKS = {"error": 0, "warning": 1, "info": 2}
 _MAX_EXPLANATIONS = 8
-_SYMPTOM_RULES = ("logged-error", "failing-span", "probe")
-"""The rules whose findings do not rule out a cause in a Service that is called."""
-_UNEXPLAINED_RULES = (*_SYMPTOM_RULES, "crash", "container-start", "init-container", "job", "stalled", "url")
-"""The rules that see how a workload fails, but not necessarily why."""
-_WORKING_RULES = ("autoscaler", "probe")
-"""The rules whose findings of severity info stay notes when their workload is asked about, since it serves."""
-_NOTED_RULES = (
-    *_WORKING_RULES,
-    "client-port",
-    "network-policy",
-    "service-selector",
-    "job",
-    "idle-workload",
-    "init-container",
-    "finalizer",
-)
-"""The rules whose findings of severity info are listed as notes: something is idle or slow, but no harm is seen."""
+_URL_RULE = Rule("url", lambda _snapshot: (), traits=Trait.APPLICATION)
 
 
 @dataclass(eq=False, slots=True)
@@ -47,9 +32,9 @@ class _Node:
     finding: Finding
     order: int
     reach: dict[ObjectRef, None]
+    rule: Rule = _URL_RULE
     parent: "_Node | None" = None
     children: "list[_Node]" = field(default_factory=list)
-    is_advisory: bool = False
 
     def root(self) -> "_Node":
         node = self
@@ -74,7 +59,7 @@ def diagnose(snapshot: Snapshot, target: ObjectRef | str | None = None, rules: S
         URLError: ``target`` is text but no URL.
 
     """
-    nodes = _forest(snapshot, rules) if rules else snapshot.derived(_forest)
+    nodes = _forest(snapshot, rules)
     if isinstance(target, str):
         chosen = _about_url(snapshot, nodes, URL.parse(target))
     elif target:
@@ -83,22 +68,22 @@ def diagnose(snapshot: Snapshot, target: ObjectRef | str | None = None, rules: S
         chosen = [node for node in nodes if node.finding.severity != "info" and _is_in(node, snapshot.namespace)]
     trees = [root.tree() for root in dict.fromkeys(node.root() for node in chosen)]
     trees.sort(key=lambda tree: (min(_RANKS[node.finding.severity] for node in tree), -len(tree), tree[0].order))
-    return [finding for tree in trees for finding in _report(snapshot, tree)]
+    return [without_secrets(snapshot, finding) for tree in trees for finding in _report(snapshot, tree)]
 
 
-def has_findings(snapshot: Snapshot, target: ObjectRef) -> bool:
+def has_findings(snapshot: Snapshot, target: ObjectRef, rules: Sequence[Rule] = ()) -> bool:
     """Whether ``diagnose`` has a finding for an object. The rules run once for all such questions to a snapshot."""
-    return bool(_about(snapshot, snapshot.derived(_forest), {snapshot.qualified(target)}))
+    return bool(_about(snapshot, _forest(snapshot, rules), {snapshot.qualified(target)}))
 
 
 def notes(snapshot: Snapshot, target: ObjectRef | str | None = None) -> list[Finding]:
     """Return what ``diagnose`` passes over: errors that are probably harmless, runs of 4xx and recent changes."""
     targets = _objects(snapshot, target)
     targets |= _called(snapshot, targets)
-    harmless = (node.finding for node in snapshot.derived(_forest) if node.finding.severity == "info")
-    noted = (finding for finding in harmless if finding.rule in _NOTED_RULES)
+    harmless = (node for node in _forest(snapshot) if node.finding.severity == "info")
+    noted = (node.finding for node in harmless if Trait.NOTED in node.rule.traits)
     return [
-        note
+        without_secrets(snapshot, note)
         for note in (*noted, *leads(snapshot))
         if (not targets.isdisjoint(_reach(snapshot, note)) if targets else not isinstance(target, str))
         and snapshot.namespace in ("", note.object.namespace)
@@ -129,9 +114,16 @@ def _objects(snapshot: Snapshot, target: ObjectRef | str | None) -> set[ObjectRe
 
 
 def _forest(snapshot: Snapshot, rules: Sequence[Rule] = ()) -> list[_Node]:
-    nodes = _apply(snapshot, [*rules, *BUILTIN_RULES])
-    _link(nodes)
-    return nodes
+    forests = snapshot.derived(_forests)
+    key = tuple(rules)
+    if key not in forests:
+        forests[key] = _apply(snapshot, [*rules, *BUILTIN_RULES])
+        _link(forests[key])
+    return forests[key]
+
+
+def _forests(_snapshot: Snapshot) -> dict[tuple[Rule, ...], list[_Node]]:
+    return {}
 
 
 def _apply(snapshot: Snapshot, rules: Iterable[Rule]) -> list[_Node]:
@@ -141,7 +133,7 @@ def _apply(snapshot: Snapshot, rules: Iterable[Rule]) -> list[_Node]:
         for finding in _findings(snapshot, rule):
             if rule.is_fallback and explained.issuperset(finding.affected or (finding.object,)):
                 continue
-            nodes.append(_Node(finding, len(nodes), _reach(snapshot, finding), is_advisory=rule.is_advisory))
+            nodes.append(_Node(finding, len(nodes), _reach(snapshot, finding), rule))
             if finding.severity != "info" and not rule.is_advisory:
                 explained.update(nodes[-1].reach)
     return nodes
@@ -194,7 +186,7 @@ def _link(nodes: list[_Node]) -> None:
 
     Of two findings about the same object only the earlier can be the cause, so the order of the rules decides.
     """
-    breaking = group((ref, node) for node in nodes if not node.is_advisory for ref in node.reach)
+    breaking = group((ref, node) for node in nodes if not node.rule.is_advisory for ref in node.reach)
     for node in nodes:
         causes = [
             cause
@@ -222,9 +214,9 @@ def _about(snapshot: Snapshot, nodes: list[_Node], targets: set[ObjectRef]) -> l
     if spaces := [target.name for target in targets if target.kind == "Namespace"]:
         return [node for node in nodes if node.finding.severity != "info" and _is_in(node, spaces[0])]
     if all(target.kind not in ("Pod", "HorizontalPodAutoscaler") for target in targets):
-        nodes = [node for node in nodes if node.finding.severity != "info" or node.finding.rule not in _WORKING_RULES]
+        nodes = [node for node in nodes if node.finding.severity != "info" or Trait.SERVING not in node.rule.traits]
     direct = [node for node in nodes if node.finding.object.kind == "Rule" or not targets.isdisjoint(node.reach)]
-    if any(node.finding.severity == "error" and node.finding.rule not in _SYMPTOM_RULES for node in direct):
+    if any(node.finding.severity == "error" and Trait.INCONCLUSIVE not in node.rule.traits for node in direct):
         return direct
     services = _called(snapshot, targets)
     return direct + [node for node in nodes if not services.isdisjoint(node.reach) and node.finding.severity != "info"]
@@ -261,7 +253,7 @@ def _about_url(snapshot: Snapshot, nodes: list[_Node], url: URL) -> list[_Node]:
         if destination.route in named and all(ref.kind != "Service" for ref in named):
             chosen.append(node)
     if finding := destination.finding:
-        chosen.append(_Node(replace(finding, rule="url"), -1, {finding.object: None}))
+        chosen.append(_Node(replace(finding, rule=_URL_RULE.name), -1, {finding.object: None}))
     return chosen or list(_failures_of_path(snapshot, set(destination.services), url))
 
 
@@ -270,7 +262,7 @@ def _failures_of_path(snapshot: Snapshot, services: set[ObjectRef], url: URL) ->
     for log in snapshot.derived(logged_error.container_logs):
         for route in (*log.analysis.failing_routes, *log.analysis.refused_routes):
             if route_of(route.path) == route_of(url.path):
-                finding = replace(logged_error.route_finding(snapshot, log, route), rule="url")
+                finding = replace(logged_error.route_finding(snapshot, log, route), rule=_URL_RULE.name)
                 if not services.isdisjoint(reach := _reach(snapshot, finding)):
                     yield _Node(finding, -1, reach)
                 break
@@ -293,7 +285,7 @@ def _unquoted_errors(snapshot: Snapshot, tree: list[_Node]) -> Iterator[Evidence
 def _suspicious_spec(snapshot: Snapshot, finding: Finding) -> Iterator[Evidence]:
     """Yield what is odd about the failing pod, and about the storage of the servers that it calls or quotes."""
     pod = next(filter(None, (snapshot.find(ref) for ref in finding.affected if ref.kind == "Pod")), None)
-    if not pod or finding.rule not in _UNEXPLAINED_RULES:
+    if not pod:
         return
     shown = {evidence.text for evidence in finding.evidence}
     yield from (Evidence("spec", text) for text in suspicions(snapshot, pod) if text not in shown)
@@ -315,10 +307,12 @@ def _report(snapshot: Snapshot, tree: list[_Node]) -> list[Finding]:
     affected = {ref: None for node in tree for ref in node.reach if ref != root.finding.object}
     cause = replace(root.finding, affected=tuple(affected), severity="error" if is_error else "warning")
     spans = [evidence for node in symptoms for evidence in node.finding.evidence if evidence.trace_id]
-    errors = islice(_unquoted_errors(snapshot, tree), 2 * (cause.rule != "logged-error"))
-    oddities = islice(_suspicious_spec(snapshot, root.finding), 4)
+    traits = root.rule.traits
+    errors = islice(_unquoted_errors(snapshot, tree), 0 if Trait.QUOTES_LOG in traits else 2)
+    oddities = islice(_suspicious_spec(snapshot, root.finding), 4 if Trait.UNEXPLAINED in traits else 0)
+    changes = changes_before(snapshot, cause, traits)
     return [
-        replace(cause, evidence=(*cause.evidence, *errors, *oddities, *spans[:1], *recent_changes(snapshot, cause))),
+        replace(cause, evidence=(*cause.evidence, *errors, *oddities, *spans[:1], *changes)),
         *(
             replace(node.finding, affected=tuple(node.reach)[1:], caused_by=cause.object)
             for node in symptoms

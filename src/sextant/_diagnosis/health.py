@@ -1,16 +1,17 @@
 """Which workloads the console may call healthy: those that were examined, and about which ``why`` has no finding."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from sextant._diagnosis.engine import has_findings
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.pods import containers, replica_groups
+from sextant._diagnosis.rule import Rule
 from sextant._diagnosis.snapshot import Snapshot
 
 _KINDS = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet")
 
 
-def workload_health(snapshot: Snapshot) -> Iterator[tuple[ObjectRef, bool]]:
+def workload_health(snapshot: Snapshot, rules: Sequence[Rule] = ()) -> Iterator[tuple[ObjectRef, bool]]:
     """Yield running workloads and whether they are healthy. One without findings whose log was not read is left out."""
     examined: dict[ObjectRef, bool] = {}
     for pod, *_ in snapshot.derived(replica_groups):
@@ -20,5 +21,5 @@ def workload_health(snapshot: Snapshot) -> Iterator[tuple[ObjectRef, bool]]:
             if owner.kind in _KINDS and snapshot.namespace in ("", owner.namespace):
                 examined[owner] = examined.get(owner, True) and is_read
     for ref, is_read in examined.items():
-        if (is_troubled := has_findings(snapshot, ref)) or is_read:
+        if (is_troubled := has_findings(snapshot, ref, rules)) or is_read:
             yield ref, not is_troubled

@@ -4,16 +4,19 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from sextant._diagnosis.calls import calls
-from sextant._diagnosis.changes import recent_changes
+from sextant._diagnosis.changes import changes_before
 from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
 from sextant._diagnosis.pods import RECENT_SECONDS, containers, is_ready, pod_finding, replica_groups, workload
 from sextant._diagnosis.replicas import compare
+from sextant._diagnosis.rule import Trait
 from sextant._diagnosis.rules import logged_error, stale_configuration
 from sextant._diagnosis.rules.probe import throttling
 from sextant._diagnosis.services import backend_samples, backends, ingress_controllers
 from sextant._diagnosis.snapshot import Snapshot, group
 from sextant._diagnosis.suspicions import suspicions
 from sextant._diagnosis.wording import ago, listing
+
+CHANGE_NOTE = "change"
 
 
 def leads(snapshot: Snapshot) -> Iterator[Finding]:
@@ -111,6 +114,6 @@ def _changes(snapshot: Snapshot) -> Iterator[Finding]:
     subjects = {workload(snapshot, pods[0]): (ObjectRef.of(pods[0]),) for pods in snapshot.derived(replica_groups)}
     others = (ObjectRef.of(obj) for kind in ("Service", "Ingress", "HTTPRoute") for obj in snapshot.all(kind))
     for ref, pods in (*subjects.items(), *((other, ()) for other in others)):
-        note = Finding(ref, "it, or something that it uses, changed recently", "", (), pods, "info", "change")
-        if evidence := tuple(recent_changes(snapshot, note)):
+        note = Finding(ref, "it, or something that it uses, changed recently", "", (), pods, "info", CHANGE_NOTE)
+        if evidence := tuple(changes_before(snapshot, note, Trait.MAY_BE_REMOTE | Trait.NO_UNDO)):
             yield replace(note, evidence=evidence)

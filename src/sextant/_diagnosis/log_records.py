@@ -1,4 +1,8 @@
-"""Parses a container's log into records: a stack trace is one record, and levels and access lines are recognized."""
+"""Parses a container's log into records, and decides which of them are failures.
+
+A line begins a record unless it continues the last one: it is indented, a frame, or the exception after Python's
+frames. A traceback or an exception that closely follows an error belongs to it, and becomes its message.
+"""
 
 import re
 from collections.abc import Iterable
@@ -8,39 +12,16 @@ from typing import Any, Literal, NamedTuple
 import orjson
 
 from sextant._diagnosis.signatures import SIGNATURES
+from sextant.foundation._loglines.access import request_in
+from sextant.foundation._loglines.frames import EXCEPTION, FRAME, PYTHON_CHAIN, PYTHON_TRACEBACK
+from sextant.foundation._loglines.levels import ERROR, WARN, severity_of_fields, severity_of_line
 from sextant.foundation.terminal import without_colours
 
 Level = Literal["", "info", "warning", "error"]
 
-_NAMES = "trace|debug|info|notice|note|system|warn|warning|error|err|severe|fatal|crit|critical|panic|emerg|alert"
-_LEVEL = re.compile(
-    rf"(?<![\w/=.-])(?P<upper>{_NAMES.upper()}|LOG(?=:)|INF|DBG|WRN|FTL)(?![\w/=.-]| count)"
-    rf"|(?i:(?:\[(?:\w+:)?|\b(?:level|lvl|severity)=\"?|\t|\| )(?P<marked>{_NAMES})(?:[\]\"\t]| +[\]|]| (?=\w+=)|$))"
-    rf"|(?i:(?:^|(?<=[\dZ\]] )|PHP )(?P<leading>{_NAMES}|fail|dbug|deprecated)(?: error)?:)"
-    r"|^(?P<klog>[IWEF])\d{4} |\b\w+(?P<category>Warning): "
-)
 _TIMESTAMP = re.compile(r"\[?\d{4}[-/]\d\d[-/]\d\d[T ]\d\d:\d\d:\d\d[\d.,]*(?:Z| UTC| ?[+-]\d\d:?\d\d)?\]?[ :-]*")
-_METHOD = r"(?P<method>GET|POST|PUT|PATCH|DELETE|HEAD|OPTIONS)"
-_STATUS = r"(?P<status>[1-5]\d\d)"
-_REQUESTS = [
-    re.compile(pattern)
-    for pattern in (
-        (
-            rf'{_METHOD} (?:https?://[^/\s]+)?(?P<path>/[^\s"]*)(?: HTTP/[\d.]+)?"?(?: from \S+)?[ =>:|(-]+'
-            rf"(?:status[=: ]+)?{_STATUS}\b(?!\.\d| ?ms)"
-        ),
-        rf'(?:^|[ |]){_STATUS} (?:\|[^|]*\|[^|]*\| *)?{_METHOD} +"?(?P<path>/[^\s"]*)',
-        rf'^(?=.*\bmethod="?{_METHOD})(?=.*\b(?:path|uri|url)="?(?P<path>/[^\s"]*)).*\bstatus(?:_?code)?={_STATUS}\b',
-        rf"Completed {_STATUS} [A-Z][\w ]+ in \d(?P<method>)(?P<path>)",
-    )
-]
 _PROBER = re.compile(r"kube-probe|Prometheus/")
-_EXCEPTION = re.compile(
-    r"[\s|]*(?:Caused by: |\[cause\]: |cause: \[?|---> )?((?:[\w$]+[.:]+)*\w*(?:Error|Exception)\b(?::| \[|$).*)"
-)
-_FRAME = re.compile(r'\s+(at \S|File "|from \S+:\d|\S+\.(go|rb):\d)|goroutine \d+ \[|#\d+ \S+\(\d+\)|Stack trace:')
 _LINK = re.compile(r"Caused by|During handling of|The above exception|.{0,60}\b(DETAIL|HINT|STATEMENT|CONTEXT):  ")
-_PYTHON_TRACEBACK = "Traceback (most recent call last)"
 _FAILURE = re.compile(
     r"(?i:(?<![\w/.=-])(error|exception|fatal|panic|fail(ed|ure|s)?|cannot|can't|could ?n[o']t|unable to|denied|refused"
     r"|rejected|timed out|not (found|allowed|permitted)|does ?n[o']t exist|no such|too (large|many|long)|invalid"
@@ -133,12 +114,12 @@ class _Parser:
     def feed(self, time: float, line: str) -> None:
         last = self.records[-1] if self.records else None
         is_near = last is not None and (last.is_failure or last.level == "warning") and time - last.time <= 2
-        if line.lstrip(" +|").removeprefix("Exception Group ").startswith(_PYTHON_TRACEBACK):
+        if line.lstrip(" +|").removeprefix("Exception Group ").startswith(PYTHON_TRACEBACK):
             if not (last and is_near and (self._is_chained or not last.has_trace or line[0].isspace())):
                 self.records.append(last := Record(time, line, excerpt=[line], is_failure=True))
             last.has_trace = last.is_failure = self._in_python_frames = True
             self._is_chained = False
-        elif last and (line[0].isspace() or _LINK.match(line) or _FRAME.match(line)):
+        elif last and (line[0].isspace() or _LINK.match(line) or FRAME.match(line)):
             self._continue(last, line)
         elif last and self._in_python_frames and not _request(line):
             self._in_python_frames = False
@@ -148,16 +129,16 @@ class _Parser:
         self._time = time
 
     def _continue(self, record: Record, line: str) -> None:
-        self._is_chained = self._is_chained or line.startswith(("During handling", "The above"))
-        if _FRAME.match(line):
+        self._is_chained = self._is_chained or line.startswith(PYTHON_CHAIN)
+        if FRAME.match(line):
             record.has_trace = True
-            self._in_python_frames |= record.message.endswith(f"{_PYTHON_TRACEBACK}:")  # after a logger's prefix
+            self._in_python_frames |= record.message.endswith(PYTHON_TRACEBACK)  # after a logger's prefix
             record.is_failure = record.is_failure or record.level != "info"
             if "File " in line and not re.search(r"-packages/|/lib/python|<frozen", line):
                 self._frame = line  # the innermost frame of the application's own code
             elif "File " not in line and len(record.excerpt) < 3:
                 record.excerpt.append(line)
-        elif record.is_failure and not self._in_python_frames and (exception := _EXCEPTION.match(line)):
+        elif record.is_failure and not self._in_python_frames and (exception := EXCEPTION.match(line)):
             self._name(record, exception[1])
         elif record.is_failure and not record.has_trace and len(record.excerpt) < 3:
             record.excerpt.append(line)
@@ -166,7 +147,7 @@ class _Parser:
         """Add a record, unless it is the exception of the ``previous`` one, or the rest of that one's message."""
         line = record.excerpt[0]
         if previous and record.time - previous.time <= _BURST_SECONDS and not record.request:
-            is_exception = bool(_EXCEPTION.match(line))
+            is_exception = bool(EXCEPTION.match(line))
             if is_exception and not (previous.has_trace or self._has_exception) and previous.level:
                 self._name(previous, line)
                 return
@@ -177,7 +158,7 @@ class _Parser:
                 previous.excerpt += [line] if line.startswith("[SQL") and len(previous.excerpt) < _MAX_EXCERPT else []
                 return
         self._in_python_frames = self._is_chained = False
-        self._has_exception, self._frame = bool(_EXCEPTION.match(line)), ""
+        self._has_exception, self._frame = bool(EXCEPTION.match(line)), ""
         self.records.append(record)
 
     def _name(self, record: Record, exception: str) -> None:
@@ -189,8 +170,7 @@ def _record(time: float, line: str) -> Record:
     if line.startswith("{") and (record := _structured(time, line)):
         return record
     line = line[:1000]
-    stated = _LEVEL.search(line, 0, 160)
-    level = _level(stated[stated.lastgroup or 0]) if stated else ""
+    level = _level(severity_of_line(line) or None)
     stamp = _TIMESTAMP.match(line)
     return _classified(Record(time, line[stamp.end() :] if stamp else line, level, _request(line), excerpt=[line]))
 
@@ -206,21 +186,16 @@ def _classified(record: Record) -> Record:
     return record
 
 
-def _level(name: object) -> Level:
-    if isinstance(name, int):  # as pino and Bunyan number them
-        return "error" if name >= 50 else "warning" if name >= 40 else "info"
-    text = str(name or "").lower()
-    if text.startswith(("e", "f", "sev", "crit", "panic", "alert", "dpanic")):
-        return "error"
-    return "warning" if text.startswith(("w", "deprecated")) else "info" if text else ""
+def _level(severity: int | None) -> Level:
+    if severity is None:
+        return ""
+    return "error" if severity >= ERROR else "warning" if severity >= WARN else "info"
 
 
 def _request(line: str) -> Request | None:
-    if "/" in line or "Completed" in line:
-        for pattern in _REQUESTS:
-            if match := pattern.search(line):
-                return _request_of(match["method"], match["path"], int(match["status"]), line)
-    return None
+    request = request_in(line)
+    has_route = request and request[1][:1] in ("", "/")  # unlike Apache's own "OPTIONS *"
+    return _request_of(*request, line) if request and has_route else None
 
 
 def _request_of(method: str, target: str, status: int, line: str) -> Request:
@@ -244,12 +219,15 @@ def _structured(time: float, line: str) -> Record | None:
     error = document.get("error") or document.get("err")
     detail = error.get("message", "") if isinstance(error, dict) else error
     trace = str(first("exception", "exc_info", "stack_trace", "stack", "stacktrace")).strip().split("\n")
-    detail = detail or (trace[-1] if trace[0].startswith(_PYTHON_TRACEBACK) else trace[0])
+    detail = detail or (trace[-1] if trace[0].startswith(PYTHON_TRACEBACK) else trace[0])
     parts = (str(first("msg", "message", "event", "Message", "@m")), str(detail or ""))
     message = ": ".join(dict.fromkeys(filter(None, parts)))[:1000]
-    level = _level(first("level", "severity", "levelname", "log.level", "lvl", "LogLevel", "@l", "s"))
+    severity = severity_of_fields(document)
+    level = _level(severity_of_fields(nested) if severity is None else severity)
     status, request = str(first("status", "status_code", "statusCode", "response_code")), _request(message)
-    if re.fullmatch(_STATUS, status) and (path := first("path", "url", "uri", "route") or first("res", "responseTime")):
+    if re.fullmatch(r"[1-5]\d\d", status) and (
+        path := first("path", "url", "uri", "route") or first("res", "responseTime")
+    ):
         request = _request_of(str(first("method")), path if isinstance(path, str) else "", int(status), line)
     record = _classified(Record(time, message, level, request, len(trace) > 1, [line[:1000]]))
     record.is_failure = record.is_failure or (not level and bool(detail))

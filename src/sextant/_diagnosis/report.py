@@ -1,11 +1,14 @@
 """Formats the findings of a diagnosis for a terminal."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 import click
 
-from sextant._diagnosis.findings import Finding
-from sextant._diagnosis.wording import listing
+from sextant._diagnosis.engine import starting_pods
+from sextant._diagnosis.findings import Finding, ObjectRef
+from sextant._diagnosis.leads import CHANGE_NOTE
+from sextant._diagnosis.snapshot import Snapshot, group
+from sextant._diagnosis.wording import listing, shorten
 from sextant.foundation.terminal import escape_terminal, without_colours
 
 _MAX_NOTES = 8
@@ -26,6 +29,31 @@ def format_findings(findings: list[Finding]) -> Iterator[str]:
             if finding.affected:
                 yield from _field("affects", _affected(finding))
             yield from _field("next", finding.next_step)
+
+
+def format_verdict(snapshot: Snapshot, target: ObjectRef | str | None = None, notes: Sequence[Finding] = ()) -> str:
+    """Return the headline of a diagnosis without findings. It claims no more than was checked."""
+    place = f"in namespace {snapshot.namespace}" if snapshot.namespace else "in the cluster"
+    scope = printable(f"with {target}" if target else place)
+    if not snapshot.has_read("Pod", snapshot.namespace):
+        return f"Cannot tell whether anything is wrong {scope}: the pods could not be read."
+    verdict = f"Found nothing wrong {scope}."
+    if any(note.rule != CHANGE_NOTE for note in notes):
+        verdict = f"Found no error {scope}, but see the {'note' if len(notes) == 1 else 'notes'} below."
+    if starting := starting_pods(snapshot, target):
+        verdict += f" Pods still starting: {len(starting)}."
+    if snapshot.unreadable:
+        verdict += printable(f" Not checked: {listing(gap.source for gap in snapshot.unreadable)}.")
+    return verdict
+
+
+def format_unreadable(snapshot: Snapshot) -> Iterator[str]:
+    """Yield a line for each reason for which something was not checked."""
+    reasons = group(
+        ("forbidden" if "forbidden" in gap.reason else gap.reason, gap.source) for gap in snapshot.unreadable
+    )
+    for reason, sources in reasons.items():
+        yield printable(f"not checked: {listing(sources, 8)} ({shorten(reason)})")
 
 
 def format_notes(notes: list[Finding]) -> Iterator[str]:

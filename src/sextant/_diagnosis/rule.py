@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from enum import Flag, auto
 
 from sextant._diagnosis.findings import Finding
 from sextant._diagnosis.snapshot import Snapshot
@@ -9,6 +10,21 @@ from sextant.foundation.registry import Factory, Registry
 
 KIND = "diagnosis_rule"
 Check = Callable[[Snapshot], Iterable[Finding]]
+
+
+class Trait(Flag):
+    """How the engine treats a rule's findings."""
+
+    NONE = 0
+    UNEXPLAINED = auto()  # it sees how a workload fails, but not necessarily why
+    MAY_BE_REMOTE = auto()  # a change to a Service that is called may explain it
+    INCONCLUSIVE = auto()  # it does not rule out a finding about a Service that is called
+    NOTED = auto()  # severity info makes a note: something is idle or slow, but no harm is seen
+    SERVING = auto()  # severity info stays a note when its workload is asked about
+    NO_UNDO = auto()  # it is not about the current template, whose rollout may be the repair
+    QUOTES_LOG = auto()
+    APPLICATION = UNEXPLAINED | MAY_BE_REMOTE
+    SYMPTOM = APPLICATION | INCONCLUSIVE
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,6 +36,7 @@ class Rule:
     is_fallback: bool = False
     is_advisory: bool = False
     """Whether its findings are never taken for the cause of another."""
+    traits: Trait = Trait.NONE
 
 
 def diagnosis_rule(check: Check) -> Factory[None, Rule]:

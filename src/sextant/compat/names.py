@@ -5,6 +5,7 @@ The module is given by its current path, or by its old one if it was split or re
 
 RENAMED: dict[str, str] = {
     "sextant._diagnosis.calls:LOOKUP_FAILURE": "sextant._diagnosis.network_errors:LOOKUP_FAILURE",
+    "sextant._diagnosis.changes:recent_changes": "sextant.compat._diagnosis:recent_changes",
     "sextant._diagnosis.pods:template_of": "sextant.api._workloads.templates:template_of",
     "sextant.addons.admissionpolicy.controller:Policies": "PolicyController",
     "sextant.addons.inference.kserve.controller:InferenceServices": "InferenceServiceController",
@@ -568,6 +569,9 @@ RENAMED: dict[str, str] = {
     "sextant.telemetry.receivers.kubelet_stats.pod_metadata:Allowance": "RequestsAndLimits",
     "sextant.telemetry.receivers.kubelet_stats.pod_metadata:Facts": "PodMetadata",
     "sextant.telemetry.receivers.kubelet_stats.pod_metadata:Size": "NodeCapacity",
+    "sextant.telemetry.receivers.pod_logs.formats:ERROR": "sextant.foundation._loglines.levels:ERROR",
+    "sextant.telemetry.receivers.pod_logs.formats:FATAL": "sextant.foundation._loglines.levels:FATAL",
+    "sextant.telemetry.receivers.pod_logs.formats:WARN": "sextant.foundation._loglines.levels:WARN",
     "sextant.telemetry.receivers.prometheus.points:MOST_BUCKETS": "MAX_BUCKETS",
     "sextant.telemetry.receivers.prometheus.receiver:MOST_WAITING": "MAX_WAITING",
     "sextant.telemetry.receivers.prometheus.receiver:TargetWriter": "TargetAppender",

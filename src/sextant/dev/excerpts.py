@@ -3,8 +3,12 @@
 import re
 from collections.abc import Sequence
 
-_FRAME = re.compile(r"\s+(at \S.*[\d)\]]|\.\.\. \d+ (more|common frames omitted))$")
-_ERROR = re.compile(r"(Error|Exception)( \[\w+\])?: |\b(fatal )?error( TS\d+)?: |^panic: |\b(FATAL|ERROR)\b[]:]")
+from sextant.foundation._loglines.frames import AT_FRAME
+from sextant.foundation._loglines.levels import ERROR, severity_of_line
+from sextant.foundation._secrets import mask_secrets
+
+# An exception or a compiler's message, anywhere in a line: "a.ts(1,7): error TS2322: …"
+_ERROR = re.compile(r"(Error|Exception)( \[\w+\])?: |\berror( TS\d+)?: |\b(FATAL|ERROR)[]:]")
 _OF_EACH_END = 2
 _WIDTH = 600
 
@@ -17,10 +21,11 @@ def excerpt(output: Sequence[str], count: int) -> list[str]:
     lines = [
         line
         for previous, line in zip(["", *output], output, strict=False)
-        if line.strip() and not (_FRAME.match(line) and _FRAME.match(previous))
+        if line.strip() and not (AT_FRAME.match(line) and AT_FRAME.match(previous))
     ]
     last = lines[-count:]
-    errors = list(dict.fromkeys(line for line in lines[:-count] if _ERROR.search(line) and line not in last))
+    earlier = dict.fromkeys(line for line in lines[:-count] if line not in last)
+    errors = [line for line in earlier if severity_of_line(line) >= ERROR or _ERROR.search(line)]
     del errors[_OF_EACH_END:-_OF_EACH_END]
     chosen = [*errors, "...", *last] if errors else last
-    return [line[:_WIDTH] + "..." * (len(line) > _WIDTH) for line in chosen]
+    return [line[:_WIDTH] + "..." * (len(line) > _WIDTH) for line in map(mask_secrets, chosen)]

@@ -10,9 +10,10 @@ import click
 from sextant._diagnosis.collector import collect
 from sextant._diagnosis.engine import diagnose
 from sextant._diagnosis.findings import Finding, ObjectRef
-from sextant._diagnosis.report import format_findings
+from sextant._diagnosis.report import format_findings, format_unreadable
 from sextant._diagnosis.rule import registered_rules
 from sextant._diagnosis.services import selector_of
+from sextant._diagnosis.snapshot import Snapshot
 from sextant.api._workloads.rollout import is_awaited
 from sextant.client.rest import RestClient
 from sextant.cluster.installed import installed
@@ -105,17 +106,16 @@ async def diagnosis_lines(
     The workloads named in ``held_back`` were never applied, so it is no fault that their Services select no pod.
     """
     try:
-        findings = await _diagnose(client, failed, namespace, held_back)
+        snapshot = await collect(client, namespace, check_ports=True)
+        lines = [*format_findings(_diagnose(snapshot, failed, held_back)), *format_unreadable(snapshot)]
     except (SextantError, TransportError) as error:
         return [f"there is no diagnosis: {one_sentence(error)}"]
-    return ["", "diagnosis:", *map(click.unstyle, format_findings(findings)), ""] if findings else []
+    return ["", "diagnosis:", *map(click.unstyle, lines), ""] if lines else []
 
 
-async def _diagnose(
-    client: RestClient, failed: list[ObjectRef], namespace: str, held_back: Sequence[str]
-) -> list[Finding]:
+def _diagnose(snapshot: Snapshot, failed: list[ObjectRef], held_back: Sequence[str]) -> list[Finding]:
     """Return the findings about the ``failed`` workloads, without the log lines, which their failures quote already."""
-    snapshot, rules = await collect(client, namespace, check_ports=True), registered_rules(installed())
+    rules = registered_rules(installed())
     targets: list[ObjectRef | None] = [*failed] or [None]
     findings = dict.fromkeys(finding for target in targets for finding in diagnose(snapshot, target, rules))
     services = snapshot.all("Service")

@@ -10,6 +10,7 @@ import msgspec
 from sextant._diagnosis.findings import CORE_KINDS, ObjectRef
 from sextant._diagnosis.snapshot import group
 from sextant._diagnosis.wording import listing, shorten
+from sextant.foundation._secrets import mask_secrets
 from sextant.foundation.terminal import escape_terminal
 from sextant.plan.redaction import Redactor
 from sextant.plan.report import NOT_COPIED, Entry, Report, Requests, Restart, Unseen
@@ -25,8 +26,8 @@ Item = tuple[str, ...]
 
 
 def conceal(text: str, redactor: Redactor) -> str:
-    """Mask the values of Secrets, and their placeholders."""
-    return _PLACEHOLDER.sub("(redacted)", redactor.scrub(text))
+    """Mask the values of Secrets, their placeholders, and whatever else looks like a secret."""
+    return mask_secrets(_PLACEHOLDER.sub("(redacted)", redactor.scrub(text)))
 
 
 def scrubbed(report: Report, redactor: Redactor) -> Report:
@@ -144,14 +145,15 @@ def _requests(requests: Requests) -> str:
 
 
 def _summary(report: Report) -> str:
+    conclusions = [one.affects for one in report.not_seen if one.reason != NOT_COPIED]
+    unchecked = f" Not checked: {listing(conclusions, 3)}." if conclusions else ""
     if not (report.changes or report.problems or report.restarts or report.notes):
-        return "Plan: no changes."
+        return f"Plan: no changes.{unchecked}"
     actions = Counter(write.action for write in report.changes)
     downtimes = sum(restart.has_downtime for restart in report.restarts)
     downtime = f" ({downtimes} with downtime)" if downtimes else ""
     requests = "" if report.requests == Requests() else f" {_requests(report.requests)}"
     unused = " Data is left behind." if any(entry.category == "unused" for entry in report.notes) else ""
-    unchecked = " Scheduling was not checked." if any("nodes" in one.resources for one in report.not_seen) else ""
     return (
         f"Plan: {counted(len(report.problems), 'problem') if report.problems else 'no problems'}. "
         f"{actions['created']} to create, {actions['changed']} to change, {actions['deleted']} to delete, "

@@ -6,7 +6,7 @@ import click
 
 from sextant._diagnosis.collector import collect
 from sextant._diagnosis.engine import diagnose
-from sextant._diagnosis.report import format_findings, printable
+from sextant._diagnosis.report import format_findings, format_unreadable, format_verdict, printable
 from sextant._diagnosis.rule import registered_rules
 from sextant._diagnosis.snapshot import last_seen
 from sextant.apimachinery import meta
@@ -16,6 +16,7 @@ from sextant.client.resources import CORE_EVENTS
 from sextant.client.rest import RestClient
 from sextant.cluster.installed import installed
 from sextant.foundation import yamlio
+from sextant.foundation._secrets import mask_secrets
 from sextant.foundation.jsonio import JSONObject
 
 LAST_EVENTS = 15
@@ -23,8 +24,10 @@ LAST_EVENTS = 15
 
 async def summarize(client: RestClient, report: Path | None = None) -> str:
     """Return the findings of ``sextant why`` and the last events. Write them and all objects to ``report``."""
-    findings = diagnose(await collect(client), None, registered_rules(installed()))
-    lines = list(format_findings(findings)) or ["Found nothing wrong in the cluster."]
+    snapshot = await collect(client)
+    findings = diagnose(snapshot, None, registered_rules(installed()))
+    lines = list(format_findings(findings)) or [format_verdict(snapshot)]
+    lines += format_unreadable(snapshot)
     events = (await client.list(CORE_EVENTS))["items"] or []
     events.sort(key=lambda event: (last_seen(event)[:19], int(meta.resource_version(event))))
     if report is not None:
@@ -42,7 +45,7 @@ def _event_line(event: JSONObject) -> str:
     count = (event.get("series") or event).get("count", 1)
     return printable(
         f"{last_seen(event)[:19]}Z {event.get('type', ''):<7} {event.get('reason', '')} "
-        f"{about.get('kind', '').lower()}/{about.get('name', '')}{place}: {event.get('message', '')}"
+        f"{about.get('kind', '').lower()}/{about.get('name', '')}{place}: {mask_secrets(event.get('message', ''))}"
         + (f" (x{count})" if count > 1 else "")
     )
 

@@ -311,7 +311,7 @@ async def test_a_viewers_report_says_each_thing_once(plan):
     changed = deployment("web", 1, serviceAccountName="default"), manifest("example.com/v1", "Widget", "a")
     text = as_text(await plan(snapshot, *changed))
     assert [text.count(word) for word in ("forbidden", "serviceAccount", "Assumed")] == [1, 1, 0]
-    assert text.endswith("Scheduling was not checked.")
+    assert text.endswith("Not checked: scheduling, missing Secrets and keys, custom resources' schemas.")
 
 
 async def test_deleting_what_was_not_copied_is_a_problem_unless_the_source_has_none():

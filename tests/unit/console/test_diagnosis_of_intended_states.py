@@ -6,7 +6,7 @@ import pytest
 
 from sextant._diagnosis.engine import diagnose, notes
 from sextant._diagnosis.findings import Finding, ObjectRef
-from sextant.cli.kubectl.why import _all_clear
+from sextant._diagnosis.report import format_verdict
 from tests.support.applications import ingress, obj, policy, probe, service, template, workload
 from tests.unit.console.test_diagnosis_of_causes import WEB, notes_of
 from tests.unit.console.test_diagnosis_of_running_applications import SERVED, every, running, text_of
@@ -128,7 +128,7 @@ def test_advice_fits_the_error(error, expected):
     ],
 )
 def test_the_headline_does_not_contradict_a_note(rule, expected):
-    assert _all_clear(snapshot(), WEB, [Finding(WEB, "", "", rule=rule)]) == expected
+    assert format_verdict(snapshot(), WEB, [Finding(WEB, "", "", rule=rule)]) == expected
 
 
 @pytest.mark.parametrize(
@@ -146,7 +146,7 @@ def test_the_headline_does_not_contradict_a_note(rule, expected):
 )
 def test_the_headline_counts_the_targets_starting_pods(target, count):
     cluster = snapshot(app(state="waits"), service("web"), api(), app("other", state="waits"))
-    assert _all_clear(cluster, target, []).partition(". ")[2] == (f"Pods still starting: {count}." if count else "")
+    assert format_verdict(cluster, target, []).partition(". ")[2] == (f"Pods still starting: {count}." if count else "")
 
 
 @pytest.mark.parametrize(("line", "count"), [("processed table {n}", 0), ("tick", 1)])

@@ -6,13 +6,12 @@ The result is bounded in size, and the time to compute it is linear in the size 
 import difflib
 import re
 from collections.abc import Iterator
-from functools import lru_cache
-from itertools import islice
 from typing import Any, Final
 
 import orjson
 
 from sextant.api.changes import FieldChange
+from sextant.foundation._secrets import MASK, PRIVATE_KEY, is_secret_name, mask_options, mask_secrets
 from sextant.foundation.jsonio import JSONObject
 
 MAX_FIELDS: Final = 200
@@ -21,8 +20,6 @@ _MAX_VALUE: Final = 1000
 _MAX_PATH: Final = 500
 _MAX_LINES: Final = 60
 _MAX_COMPARED_LINES: Final = 300
-_MASK: Final = "***"
-_PRIVATE_KEY: Final = "PRIVATE KEY-----"
 _ABSENT: Final = object()
 _NESTED: Final = (dict, list)
 _SECRET_TYPES: Final = (str, int, float)  # not a switch such as automountServiceAccountToken
@@ -34,12 +31,6 @@ _IGNORED_ANNOTATIONS: Final = re.compile(
     r"|^deployment\.kubernetes\.io/revision$|^control-plane\.alpha\.kubernetes\.io/leader$"
 )
 _PUBLIC_IN_SECRET: Final = re.compile(r"(type|immutable|metadata\.(labels|finalizers|ownerReferences))(?!\w)")
-_WORDS: Final = r"passw(?:or)?d|passphrase|(?<![a-z])pass|pwd|secret|token|credentials?|(?:api|access|private)[_-]?key"
-_SECRET_NAME: Final = re.compile(rf"(?i)(?:{_WORDS}|[_.-]key|authorization)(?:[_-]?(?:key|base|value|data|hash))*$")
-_ASSIGNMENT: Final = re.compile(
-    rf"""(?i)((?:{_WORDS}|authorization)(?:[_-]?key)?["']?[ \t]{{0,9}}[:=][ \t]{{0,9}}|requirepass )\S.*"""
-)
-_URL_PASSWORD: Final = re.compile(r"(://[^\s/:@]{0,200}:)[^\s@]{1,500}@")
 _LINE_KEY: Final = re.compile(r"""["']?([\w./-]++)["']?[ \t]*+[:=]""")
 _PLAIN_KEY: Final = re.compile(r"[\w-]+", re.ASCII)
 
@@ -66,11 +57,15 @@ def diff(old: JSONObject | None, new: JSONObject | None, *, conceal: bool = Fals
     return fields, False
 
 
+def template_diff(old: JSONObject, new: JSONObject) -> list[FieldChange]:
+    """Return the fields in which two pod templates differ, without those that follow from others."""
+    fields, _ = diff(*({"kind": "Pod", "metadata": {}, **template} for template in (old, new)))
+    return [field for field in fields if field.path not in ("spec.serviceAccount", "metadata.labels.pod-template-hash")]
+
+
 def mask(text: str, limit: int = _MAX_VALUE) -> str:
-    """Return at most ``limit`` characters of a text, without the passwords in its URLs and assignments."""
-    masked = text[: limit + _MAX_VALUE]
-    if ":" in masked or "=" in masked or "requirepass" in masked:
-        masked = _ASSIGNMENT.sub(rf"\1{_MASK}", _URL_PASSWORD.sub(rf"\1{_MASK}@", masked))
+    """Return at most ``limit`` characters of a text, without its secrets."""
+    masked = mask_secrets(text[: limit + _MAX_VALUE], is_file=True)
     return masked if len(masked) <= limit else f"{masked[:limit]}…"
 
 
@@ -94,19 +89,14 @@ def _leaves(path: str, old: Any, new: Any, *, is_marked: bool, name: str = "") -
     one, other = (new, new) if old is _ABSENT else (old, old) if new is _ABSENT else (old, new)
     if type(one) not in _NESTED and type(other) not in _NESTED:
         can_be_secret = type(one) in _SECRET_TYPES or type(other) in _SECRET_TYPES
-        yield path, old, new, is_marked or (can_be_secret and _is_secret_name(name[-80:]))
+        yield path, old, new, is_marked or (can_be_secret and is_secret_name(name))
     elif (one or other) and type(one) is type(other) is dict:
         yield from _members(path, _or(old, {}), _or(new, {}), is_marked=is_marked, name=name)
     elif (one or other) and type(one) is type(other) is list and all(type(item) is dict for item in (*one, *other)):
         yield from _items(path, _or(old, []), _or(new, []), is_marked=is_marked)
     elif path != "metadata":
         is_deep = any(type(value) in _NESTED and value and not _is_flat(value) for value in (one, other))
-        yield path, old, new, is_marked or is_deep or _is_secret_name(name[-80:])
-
-
-@lru_cache(maxsize=1024)
-def _is_secret_name(name: str) -> bool:
-    return bool(_SECRET_NAME.search(name))
+        yield path, old, new, is_marked or is_deep or is_secret_name(name)
 
 
 def _members(path: str, old: JSONObject, new: JSONObject, *, is_marked: bool, name: str) -> Iterator[_Leaf]:
@@ -159,7 +149,7 @@ def _quoted(key: str) -> str:
 def _field(path: str, old: Any, new: Any, *, is_concealed: bool) -> FieldChange:
     op: Any = "add" if old is _ABSENT else "remove" if new is _ABSENT else "replace"
     before, after = (old if type(old) is str else "", new if type(new) is str else "")
-    if is_concealed or path.startswith("binaryData") or _PRIVATE_KEY in before or _PRIVATE_KEY in after:
+    if is_concealed or path.startswith("binaryData") or PRIVATE_KEY in before or PRIVATE_KEY in after:
         return FieldChange(path, op, concealed=True)
     is_text = op != "replace" or type(old) is type(new)
     if is_text and ("\n" in before.rstrip("\n") or "\n" in after.rstrip("\n")):
@@ -169,9 +159,7 @@ def _field(path: str, old: Any, new: Any, *, is_concealed: bool) -> FieldChange:
 
 def _shown(value: Any) -> Any:
     if isinstance(value, list):  # such as a command line, in which an option's value may be the next item
-        options = ("", *(item if isinstance(item, str) and item.startswith("-") else "" for item in value))
-        pairs = islice(zip(options, value, strict=False), _MAX_LINES)
-        shown = [_MASK if _is_secret_name(option[-80:]) else _shown(item) for option, item in pairs]
+        shown = [_shown(item) for item in mask_options(value[:_MAX_LINES])]
         return shown + ["…"] * (len(value) > _MAX_LINES)
     if isinstance(value, str) and "\n" in value:
         lines = value.split("\n")
@@ -189,10 +177,10 @@ def _continuation_masks(lines: list[str]) -> dict[str, str]:
             continue
         column = len(line) - len(content)
         if key_column is not None and column > key_column:
-            masks[line] = line.removesuffix(line.lstrip()) + _MASK
+            masks[line] = line.removesuffix(line.lstrip()) + MASK
         else:
             key = _LINE_KEY.match(content)
-            key_column = column if key and _is_secret_name(key[1][-80:]) else None
+            key_column = column if key and is_secret_name(key[1]) else None
     return masks
 
 
@@ -211,7 +199,7 @@ def _changed_lines(old: str, new: str) -> tuple[str, ...]:
         removed, added = ([line for line in side if line not in kept] or side for side in (before, after))
         half = _MAX_LINES // 2
         lines = [*(f"-{line}" for line in removed[:half]), *(f"+{line}" for line in added[: half + 1])]
-    shown = (mask(line[0] + masks.get(line[1:], line[1:]), 200) for line in lines[:_MAX_LINES])
+    shown = (line[0] + mask(masks.get(line[1:], line[1:]), 199) for line in lines[:_MAX_LINES])
     return (*shown, *[" …"] * (len(lines) > _MAX_LINES))
 
 

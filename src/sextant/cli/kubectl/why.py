@@ -1,21 +1,18 @@
 """Runs a diagnosis for ``sextant why`` and prints its findings."""
 
 import re
-from collections.abc import Iterator
 from dataclasses import dataclass
 
 import click
 import orjson
 
 from sextant._diagnosis.collector import collect
-from sextant._diagnosis.engine import diagnose, notes, starting_pods
-from sextant._diagnosis.findings import Finding, ObjectRef
-from sextant._diagnosis.report import format_findings, format_notes, printable
+from sextant._diagnosis.engine import diagnose, notes
+from sextant._diagnosis.findings import ObjectRef
+from sextant._diagnosis.report import format_findings, format_notes, format_unreadable, format_verdict
 from sextant._diagnosis.rule import registered_rules
-from sextant._diagnosis.snapshot import Snapshot, group
 from sextant._diagnosis.sockets import application_sockets
 from sextant._diagnosis.urls import URL
-from sextant._diagnosis.wording import listing, shorten
 from sextant.apimachinery.status import StatusError, suppress_status
 from sextant.cli.kubectl.session import Session
 from sextant.cli.local_cluster import running_settings
@@ -57,32 +54,11 @@ async def explain(session: Session, request: WhyRequest) -> int:
         click.echo(orjson.dumps(document, option=orjson.OPT_INDENT_2))
     else:
         remarks = [] if findings else notes(snapshot, target)
-        for line in format_findings(findings) if findings else [printable(_all_clear(snapshot, target, remarks))]:
-            click.echo(line)
-        for line in format_notes(remarks):
-            click.echo(line)
-        for line in _gaps(snapshot):
-            click.echo(printable(line), err=True)
-    return exit_codes.FAILURE if findings else exit_codes.OK
-
-
-def _all_clear(snapshot: Snapshot, target: ObjectRef | str | None, remarks: list[Finding]) -> str:
-    scope = (
-        f"with {target}" if target else f"in namespace {snapshot.namespace}" if snapshot.namespace else "in the cluster"
-    )
-    starting = len(starting_pods(snapshot, target))
-    verdict = f"Found nothing wrong {scope}."
-    if any(note.rule != "change" for note in remarks):
-        verdict = f"Found no error {scope}, but see the {'note' if len(remarks) == 1 else 'notes'} below."
-    return verdict + (f" Pods still starting: {starting}." if starting else "")
-
-
-def _gaps(snapshot: Snapshot) -> Iterator[str]:
-    reasons = group(
-        ("forbidden" if "forbidden" in gap.reason else shorten(gap.reason), gap.source) for gap in snapshot.unreadable
-    )
-    for reason, sources in reasons.items():
-        yield f"not checked: {listing(sources, 8)} ({reason})"
+        lines = list(format_findings(findings)) or [format_verdict(snapshot, target, remarks), *format_notes(remarks)]
+        click.echo("\n".join(lines))
+        for line in format_unreadable(snapshot):
+            click.echo(line, err=True)
+    return exit_codes.FAILURE if findings or not snapshot.has_read("Pod", namespace) else exit_codes.OK
 
 
 def _local_sources(session: Session) -> dict[str, str]:

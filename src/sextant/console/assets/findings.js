@@ -68,18 +68,18 @@ export function problems(subject, signal) {
     const refusal = unreadable.find(
       (one) => one.source === "Pod" && [subject.namespace ?? "", ""].includes(one.namespace),
     );
-    const verdict = refusal
-      ? problem(`Problems cannot be found without reading the pods: ${refusal.reason}`)
+    const verdict = unread.length
+      ? element("p", { class: "card partly-well" }, "No problems found in what could be checked")
       : element("p", { class: "card all-well" }, icon("check"), "No problems found");
     return [
       causes.length > 0 && element("h2", {}, count(causes.length, "problem")),
       causes.slice(0, MOST_FINDINGS).map((one) => findingOf(one, symptomsOf(one))),
       causes.length > MOST_FINDINGS &&
         element("p", {}, `"sextant why" lists the other ${causes.length - MOST_FINDINGS}.`),
-      isOverview && !causes.length && verdict,
-      isOverview &&
-        unread.length > 0 &&
-        element("p", { class: "quiet unread" }, `Not examined, for lack of rights or an answer: ${named}${rest}.`),
+      refusal && problem(`Problems cannot be found without reading the pods: ${refusal.reason}`),
+      isOverview && !causes.length && !refusal && verdict,
+      unread.length > 0 &&
+        element("p", { class: "quiet unread" }, `Not checked, for lack of rights or an answer: ${named}${rest}.`),
     ];
   }
   signal.addEventListener("abort", () => setHealth([]));

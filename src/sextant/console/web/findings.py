@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import dataclass, field
+from functools import cache
 from typing import Final
 
 from sextant._diagnosis.collector import collect
@@ -9,9 +10,11 @@ from sextant._diagnosis.engine import diagnose
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.health import workload_health
 from sextant._diagnosis.log_reader import LogCache
+from sextant._diagnosis.rule import Rule, registered_rules
 from sextant._diagnosis.snapshot import Snapshot
 from sextant.client.rest import RestClient
 from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.registry import Registry
 
 LOGS_PER_SNAPSHOT: Final = 40
 _MAX_NAMESPACES: Final = 3
@@ -55,8 +58,19 @@ class Diagnoses:
 
 def _report(snapshot: Snapshot, subject: ObjectRef | None) -> JSONObject:
     health = [{"object": ref, "healthy": is_healthy} for ref, is_healthy in snapshot.derived(_health)]
-    return {"findings": diagnose(snapshot, subject), "unreadable": snapshot.unreadable, "health": health}
+    return {
+        "findings": diagnose(snapshot, subject, _installed_rules()),
+        "unreadable": snapshot.unreadable,
+        "health": health,
+    }
 
 
 def _health(snapshot: Snapshot) -> list[tuple[ObjectRef, bool]]:
-    return list(workload_health(snapshot))
+    return list(workload_health(snapshot, _installed_rules()))
+
+
+@cache
+def _installed_rules() -> list[Rule]:
+    registry = Registry({})
+    registry.load_entry_points()
+    return registered_rules(registry)

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.pods import is_live, status_of
-from sextant.api._workloads.diff import diff
+from sextant.api._workloads.diff import template_diff
 from sextant.api._workloads.templates import template_of
 from sextant.api.changes import FieldChange
 from sextant.api.podresources import pod_resources
@@ -23,8 +23,7 @@ def changed_fields(transition: Transition, ref: ObjectRef) -> tuple[str, ...]:
     old, new = remaining(transition.before, ref), remaining(transition.after, ref)
     if not old or not new or ref.kind not in (*REPLICATED_KINDS, "Pod"):
         return ()
-    fields, _ = diff(*({"kind": "Pod", "metadata": {}, **template_of(obj)} for obj in (old, new)))
-    return tuple(_describe(field) for field in fields if field.path != "spec.serviceAccount")  # a deprecated alias
+    return tuple(map(_describe, template_diff(template_of(old), template_of(new))))
 
 
 def _describe(field: FieldChange) -> str:

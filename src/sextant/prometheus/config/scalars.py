@@ -5,6 +5,7 @@ from pathlib import PurePath
 from typing import Final
 from urllib.parse import SplitResult, urlsplit, urlunsplit
 
+from sextant.foundation._secrets import split_login
 from sextant.prometheus.model.durations import format_duration, parse_duration
 
 HIDDEN: Final = "<secret>"
@@ -132,8 +133,7 @@ class Url(str):
         parts = urlsplit(self.reveal())
         if parts.password is None:
             return self.reveal()
-        user, _, host = parts.netloc.rpartition("@")
-        return urlunsplit(parts._replace(netloc=f"{user.partition(':')[0]}:xxxxx@{host}"))
+        return urlunsplit(parts._replace(netloc=without_password(parts.netloc)))
 
     def __repr__(self) -> str:
         return f"Url({str(self)!r})"
@@ -144,9 +144,8 @@ class Url(str):
 
 def without_password(text: str) -> str:
     """Redact whatever may be the password of a malformed URL: from the colon after the user to the last ``@``."""
-    before, _, host = text.rpartition("@")
-    scheme = found[0] if (found := re.match(r"[^:/]*://", before)) else ""
-    user, colon, _ = before.removeprefix(scheme).partition(":")
+    scheme, login, host = split_login(text)
+    user, colon, _ = login.partition(":")
     return f"{scheme}{user}:xxxxx@{host}" if colon else text
 
 

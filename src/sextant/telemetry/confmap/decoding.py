@@ -14,6 +14,7 @@ from typing import Annotated, Any, Final, Literal, TypeVar, get_args, get_origin
 
 import msgspec
 
+from sextant.foundation._secrets import is_secret_name, mask_secrets
 from sextant.foundation.decoding import UNSET, Decoder, Shape, Target, alternatives
 from sextant.foundation.errors import SextantError
 from sextant.telemetry.confmap.documents import DELIMITER, Expanded, plain
@@ -250,7 +251,21 @@ def encode(value: Any, *, reveals_secrets: bool = False) -> Any:
     if isinstance(value, Enum):
         return value.value
     if isinstance(value, Mapping):
-        return {str(key): encode(inner, reveals_secrets=reveals_secrets) for key, inner in value.items()}
+        section = value if reveals_secrets else _redacted("", value)
+        return {str(key): encode(inner, reveals_secrets=reveals_secrets) for key, inner in section.items()}
     if isinstance(value, list | tuple | frozenset | set):
         return [encode(inner, reveals_secrets=reveals_secrets) for inner in value]
-    return value if type(value) in (bool, int, float, str, type(None)) else str(value)
+    if type(value) in (bool, int, float, type(None)):
+        return value
+    return str(value) if reveals_secrets else mask_secrets(str(value))
+
+
+def _redacted(key: str, value: Any, *, is_header: bool = False) -> Any:
+    """Redact an entry of a free-form section, which has no types to mark its secrets. Any header may be one."""
+    is_header = is_header or key in ("headers", "headers_list", "http_headers", "proxy_connect_header")
+    if isinstance(value, list):
+        return [_redacted(key, item, is_header=is_header) for item in value]
+    if isinstance(value, Mapping):
+        return {name: _redacted(str(name), inner, is_header=is_header) for name, inner in value.items()}
+    is_secret = is_secret_name(key) or (is_header and key != "name")
+    return REDACTED if is_secret and type(value) in (str, int, float) else value

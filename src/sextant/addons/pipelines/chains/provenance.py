@@ -8,6 +8,7 @@ from sextant.addons.pipelines.model.kinds import KINDS
 from sextant.addons.pipelines.model.params import as_value, values_of
 from sextant.addons.pipelines.model.runs import source_of
 from sextant.addons.pipelines.model.variables import Value
+from sextant.foundation._secrets import URL_LOGIN
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.errors import InvalidArgumentError
 from sextant.images.oci.reference import Reference, parse_reference
@@ -15,7 +16,6 @@ from sextant.images.signing.dsse import PREDICATE_TYPES, Statement, Subject
 
 BUILD_TYPE = "https://tekton.dev/chains/v2/slsa"
 MAX_IMAGES = 100
-_USER_INFO = re.compile(r"(https?://)[^/?#\s]*@", re.IGNORECASE)
 
 
 def built_images(run: JSONObject) -> list[Reference]:
@@ -86,7 +86,7 @@ def without_credentials(value: Any) -> Any:
         return {key: without_credentials(inner) for key, inner in value.items()}
     if isinstance(value, list):
         return list(map(without_credentials, value))
-    return _USER_INFO.sub(r"\1", value) if isinstance(value, str) else value
+    return URL_LOGIN.sub(r"\1", value) if isinstance(value, str) else value
 
 
 def _dependencies(run: JSONObject) -> Iterator[JSONObject]:

@@ -5,6 +5,7 @@ from typing import Any, Final
 
 import orjson
 
+from sextant.foundation._loglines.access import request_in
 from sextant.foundation.terminal import without_colours
 from sextant.telemetry.exporters.explorer.values import SPELLINGS, as_number, as_seconds
 
@@ -14,7 +15,6 @@ _MAX_SCANNED: Final = 2048
 _MAX_CONTAINERS: Final = 200
 """Of a JSON line. Deeper nesting than orjson writes or SQLite reads would fail a whole search."""
 _PAIR: Final = re.compile(r'[ \t\[(,]([A-Za-z_][\w.-]*+)=("(?:[^"\\]|\\.)*+"|[^\s,\])]*+)')
-_REQUEST: Final = re.compile(r'"([A-Z]{3,7}) (\S++) HTTP/[\d.]++" (\d{3})\b')
 _STATUS_STARTS: Final = frozenset(name for key in SPELLINGS["status"] for name in (key, key.partition(".")[0]))
 _IN_COLUMNS: Final = frozenset({"time", "ts", "timestamp", "level", "msg", "message", "trace_id", "span_id"})
 
@@ -36,8 +36,8 @@ def fields_of(body: str) -> tuple[str | None, float | None, float | None]:
         for key, value in _PAIR.findall(f" {line}")[:_MAX_FIELDS]:
             if key not in _IN_COLUMNS and len(value) <= _MAX_VALUE:
                 fields[key] = value[1:-1].replace('\\"', '"') if value.startswith('"') else value
-    if " HTTP/" in line and (request := _REQUEST.search(line)):
-        fields |= {"method": request[1], "path": request[2].partition("?")[0][:_MAX_VALUE], "status": int(request[3])}
+    if " HTTP/" in line and (request := request_in(line)):
+        fields |= {"method": request[0], "path": request[1][:_MAX_VALUE], "status": request[2]}
     return (orjson.dumps(fields).decode(), *_measures(fields)) if fields else ("{}", None, None)
 
 

@@ -3,8 +3,10 @@
 import re
 from typing import Final
 
+from sextant.foundation._loglines.frames import AT_FRAME, EXCEPTION, PYTHON_CHAIN, PYTHON_TRACEBACK
+from sextant.foundation._loglines.levels import ERROR, WARN
 from sextant.foundation.terminal import without_colours
-from sextant.telemetry.receivers.pod_logs.formats import ERROR, FATAL, WARN, recognize
+from sextant.telemetry.receivers.pod_logs.formats import recognize
 from sextant.telemetry.receivers.stanza.entry import Entry
 
 MAX_GAP: Final = 250_000_000
@@ -22,12 +24,8 @@ _NODE_LOCATION: Final = 5
 _NODE_SOURCE: Final = 6
 _GO: Final = 7
 
-_TRACEBACK: Final = "Traceback (most recent call last):"
-_CHAIN: Final = ("During handling of the above exception", "The above exception was the direct cause")
 _EXCEPTION_NOTES: Final = ("LINE ", "DETAIL:", "HINT:", "CONTEXT:", "[SQL: ", "[parameters: ", "(Background on this")
 _AFTER_FRAMES: Final = ("Caused by: ", "Node.js v", "Emitted 'error' event")
-_FRAME: Final = re.compile(r"\s+at \S.*(?:\)|:\d+|\]|\{)$")
-_EXCEPTION: Final = re.compile(r"(?:Uncaught )?[\w.$]*(?:Error|Exception|Throwable)(?: \[\w+\])?(?::|$)")
 _LOCATION: Final = re.compile(r"(?:node:\S+|(?:file://)?/\S+\.[cm]?[jt]s):\d+$")
 _GOROUTINE: Final = re.compile(r"goroutine \d+ .*\]:$")
 _GO_LINE: Final = re.compile(r"[^\s(]+\(\S*(?:, \S+)*\)$|created by |\[signal |runtime stack:|exit status |\.\.\.")
@@ -64,10 +62,8 @@ class Joiner:
         entry = self._entry = Entry(line, time=time)
         self._lines, self._size, self._state, self._is_traceback = [line], len(line), _MESSAGE, False
         recognize(entry, plain)
-        if plain.endswith(_TRACEBACK):
+        if plain.endswith(PYTHON_TRACEBACK):
             self._enter(_PYTHON_FRAMES)
-        elif plain.startswith(("panic: ", "fatal error: ")):
-            entry.severity = FATAL
         elif plain.startswith(("/", "node:", "file:")) and _LOCATION.match(plain):
             self._state = _NODE_LOCATION
 
@@ -90,9 +86,9 @@ class Joiner:
             self._state = _NODE_SOURCE
             return True
         if not line or line[0] in " \t":
-            if state in (_MESSAGE, _NODE_SOURCE) and _FRAME.match(line):
+            if state in (_MESSAGE, _NODE_SOURCE) and AT_FRAME.match(line):
                 self._enter(_FRAMES)
-            elif state == _MESSAGE and line.endswith(_TRACEBACK):  # of an exception group
+            elif state == _MESSAGE and line.endswith(PYTHON_TRACEBACK):  # of an exception group
                 self._enter(_PYTHON_END)
             return True
         if state == _MESSAGE:
@@ -100,21 +96,21 @@ class Joiner:
         if state == _PYTHON_FRAMES:
             return self._enter(_PYTHON_END)  # the exception
         if state == _PYTHON_END:
-            return self._enter(_PYTHON_CHAIN) if line.startswith(_CHAIN) else line.startswith(_EXCEPTION_NOTES)
+            return self._enter(_PYTHON_CHAIN) if line.startswith(PYTHON_CHAIN) else line.startswith(_EXCEPTION_NOTES)
         if state == _PYTHON_CHAIN:
-            return line == _TRACEBACK and self._enter(_PYTHON_FRAMES)
+            return line == PYTHON_TRACEBACK and self._enter(_PYTHON_FRAMES)
         if state == _FRAMES:
             return line == "}" or line.startswith(_AFTER_FRAMES)
         if state == _NODE_SOURCE:
-            return line.startswith("^") or _EXCEPTION.match(line) is not None
+            return line.startswith("^") or EXCEPTION.match(line) is not None
         return _GO_LINE.match(line) is not None or _GOROUTINE.match(line) is not None
 
     def _follows_message(self, line: str, severity: int) -> bool:
         if line.startswith("goroutine ") and _GOROUTINE.match(line):
             return self._enter(_GO)
-        if line == _TRACEBACK:
+        if line == PYTHON_TRACEBACK:
             is_announced = severity >= WARN or self._lines[0].startswith("Exception ")  # in a thread
             return is_announced and self._enter(_PYTHON_FRAMES)
         if severity < WARN:
             return False
-        return line.startswith(("[signal ", "runtime stack:")) or _EXCEPTION.match(line) is not None
+        return line.startswith(("[signal ", "runtime stack:")) or EXCEPTION.match(line) is not None

@@ -6,12 +6,12 @@ from datetime import datetime
 from functools import lru_cache
 from typing import Final, NamedTuple
 
+from sextant.foundation._loglines.levels import WARN
 from sextant.foundation.errors import one_sentence
 from sextant.telemetry import pod_output
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.errors import is_retryable
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
-from sextant.telemetry.receivers.pod_logs.formats import WARN
 from sextant.telemetry.receivers.pod_logs.multiline import MAX_CHARACTERS, MAX_GAP, Joiner
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.records import encode_logs

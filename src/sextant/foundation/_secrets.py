@@ -1,0 +1,144 @@
+"""Recognizes secrets: by the name that they are given, by their place in a URL or a command, and by their shape.
+
+It is a heuristic, for text that is kept or shown. Time is linear in the text: a pattern begins only where a word
+begins, and its repetitions are bounded or never give back what they took.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from functools import lru_cache
+from typing import Final
+
+MASK: Final = "***"
+PRIVATE_KEY: Final = "PRIVATE KEY-----"
+# "https://token@" and "postgres://app:x@", but not "ssh://git@" or "docker://image:1@sha256:…"; the group stays
+URL_LOGIN: Final = re.compile(r"(?i)(https?://|://(?=[^/?#\s:@]*+:))[^/?#\s]*@(?!sha256:)")
+
+# Names are matched in lower case, with a space before each capital that begins a word: "admin password".
+_WORD_START: Final = re.compile(r"(?<=[a-z\d])(?=[A-Z])")
+_PASSWORD: Final = r"pass ?(?:w(?:or)?d|phrase)|(?<!by)(?<!com)(?<!proxy_)pass|pwd|(?<![a-z])pw"  # noqa: S105
+_KEY: Final = r"(?:[_.-]|(?:api|access|private|secret|encryption|signing|master|license|account) ?)key"
+# DB_PASSWORD_PROD, apiKey, tls.key, REDIS_AUTH; the group is what follows the last such word
+_SECRET_NAME: Final = re.compile(
+    rf".*(?:(?:{_PASSWORD}|secret|credential|{_KEY})s?|token|authorization$|[_-]auth$|cookie$)"
+    r"(?:base|value|data|hash)?(?![a-z])(.*)"
+)
+# What a name ends with that only tells of a secret: secretName, DB_PASSWORD_FILE, TOKEN_TTL
+_ABOUT_SECRET: Final = re.compile(
+    r"(?<![a-z])(?:name(?:space)?|ref|file|path|dir|url|uri|endpoint|host|port|addr|service|type|mode|method|policy"
+    r"|class|provider|ttl|seconds|minutes|timeout|expiry|length|size|prefix|enabled|required|error|exception)$"
+)
+_ENDS_WITH_PASSWORD: Final = re.compile(rf"(?i)(?:{_PASSWORD})$")
+
+# A name and what separates it from its value:
+_ASSIGNMENT: Final = re.compile(
+    r"""(?x)(?<![\w.-])(?P<name>(?P<dash>-)?[\w.-]++)(?:
+        :\ (?:Invalid|Unsupported)\ value:\                        # spec.password: Invalid value: "x"
+      | (?:\\?"\]\.value)?:\ expected\ \w+,\ got\                  # env[name="PASSWORD"].value: expected string, got 1
+      | \\?["']?,?\ ?\\?["']?[vV]alue\\?["']?:\ ?                  # {"name":"PASSWORD","value":"x"}
+      | (?P<colon>:[ \t]*+)                                        # password: x
+      | \\?["']?\]?[ \t]{0,40}+(?:=>?|:)[ \t]*+                    # PASSWORD=x, "password": "x"
+      | (?(dash)(?:\ ++|\\?["'],\ ?)(?!\\?["']?-)|(?!))            # --password x, ["--password","x"]
+    )"""
+)
+# "two words", \"escaped\", Bearer x, or a word
+_VALUE: Final = re.compile(
+    r"""(?:(?P<quote>\\?["'])|(?:Bearer|Basic|Token) )?(?P<secret>(?(quote)(?:(?!(?P=quote))\\?.)*|\S+))"""
+)
+_REST_OF_LINE: Final = re.compile(r"(?P<secret>\S.*)")
+# $(DB_PASSWORD), ..., (using password: YES), "DB_PASSWORD: unbound variable"
+_NO_VALUE: Final = re.compile(
+    r"(?:\$[({]\w+[)}]|\$[A-Z_]+|\.\.\.|…|\*\*\*|VALUE|\(redacted\)"
+    r"|(?i:yes|no|not|true|false|null|none|is|must|required|parameter|unbound))[\"')},.;]*|"
+)
+# What follows a colon in a sentence, an address or an image: "cannot get token: connection refused", "token:8080"
+_PROSE: Final = re.compile(
+    r" (?!Basic|Bearer|Token)(?:[A-Za-z][a-z]*|\d{3})[ :,]| (?:expired|missing|invalid|EOF)\b|v?\d[\d.]*+\b|latest\b"
+)
+
+_SHORT_OPTIONS: Final = dict.fromkeys(("mysql", "mysqladmin", "mysqldump", "mariadb", "mongosh", "sshpass"), "-p")
+_SHORT_OPTIONS.update({"redis-cli": "-a", "valkey-cli": "-a", "curl": "-u", "sqlcmd": "-P"})
+_PLACES: Final = [
+    re.compile(pattern)
+    for pattern in (
+        r"(://[^\s/:]{0,200}+:)(?!\d+/\S{0,500}/@|\d+/@)[^\s@]{1,500}+(?:@[^\s/@\"',]{0,200}(?=@))*(?=@)",  # s://u:x@h
+        r"(://)[\w-]{20,}+(?=@)",  # https://TOKEN@host
+        r"(\w:)[^\s:@]{1,200}+(?=@(?:tcp|unix)\()",  # user:x@tcp(db:3306)/shop
+        r"""(requirepass |masterauth |IDENTIFIED BY |PASSWORD (?='))(?:'[^'\n]*+'|"[^"\n]*+"|\S+)""",  # requirepass x
+        r"(Bearer |hooks\.slack\.com/services/)[\w.~+/=-]{16,}",  # Authorization Bearer x
+        rf"(?s)({PRIVATE_KEY}).+",  # the body of a PEM file
+        *(rf"({name}(?: [^\s;|&]{{1,99}}+){{0,12}}? {option} ?)[^\s$-]\S*" for name, option in _SHORT_OPTIONS.items()),
+    )
+]
+# A JSON Web Token, the tokens of GitHub, GitLab, Slack, Stripe, Vault, AWS and Google, or a run that may be random
+_TOKEN: Final = re.compile(
+    r"(?<![A-Za-z\d])(?:(?:eyJ|gh[pousr]_|github_pat_|glpat-|xox[abprs]-|[sr]k_(?:live|test)_|hvs\.|AKIA|AIza)"
+    r"[\w.-]{16,}|(?P<run>[A-Za-z\d]{20,}+))"
+)
+
+
+def is_secret_name(name: str) -> bool:
+    """Whether a variable, an option or a field of this name holds a secret."""
+    return _is_secret_name(name[-80:])
+
+
+@lru_cache(maxsize=4096)
+def _is_secret_name(name: str) -> bool:
+    match = _SECRET_NAME.match(_WORD_START.sub(" ", name).lower().rpartition("/")[2])
+    return match is not None and not _ABOUT_SECRET.search(match[1])
+
+
+def mask_secrets(text: str, *, is_file: bool = False) -> str:
+    """Replace the secrets in a message. In the text of a file, an assigned value reaches to the end of its line."""
+    for place in _PLACES:
+        text = place.sub(lambda match: match[1] + MASK, text)
+    pieces = []
+    done = 0
+    for match in _ASSIGNMENT.finditer(text):
+        if match.start() < done or not is_secret_name(match["name"]) or _is_prose(match, is_file=is_file):
+            continue
+        value = (_REST_OF_LINE if is_file else _VALUE).match(text, match.end())
+        if value and not _NO_VALUE.fullmatch(value["secret"]):
+            pieces += [text[done : value.start("secret")], MASK]
+            done = value.end()
+    return _TOKEN.sub(_masked_token, "".join(pieces) + text[done:])
+
+
+def mask_options(arguments: Sequence[object]) -> Iterator[object]:
+    """Yield a command's arguments, with the mask for the values of secret options such as ``--password``."""
+    previous = short_option = ""
+    for argument in arguments:
+        word = str(argument)
+        follows_option = previous.startswith("-") and "=" not in previous
+        is_value = follows_option and (previous == short_option or is_secret_name(previous))
+        is_attached = word[:2] == short_option and len(word) > 2
+        yield MASK if is_value or is_attached else argument
+        short_option = _SHORT_OPTIONS.get(word.rpartition("/")[2], short_option)
+        previous = word
+
+
+def split_login(url: str) -> tuple[str, str, str]:
+    """Split a URL, even a malformed one, into ``scheme://``, all from there to the last ``@``, and what follows."""
+    scheme = re.match(r"[^:/@]*://", url)
+    prefix = scheme[0] if scheme else ""
+    login, _, rest = url.removeprefix(prefix).rpartition("@")
+    return prefix, login, rest
+
+
+def _is_prose(assignment: re.Match[str], *, is_file: bool) -> bool:
+    """Whether a colon only ends a clause, a path or a host's name."""
+    colon = assignment["colon"]
+    if not colon or (is_file and colon != ":"):
+        return False
+    text = assignment.string
+    if text.endswith("/", 0, assignment.start()):
+        return True
+    return not _ENDS_WITH_PASSWORD.search(assignment["name"]) and bool(_PROSE.match(text, assignment.end("name") + 1))
+
+
+def _masked_token(match: re.Match[str]) -> str:
+    """Keep a run that has no digit or few letters of one case, like a digest or the name of a class."""
+    run = match["run"]
+    if run and (run.isalpha() or min(sum(map(str.isupper, run)), sum(map(str.islower, run))) < 0.3 * len(run)):
+        return run
+    return MASK

@@ -1,0 +1,149 @@
+"""One table of secrets, for everything that shows or keeps text."""
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from sextant._diagnosis.engine import diagnose
+from sextant._diagnosis.wording import shorten
+from sextant.addons.pipelines.chains.provenance import without_credentials
+from sextant.api._workloads.diff import diff
+from sextant.cluster.outbound import _redacted
+from sextant.dev.excerpts import excerpt
+from sextant.foundation._secrets import is_secret_name, mask_secrets
+from sextant.plan.formats import conceal
+from sextant.plan.redaction import Redactor
+from sextant.prometheus.config.scalars import Url
+from sextant.telemetry.confmap.decoding import encode
+from tests.support.applications import obj, template
+from tests.unit.console.test_diagnosis_rules import crash, env, snapshot
+
+HIDDEN = "hunter2"
+SECRET_NAMES = """DB_PASS MYSQL_PWD PRIVATE_KEY ENCRYPTION_KEY GPG_PASSPHRASE DB_PASSWORD_PROD API_TOKEN_2 PGPASSWORD
+SECRET_KEY_BASE adminPassword apiKey DBPASS tls.key credentials Authorization REDIS_AUTH client_secret SECRETKEY"""
+OTHER_NAMES = """secretName DB_PASSWORD_FILE TOKEN_TTL token_url topologyKey key MAX_TOKENS TOKENIZER BYPASS
+PASSENGER_ENV KEYCLOAK_REALM InvalidTokenError external-secrets.io/owner"""
+URLS = ["postgres://app:%s@db/shop", "redis://:%s@cache", "https://app:p@%s@host/", "https://a@b.test:%s@host"]
+TEXTS = [
+    *URLS,
+    "amqp://app:a/%s@queue",
+    "app:%s@tcp(db:3306)/shop",
+    "jdbc:mysql://db/shop?user=app&password=%s",
+    "Server=db;Pwd=%s;",
+    "connecting with password: %s to db",
+    "DB_PASSWORD_PROD='two %s'",
+    'config {"apiKey": "a \\" %s"}',
+    'msg="{\\"token\\":\\"%s\\"}"',
+    "config {User:app Password:%s}",
+    "['password' => '%s']",
+    "Authorization: Basic %s",
+    'env [{"name":"DB_PASS","value":"%s"}]',
+    'spec.password: Invalid value: "%s": too short',
+    "serve --db-password %s",
+    'args ["--token","%s"]',
+    "mysql -u root -p%s shop",
+    "redis-cli -h cache -a %s ping",
+    "CREATE USER app IDENTIFIED BY '%s'",
+    "requirepass %s",
+    "using ghp_%sabcdefghijklmnop",
+    "eyJhbGciOiJub25lIn0.%s.c",
+    "Zq8XK%sRT4bWQmLP0",
+    "-----BEGIN PRIVATE KEY----- %s",
+]
+HARMLESS = [
+    'password authentication failed for user "app"',
+    "Access denied for user 'app'@'web' (using password: YES)",
+    "cannot fetch token: connection refused",
+    "open /run/secrets/password: permission denied",
+    "secret/db-password: Secret db-password has no key password",
+    "jwt.InvalidTokenError: Signature has expired",
+    "ghcr.io/acme/external-secrets:v1.2 http://token:8080/ http://npm:4873/@acme/ui",
+    "serve --password=$(DB_PASSWORD) --token-file /etc/token --no-password --verbose",
+    "sh: DB_PASSWORD: parameter not set",
+    "mkdir -p data",
+    "Http2ConnectionHandlerBuilder web-7d4b9c8f6d-x2x7q 4bf92f3577b34da6a3ce929d0e0e4736",
+]
+
+
+def history(**container):
+    return str(diff(None, obj("Pod", "web", spec=container)))
+
+
+def rollout(**container):
+    """What ``why`` says of a new revision on a cluster without a history."""
+    owners = [{"apiVersion": "apps/v1", "kind": "Deployment", "name": "web", "controller": True}]
+    metadata = {"name": "web", "ownerReferences": owners}
+    revisions = [
+        {"kind": "ControllerRevision", "metadata": metadata, "revision": number, "data": {"spec": {"template": pod}}}
+        for number, pod in enumerate([template("web", "", None), template("web", "", None, **container)], 1)
+    ]
+    text = str(diagnose(snapshot(crash("bye"), revisions)))
+    assert f"containers[web].{next(iter(container))}" in text
+    return text
+
+
+def shown(text):
+    return {
+        "history": history(args=[text]),
+        "why, of a rollout": rollout(args=[text]),
+        "why, of a log": str(diagnose(snapshot(crash(text)))),
+        "dev": excerpt([text], 1)[0],
+        "plan": conceal(text, Redactor()),
+        "print-config": encode(text),
+    }
+
+
+@pytest.mark.parametrize("name", [*SECRET_NAMES.split(), *OTHER_NAMES.split()])
+def test_all_agree_on_a_name(name):
+    is_secret = name in SECRET_NAMES.split()
+    assert is_secret_name(name) == is_secret
+    variables = env(**{name: HIDDEN})
+    outputs = [history(env=variables), rollout(env=variables), str(encode({"config": [{name: HIDDEN}]}))]
+    outputs += shown(f"{name}={HIDDEN}").values()
+    assert [HIDDEN not in output for output in outputs] == [is_secret] * len(outputs)
+
+
+@pytest.mark.parametrize("text", TEXTS)
+def test_nobody_shows_a_secret(text):
+    assert [user for user, output in shown(text % HIDDEN).items() if HIDDEN in output] == []
+
+
+@pytest.mark.parametrize("url", URLS)
+def test_nobody_shows_the_password_of_a_url(url):
+    assert HIDDEN not in " ".join(str(show(url % HIDDEN)) for show in (Url, _redacted, without_credentials))
+
+
+@pytest.mark.parametrize("args", [["--password", "a %s"], ["/bin/mysql", "-p%s"], ["redis-cli", "-a", "%s"]])
+def test_an_option_and_its_value_may_be_separate_arguments(args):
+    args = [argument.replace("%s", HIDDEN) for argument in args]
+    assert HIDDEN not in history(args=args) + rollout(args=args)
+
+
+@pytest.mark.parametrize("text", HARMLESS)
+def test_what_explains_a_failure_stays(text):
+    assert mask_secrets(text) == text
+
+
+def test_a_variables_value_is_masked_where_a_log_repeats_it():
+    (finding,) = diagnose(snapshot(crash(f"error: {HIDDEN} was refused", env=env(DB_PASS=HIDDEN))))
+    assert finding.cause.endswith("error: *** was refused")
+
+
+def test_a_cut_leaves_no_part_of_a_password():
+    assert shorten(f"redis://:{HIDDEN}@cache/0", 16) == "redis://:***@ca…"
+
+
+def test_the_headers_of_a_free_form_section_are_redacted():
+    section = {"job_name": "web", "http_headers": {"X-Scope": {"secrets": [HIDDEN]}}}
+    assert encode(section) == {"job_name": "web", "http_headers": {"X-Scope": {"secrets": ["[REDACTED]"]}}}
+    assert encode(section, reveals_secrets=True) == section
+
+
+@given(st.lists(st.sampled_from([*HARMLESS, "\r", "é"])), st.sampled_from(TEXTS), st.text())
+def test_other_lines_do_not_uncover_a_secret(before, text, after):
+    assert HIDDEN not in mask_secrets("\n".join([*before, text % HIDDEN, after.replace(HIDDEN, "")]))
+
+
+@pytest.mark.parametrize("unit", ["a", "-", " ", "://a:", "@", "pwd=", 'pwd="\\', "pwd:no,", "mysql ", "eyJ"])
+def test_a_long_repetition_is_read_to_its_end(unit):
+    assert mask_secrets(f"{unit * 20_000}\npassword={HIDDEN}").endswith("password=***")
