@@ -6,11 +6,12 @@ from pathlib import Path
 import pytest
 
 from sextant.apimachinery.status import StatusError
-from sextant.client.resources import SERVICEACCOUNTS, ResourceType
+from sextant.client.resources import CONFIGMAPS, SERVICEACCOUNTS, ResourceType
 from sextant.client.rest import Selection
 from sextant.extension import ExtensionServer, Mounted
 from sextant.foundation.lifecycle import running
 from sextant.wire.http.client import HttpClient
+from sextant.wire.http.messages import TransportError
 from sextant.wire.tls import ClientTLS
 from tests.support.apiservers import bare_cluster, eventually
 
@@ -80,3 +81,48 @@ async def test_direct_callers_are_reviewed_by_the_cluster(group):
             ):
                 assert (await direct.request("GET", path, headers=headers.items())).status == expected
             await direct.close()
+
+
+async def configure(client, plural, **fields):
+    resource = ResourceType("admissionregistration.k8s.io", "v1", plural, "", namespaced=False)
+    await client.create(resource, {"metadata": {"name": "notes"}, **fields})
+
+
+@pytest.mark.parametrize("is_mounted", [False, True])
+async def test_the_clusters_policies_and_webhooks_apply(group, tmp_path, is_mounted, monkeypatch):
+    rule = {"apiGroups": [NOTES.group], "apiVersions": ["*"], "resources": ["notes"]}
+    policy = {
+        "paramKind": {"apiVersion": "v1", "kind": "ConfigMap"},
+        "matchConstraints": {"resourceRules": [rule | {"operations": ["UPDATE"]}]},
+        "validations": [{"expression": "object.text != params.data.banned", "message": "be polite"}],
+    }
+    reference = {"name": "words", "namespace": "default", "parameterNotFoundAction": "Deny"}
+    binding = {"policyName": "notes", "validationActions": ["Deny"], "paramRef": reference}
+    webhook = {
+        "name": "notes.example.com",
+        "rules": [rule | {"operations": ["DELETE"]}],
+        "clientConfig": {"service": {"namespace": "default", "name": "guard"}},
+        "sideEffects": "None",
+        "admissionReviewVersions": ["v1"],
+    }
+
+    async def unreachable(*_arguments):
+        raise TransportError("no route", sent=False)
+
+    async with bare_cluster() as cluster:
+        client = cluster.client()
+        await client.create(CONFIGMAPS, {"metadata": {"name": "words"}, "data": {"banned": "rude"}}, "default")
+        await configure(client, "validatingadmissionpolicies", spec=policy)
+        await configure(client, "validatingadmissionpolicybindings", spec=binding)
+        await configure(client, "validatingwebhookconfigurations", webhooks=[webhook])
+        async with running({"notes": Mounted(group, cluster.api) if is_mounted else ExtensionServer(group, client)}):
+            await eventually(client.patch, NOTES, "a", {"text": "kind"})
+            with pytest.raises(StatusError, match="be polite"):
+                await client.patch(NOTES, "a", {"text": "rude"})
+            with pytest.raises(StatusError, match=r'failed calling webhook.*service "guard" not found'):
+                await client.delete(NOTES, "a")
+            if not is_mounted:
+                monkeypatch.setattr(type(client), "list", unreachable)
+                with pytest.raises(StatusError, match="cannot read the admission"):
+                    await client.patch(NOTES, "a", {"text": "unchecked"})
+    assert (tmp_path / "a.txt").read_text() == "kind\n"

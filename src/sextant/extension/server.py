@@ -9,6 +9,7 @@ from sextant.apimachinery.status import StatusError
 from sextant.apiserver.health import Health
 from sextant.client.resources import SERVICES, ResourceType
 from sextant.client.rest import RestClient
+from sextant.extension._admission import ClusterAdmission
 from sextant.extension.group import ApiGroup
 from sextant.extension.reviews import DelegatedReviews
 from sextant.extension.secure import SecureServer, SecureServingOptions
@@ -38,7 +39,8 @@ class ServerOptions:
 class ExtensionServer:
     """A Component that serves an API group as an aggregated API server.
 
-    ``client`` needs the roles system:auth-delegator and extension-apiserver-authentication-reader.
+    ``client`` needs the roles system:auth-delegator and extension-apiserver-authentication-reader. For writes, it must
+    also read the admission webhooks and policies, and what they refer to.
     """
 
     def __init__(self, group: ApiGroup, client: RestClient, options: ServerOptions | None = None) -> None:
@@ -51,7 +53,10 @@ class ExtensionServer:
 
     async def start(self, host: Host) -> None:
         options = self._options
-        handler = GroupHandler(self._group, DelegatedReviews(self._client), host)
+        reviews = DelegatedReviews(self._client)
+        admission = ClusterAdmission(self._client, reviews)
+        self._stack.push_async_callback(admission.close)
+        handler = GroupHandler(self._group, reviews, host, admission.chain)
         handler.routes.paths |= {path: Health(path, {}) for path in ("/healthz", "/livez", "/readyz")}
         names = (*options.listening.names, f"{self._service}.{options.namespace}.svc")
         server = SecureServer(handler, self._client, replace(options.listening, names=names))

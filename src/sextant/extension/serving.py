@@ -12,7 +12,7 @@ import orjson
 from sextant.api.kinds import Resource, Subresource
 from sextant.apimachinery import status
 from sextant.apimachinery.gvk import GroupResource
-from sextant.apiserver.admission.chain import AdmissionChain
+from sextant.apiserver.admission.chain import CONNECT, AdmissionChain
 from sextant.apiserver.cache.watchers import WatchTimers
 from sextant.apiserver.crd.columns import CustomColumns
 from sextant.apiserver.crd.serving import CompiledVersion, CustomStrategy, resource_of
@@ -35,6 +35,7 @@ from sextant.apiserver.request.served import ServedResources
 from sextant.apiserver.server import ApiServer
 from sextant.client.controller.custom import printer_columns
 from sextant.client.controller.structural import schema_of
+from sextant.extension._admission import configurable_plugins
 from sextant.extension.group import ApiGroup, Call, Source
 from sextant.extension.mirror import Mirror, call
 from sextant.foundation.component import Host, Status
@@ -47,10 +48,13 @@ _log = logging.getLogger("sextant.extension")
 class GroupHandler:
     """Serves authorized requests for an extension API group, including discovery and OpenAPI.
 
-    Its background tasks run on ``host``.
+    Its background tasks run on ``host``. Writes pass through ``admission``.
     """
 
-    def __init__(self, group: ApiGroup, authorizer: Authorizer, host: Host) -> None:
+    def __init__(
+        self, group: ApiGroup, authorizer: Authorizer, host: Host, admission: AdmissionChain | None = None
+    ) -> None:
+        self._admission = admission or AdmissionChain(())
         self.routes = Routes()
         self._group = group
         self._host = host
@@ -59,7 +63,7 @@ class GroupHandler:
         self._mirrors: dict[str, Mirror] = {}
         self._schemas: dict[str, JSONObject] = {}
         self._dispatch = Dispatcher(
-            self._registry, self.routes, HandlerDependencies(AdmissionChain(()), authorizer.authorize)
+            self._registry, self.routes, HandlerDependencies(self._admission, authorizer.authorize)
         )
         served = ServedResources(self._registry, self.routes)
         self._discovery = Discovery(served, str)
@@ -115,7 +119,9 @@ class GroupHandler:
         )
         self._registry.add(registered)
         for name in source.subresources:
-            self.routes.subresources[resource.group, source.plural, name] = partial(_subresource, source)
+            self.routes.subresources[resource.group, source.plural, name] = partial(
+                _subresource, source, self._admission
+            )
         return registered
 
     async def _poll(self, registered: RegisteredResource, seconds: float) -> None:
@@ -150,7 +156,8 @@ class Mounted:
         self._handler: GroupHandler | None = None
 
     async def start(self, host: Host) -> None:
-        self._handler = GroupHandler(self._group, self._server.chain.authorizer, host)
+        admission = configurable_plugins(self._server.admission)
+        self._handler = GroupHandler(self._group, self._server.chain.authorizer, host, admission)
         await self._handler.start()
         self._server.routes.delegates.mount(self._handler.delegate())
         host.report(Status.READY)
@@ -173,12 +180,17 @@ def _resource(group: ApiGroup, source: Source[Any]) -> Resource:
     return replace(plain, verbs=source.verbs, subresources=subresources)
 
 
-async def _subresource(source: Source[Any], context: RequestContext, registered: RegisteredResource) -> Reply:
+async def _subresource(
+    source: Source[Any], admission: AdmissionChain, context: RequestContext, registered: RegisteredResource
+) -> Reply:
     info, user, method = context.info, context.user, context.request.method
     function = source.subresources[info.subresource].get(method)
     if function is None:
         raise status.method_not_supported(GroupResource(info.group, f"{info.resource}/{info.subresource}"), info.verb)
-    obj = msgspec.convert(await registered.store.get(info.namespace, info.name), source.kind)
+    stored = await registered.store.get(info.namespace, info.name)
+    if method != "GET":
+        await admission.hooks(context, registered).admit(CONNECT, stored)
+    obj = msgspec.convert(stored, source.kind)
     query = {name: context.param(name) for name in context.query}
     answer = await call(function, obj, Call(user.name, user.groups, method, query, await read_body(context)))
     if isinstance(answer, str):

@@ -6,7 +6,7 @@ from sextant.apimachinery import meta
 from sextant.apimachinery.gvk import parse_api_version
 from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.apiserver.admission.listers import ObjectLister
-from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
+from sextant.apiserver.objects.resources import ResourceRegistry
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 
@@ -32,23 +32,25 @@ class ParamResolver:
         kind, wanted = policy["spec"].get("paramKind"), binding["spec"].get("paramRef")
         if not kind or not wanted:
             return [None]
-        registered = self._resource(kind)
-        found = await self._found(registered, wanted, namespace)
+        found = await self._found(kind, wanted, namespace)
         if not found and wanted.get("parameterNotFoundAction") == "Deny":
             raise ConfigurationError("no params found for policy binding with `Deny` parameterNotFoundAction")
         return found
 
-    def _resource(self, kind: JSONObject) -> RegisteredResource:
-        group, version = parse_api_version(str(kind.get("apiVersion", "")))
-        registered = self._registry.by_kind(group, version, str(kind.get("kind", "")))
+    async def _resource(self, api_version: str, kind: str) -> tuple[str, str, bool] | None:
+        """Return a kind's group, its plural and whether it is namespaced; None if it is not served."""
+        registered = self._registry.by_kind(*parse_api_version(api_version), kind)
         if registered is None:
-            raise ConfigurationError(f"paramKind kind `{kind.get('apiVersion')}, Kind={kind.get('kind')}` not known")
-        return registered
+            return None
+        return registered.resource.group, registered.resource.plural, registered.resource.namespaced
 
-    async def _found(self, registered: RegisteredResource, wanted: JSONObject, namespace: str) -> Sequence[JSONObject]:
-        group, _, plural = registered.key
+    async def _found(self, kind: JSONObject, wanted: JSONObject, namespace: str) -> Sequence[JSONObject]:
+        resource = await self._resource(str(kind.get("apiVersion", "")), str(kind.get("kind", "")))
+        if resource is None:
+            raise ConfigurationError(f"paramKind kind `{kind.get('apiVersion')}, Kind={kind.get('kind')}` not known")
+        group, plural, is_namespaced = resource
         place = str(wanted.get("namespace") or "")
-        if not registered.resource.namespaced:
+        if not is_namespaced:
             if place:
                 raise ConfigurationError("paramRef.namespace must not be provided for a cluster-scoped `paramKind`")
         elif not place:
