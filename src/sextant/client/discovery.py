@@ -143,12 +143,12 @@ class Discovery:
         ``root`` is ``/api`` or ``/apis``, and ``document`` is the server's response for that path.
         """
         if root == "/api":
-            versions = [("", version) for version in document.get("versions", ())]
+            versions = [("", version) for version in document.get("versions") or ()]
         else:
             versions = [
                 (group["name"], version["version"])
-                for group in document.get("groups", ())
-                for version in group["versions"]
+                for group in document.get("groups") or ()
+                for version in group.get("versions") or ()
             ]
         for group, version in versions:
             path = f"{root}/{group}/{version}" if group else f"{root}/{version}"
@@ -157,13 +157,13 @@ class Discovery:
             except status.StatusError as exc:
                 mapper.failed_groups[f"{group}/{version}"] = str(exc)
             else:
-                mapper.resources += _legacy_resources(group, version, listed["resources"])
+                mapper.resources += _legacy_resources(group, version, listed.get("resources") or ())
 
 
 def _read_aggregated(document: JSONObject, mapper: RESTMapper) -> None:
-    for item in document["items"]:
-        group = item["metadata"].get("name", "")
-        for version in item["versions"]:
+    for item in document.get("items") or ():
+        group = (item.get("metadata") or {}).get("name", "")
+        for version in item.get("versions") or ():
             if version.get("freshness") == "Stale":
                 mapper.failed_groups[f"{group}/{version['version']}"] = "stale GroupVersion discovery"
             for entry in version.get("resources") or ():

@@ -113,6 +113,7 @@ def connect(
         token_source=config.current_token if has_token else None,
         clock=used_clock,
         headers=config.headers(),
+        server=config.server,
     )
 
 

@@ -25,8 +25,11 @@ if TYPE_CHECKING:
     import msgspec
 
     from sextant.client import exec_plugin as plugins
-    from sextant.foundation import files
+    from sextant.foundation import clock, files
+    from sextant.wire import jws
 else:
+    clock = DeferredModule("sextant.foundation.clock")
+    jws = DeferredModule("sextant.wire.jws")
     msgspec = DeferredModule("msgspec")
     plugins = DeferredModule("sextant.client.exec_plugin")
     files = DeferredModule("sextant.foundation.files")
@@ -313,12 +316,27 @@ def _exec_plugin(cluster: JSONObject, user: JSONObject, *, is_allowed: bool) -> 
     return msgspec.structs.replace(plugin, cluster_config=next(own, None))
 
 
+def _provider_token(provider: object) -> str:
+    """Return the ID token that kubectl keeps in an ``auth-provider``. Renewing it is left to kubectl."""
+    match provider:
+        case None:
+            return ""
+        case {"name": "oidc", "config": {"id-token": str(token)}} if token:
+            try:
+                expiry = jws.unverified_claims(token).get("exp")
+            except jws.TokenError as error:
+                raise KubeconfigError(f"the id-token of the user's 'auth-provider' is invalid: {error}") from error
+            if isinstance(expiry, int | float) and expiry > clock.SystemClock().now():
+                return token
+    if isinstance(provider, dict) and provider.get("name") == "oidc":
+        raise KubeconfigError("the user's OIDC id-token is missing or has expired: 'kubectl version' renews it")
+    raise KubeconfigError(
+        "the user's 'auth-provider' plug-in is not supported: use an 'exec' plug-in such as kubelogin, "
+        "a token or a client certificate"
+    )
+
+
 def _resolve(cluster: JSONObject, user: JSONObject, namespace: str) -> ClientConfig:
-    if user.get("auth-provider") is not None:
-        raise KubeconfigError(
-            "the user's 'auth-provider' plug-in is not supported: use an 'exec' plug-in such as kubelogin, "
-            "a token or a client certificate"
-        )
     if not cluster.get("server"):
         raise KubeconfigError("the cluster has no server address")
     scheme = (cluster.get("proxy-url") or "http").partition("://")[0].rpartition("@")[2]
@@ -333,7 +351,7 @@ def _resolve(cluster: JSONObject, user: JSONObject, namespace: str) -> ClientCon
         server_name=cluster.get("tls-server-name", ""),
         cert_data=_bytes(user, "client-certificate"),
         key_data=_bytes(user, "client-key"),
-        token=user.get("token", ""),
+        token=user.get("token") or _provider_token(user.get("auth-provider")),
         token_file=Path(token_file) if token_file else None,
         username=user.get("username", ""),
         password=user.get("password", ""),

@@ -11,13 +11,14 @@ from urllib.parse import quote, urlencode
 
 import orjson
 
+from sextant.client import _resending
 from sextant.client.instruments import REQUEST_SECONDS, REQUESTS
 from sextant.client.resources import ResourceType
 from sextant.client.watch import Watch, WatchEvent
 from sextant.foundation.clock import Clock, SystemClock, real_time
 from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.jsonio import JSONObject
-from sextant.wire.http.messages import ClientResponse, ClientStream, Transport, WebSocket
+from sextant.wire.http.messages import ClientResponse, ClientStream, Transport, TransportError, WebSocket
 
 if TYPE_CHECKING:
     from sextant.client import response_status
@@ -128,8 +129,8 @@ InitialList = Callable[[ResourceType], LocalList | None]
 class RestClient:
     """A client for one API server, acting as one user.
 
-    ``token_source`` is called before each request, so rotated tokens are picked up. A 429, or a 503 with
-    ``Retry-After``, is retried after that delay, since the server has not processed the request.
+    ``token_source`` is called before each request, so rotated tokens are picked up. A 429 or 5xx with
+    ``Retry-After`` is retried after that delay, and a GET whose connection broke after a second.
     """
 
     transport: Transport
@@ -143,6 +144,8 @@ class RestClient:
     """Called just before each request other than a GET is sent. It refuses the request by raising."""
     initial_list: InitialList | None = None
     is_closed: bool = field(default=False, init=False, compare=False)
+    server: str = field(default="", kw_only=True)
+    """The URL that the transport reaches. Redirects are followed within it."""
 
     async def get(
         self,
@@ -311,26 +314,30 @@ class RestClient:
         headers = self._headers(accept, content_type if body else "")
         # In the server's own process a read or a refusal never waits: a loop of them would shut everybody else out.
         await self.clock.sleep(0)
-        for attempt in range(MAX_RETRIES + 1):
+        seconds = timeout_seconds or self.timeout_seconds
+        target = _target(path, query)
+        started = self.clock.monotonic()
+        retries = 0
+        while True:
             if self.before_write is not None and method != "GET":
                 self.before_write()
             began = self.clock.monotonic()
-            response = await self.transport.request(
-                method,
-                _target(path, query),
-                headers=headers,
-                body=body,
-                timeout_seconds=timeout_seconds or self.timeout_seconds,
-            )
-            REQUESTS.inc(str(response.status), method)
-            REQUEST_SECONDS.observe(self.clock.monotonic() - began, method)
-            if response.status < 400:
-                return response
-            delay = _retry_after(response)
-            if delay is None or attempt == MAX_RETRIES:
-                break
-            await self.clock.sleep(delay)
-        raise response_status.error_from_response(response.status, response.headers, response.body)
+            try:
+                response = await self.transport.request(
+                    method, target, headers=headers, body=body, timeout_seconds=seconds
+                )
+            except TransportError as error:
+                is_late = seconds and self.clock.monotonic() + _resending.BROKEN_CONNECTION_SECONDS >= started + seconds
+                if is_late or retries == MAX_RETRIES or not _resending.is_broken_read(method, error):
+                    raise
+                await self.clock.sleep(_resending.BROKEN_CONNECTION_SECONDS)
+            else:
+                REQUESTS.inc(str(response.status), method)
+                REQUEST_SECONDS.observe(self.clock.monotonic() - began, method)
+                if _resending.is_success(response.status, target):
+                    return response
+                target = await self._next_target(method, target, response, retries)
+            retries += 1
 
     async def stream(self, method: str, path: str, query: Query = (), *, accept: str = JSON) -> ClientStream:
         """Send a request to any path and return the response as a stream, as for watches and logs.
@@ -339,16 +346,38 @@ class RestClient:
             StatusError: the server returned an error.
 
         """
-        stream = await self.transport.stream(
-            method, _target(path, query), headers=self._headers(accept, ""), timeout_seconds=self.timeout_seconds
-        )
-        if stream.status < 400:
-            return stream
-        try:
-            body = b"".join([piece async for piece in _pieces(stream)])
-        finally:
-            await stream.close()
-        raise response_status.error_from_response(stream.status, stream.headers, body)
+        headers = self._headers(accept, "")
+        target = _target(path, query)
+        retries = 0
+        while True:
+            stream = await self.transport.stream(method, target, headers=headers, timeout_seconds=self.timeout_seconds)
+            if _resending.is_success(stream.status, target):
+                return stream
+            try:
+                body = b"".join([piece async for piece in _pieces(stream)])
+            finally:
+                await stream.close()
+            target = await self._next_target(
+                method, target, ClientResponse(stream.status, stream.headers, body), retries
+            )
+            retries += 1
+
+    async def _next_target(self, method: str, target: str, response: ClientResponse, retries: int) -> str:
+        """Return where to repeat an unsuccessful request, once that is due, or raise its error."""
+        if response.status >= 400:
+            delay = _resending.retry_delay(response, target)
+            if delay is None or retries == MAX_RETRIES:
+                raise response_status.error_from_response(response.status, response.headers, response.body)
+            await self.clock.sleep(delay)
+            return target
+        reason = f"the request was repeated {retries} times"
+        if retries < MAX_RETRIES:
+            try:
+                return _resending.redirect_target(self.server, method, target, response)
+            except ValueError as error:
+                reason = str(error)
+        message = f"the server's redirect ({response.status}) is not followed: {reason}"
+        raise response_status.error_from_response(response.status, response.headers, message.encode())
 
     async def websocket(self, path: str, query: Query = (), *, subprotocols: Iterable[str] = ()) -> WebSocket:
         """Open an upgraded connection: ``exec``, ``attach`` and ``portforward``."""
@@ -391,13 +420,6 @@ def _typed(resource: ResourceType, obj: JSONObject) -> JSONObject:
     if "kind" in obj and "apiVersion" in obj:
         return obj
     return {"apiVersion": resource.api_version, "kind": resource.kind, **obj}
-
-
-def _retry_after(response: ClientResponse) -> float | None:
-    text = response.headers.get("retry-after")
-    if response.status in {429, 503} and text.isdigit():
-        return float(text)
-    return None
 
 
 async def _pieces(stream: ClientStream) -> AsyncIterator[bytes]:

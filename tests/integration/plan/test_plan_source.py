@@ -88,7 +88,7 @@ class Faulty:
         if self.text not in target or not self.times:
             return await self.inner.transport.request(method, target, **options)
         self.times -= 1
-        return ClientResponse(self.status, Headers([("retry-after", "0")]), b"it broke")
+        return ClientResponse(self.status, Headers([] if self.status == 500 else [("retry-after", "0")]), b"it broke")
 
 
 async def test_the_audit_log_has_only_reads(cluster, tmp_path):
@@ -206,6 +206,7 @@ async def test_lists_that_fail(cluster, monkeypatch):
     for text, status, times, gaps in [
         ("pods?limit=2&continue", 410, 1, []),
         ("/pods", 429, 3, []),
+        ("/pods", 504, 1, []),
         ("/autoscaling/v2/", 500, 1, []),  # as with a dead conversion webhook, another version is read
         ("/autoscaling/", 500, 2, ["horizontalpodautoscalers.autoscaling"]),
         ("/networking.k8s.io/", 503, 1000, ["*.networking.k8s.io"]),

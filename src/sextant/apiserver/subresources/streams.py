@@ -56,7 +56,7 @@ class StreamHandlers:
         query = [(name, context.param(name)) for name in _LOG_PARAMETERS if context.param(name)]
         kubelet = await self._kubelet(pod)
         target = _target("containerLogs", pod, container, query)
-        reply = await forward(context, kubelet, target, checked=True)
+        reply = await forward(context, kubelet, target, checked=True, refuse_redirects=True)
         assert isinstance(reply, Response)
         reply.headers = [item for item in reply.headers if item[0] != "content-type"]
         reply.headers.append(("content-type", "text/plain"))
