@@ -62,6 +62,7 @@ from sextant.node.runtime_metrics import RuntimeOperationMetrics
 from sextant.node.services.healthcheck import HealthCheckServers
 from sextant.node.usage.storage import VolumeStatsCache
 from sextant.node.usage.summary import StatsProvider
+from sextant.node.volumes._provisioned import ProvisionedVolumes
 from sextant.node.volumes.claims import persistent_directory
 from sextant.node.volumes.daemon_state import DaemonState
 from sextant.node.volumes.expansion import NodeExpander
@@ -97,6 +98,7 @@ class NodeAgent:
         self._tree = tree if tree is not None and tree.version else None
         self._capacity = NodeCapacity(config.kubelet, config.data_dir, self._tree)
         self._freezer = Freezer(config.data_dir, self._tree) if config.cgroup_root is not None else None
+        self._provisioned = ProvisionedVolumes(client, config.data_dir) if config.cgroup_root is not None else None
         self._channel = channel_to(config.cri_socket)
         self._counts = RuntimeOperationMetrics(client.clock)
         self._cri = CRIClient(self._channel, self._counts)
@@ -162,6 +164,8 @@ class NodeAgent:
             has_dns=self._config.network.has_dns,
         )
         self._capacity.validate()
+        if self._provisioned:
+            await asyncio.to_thread(self._provisioned.start)
         await self._evictions.observe()
         await retrying("registering the node", lambda: self._heartbeat.register(runtime), host.clock)
         self._guard(self._registration.keep_lease, "lease")
@@ -188,8 +192,12 @@ class NodeAgent:
         self._guard(self._evictions.enforce_allocatable, "allocatable")
         self._guard(self._evictions.run, "eviction")
         self._guard(lambda: sweeper.run(self._adopt_orphans), "housekeeping")
+        self._guard(self._reclaim_volumes, "volumes")
+
+    async def _reclaim_volumes(self) -> None:
         own = persistent_directory(self._config.data_dir)
-        self._guard(VolumeReclaimer(self._client, self._config.name, own).run, "volumes")
+        events = self._services.events
+        await VolumeReclaimer(self._client, self._config.name, own, provisioned=self._provisioned, events=events).run()
 
     async def stop(self) -> None:
         """Stop the agent. Containers keep running, and the next agent adopts them."""
@@ -295,6 +303,7 @@ class NodeAgent:
             events=events,
             expander=NodeExpander(self._client, events),
             in_use=VolumesInUse(self._client, config.name),
+            provisioned=self._provisioned,
             has_real_pods=config.cgroup_root is not None,
             daemon_state=DaemonState(config.data_dir / "daemon-state") if config.machine_network else None,
         )

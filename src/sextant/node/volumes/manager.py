@@ -21,6 +21,8 @@ from sextant.node.plugins.drivers import Driver
 from sextant.node.pod.criconfig import mount
 from sextant.node.pod.environment import EnvironmentSourceError, expand
 from sextant.node.pod.resources import pod_amounts
+from sextant.node.volumes._earlier_policy import with_earlier_default
+from sextant.node.volumes._provisioned import ProvisionedVolumes
 from sextant.node.volumes._secret_storage import can_use_tmpfs, holds_secrets, mount_tmpfs, secret_directories
 from sextant.node.volumes.atomic_writer import DATA_LINK, PayloadPathError, payload_sub_path, write_payload
 from sextant.node.volumes.claims import (
@@ -90,8 +92,10 @@ class VolumeManager:
         in_use: VolumesInUse | None = None,
         has_real_pods: bool = False,
         daemon_state: DaemonState | None = None,
+        provisioned: ProvisionedVolumes | None = None,
     ) -> None:
         self._root = root
+        self._provisioned = provisioned
         self._csi = CSIVolumes(root, drivers, in_use)
         self._volumes_dir = persistent_directory(root.parent)
         self.host_paths, self._daemon_state = host_paths, daemon_state
@@ -203,6 +207,10 @@ class VolumeManager:
 
     async def _persistent(self, volume: JSONMapping, context: Context, layout: PodLayout) -> PodVolume:
         claim, persistent = await bound_claim(volume, context)
+        if self._provisioned:
+            await self._provisioned.prepare(persistent, context.pod)
+            if self._provisioned.predates_inventory(persistent):
+                context = replace(context, pod=with_earlier_default(context.pod))
         pod, spec, name = context.pod, persistent["spec"], claim_name(volume, context.pod)
         key = (context.namespace, name)
         if "ReadWriteOncePod" in (spec.get("accessModes") or ()):

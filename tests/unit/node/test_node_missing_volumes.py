@@ -1,0 +1,145 @@
+"""A provisioned volume is made once, is never replaced by an empty one, and takes no other data with it."""
+
+import asyncio
+import os
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+
+from sextant.apimachinery.meta import rfc3339
+from sextant.client.resources import PERSISTENTVOLUMES
+from sextant.cluster._afresh import give_up
+from sextant.cluster.layout import Layout
+from sextant.node.volumes._provisioned import CREATED, ProvisionedVolumes
+from sextant.node.volumes.manager import VolumeManager
+from sextant.node.volumes.reclaim import VolumeReclaimer
+from sextant.node.volumes.sources import Context, VolumeSourceError
+from tests.unit.node.test_node_claims import CLAIMED, NEEDS_ROOT, NODE, Objects, bound, persistent
+
+
+class Node:
+    def __init__(self, world: Any, root: Path) -> None:
+        self.layout = Layout(root).create()
+        self.path = root / "node/volumes/pvc-1"
+        self.provisioned = ProvisionedVolumes(world.client, self.layout.node)
+        self.provisioned.start()
+        self.now = world.client.clock.now()
+        marks = {"pv.kubernetes.io/provisioned-by": "sextant.dev/local", "volume.kubernetes.io/selected-node": "n"}
+        self.volume = persistent(
+            local={"path": str(self.path)},
+            capacity={"storage": "1Gi"},
+            accessModes=["ReadWriteOnce"],
+            persistentVolumeReclaimPolicy="Delete",
+        )
+        self.volume["metadata"] = {"name": "pvc-1", "annotations": marks, "creationTimestamp": rfc3339(self.now)}
+
+    def make_old(self) -> None:
+        self.volume["metadata"]["creationTimestamp"] = rfc3339(self.now - 86400)
+
+    async def mount(self, uid: str = "u", **security: Any) -> Path:
+        container = {"name": "c", "volumeMounts": [{"name": "v", "mountPath": "/v"}]}
+        metadata = {"name": "p", "namespace": "d", "uid": uid, "creationTimestamp": rfc3339(self.now)}
+        pod = {
+            "metadata": metadata,
+            "spec": {"volumes": [CLAIMED], "containers": [container], "securityContext": security},
+        }
+        objects = Objects({**bound(), "spec": {"volumeName": "pvc-1"}}, self.volume)
+        manager = VolumeManager(self.layout.node / "pods", provisioned=self.provisioned)
+        return (await manager.make(Context(pod, NODE, objects)))["v"]
+
+
+@pytest.fixture
+def node(world: Any, tmp_path: Path) -> Node:
+    return Node(world, tmp_path / "data")
+
+
+@pytest.mark.parametrize("left", ["nothing", "mount point", "broken link"])
+@pytest.mark.parametrize("name", ["volumes", "volumes/pvc-1"])
+async def test_a_missing_volume_fails_the_mount(node: Node, tmp_path: Path, name: str, left: str) -> None:
+    (await node.mount() / "rows").touch()
+    await node.mount()
+    lost = node.layout.node / name
+    lost.rename(tmp_path / "away")
+    if left == "mount point":
+        lost.mkdir()
+    elif left == "broken link":
+        lost.symlink_to(tmp_path / "disk")
+    with pytest.raises(VolumeSourceError, match=f"{lost} is missing: .*start-afresh {lost} "):
+        await node.mount()
+    give_up(node.layout, lost)
+    assert (await node.mount()).stat().st_mode & 0o777 == 0o777
+
+
+async def test_a_pod_may_empty_its_volume(node: Node) -> None:
+    (await node.mount() / "rows").touch()
+    (await node.mount() / "rows").unlink()
+    assert await node.mount() == node.path
+
+
+@pytest.mark.parametrize("evidence", ["annotation", "age"])
+async def test_a_replaced_machine_makes_no_empty_volume(node: Node, evidence: str) -> None:
+    if evidence == "age":
+        node.make_old()
+    else:
+        node.volume["metadata"]["annotations"][CREATED] = "true"
+    with pytest.raises(VolumeSourceError, match="not restored"):
+        await node.mount()
+    give_up(node.layout, node.path)
+    assert await node.mount() == node.path
+
+
+async def test_a_linked_volume_is_adopted_and_later_only_unlinked(world: Any, node: Node, tmp_path: Path) -> None:
+    (tmp_path / "disk/rows").mkdir(parents=True)
+    node.path.parent.mkdir()
+    node.path.symlink_to(tmp_path / "disk")
+    await world.client.create(PERSISTENTVOLUMES, node.volume)
+    events = Mock()
+    reclaimer = VolumeReclaimer(world.client, "n", node.path.parent, provisioned=node.provisioned, events=events)
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(reclaimer.run())
+        await world.until(lambda: CREATED in str(reclaimer._informer.store.get("pvc-1")))
+        assert node.provisioned.names() == ["pvc-1"]
+        await world.client.patch(PERSISTENTVOLUMES, "pvc-1", {"status": {"phase": "Released"}}, subresource="status")
+        await world.until(lambda: events.warning.called)
+        task.cancel()
+    assert events.warning.call_args.args[1] == "VolumeDataKept"
+    assert (node.path.is_symlink(), node.provisioned.names(), (tmp_path / "disk/rows").exists()) == (False, [], True)
+
+
+@NEEDS_ROOT
+@pytest.mark.parametrize("point", ["volume", "volume/a/share"])
+def test_deletion_stops_at_a_bind_mount_of_the_same_disk(tmp_path: Path, point: str) -> None:
+    (tmp_path / "share/photos").mkdir(parents=True)
+    (tmp_path / point).mkdir(parents=True)
+    code = "import pathlib, sextant.foundation.trees as trees; trees.remove_tree(pathlib.Path('volume'))"
+    command = ["unshare", "--mount", "sh", "-c", f'mount --bind share {point} && "$0" -c "$1"', sys.executable, code]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert f"a file system is mounted there: '{point}'" in done.stderr
+    assert (tmp_path / "share/photos").exists()
+
+
+@NEEDS_ROOT
+@pytest.mark.parametrize(
+    ("is_old", "security", "mode"),
+    [
+        (True, {}, 0o2700),
+        (True, {"runAsUser": 70}, 0o2700),
+        (True, {"runAsUser": 71}, 0o2770),
+        (True, {"fsGroupChangePolicy": "Always"}, 0o2770),
+        (False, {}, 0o2770),
+    ],
+)
+async def test_a_database_on_an_old_volume_keeps_its_mode(node: Node, is_old: bool, security: Any, mode: int) -> None:
+    await node.mount(fsGroup=70)
+    for name, owner in (("pgdata", 70), ("copied", 0)):
+        (node.path / name).mkdir(mode=0o700)
+        os.chown(node.path / name, owner, owner)
+    if is_old:
+        node.make_old()
+    await node.mount("next", fsGroup=70, **security)
+    assert (node.path / "pgdata").stat().st_mode & 0o7777 == mode
+    assert (node.path / "copied").stat().st_gid == 70
