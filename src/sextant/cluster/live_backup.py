@@ -1,4 +1,4 @@
-"""Online backup of a running cluster: snapshots the store, and archives files that may change while being read."""
+"""Online backup of a running cluster: snapshots of the store, served by the control plane."""
 
 import asyncio
 import contextlib
@@ -7,13 +7,12 @@ import logging
 import os
 import shutil
 import socket
-import tarfile
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
+from sextant.cluster._capture.tar_trees import add_changing as add_changing  # noqa: PLC0414 - released here
 from sextant.cluster.layout import Layout
-from sextant.cluster.sparse_tar import add_file
 from sextant.foundation.errors import SextantError
 from sextant.foundation.trees import walk
 from sextant.store import snapshot
@@ -22,7 +21,6 @@ from sextant.store.engine import StoreError
 
 SOCKET_NAME = "snapshot.sock"
 ANSWER_SECONDS = 300.0
-_DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
 
 logger = logging.getLogger("sextant.backup")
 
@@ -81,121 +79,6 @@ def fetch_store(layout: Layout, directory: Path) -> Path:
         raise SextantError(f"the control plane in {layout.root} gave no snapshot of its store: {error}") from error
     file.unlink()
     return directory / "store"
-
-
-def add_changing(
-    tar: tarfile.TarFile, path: Path, name: str, adjust: Callable[[tarfile.TarInfo], tarfile.TarInfo] | None
-) -> None:
-    """Add the tree at ``path`` to a tar archive as ``name``, while another process may be writing to it.
-
-    ``adjust``, if given, transforms each member's header. Symlinks are never followed, even if they appear during the
-    walk. Entries are added in reverse name order, so that a registry's tags come before its manifests, and those before
-    its blobs. Holes in files take no room.
-    """
-    archived: dict[tuple[int, int, int], str] = {}
-    with contextlib.closing(_Position(path.parent)) as position:
-        position.levels[0].unvisited.append(path.name)
-        while entry := position.next_entry():
-            member = f"{position.levels[-1].member}/{entry}" if len(position.levels) > 1 else name
-            if _add_entry(tar, position.directory, entry, member, adjust or (lambda header: header), archived):
-                position.enter(entry, member)
-
-
-class _Level(NamedTuple):
-    entry: str
-    member: str
-    status: os.stat_result
-    unvisited: list[str]
-
-
-class _Position:
-    """A walk's place in a tree of any depth. It holds two descriptors, and goes on if directories are moved."""
-
-    def __init__(self, top: Path) -> None:
-        self._top = os.open(top, os.O_PATH | os.O_DIRECTORY)
-        self.directory = os.dup(self._top)
-        self.levels = [_Level("", "", os.fstat(self._top), [])]
-
-    def close(self) -> None:
-        os.close(self._top)
-        os.close(self.directory)
-
-    def enter(self, entry: str, member: str) -> None:
-        """Visit the contents of the directory ``entry`` next, unless it is empty, has vanished or is one no more."""
-        with contextlib.suppress(FileNotFoundError, NotADirectoryError), contextlib.ExitStack() as stack:
-            stack.callback(os.close, opened := os.open(entry, _DIRECTORY, dir_fd=self.directory))
-            if children := sorted(os.listdir(opened)):  # noqa: PTH208 - by descriptor
-                self._move(os.dup(opened))
-                self.levels.append(_Level(entry, member, os.fstat(opened), children))
-
-    def next_entry(self) -> str:
-        """Return the next name, which is in ``directory``, or "" at the end."""
-        while not self.levels[-1].unvisited:
-            if len(self.levels) == 1:
-                return ""
-            self.levels.pop()
-            if not self._step("..", self.levels[-1]):
-                self._descend_again()
-        return self.levels[-1].unvisited.pop()
-
-    def _descend_again(self) -> None:
-        """Find the current level from the top. Levels that are no longer in their place count as vanished."""
-        self._move(os.dup(self._top))
-        for depth, level in enumerate(self.levels[1:], 1):
-            if not self._step(level.entry, level):
-                del self.levels[depth:]
-                return
-
-    def _step(self, entry: str, level: _Level) -> bool:
-        """Move to ``entry`` if it is the directory of ``level``, and return whether it is."""
-        try:
-            opened = os.open(entry, os.O_PATH | os.O_NOFOLLOW, dir_fd=self.directory)
-        except FileNotFoundError:
-            return False
-        if not os.path.samestat(os.fstat(opened), level.status):
-            os.close(opened)
-            return False
-        self._move(opened)
-        return True
-
-    def _move(self, opened: int) -> None:
-        os.close(self.directory)
-        self.directory = opened
-
-
-def _add_entry(
-    tar: tarfile.TarFile,
-    parent: int,
-    entry: str,
-    name: str,
-    adjust: Callable[[tarfile.TarInfo], tarfile.TarInfo],
-    archived: dict[tuple[int, int, int], str],
-) -> bool:
-    """Add an entry of the directory ``parent``, and return whether it is a directory, whose contents are still to add.
-
-    ``archived`` names the hard-linked files by device, inode and ctime. tarfile's own table of hard links is not used:
-    it also holds files that vanished before they were read, and inode numbers that have been reused since.
-    """
-    with contextlib.suppress(FileNotFoundError), contextlib.ExitStack() as stack:
-        member: tarfile.TarInfo | None = tar.gettarinfo(f"/proc/self/fd/{parent}/{entry}", name)
-        if member is None:  # a socket
-            return False
-        if not (member.isreg() or member.islnk()):
-            tar.addfile(adjust(member))
-            return member.isdir()
-        descriptor = os.open(entry, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=parent)
-        stack.callback(os.close, descriptor)
-        status = os.fstat(descriptor)
-        identity = (status.st_dev, status.st_ino, status.st_ctime_ns)
-        if identity in archived:
-            member.type, member.linkname, member.size = tarfile.LNKTYPE, archived[identity], 0
-            tar.addfile(adjust(member))
-            return False
-        member.type, member.linkname, member.size = tarfile.REGTYPE, "", status.st_size
-        add_file(tar, adjust(member), descriptor)
-        if status.st_nlink > 1:
-            archived[identity] = name
-    return False
 
 
 def written_since(volumes: Path, moment_ns: int) -> list[str]:

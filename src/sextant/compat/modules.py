@@ -155,6 +155,8 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.cluster.applying": ("sextant.client._apply.applier", "sextant.client._apply.pruning"),
     "sextant.cluster.ha.upkeep": "sextant.cluster.ha.member_lifecycle",
     "sextant.cluster.manifests": "sextant.client._apply.manifests",
+    "sextant.cluster.snapshots.copying": "sextant.cluster._capture.copying",
+    "sextant.cluster.supervision.xattrs": "sextant.cluster._capture.xattrs",
     "sextant.console.diagnosis": "sextant._diagnosis",
     "sextant.console.diagnosis.rollout": "sextant.api._workloads.rollout",
     "sextant.controllers.batches": "sextant.controllers.slow_start",

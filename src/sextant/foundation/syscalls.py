@@ -77,6 +77,15 @@ def syncfs(descriptor: int) -> None:
         raise OSError(code, f"syncfs: {os.strerror(code)}")
 
 
+def write_back(descriptor: int) -> None:
+    """Write a file's dirty pages and wait. Unlike fdatasync, it neither commits metadata nor flushes a disk."""
+    wait_write_and_wait = 7
+    whole_file = (ctypes.c_int64(0), ctypes.c_int64(0))
+    if _libc().sync_file_range(descriptor, *whole_file, wait_write_and_wait):
+        code = ctypes.get_errno()
+        raise OSError(code, f"sync_file_range: {os.strerror(code)}")
+
+
 def set_child_subreaper(is_on: bool) -> None:
     """Choose whether orphaned descendants become children of this process, rather than of init."""
     _prctl(_PR_SET_CHILD_SUBREAPER, is_on, 0, 0, 0)

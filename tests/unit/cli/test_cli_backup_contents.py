@@ -87,7 +87,7 @@ def test_nothing_is_forgotten_through_a_mount(tmp_path, monkeypatch, name):
 def attributes(layout):
     return {
         path.name: {name: os.getxattr(path, name) for name in os.listxattr(path) if name != "security.selinux"}
-        for path in layout.node.rglob("*")
+        for path in (layout.node / "volumes").rglob("*")
     }
 
 
@@ -174,7 +174,7 @@ def test_a_backup_is_restored_to_a_linked_disk_that_is_empty(tmp_path, name):
     assert (disk / "data").read_text() == "kept"
 
 
-@pytest.mark.parametrize(("link", "error"), [("node/volumes", "would replace"), ("node/volumes/up", "leads out")])
+@pytest.mark.parametrize(("link", "error"), [("node/volumes", "would replace"), ("node/volumes/pvc/up", "leads out")])
 def test_an_archive_does_not_lead_beyond_a_linked_disk(tmp_path, link, error):
     new, disk = linked(tmp_path, "node/volumes")
     with tarfile.open(tmp_path / "backup.tar", "w") as tar:

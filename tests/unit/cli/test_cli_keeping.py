@@ -21,7 +21,7 @@ def layout(tmp_path):
     """A stopped cluster with a database's files."""
     found = Layout(tmp_path / "data").create()
     save_settings(found, ClusterSettings(port=7443))
-    (found.store / "1.log").write_bytes(b"state")
+    (found.store / "first").write_bytes(b"state")
     data = found.node / "volumes" / "pvc-1"
     data.mkdir(parents=True)
     (data / "table").write_bytes(b"rows")
@@ -39,7 +39,7 @@ def test_what_is_backed_up_comes_back(cli, layout, tmp_path):
     assert archive.stat().st_mode & 0o777 == 0o600
     assert cli("restore", archive, "--data-dir", other.root).code == 0
     table = other.node / "volumes" / "pvc-1" / "table"
-    assert ((other.store / "1.log").read_bytes(), table.read_bytes()) == (b"state", b"rows")
+    assert ((other.store / "first").read_bytes(), table.read_bytes()) == (b"state", b"rows")
     before = (layout.node / "volumes" / "pvc-1" / "table").stat()
     assert (table.stat().st_uid, table.stat().st_mode) == (before.st_uid, before.st_mode)
     assert load_settings(other) == ClusterSettings(port=7443)
@@ -57,7 +57,7 @@ def test_a_running_cluster_is_not_forgotten_nor_copied_without_its_control_plane
         result = cli(*words, "--data-dir", layout.root)
         assert result.code == 1
         assert said in result.err
-    assert (layout.store / "1.log").exists()
+    assert (layout.store / "first").exists()
 
 
 def test_forgetting_leaves_what_is_not_the_clusters(cli, layout):
@@ -138,15 +138,15 @@ def test_a_damaged_backup_restores_nothing(cli, layout, tmp_path, damage):
     archive.write_bytes(damaged[damage])
     result = cli("restore", archive, "--data-dir", tmp_path / "other")
     assert (result.code, "it is damaged or incomplete" in result.err) == (1, True)
-    assert not (tmp_path / "other" / "store" / "1.log").exists()
+    assert not (tmp_path / "other" / "store" / "first").exists()
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root to change owners")
 def test_a_restored_store_belongs_to_who_restores_it(cli, layout, tmp_path):
-    os.chown(layout.store / "1.log", 1000, 1000)
+    os.chown(layout.store / "first", 1000, 1000)
     cli("backup", tmp_path / "b.tar", "--data-dir", layout.root)
     cli("restore", tmp_path / "b.tar", "--data-dir", tmp_path / "other")
-    assert (tmp_path / "other" / "store" / "1.log").stat().st_uid == 0
+    assert (tmp_path / "other" / "store" / "first").stat().st_uid == 0
 
 
 def test_a_backup_that_cannot_be_written_is_named(cli, layout, tmp_path):
@@ -189,11 +189,11 @@ def test_half_a_restore_is_neither_started_nor_saved(cli, half, tmp_path, monkey
 
 
 def test_a_second_restore_removes_what_the_first_wrote_and_nothing_else(cli, layout, half, tmp_path):
-    (layout.store / "1.log").rename(layout.store / "2.log")
+    (layout.store / "first").rename(layout.store / "second")
     (layout.node / "volumes/pvc-1").rename(layout.node / "volumes/pvc-2")
     cli("backup", tmp_path / "b.tar", "--data-dir", layout.root)
     assert cli("restore", tmp_path / "b.tar", "--data-dir", half.root).code == 0
-    assert [path.name for path in half.store.iterdir()] == ["2.log"]
+    assert [path.name for path in half.store.iterdir()] == ["second"]
     assert {path.name for path in (half.node / "volumes").iterdir()} == {"earlier", "pvc-2"}
     assert cli("backup", tmp_path / "c.tar", "--data-dir", half.root).code == 0
 

@@ -7,14 +7,17 @@ from unittest.mock import Mock
 
 import pytest
 
+from sextant.cluster._capture import copying
+from sextant.cluster._stores import missing_volumes, record_restored
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings, save_settings
-from sextant.cluster.snapshots import copying, revisions
+from sextant.cluster.snapshots import revisions
 from sextant.cluster.snapshots.restoring import restore_snapshot
 from sextant.cluster.snapshots.saving import save_snapshot
 from sextant.cluster.snapshots.transfer import export_snapshot, import_snapshot
 from sextant.cluster.supervision import backups
 from sextant.cluster.wiring.identity import node_kubeconfig
+from tests.support.archives import write_earlier_archive
 
 PAGE = Path(__file__).parents[3] / "docs/reference/layout-on-disk.md"
 LOGINS, PROFILE = "node/config.json", "node/seccomp/audit.json"
@@ -127,14 +130,69 @@ def test_other_files_on_the_stores_disk_outlast_the_restore_of_a_snapshot(tmp_pa
     revisions.read_store(layout.store)
 
 
-def test_a_backup_warns_of_a_volume_that_is_a_link(tmp_path, capsys):
+def with_linked_volume(tmp_path):
     layout = cluster(tmp_path / "data")
-    (layout.node / "volumes/plain").mkdir(parents=True)
+    (layout.node / "volumes/pvc-plain").mkdir(parents=True)
     (disk := tmp_path / "disk").mkdir()
-    for name in ("moved", "plain/inner"):
+    (disk / "rows").write_text("saved")
+    for name in ("pvc-moved", "pvc-plain/inner"):
         (layout.node / "volumes" / name).symlink_to(disk)
+    return layout
+
+
+def test_a_linked_volume_becomes_a_directory_of_the_copy_and_a_pods_link_stays_a_link(tmp_path):
+    layout = with_linked_volume(tmp_path)
     backups.save(layout, tmp_path / "backup.tar")
-    assert capsys.readouterr().err == f"warning: volume moved is a link: its data, in {disk}, is not included\n"
+    backups.restore(Layout(tmp_path / "copy"), tmp_path / "backup.tar")
+    for root in (tmp_path / "copy", save_snapshot(layout, "good")):
+        assert not (root / "node/volumes/pvc-moved").is_symlink()
+        assert (root / "node/volumes/pvc-moved/rows").read_text() == "saved"
+        assert (root / "node/volumes/pvc-plain/inner").is_symlink()
+
+
+def test_a_volume_is_restored_to_the_empty_disk_that_is_linked_in_its_place(tmp_path):
+    backups.save(with_linked_volume(tmp_path), tmp_path / "backup.tar")
+    (tmp_path / "copy/node/volumes").mkdir(parents=True)
+    (tmp_path / "copy/node/volumes/pvc-moved").symlink_to(tmp_path / "new-disk")
+    with pytest.raises(backups.BackupError, match="new-disk, which is missing"):
+        backups.restore(Layout(tmp_path / "copy"), tmp_path / "backup.tar")
+    (tmp_path / "new-disk").mkdir()
+    backups.restore(Layout(tmp_path / "copy"), tmp_path / "backup.tar")
+    assert (tmp_path / "new-disk/rows").read_text() == "saved"
+
+
+def test_a_copy_from_an_earlier_archive_does_not_use_the_originals_linked_volume(tmp_path, capsys):
+    archive = write_earlier_archive(with_linked_volume(tmp_path).root, tmp_path / "backup.tar", "node/volumes")
+    backups.restore(copy := Layout(tmp_path / "copy"), archive)
+    assert [missing.path.name for missing in missing_volumes(copy)] == ["pvc-moved"]
+    assert "pvc-moved' was saved as a link" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("name", ["store", "node", "node/volumes", "node/volumes/pvc-1"])
+@pytest.mark.parametrize("absence", ["broken link", "empty mount point"])
+def test_nothing_is_saved_while_a_disk_is_absent(tmp_path, name, absence):
+    layout = cluster(tmp_path / "data")
+    (layout.node / "volumes/pvc-1/rows").mkdir(parents=True)
+    if absence == "empty mount point":
+        record_restored(layout)
+        (tmp_path / "disk").mkdir()
+    (layout.root / name).rename(tmp_path / "unplugged")
+    (layout.root / name).symlink_to(tmp_path / "disk")
+    (archive := tmp_path / "backup.tar").write_text("the last good one")
+    with pytest.raises(backups.BackupError, match=f"{name}.* is missing"):
+        backups.save(layout, archive)
+    with pytest.raises(backups.BackupError, match=f"{name}.* is missing"):
+        save_snapshot(layout, "blank")
+    assert archive.read_text() == "the last good one"
+
+
+def test_an_export_has_neither_the_keys_for_s3_nor_the_proxys_password(tmp_path):
+    layout = cluster(tmp_path / "data")
+    for name in ("backup.yaml", "outbound.json"):
+        (layout.root / name).write_text("hunter2")
+    save_snapshot(layout, "good")
+    export_snapshot(layout, "good", tmp_path / "good.tar")
+    assert b"hunter2" not in (tmp_path / "good.tar").read_bytes()
 
 
 @pytest.mark.parametrize("is_link", [False, True])

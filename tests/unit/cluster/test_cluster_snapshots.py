@@ -22,10 +22,11 @@ from sextant.apiserver.history.archive import Archive
 from sextant.apiserver.history.config import HistoryConfig
 from sextant.cli.commands.snapshot import snapshot as command
 from sextant.cluster import sparse_tar
+from sextant.cluster._capture import copying
 from sextant.cluster.layout import Layout
 from sextant.cluster.sdnotify import Notifier
 from sextant.cluster.settings import ClusterSettings, SupervisorLock, load_settings, save_settings
-from sextant.cluster.snapshots import copying, restoring, revisions
+from sextant.cluster.snapshots import restoring, revisions
 from sextant.cluster.snapshots.catalog import SnapshotError, delete_snapshot, read_manifest, snapshot_names
 from sextant.cluster.snapshots.restoring import finish_restore, restore_snapshot
 from sextant.cluster.snapshots.saving import Contents, save_snapshot
@@ -40,6 +41,7 @@ from sextant.foundation.trees import remove_tree
 from sextant.images.content import ContentStore
 from sextant.store.engine import PutRequest
 from sextant.store.local import local_engine
+from tests.support.archives import write_earlier_archive
 from tests.support.cli_runner import CliRunner
 
 FILES = ("pki/ca.crt", "kubelet.yaml", "node/volumes/pvc/data", "runtime/images/image.json")
@@ -231,7 +233,7 @@ def test_clients_of_a_rebuilt_machine_must_list_again(tmp_path):
 def test_a_backup_with_a_damaged_store_still_yields_its_volumes(tmp_path, capsys):
     for file in (layout := cluster(tmp_path / "data", advertise_address="192.0.2.1")).store.glob("*.log"):
         file.write_bytes(b"garbage" * 1000)
-    backups.save(layout, archive := tmp_path / "backup.tar")
+    archive = write_earlier_archive(layout.root, tmp_path / "backup.tar", "node/volumes", "run/cluster.json")
     backups.restore(Layout(tmp_path / "rebuilt"), archive)
     assert (tmp_path / "rebuilt/node/volumes/pvc/data").read_text() == "saved"
     assert "warning: the restored store cannot be opened" in capsys.readouterr().err
@@ -264,7 +266,7 @@ def test_the_import_of_an_encrypted_backup_names_the_cause(tmp_path):
 def test_no_member_is_written_through_a_link_of_its_own_name(tmp_path):
     (outside := tmp_path / "outside").write_text("kept")
     (layout := cluster(tmp_path / "data")).root.joinpath("node/volumes/link").symlink_to(outside)
-    backups.save(layout, archive := tmp_path / "backup.tar")
+    archive = write_earlier_archive(layout.root, tmp_path / "backup.tar", "node/volumes")
     with tarfile.open(archive, "a") as tar:
         tar.addfile(tarfile.TarInfo("node/volumes/link"))
     with pytest.raises(backups.BackupError, match="has the name of an earlier link"):
@@ -302,7 +304,7 @@ def test_backups_and_exported_snapshots_are_one_format(tmp_path):
 
 @pytest.mark.parametrize(
     ("old", "new", "cause"),
-    [(b'{"version":1', b'{"version":7', "has format 7"), (b"a layer", b"a liar!", "does not have the digest")],
+    [(b'{"version":1', b'{"version":7', "has format 7"), (b"a layer", b"a liar!", "does not have its checksum")],
 )
 def test_a_later_or_damaged_archive_is_refused(tmp_path, old, new, cause):
     ContentStore((layout := cluster(tmp_path / "data")).runtime / "content").put(b"a layer")
@@ -312,6 +314,16 @@ def test_a_later_or_damaged_archive_is_refused(tmp_path, old, new, cause):
     with pytest.raises(backups.BackupError, match=cause):
         import_snapshot(layout, "bad", archive)
     assert [path.name for path in layout.snapshots.iterdir()] == ["good"]
+
+
+def test_an_image_that_was_damaged_before_its_export_is_refused(tmp_path):
+    snapshot = save_snapshot(layout := cluster(tmp_path / "data"), "good")
+    (blob,) = (snapshot / "runtime/content/blobs/sha256").iterdir()
+    blob.unlink()
+    blob.write_text("other")
+    export_snapshot(layout, "good", archive := tmp_path / "good.tar")
+    with pytest.raises(backups.BackupError, match="does not have the digest"):
+        import_snapshot(layout, "bad", archive)
 
 
 @pytest.mark.parametrize("name", ["", ".", "..", "../store", "a/b", ".hidden", "-f", "a b", "a\n", "é", "x" * 64])

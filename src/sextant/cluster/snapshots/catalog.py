@@ -9,10 +9,10 @@ from pathlib import Path
 
 import msgspec
 
+from sextant.cluster._capture.copying import make_durable
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import load_settings
-from sextant.cluster.snapshots.copying import make_durable
 from sextant.cluster.supervision import archives, backups
 from sextant.cluster.supervision.archives import Manifest
 from sextant.cluster.supervision.disk_floor import least_free_bytes

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import msgspec
 
+from sextant.cluster._capture.copying import make_durable
 from sextant.cluster.layout import RESTORE_SCRATCH as SCRATCH
 from sextant.cluster.snapshots.catalog import SnapshotError
-from sextant.cluster.snapshots.copying import make_durable
 from sextant.foundation.files import fsync_dir
 from sextant.foundation.trees import remove_tree
 from sextant.runtime.system.mounts import mount_points

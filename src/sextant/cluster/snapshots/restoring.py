@@ -12,6 +12,7 @@ from typing import Literal
 
 import msgspec
 
+from sextant.cluster._capture.copying import copy_tree
 from sextant.cluster.defaults.config_files import relocate_telemetry
 from sextant.cluster.ha.member import member_file
 from sextant.cluster.invocation import to_type
@@ -20,7 +21,6 @@ from sextant.cluster.nodes.members import require_cluster_directory, surplus_nod
 from sextant.cluster.settings import ClusterSettings, load_settings, require_restore_finished, supervisor_pid
 from sextant.cluster.snapshots import catalog, exchange, history, pods, revisions
 from sextant.cluster.snapshots.catalog import SnapshotError
-from sextant.cluster.snapshots.copying import copy_tree
 from sextant.cluster.supervision import archives, backups, node_setup, pausing
 from sextant.cluster.supervision.archives import Manifest
 from sextant.cluster.supervision.node_resources import has_running_pods

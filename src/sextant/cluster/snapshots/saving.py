@@ -1,19 +1,20 @@
 """Saving a snapshot. Its objects and volumes are of one moment, and it exists whole or not at all."""
 
-import contextlib
 import enum
-import time
+from functools import partial
 from pathlib import Path
 
 import msgspec
 
+from sextant.cluster._capture import procedure
+from sextant.cluster._capture.copying import require_room
+from sextant.cluster._capture.sinks import DirectorySink
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.nodes.members import require_cluster_directory
 from sextant.cluster.settings import ClusterSettings, load_settings, supervisor_pid
-from sextant.cluster.snapshots import catalog, pods
+from sextant.cluster.snapshots import catalog
 from sextant.cluster.snapshots.catalog import SnapshotError
-from sextant.cluster.snapshots.copying import copy_tree, require_room
 from sextant.cluster.supervision import archives, backups, pausing
 from sextant.cluster.supervision.archives import Manifest
 from sextant.cluster.supervision.snapshot_lock import locked
@@ -21,9 +22,7 @@ from sextant.foundation._reporting import report_warning
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.trees import remove_tree, walk
 
-ATTEMPTS = 3
-_TICK_SECONDS = 0.02
-"""Longer than a step of the kernel's clock for file times."""
+ATTEMPTS = procedure.ATTEMPTS
 
 
 class Contents(enum.Enum):
@@ -57,14 +56,9 @@ def save_snapshot(layout: Layout, name: str, *, contents: Contents = Contents.AL
         manifest = Manifest(
             created=SystemClock().now(), origin=str(layout.root), has_volumes=is_whole, has_images=is_whole
         )
-        paths = [path for path in catalog.paths_of(layout, manifest) if path != "store"]
-        volumes = [path for path in paths if archives.IN_VOLUMES.match(path)]
         floor = catalog.eviction_floor(layout, target)
         require_room(target, 2 * _store_bytes(layout), floor)  # a running store is fetched, and then unpacked
-        states = _save_moment(layout, target, volumes, floor, is_running=is_running)
-        for path in paths:
-            if path not in volumes and (layout.root / path).exists():
-                copy_tree(layout.root / path, target / path, floor=floor)
+        states = _capture_into(layout, target, catalog.paths_of(layout, manifest), floor, is_running=is_running)
         for record in (target / archives.IMAGE_RECORDS).glob("*"):
             if not (layout.root / archives.IMAGE_RECORDS / record.name).exists():  # its blobs may have gone too
                 record.unlink()
@@ -102,32 +96,15 @@ def _store_bytes(layout: Layout) -> int:
     return sum(entry.status.st_blocks * 512 for directory in directories for entry in walk(directory))
 
 
-def _save_moment(layout: Layout, target: Path, volumes: list[str], floor: int, *, is_running: bool) -> dict[str, str]:
-    """Copy the store and the directories ``volumes`` as of one moment, and return the containers' states then."""
-    for _ in range(ATTEMPTS):
-        with pods.frozen(layout) if volumes and is_running else contextlib.nullcontext():
-            time.sleep(_TICK_SECONDS)
-            (scratch := target / ".store").mkdir()
-            began, states = scratch.stat().st_ctime_ns, pods.container_states(layout)
-            store = backups.steady_store(layout, scratch, is_running=is_running)
-            if store.is_relative_to(scratch):
-                store.rename(target / "store")
-            else:
-                copy_tree(store, target / "store", floor=floor)
-            remove_tree(scratch)
-            present = [path for path in volumes if (layout.root / path).exists()]
-            for path in present:
-                copy_tree(layout.root / path, target / path, is_volume=True, floor=floor)
-            if not (changed := [path for path in present if is_running and _has_changed(layout.root / path, began)]):
-                return states
-        for copy in list(target.iterdir()):
-            remove_tree(copy)
-    raise SnapshotError(
-        f"{layout.root / changed[0]} kept changing while its pods were frozen: stop the program that writes there"
-    )
-
-
-def _has_changed(directory: Path, moment_ns: int) -> bool:
-    """Whether anything in a tree was written to, as by a container that was just starting, or a deleted volume."""
-    top = directory.resolve()
-    return top.stat().st_ctime_ns >= moment_ns or any(entry.status.st_ctime_ns >= moment_ns for entry in walk(top))
+def _capture_into(layout: Layout, target: Path, paths: list[str], floor: int, *, is_running: bool) -> dict[str, str]:
+    """Copy the store and ``paths`` as of one moment, and return the containers' states then."""
+    scratch = target / procedure.STAGING
+    scratch.mkdir()
+    steady_store = partial(backups.steady_store, layout, is_running=is_running)
+    request = procedure.Request(layout, paths, is_running, steady_store, scratch, scratch, floor, is_one_moment=True)
+    outcome = procedure.capture(request, DirectorySink(target, floor))
+    if outcome.inconsistent:
+        volume = layout.root / outcome.inconsistent[0]
+        raise SnapshotError(f"{volume} kept changing while its pods were frozen: stop the program that writes there")
+    remove_tree(scratch)
+    return outcome.containers

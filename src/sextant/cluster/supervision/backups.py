@@ -5,18 +5,28 @@ to access them.
 """
 
 import os
+import shutil
 import signal
 import subprocess
 import tarfile
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from functools import partial
 from pathlib import Path
 from typing import IO, Literal
 
 import msgspec
 
 from sextant.cluster import live_backup
+from sextant.cluster._capture.consistency import note_inconsistent, warn_of_inconsistent
+from sextant.cluster._capture.copying import SPARE_BYTES
+from sextant.cluster._capture.extracting import drop_linked_volumes, require_room_for
+from sextant.cluster._capture.index import Index
+from sextant.cluster._capture.manifest import WITHDRAWING_VERSION
+from sextant.cluster._capture.procedure import STAGING, Request, capture, require_present
+from sextant.cluster._capture.sinks import ArchiveSink
+from sextant.cluster._stores import record_restored, volume_places
 from sextant.cluster.defaults.config_files import relocate_telemetry
 from sextant.cluster.ha.founding import REVISION_BUMP, export_running, export_stopped
 from sextant.cluster.ha.member import member_file
@@ -27,14 +37,16 @@ from sextant.cluster.settings import ClusterSettings, load_settings, require_res
 from sextant.cluster.supervision import archives
 from sextant.cluster.supervision._forgetting import delete_cluster
 from sextant.cluster.supervision.archives import BackupError as BackupError  # noqa: PLC0414 - callers catch it here
+from sextant.cluster.supervision.disk_floor import least_free_bytes
 from sextant.cluster.supervision.node_resources import has_running_pods
 from sextant.cluster.supervision.orphans import leftovers
 from sextant.cluster.supervision.snapshot_lock import locked
 from sextant.cluster.systems import systems
+from sextant.foundation._inventory import Inventory, is_broken_link
 from sextant.foundation._reporting import report_progress, report_warning
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.files import LockFile, fsync_dir, write_atomic
-from sextant.foundation.trees import remove_path, remove_tree
+from sextant.foundation.trees import remove_path, remove_tree, tree_usage
 from sextant.runtime.system import mounts
 from sextant.store.disk.wal import holds_store
 from sextant.store.engine import StoreError
@@ -69,6 +81,8 @@ _ALERT_RULES = "metrics/cluster-alerts.yaml"
 """The one file in ``metrics`` that users edit."""
 _WORKER_KUBECONFIG = "node/kubeconfig"
 """The node's credentials. A control plane issues its own again; a machine that has joined cannot."""
+_STAGING_MARGIN_BYTES = 128 << 20
+"""Keeps staged copies away from the floor at which a scheduled backup is interrupted."""
 KNOWN = (
     "etcd",
     "runtime",
@@ -141,28 +155,30 @@ def write_archive(layout: Layout, file: IO[bytes], *, compress: bool) -> None:
     require_cluster(layout)
     if is_on_outside_etcd(layout):
         report_warning("the objects are in etcd, not in this backup: use 'sextant store snapshot save'")
-    manifest = archives.Manifest(created=SystemClock().now(), origin=str(layout.root))
     is_running = supervisor_pid(layout) is not None
-    of_worker = [_WORKER_KUBECONFIG] if (load_settings(layout) or ClusterSettings()).joined else []
+    paths = _backed_up_paths(layout, is_running=is_running)
+    version = WITHDRAWING_VERSION if is_running else archives.VERSION
+    manifest = archives.Manifest(version, created=SystemClock().now(), origin=str(layout.root))
     with (
-        _store_copy(layout, is_running=is_running) as store_copy,
+        _scratch(layout, is_running=is_running) as scratch,
+        _staging(layout, scratch) if is_running else nullcontext(scratch) as staging,
         archives.writing(file, manifest, compress=compress) as tar,
     ):
-        for name in (*kept_paths(layout), *of_worker):
-            # the blocks and write-ahead log of metrics fit together only while the server is stopped
-            if (layout.root / name).exists() and not (is_running and name == "metrics"):
-                archives.add_tree(tar, store_copy if name == "store" else layout.root / name, name)
-                _warn_of_linked_volumes(layout, name)
-        if is_running and (layout.root / _ALERT_RULES).exists():
-            live_backup.add_changing(tar, layout.root / _ALERT_RULES, _ALERT_RULES, None)
+        store = partial(steady_store, layout, is_running=is_running)
+        floor = least_free_bytes(layout, staging) + _STAGING_MARGIN_BYTES if is_running else 0
+        outcome = capture(Request(layout, paths, is_running, store, scratch, staging, floor), ArchiveSink(tar))
+        tar.index = Index(outcome.has_objects, outcome.volumes, outcome.inconsistent, outcome.withdrawn)
+    warn_of_inconsistent(outcome.inconsistent)
+    note_inconsistent(layout, outcome.inconsistent)
 
 
-def _warn_of_linked_volumes(layout: Layout, name: str) -> None:
-    """If ``name`` is a directory of volumes, name those that are links, since only the link is archived."""
-    if archives.IN_VOLUMES.match(name):
-        for link in filter(Path.is_symlink, sorted((layout.root / name).glob("*"))):
-            target = os.path.realpath(link)
-            report_warning(f"volume {link.name} is a link: its data, in {target}, is not included")
+def _backed_up_paths(layout: Layout, *, is_running: bool) -> list[str]:
+    paths = kept_paths(layout)
+    if is_running:  # the blocks and write-ahead log of metrics fit together only while the server is stopped
+        paths[paths.index("metrics")] = _ALERT_RULES
+    if (load_settings(layout) or ClusterSettings()).joined:
+        paths.append(_WORKER_KUBECONFIG)
+    return paths
 
 
 def kept_paths(layout: Layout) -> list[str]:
@@ -173,6 +189,7 @@ def kept_paths(layout: Layout) -> list[str]:
 def require_cluster(layout: Layout) -> None:
     require_restore_finished(layout)
     if not layout.store.exists():
+        require_present(layout, ())
         raise BackupError(f"there is no cluster in {layout.root}")
 
 
@@ -198,20 +215,37 @@ def _is_on_etcd(layout: Layout) -> bool:
 
 
 @contextmanager
-def _store_copy(layout: Layout, *, is_running: bool) -> Iterator[Path]:
-    """Yield the ``steady_store``. On exit, warn of the persistent volumes that were written to in the meantime."""
-    if not is_running and not member_file(layout).exists():
-        yield layout.store.resolve()
+def _scratch(layout: Layout, *, is_running: bool) -> Iterator[Path]:
+    """Yield an empty directory for copies of the store. A stopped cluster can be saved from a full disk too."""
+    needed = 2 * (tree_usage(layout.store.resolve())[0] + SPARE_BYTES)
+    if not is_running and shutil.disk_usage(layout.run).free < needed:
+        with tempfile.TemporaryDirectory(prefix="sextant-backup-") as directory:
+            yield Path(directory)
         return
     with LockFile(layout.run / "backup.lock"):
         for stale in layout.run.glob("backup-*"):
             remove_tree(stale)
-        with tempfile.TemporaryDirectory(dir=layout.run, prefix="backup-") as scratch:
-            began = Path(scratch).stat().st_ctime_ns
-            yield steady_store(layout, Path(scratch), is_running=is_running)
-    for name in (archives.VOLUMES, *_of_further_nodes(layout, archives.VOLUMES)):
-        for volume in live_backup.written_since(layout.root / name, began):
-            report_warning(f"volume {volume} was written to meanwhile: its files may not fit together")
+        with _emptied(layout.run / "backup-scratch") as scratch:
+            yield scratch
+
+
+def _staging(layout: Layout, scratch: Path) -> AbstractContextManager[Path]:
+    """Provide a directory for copies of the files that pods are writing, on the volumes' disk if that takes writes."""
+    volumes = layout.root / archives.VOLUMES
+    if os.access(volumes, os.W_OK) and volumes.stat().st_dev != scratch.stat().st_dev:
+        remove_path(volumes / STAGING)
+        if shutil.disk_usage(volumes).free > _STAGING_MARGIN_BYTES:
+            return _emptied(volumes / STAGING)
+    return nullcontext(scratch)
+
+
+@contextmanager
+def _emptied(directory: Path) -> Iterator[Path]:
+    directory.mkdir(0o700)
+    try:
+        yield directory
+    finally:
+        remove_tree(directory)
 
 
 def restore(layout: Layout, archive: Path) -> None:
@@ -225,18 +259,33 @@ def restore(layout: Layout, archive: Path) -> None:
     with archives.reading(archive) as (tar, manifest), LockFile(layout.create().run / "restore.lock"):
         require_vacant(layout)  # reading the archive may have taken minutes
         _undo_unfinished(layout)
+        absent = [] if manifest.origin == str(layout.root) else drop_linked_volumes(tar)
         members = [member for member in tar.getmembers() if member.name != archives.MANIFEST]
         disks = _empty_disks(layout, members)
-        _write_journal(layout, members, archive, disks)
+        for member in members:
+            archives.require_inside(layout.root, member, archive, disks)
+        require_room_for(members, layout.root, archive)
+        _write_journal(layout, members)
         archives.extract(tar, layout.root, archive, disks)
         if manifest.origin:
             relocate_telemetry(Layout(Path(manifest.origin)), layout)
         _make_durable(layout, members)
         _bump_revision(layout)
+        record_restored(layout)
+        _expect_volumes(layout, absent)
         layout.restore_journal.unlink()
         fsync_dir(layout.root)
     if not manifest.has_volumes:
         report_warning(f"{archive} has no volumes, since it was saved with --state-only")
+
+
+def _expect_volumes(layout: Layout, names: list[str]) -> None:
+    """Record volumes that the archive lacks, so that no pod starts on an empty one in their place."""
+    for path in map(layout.root.joinpath, names):
+        if not os.path.lexists(path):
+            path.mkdir(parents=True)
+            Inventory(path.parent.parent).record(f"volumes/{path.name}")
+            path.rmdir()
 
 
 def _bump_revision(layout: Layout) -> None:
@@ -272,9 +321,12 @@ def _is_occupied(layout: Layout) -> bool:
 
 
 def _linked_disks(layout: Layout) -> dict[Path, Path]:
-    """Return the ``KEPT`` directories that are links out of the data directory, with their targets."""
+    """Return the ``KEPT`` directories and the volumes that are links out of the data directory, with their targets."""
     root = layout.root.resolve()
-    links = {path: path.resolve() for path in map(root.joinpath, KEPT) if path.is_symlink() and path.is_dir()}
+    places = [*map(root.joinpath, KEPT), *volume_places(Layout(root))]
+    for link in filter(is_broken_link, places):
+        raise BackupError(f"{link} is a link to {os.path.realpath(link)}, which is missing: mount its disk")
+    links = {path: path.resolve() for path in places if path.is_symlink() and path.is_dir()}
     return {link: target for link, target in links.items() if not target.is_relative_to(root)}
 
 
@@ -310,14 +362,13 @@ def _undo_unfinished(layout: Layout) -> None:
             delete_path(path)
 
 
-def _write_journal(layout: Layout, members: list[tarfile.TarInfo], archive: Path, disks: dict[Path, Path]) -> None:
+def _write_journal(layout: Layout, members: list[tarfile.TarInfo]) -> None:
     """Write the restore journal: the paths that extracting ``members`` will create, so that a retry can delete them.
 
     A new directory stands for all its contents; existing directories are not listed.
     """
     paths = set()
     for member in members:
-        archives.require_inside(layout.root, member, archive, disks)
         name = Path(member.name)
         if new := next((path for path in (*reversed(name.parents), name) if not (layout.root / path).is_dir()), None):
             paths.add(os.fsencode(new))

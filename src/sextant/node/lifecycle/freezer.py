@@ -80,6 +80,10 @@ class Freezer:
                 raise FreezeError(f"{busy[0]} is not frozen after {FREEZE_SECONDS:g} s: it may be waiting for a disk")
             time.sleep(0.01)
 
+    def thaw(self) -> None:
+        """Thaw everything, within ``holding``. The agent still starts no container."""
+        self._thaw(kept_bytes=len(_HEADER) + 1)
+
     async def thaw_when_abandoned(self, clock: Clock) -> None:
         """Keep ending any freeze whose process has died, until cancelled."""
         while True:
@@ -102,7 +106,7 @@ class Freezer:
         with self._path.open("a") as file:
             file.write(f"{line}\n")
 
-    def _thaw(self) -> None:
+    def _thaw(self, kept_bytes: int = 0) -> None:
         """Thaw what is noted, children before their parents. A line without its end was never acted on."""
         for line in reversed(self._path.read_text().split("\n")[:-1]):
             kind, _, subject = line.partition(" ")
@@ -110,7 +114,7 @@ class Freezer:
                 self._cgroups.set_frozen(subject, frozen=False)
             elif kind == "process" and subject.isdigit():
                 _signal(int(subject), signal.SIGCONT)
-        os.truncate(self._path, 0)
+        os.truncate(self._path, kept_bytes)
 
 
 def _is_running(pid: int) -> bool:

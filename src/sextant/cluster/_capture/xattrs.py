@@ -12,20 +12,36 @@ _PREFIX = "SCHILY.xattr."
 
 def records_of(path: Path) -> dict[str, str]:
     """Return a file's extended attributes as pax records, warning about any that cannot be encoded."""
+    return as_records(read(str(path), str(path)), str(path))
+
+
+def read(path: str, shown: str) -> dict[bytes, bytes]:
+    """Return a file's extended attributes. A warning about one that cannot be read calls the file ``shown``."""
     try:
         names = os.listxattr(path, follow_symlinks=False)
     except OSError as error:
         if error.errno != errno.ENOTSUP:
             raise
         return {}
-    records = {}
+    attributes = {}
     for name in names:
         try:
-            keyword = _PREFIX + os.fsencode(name).decode().replace("%", "%25").replace("=", "%3D")
+            attributes[os.fsencode(name)] = os.getxattr(path, name, follow_symlinks=False)
+        except OSError as error:
+            report_warning(f"{shown}: the attribute {name!r} is not saved: {error}")
+    return attributes
+
+
+def as_records(attributes: Mapping[bytes, bytes], shown: str) -> dict[str, str]:
+    records = {}
+    for name, value in attributes.items():
+        try:
+            keyword = _PREFIX + name.decode().replace("%", "%25").replace("=", "%3D")
+        except UnicodeDecodeError as error:
+            report_warning(f"{shown}: the attribute {os.fsdecode(name)!r} is not saved: {error}")
+        else:
             # tarfile writes escaped bytes as they are, in every locale
-            records[keyword] = os.getxattr(path, name, follow_symlinks=False).decode("ascii", "surrogateescape")
-        except (OSError, UnicodeDecodeError) as error:
-            report_warning(f"{path}: the attribute {name!r} is not saved: {error}")
+            records[keyword] = value.decode("ascii", "surrogateescape")
     return records
 
 

@@ -18,7 +18,7 @@ _FICLONE = 0x40049409
 _NO_REFLINK = frozenset({errno.EXDEV, errno.EOPNOTSUPP, errno.ENOTTY, errno.EINVAL, errno.ENOSYS, errno.EPERM})
 _NO_LINK = frozenset({errno.EXDEV, errno.EOPNOTSUPP, errno.EPERM, errno.EMLINK})
 _READ = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
-_PIECE_BYTES = 1 << 20
+_PIECE_BYTES = 1 << 16
 _BLOBS = ["blobs", "sha256"]
 
 
@@ -184,18 +184,42 @@ def _attribute_names(descriptor: int) -> list[str]:
         return []
 
 
+def update_copy(source: int, copy: Path, floor: int) -> None:
+    """Make ``copy`` equal to an open file, writing only what differs. Raises ENOSPC as ``copy_tree`` does."""
+    target = os.open(copy, os.O_RDWR | os.O_CREAT, 0o600)
+    try:
+        _copy_data(source, target, os.fstat(source).st_size, floor)
+    finally:
+        os.close(target)
+
+
 def _copy_data(source: int, target: int, size: int, floor: int) -> None:
+    before = os.fstat(target)
+    if before.st_size != size:
+        os.ftruncate(target, size)
+    if _clone(source, target):
+        return
+    extents = data_extents(source, size)
+    growth = sum(length for _, length in extents) - before.st_blocks * 512
+    if growth > 0:
+        require_room(target, growth, floor)
+    if before.st_size:
+        extents += data_extents(target, size)  # where the source has a hole by now, it reads as zeros
+    offset = 0
+    for start, length in sorted(extents):
+        offset = max(offset, start)
+        end = start + length
+        while offset < end and (piece := os.pread(source, min(_PIECE_BYTES, end - offset), offset)):
+            is_same = offset < before.st_size and piece == os.pread(target, len(piece), offset)
+            offset += len(piece) if is_same else os.pwrite(target, piece, offset)
+
+
+def _clone(source: int, target: int) -> bool:
+    """Make ``target`` share the blocks of ``source``, and return whether the file system can."""
     try:
         fcntl.ioctl(target, _FICLONE, source)
     except OSError as error:
         if error.errno not in _NO_REFLINK:
             raise
-    else:
-        return
-    extents = data_extents(source, size)
-    require_room(target, sum(length for _, length in extents), floor)
-    for start, length in extents:
-        offset, end = start, start + length
-        while offset < end and (piece := os.pread(source, min(_PIECE_BYTES, end - offset), offset)):
-            offset += os.pwrite(target, piece, offset)
-    os.ftruncate(target, size)
+        return False
+    return True

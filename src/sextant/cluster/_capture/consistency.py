@@ -1,0 +1,33 @@
+"""Telling the user of volumes that a backup could not take at one moment."""
+
+import os
+from pathlib import Path
+
+from sextant.cluster.layout import Layout
+from sextant.foundation._reporting import report_warning
+from sextant.foundation.files import write_atomic
+
+
+def warn_of_inconsistent(volumes: list[str]) -> None:
+    for volume in volumes:
+        report_warning(f"{volume} was written to from outside its pods: its saved files may not fit together")
+
+
+def note_inconsistent(layout: Layout, volumes: list[str]) -> None:
+    """Keep the latest backup's finding for ``status``."""
+    if volumes:
+        text = f"in the last backup, the files of {', '.join(volumes)} may not fit together"
+        write_atomic(_note(layout), os.fsencode(f"{text}: stop the program that writes there from outside the pods"))
+    elif _note(layout).exists():
+        _note(layout).unlink()
+
+
+def noted_inconsistency(layout: Layout) -> str:
+    try:
+        return _note(layout).read_text(errors="replace")
+    except FileNotFoundError:
+        return ""
+
+
+def _note(layout: Layout) -> Path:
+    return layout.run / "last-backup-warning"

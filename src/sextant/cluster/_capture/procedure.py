@@ -1,0 +1,185 @@
+"""The order of a capture.
+
+1. Everything that the data directory has made must be there.
+2. The volumes are copied while their pods run, twice, since the first pass may take hours.
+3. The nodes start no container. Each group of pods that share volumes is frozen in turn, while the changes are copied.
+4. The store is copied. No volume can have been made since step 3, so it knows of none with data that the capture lacks.
+5. The sink gets the staged copies, the store, and the other files. Nothing may have gone missing meanwhile.
+"""
+
+import os
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from sextant.cluster import _stores
+from sextant.cluster._capture import pods, stores
+from sextant.cluster._capture.copying import copy_tree
+from sextant.cluster._capture.errors import BackupError
+from sextant.cluster._capture.ledger import Ledger, Volume, fingerprint, open_ledger
+from sextant.cluster._capture.sinks import Sink
+from sextant.cluster._capture.tar_trees import IN_VOLUMES
+from sextant.cluster.layout import RESTORE_SCRATCH, Layout
+from sextant.foundation._inventory import is_broken_link
+from sextant.foundation._reporting import report_warning
+from sextant.foundation.trees import remove_path
+from sextant.store.disk.wal import holds_store
+from sextant.store.migration_marker import migrated_to
+
+ATTEMPTS = 3
+STAGING = ".capturing"
+"""The scratch directory on a disk of volumes."""
+NO_VOLUMES = (STAGING, RESTORE_SCRATCH, "lost+found")
+_PASSES_AHEAD = 2
+_TICK_SECONDS = 0.01
+"""A step of the kernel's clock for file times, at most."""
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """What to capture of the cluster in ``layout``: its store, and those of the relative ``paths`` that exist."""
+
+    layout: Layout
+    paths: Sequence[str]
+    is_running: bool
+    steady_store: Callable[[Path], Path]
+    """Given an empty directory, returns that of a store that does not change."""
+    scratch: Path
+    """An empty directory for copies of the store."""
+    staging: Path
+    """An empty directory for copies of the volumes' files, which leave ``floor`` bytes free."""
+    floor: int
+    is_one_moment: bool = False
+    """Whether all volumes and the store must be of the same moment, at the price of a longer pause."""
+
+
+@dataclass(slots=True)
+class Outcome:
+    """What a capture holds. The volumes in ``inconsistent`` kept changing while their pods were frozen."""
+
+    has_objects: bool = False
+    volumes: list[str] = field(default_factory=list)
+    inconsistent: list[str] = field(default_factory=list)
+    withdrawn: list[int] = field(default_factory=list)
+    containers: dict[str, str] = field(default_factory=dict)
+
+
+def capture(request: Request, sink: Sink) -> Outcome:
+    """Copy a cluster to ``sink``. Raises ``BackupError`` if a part of it is missing or its store is damaged."""
+    require_present(request.layout, request.paths)
+    outcome = _Capture(request, sink).run()
+    require_present(request.layout, request.paths)
+    return outcome
+
+
+def require_present(layout: Layout, paths: Sequence[str]) -> None:
+    """Raise if the store or any of the relative ``paths`` was made and is missing, or is a link that leads nowhere."""
+    places = [layout.root / name for name in ("store", *paths)]
+    for missing in (*_stores.missing_stores(layout), *_stores.missing_volumes(layout)):
+        if any(missing.path.is_relative_to(place) or place.is_relative_to(missing.path) for place in places):
+            raise BackupError(_stores.describe(layout, missing))
+    volumes = [volume for name in paths if IN_VOLUMES.match(name) for volume in (layout.root / name).glob("*")]
+    for link in filter(is_broken_link, (layout.further_nodes, *places, *volumes)):
+        raise BackupError(f"{link} is a link to {os.path.realpath(link)}, which is missing: mount its disk")
+
+
+class _Capture:
+    def __init__(self, request: Request, sink: Sink) -> None:
+        self._request = request
+        self._root = request.layout.root
+        self._sink = sink
+        self._store = request.layout.store
+        self._outcome = Outcome()
+
+    def run(self) -> Outcome:
+        if self._request.is_running and self._folders():
+            with open_ledger(self._request.staging, self._request.floor, self._sink.tar) as ledger:
+                self._add_live(ledger)
+        else:
+            self._take_store()
+            self._add_store()
+            self._add_volumes(self._volumes(), lambda volume: self._sink.add_tree(volume.source, volume.name))
+        for name in self._request.paths:
+            if name != "store" and not IN_VOLUMES.match(name) and (self._root / name).exists():
+                self._sink.add_tree(self._root / name, name)
+        return self._outcome
+
+    def _folders(self) -> list[str]:
+        return [name for name in self._request.paths if IN_VOLUMES.match(name) and (self._root / name).exists()]
+
+    def _volumes(self) -> list[Volume]:
+        """List the volumes. One that is itself a link is followed: only the machine's owner can have made that."""
+        paths = (path for folder in self._folders() for path in sorted((self._root / folder).iterdir()))
+        volumes = (path for path in paths if path.name not in NO_VOLUMES)
+        return [Volume(str(path.relative_to(self._root)), path.resolve()) for path in volumes]
+
+    def _add_volumes(self, volumes: list[Volume], add: Callable[[Volume], None]) -> None:
+        for folder in self._folders():
+            self._sink.add_directory(self._root / folder, folder)
+        for volume in volumes:
+            add(volume)
+            if volume.source.is_dir():
+                self._outcome.volumes.append(volume.name)
+
+    def _add_live(self, ledger: Ledger) -> None:
+        for _ in range(_PASSES_AHEAD):
+            for volume in self._volumes():
+                ledger.copy_ahead(volume)
+        with pods.holding(self._request.layout) as machine:
+            volumes = self._take_volumes(ledger, machine)
+            if not (self._request.is_one_moment and volumes):
+                self._take_store()
+        if ledger.lacked_room:
+            disk = self._request.staging.parent
+            report_warning(f"{disk} has no room for the files that pods were writing, so the pods were paused longer")
+        self._add_store()
+        self._add_volumes(volumes, lambda volume: self._sink.add_volume(volume, ledger))
+        self._outcome.withdrawn = ledger.withdrawn()
+
+    def _take_volumes(self, ledger: Ledger, machine: pods.Machine) -> list[Volume]:
+        """Take each group of volumes, again if it was disturbed, as by a container that was already starting."""
+        volumes: dict[str, Volume] = {}
+        consistent: set[str] = set()
+        for _ in range(ATTEMPTS):
+            volumes |= {volume.name: volume for volume in self._volumes()}
+            groups = [set(volumes)] if self._request.is_one_moment else machine.groups(volumes)
+            for group in groups:
+                if not group <= consistent:
+                    consistent |= group
+                    consistent -= self._take_group(ledger, machine, [volumes[name] for name in sorted(group)])
+        self._outcome.inconsistent = sorted(volumes.keys() - consistent)
+        return list(volumes.values())
+
+    def _take_group(self, ledger: Ledger, machine: pods.Machine, volumes: list[Volume]) -> set[str]:
+        """Take volumes at one moment, and return the names of those that something may have written to meanwhile."""
+        names = {volume.name for volume in volumes}
+        with machine.frozen(names) as is_undisturbed:
+            time.sleep(_TICK_SECONDS)
+            taken = {volume: ledger.take(volume) for volume in volumes}
+            if self._request.is_one_moment:
+                self._take_store()
+            changed = {volume.name for volume in volumes if fingerprint(volume) != taken[volume]}
+            return changed if is_undisturbed() else names
+
+    def _take_store(self) -> None:
+        directory = self._request.scratch / "fetched"
+        remove_path(directory)
+        directory.mkdir()
+        self._outcome.containers = pods.container_states(self._request.layout)
+        self._store = self._request.steady_store(directory)
+
+    def _add_store(self) -> None:
+        self._sink.add_tree(self._store, "store")
+        if holds_store(self._store) and not migrated_to(self._store):
+            stores.require_sound(self._disposable_store(), f"the store in {self._request.layout.store}")
+            self._outcome.has_objects = True
+
+    def _disposable_store(self) -> Path:
+        if self._store.is_relative_to(self._request.scratch):
+            return self._store
+        copy = self._request.scratch / "checked"
+        for file in self._store.iterdir():
+            if stores.is_read_at_start(file.name):
+                copy_tree(file, copy / file.name)
+        return copy
