@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
 
-from sextant._diagnosis.rollout import condition, is_rolled_out
+from sextant.api._workloads.rollout import condition, is_rolled_out
 from sextant.apimachinery.status import StatusError, suppress_status
 from sextant.client._apply.applier import FIRST_KINDS, Applier
 from sextant.client._apply.journal import REQUEST_ERRORS, RUNS_ONCE, Change, undo
@@ -111,11 +111,11 @@ class Deployer:
                 f"{describe(obj)} in the namespace {namespace} belongs to the project {owner}: "
                 f"choose another namespace with -n, or remove that project with 'dev --delete --name {owner}'"
             )
-        runs_again = resource.kind in RUNS_ONCE and (
+        runs_again = resource in RUNS_ONCE and (
             (is_retry and before and not is_rolled_out(before))
             or (is_new_run and DEPENDS_ON_ANNOTATION in (obj["metadata"].get("annotations") or {}))
         )
-        if before and (owner or resource.kind in RUNS_ONCE) and (runs_again or _must_be_replaced(before, obj)):
+        if before and (owner or resource in RUNS_ONCE) and (runs_again or _must_be_replaced(resource, before, obj)):
             return Applied(resource, await self._applier.replace(resource, obj, before), None, before)
         if before and resource.kind == "Deployment" and _selector(before) == _selector(obj):
             obj["spec"]["selector"] = before["spec"]["selector"]  # it is immutable, and may be older than that label
@@ -252,11 +252,11 @@ def _selector(deployment: JSONObject) -> JSONObject:
     return {**selector, "matchLabels": labels}
 
 
-def _must_be_replaced(live: JSONObject, wanted: JSONObject) -> bool:
+def _must_be_replaced(resource: ResourceType, live: JSONObject, wanted: JSONObject) -> bool:
     """Whether an immutable field differs: the pod template of a Job or Pod, or whether a Service is headless."""
     if wanted["kind"] == "Service" and wanted["apiVersion"] == "v1":
         return bool(live["spec"].get("clusterIP") == "None") != ((wanted.get("spec") or {}).get("clusterIP") == "None")
-    return wanted["kind"] in RUNS_ONCE and revision_of(live) != revision_of(wanted)
+    return resource in RUNS_ONCE and revision_of(live) != revision_of(wanted)
 
 
 def revision_of(obj: JSONObject) -> str:

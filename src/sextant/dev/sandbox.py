@@ -3,7 +3,6 @@
 import os
 import re
 import shutil
-import subprocess
 import sys
 import tempfile
 from collections.abc import Iterable, Sequence
@@ -18,6 +17,7 @@ from sextant.dev.boundary import Boundary
 from sextant.dev.errors import DevError
 from sextant.dev.python_metadata import text_of
 from sextant.dev.watching import take_snapshot
+from sextant.foundation._children.blocking import run_blocking
 from sextant.images.building.steps import Launcher, Progress
 
 _PATH_SETTINGS = re.compile(r"PIP_(?!CACHE_DIR|LOG|SRC|TARGET)\w+|\w+_CA_?(BUNDLE|INFO)")
@@ -85,7 +85,7 @@ class BuildSandbox(Launcher):
     def _is_available(self) -> bool:
         with tempfile.TemporaryDirectory() as scratch:
             probe = launch_command([sys.executable, "-I", "-S", "-c", ""], self._software, {}, Path(scratch))
-            done = subprocess.run(probe, capture_output=True, text=True, check=False, cwd="/")  # noqa: S603 - no shell
+            done = run_blocking(*probe, cwd="/")
         if not done.returncode:
             return True
         cause = done.stderr.strip().rpartition("\n")[2]

@@ -4,7 +4,6 @@ import asyncio
 import logging
 import os
 import shutil
-import subprocess
 import tempfile
 from collections.abc import Iterable
 from pathlib import Path
@@ -14,8 +13,9 @@ from sextant.cluster.images import NodeImageStore
 from sextant.cluster.layout import Layout, default_data_dir
 from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.cluster.supervision import preflight
+from sextant.foundation._children.blocking import blocking_output
 from sextant.foundation.fingerprints import files_fingerprint
-from sextant.foundation.programs import TIMEOUT_SECONDS, find_program
+from sextant.foundation.programs import ProgramError, find_program
 from sextant.images.building.builder import build_image
 from sextant.images.building.cache import BuildCache
 from sextant.images.building.recipe import FromHost, Recipe
@@ -42,7 +42,7 @@ async def find_busybox(cache: BuildCache, *, may_install: bool) -> Path | None:
         cache.progress(f"downloading {_PACKAGE} with apt-get, for tools in containers")
         try:
             await asyncio.to_thread(_unpack_package, unpacked)
-        except (OSError, subprocess.SubprocessError) as error:
+        except (OSError, ProgramError) as error:
             logger.warning("cannot download %s: %s", _PACKAGE, error)
     return _first_static(unpacked)
 
@@ -91,11 +91,7 @@ def _first_static(unpacked: Path) -> Path | None:
 def _unpack_package(target: Path) -> None:
     target.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=target.parent) as work:
-
-        def run(*command: str | Path) -> None:
-            subprocess.run(command, cwd=work, capture_output=True, check=True, timeout=TIMEOUT_SECONDS)  # noqa: S603
-
-        run("apt-get", "download", _PACKAGE)
-        run("dpkg-deb", "--extract", *Path(work).glob("*.deb"), ".")
+        blocking_output("apt-get", "download", _PACKAGE, cwd=work)
+        blocking_output("dpkg-deb", "--extract", *Path(work).glob("*.deb"), ".", cwd=work)
         for program in list(Path(work).glob("**/bin/busybox"))[:1]:
             program.replace(target)

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from sextant import _diagnosis
 from sextant.client.resources import DEPLOYMENTS, PODS
-from sextant.console import diagnosis
 from sextant.plan import consequences
 from sextant.plan.copy import shortcuts
 from sextant.plan.copy.mirror import SHARED_RESOURCES
@@ -59,7 +59,7 @@ async def test_a_policy_still_judges_a_status(is_copied):
 
 
 def test_no_rule_names_a_routine_event():
-    files = [file for package in (diagnosis, consequences) for file in Path(package.__path__[0]).rglob("*.py")]
+    files = [file for package in (_diagnosis, consequences) for file in Path(package.__path__[0]).rglob("*.py")]
     text = "".join(file.read_text() for file in files)
     assert not [reason for reason in shortcuts._ROUTINE_REASONS if f'"{reason}"' in text]
 

@@ -234,7 +234,7 @@ async def test_a_refused_deployment_keeps_its_strategy(client, monkeypatch):
     real = type(client).apply
 
     async def denied_after_validation(self, *arguments, **options):
-        await real(self, *arguments, **options, dry_run=True)
+        await real(self, *arguments, **options | {"dry_run": True})
         raise StatusError({"code": 403, "message": "denied by a webhook"})
 
     monkeypatch.setattr(type(client), "apply", denied_after_validation)

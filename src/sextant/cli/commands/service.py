@@ -3,7 +3,6 @@
 import os
 import re
 import shutil
-import subprocess
 from pathlib import Path
 
 import click
@@ -15,6 +14,7 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import supervisor_pid
 from sextant.cluster.supervision import systemd
 from sextant.foundation import exit_codes
+from sextant.foundation._children.blocking import run_blocking
 from sextant.foundation.files import fsync_dir, write_atomic
 
 
@@ -117,6 +117,6 @@ def _systemctl(*words: str) -> None:
     if (program := shutil.which("systemctl")) is None:
         raise click.ClickException(f"this machine has no systemd: have its init system run '{to_type('up')}'")
     command = [program, *(["--user"] if os.geteuid() != 0 else []), *words]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)  # noqa: S603 - fixed words
+    done = run_blocking(*command, timeout_seconds=None)  # the unit has its own limits
     if done.returncode:
         raise click.ClickException(f"systemctl {' '.join(words)} failed: {done.stderr.strip()}")

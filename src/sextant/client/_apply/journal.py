@@ -13,14 +13,14 @@ from sextant.apimachinery.patch import merge
 from sextant.client._apply.pruning import DATA_KINDS, Pruner, release_claims
 from sextant.client.discovery import Discovery
 from sextant.client.lookup import find
-from sextant.client.resources import PERSISTENTVOLUMECLAIMS, ResourceType
+from sextant.client.resources import JOBS, PERSISTENTVOLUMECLAIMS, PODS, ResourceType
 from sextant.client.rest import RestClient
 from sextant.foundation._waiting import Patience
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError
 
-RUNS_ONCE = ("Job", "Pod")
+RUNS_ONCE = (JOBS, PODS)
 REQUEST_ERRORS = (SextantError, TransportError, OSError)
 SERVER_METADATA = ("resourceVersion", "uid", "managedFields", "creationTimestamp", "generation")
 _DELETION_SECONDS = 60.0
@@ -80,7 +80,7 @@ async def revert(client: RestClient, resource: ResourceType, after: JSONObject, 
 
 async def recreate(client: RestClient, resource: ResourceType, replaced: JSONObject, field_manager: str) -> None:
     """Bring back an object that was deleted to be replaced. Jobs and Pods are not run a second time."""
-    if resource.kind not in RUNS_ONCE:
+    if resource not in RUNS_ONCE:
         await wait_until_gone(client, resource, replaced)
         await client.apply(resource, _content(replaced), field_manager=field_manager, force=True)
 

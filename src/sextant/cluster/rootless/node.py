@@ -28,6 +28,7 @@ from sextant.cluster.settings import LOOPBACK, ClusterSettings, lock_holder
 from sextant.cluster.systems import NODE_LISTENERS, ROOTLESS_INFERENCE_ADDRESS, SEPARATE_LISTENERS_VARIABLE, chosen
 from sextant.cluster.wiring.identity import node_kubeconfig
 from sextant.cluster.wiring.listeners import node_listeners
+from sextant.foundation._children.blocking import run_blocking
 from sextant.foundation._reporting import CommandError, report_progress
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Component, Host
@@ -252,9 +253,7 @@ def _stop_containers(keeper: int, layout: Layout) -> str:
     """Stop the containers by running ``sextant down`` in the namespaces. Return an error message, or "" on success."""
     command = entering(keeper, ["down", "--data-dir", str(layout.root)])
     try:
-        done = subprocess.run(  # noqa: S603 - our own command
-            command, env=_environment(), capture_output=True, text=True, check=False, timeout=_STOPPING_SECONDS
-        )
-    except subprocess.TimeoutExpired as error:
-        return f"not done after {error.timeout:g} s"
+        done = run_blocking(*command, env=_environment(), timeout_seconds=_STOPPING_SECONDS)
+    except TimeoutError:
+        return f"not done after {_STOPPING_SECONDS:g} s"
     return done.stderr.strip() or f"exit code {done.returncode}" if done.returncode else ""

@@ -2,11 +2,11 @@
 
 import os
 import pwd
-import subprocess
 import sys
 from dataclasses import dataclass
 from pathlib import Path
 
+from sextant.foundation._children.blocking import run_blocking
 from sextant.foundation.programs import find_program
 
 PROGRAMS = {"runc": "runc", "nft": "nftables", "ip": "iproute2", "newuidmap": "uidmap", "newgidmap": "uidmap"}
@@ -84,8 +84,7 @@ def _ranges(kind: str) -> list[tuple[str, int, int]]:
 
 
 def can_make_namespaces() -> bool:
-    command = [sys.executable, "-I", "-S", str(KEEPER)]
-    return subprocess.run(command, capture_output=True, check=False).returncode == 0  # noqa: S603 - our own program
+    return run_blocking(sys.executable, "-I", "-S", KEEPER).returncode == 0
 
 
 def namespaces_remedy() -> str:

@@ -1,12 +1,12 @@
 """Preflight checks for a control plane with its own etcd member, and the installation of etcd."""
 
-import subprocess
 from pathlib import Path
 
 from sextant.cluster.ha.programs import PACKAGES
 from sextant.cluster.settings import ETCD_CLIENT_PORT, ETCD_PEER_PORT, LOOPBACK, ClusterSettings
 from sextant.cluster.supervision.ports import PortInUseError, require_free
 from sextant.cluster.supervision.preflight import install_programs
+from sextant.foundation._children.blocking import run_blocking
 from sextant.foundation._reporting import report_warning
 from sextant.foundation.programs import find_program
 
@@ -28,8 +28,7 @@ def disable_packaged_service(unit: str) -> None:
     """Stop and disable the systemd unit of a package that was just installed, or warn."""
     if not _SYSTEMD.exists():
         return
-    command = [find_program("systemctl"), "disable", "--now", unit]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)  # noqa: S603 - fixed words
+    done = run_blocking(find_program("systemctl"), "disable", "--now", unit)
     if done.returncode:
         report_warning(f"the package's own {unit} was not disabled: {done.stderr.strip()}")
 

@@ -8,7 +8,6 @@ import asyncio
 import functools
 import os
 import re
-import subprocess
 import tempfile
 import uuid
 from collections.abc import Sequence
@@ -17,6 +16,7 @@ from pathlib import Path
 
 import orjson
 
+from sextant.foundation._children.blocking import run_blocking
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.programs import find_program, run_program
 from sextant.foundation.trees import remove_tree
@@ -120,7 +120,7 @@ def _build_arguments(dockerfile: Dockerfile) -> list[str]:
 @functools.cache
 def _version_of(buildah: str) -> tuple[int, ...]:
     """Return buildah's major and minor version."""
-    version = subprocess.run([buildah, "--version"], capture_output=True, text=True, check=False).stdout  # noqa: S603
+    version = run_blocking(buildah, "--version").stdout
     return tuple(int(number) for number in re.findall(r"[0-9]+", version)[:2])
 
 

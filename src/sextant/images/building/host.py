@@ -4,12 +4,12 @@ import os
 import platform
 import re
 import shutil
-import subprocess
 import sys
 import sysconfig
 import zoneinfo
 from pathlib import Path
 
+from sextant.foundation._children.blocking import run_blocking
 from sextant.images.building.layers import Entry, Tree, tree_of, with_parents
 from sextant.images.building.python import bytecode_of, installed_tree
 from sextant.images.building.recipe import FromHost
@@ -102,4 +102,4 @@ def _is_elf(file: Path) -> bool:
 
 
 def _output(*command: str) -> str:
-    return subprocess.run(command, capture_output=True, text=True, check=False).stdout  # noqa: S603 - no shell
+    return run_blocking(*command).stdout

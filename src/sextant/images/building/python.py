@@ -5,7 +5,6 @@ import logging
 import os
 import shutil
 import struct
-import subprocess
 import sys
 import sysconfig
 import zipfile
@@ -15,6 +14,7 @@ from pathlib import Path
 
 from packaging.requirements import InvalidRequirement, Requirement
 
+from sextant.foundation._children.blocking import run_blocking
 from sextant.images.building.dockerignore import DockerIgnore
 from sextant.images.building.layers import Entry, Tree, tree_of
 from sextant.images.building.steps import UNCONFINED, Launcher
@@ -90,7 +90,7 @@ def pip_command() -> list[str]:
 
 def _pip(arguments: list[str], launcher: Launcher, work: Path, built: list[Path], env: dict[str, str]) -> None:
     command = launcher.command([*pip_command(), "--quiet", *arguments], work, built=built)
-    done = subprocess.run(command, capture_output=True, text=True, check=False, env=os.environ | env)  # noqa: S603 - no shell
+    done = run_blocking(*command, env=os.environ | env, timeout_seconds=None)  # it may compile for long
     if done.returncode:
         raise InternalError(f"pip {arguments[0]} failed: {done.stderr.strip()[-2000:]}")
 

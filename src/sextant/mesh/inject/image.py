@@ -5,7 +5,6 @@ import io
 import os
 import re
 import ssl
-import subprocess
 import tarfile
 from collections.abc import AsyncIterator, Mapping
 from email.utils import formatdate
@@ -17,6 +16,7 @@ from typing import IO, Final
 import orjson
 
 from sextant import __version__
+from sextant.foundation._children.blocking import run_blocking
 from sextant.foundation.errors import SextantError
 from sextant.foundation.extras import how_to_install
 from sextant.foundation.fingerprints import files_fingerprint
@@ -52,9 +52,7 @@ def find_envoy() -> Path:
 
 def with_libraries(programs: Mapping[str, Path]) -> dict[str, Path]:
     """Map image paths to local files for the given executables and the shared libraries that they load."""
-    listing = subprocess.run(  # noqa: S603 - programs of this installation
-        [find_program("ldd") or "ldd", *programs.values()], capture_output=True, text=True, check=False
-    )
+    listing = run_blocking(find_program("ldd") or "ldd", *programs.values())
     return {**programs, **{os.path.normpath(name): Path(name) for name in re.findall(r"(/\S+) \(0x", listing.stdout)}}
 
 

@@ -1,14 +1,14 @@
 """The host's IPv4 routes and links, as iproute2 reports them."""
 
-import subprocess
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from ipaddress import IPv4Network
 
 import orjson
 
+from sextant.foundation._children.blocking import blocking_output
 from sextant.foundation.jsonio import JSONObject
-from sextant.foundation.programs import TIMEOUT_SECONDS, ProgramError, find_program
+from sextant.foundation.programs import ProgramError, find_program
 
 OWN_METRIC = 9600
 """The metric of the routes that a node adds.
@@ -111,19 +111,7 @@ def run_ip(*arguments: str, stdin: bytes = b"") -> bytes:
         ProgramError: it is missing, failed or timed out.
 
     """
-    try:
-        done = subprocess.run(  # noqa: S603 - fixed words and addresses
-            [find_program("ip") or "ip", *arguments],
-            input=stdin,
-            capture_output=True,
-            check=False,
-            timeout=TIMEOUT_SECONDS,
-        )
-    except (subprocess.TimeoutExpired, OSError) as error:
-        raise ProgramError(f"ip {' '.join(arguments)}: {error}") from error
-    if done.returncode:
-        raise ProgramError(f"ip {' '.join(arguments)}: {done.stderr.decode(errors='replace').strip()}")
-    return done.stdout
+    return blocking_output(find_program("ip") or "ip", *arguments, input=stdin.decode()).encode()
 
 
 def _ip(*arguments: str) -> list[JSONObject]:

@@ -1,11 +1,11 @@
 """The node agent's own mounts, and the shared propagation of its root directory. Upstream: ``k8s.io/mount-utils``."""
 
 import os
-import subprocess
 import threading
 from collections.abc import Collection
 from pathlib import Path
 
+from sextant.foundation._children.blocking import run_blocking
 from sextant.foundation.mountinfo import mount_of, mount_table
 
 COMMAND_SECONDS = 30
@@ -38,9 +38,9 @@ def run_umount(*arguments: str | Path) -> None:
 
 def _run(*command: str | Path) -> None:
     try:
-        result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=COMMAND_SECONDS)  # noqa: S603 - fixed programs
-    except subprocess.TimeoutExpired as error:
-        raise MountError(f"{command[0]}: not done after {COMMAND_SECONDS} s") from error
+        result = run_blocking(*command, timeout_seconds=COMMAND_SECONDS)
+    except TimeoutError as error:
+        raise MountError(str(error)) from error
     if result.returncode:
         raise MountError(result.stderr.strip())
 

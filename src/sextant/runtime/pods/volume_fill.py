@@ -2,10 +2,10 @@
 
 import os
 import stat
-import subprocess
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
+from sextant.foundation._children.blocking import run_blocking
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.trees import remove_tree
 from sextant.runtime.errors import InternalError, InvalidArgumentError
@@ -33,7 +33,7 @@ def fill_volume(volume: Path, rootfs: Path, path: str) -> None:
             return
         if partial.exists():
             remove_tree(partial)
-        result = subprocess.run(["cp", "-a", "--", source, partial], capture_output=True, text=True, check=False)  # noqa: S603, S607
+        result = run_blocking("cp", "-a", "--", source, partial, timeout_seconds=None)  # of any size
         if result.returncode:
             if partial.exists():
                 remove_tree(partial)
