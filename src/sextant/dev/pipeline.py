@@ -8,9 +8,10 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from sextant._diagnosis.rollout import find_problem
 from sextant._diagnosis.sockets import Sockets, application_sockets
 from sextant.addons.instrumentation.distributions import JAVA
+from sextant.api._workloads.rollout import find_problem
+from sextant.api._workloads.templates import pod_template
 from sextant.api.pod_ports import FIRST_EPHEMERAL_PORT, TOOL_PORTS
 from sextant.client.resources import DEPLOYMENTS, SERVICES
 from sextant.client.rest import RestClient, Selection
@@ -84,7 +85,7 @@ class _Attempt:
         """Decide whether there is a good version: one that worked and is still there, or workloads of no project."""
         applied = self.release.applied
         was_there = any(is_pruned(change.resource) and (change.before or change.replaced) for change in applied)
-        is_adopted = any(change.is_adopted and workloads.pod_template(change.obj) for change in applied)
+        is_adopted = any(change.is_adopted and pod_template(change.obj) for change in applied)
         self.has_good_version = is_adopted or (was_there and not self.is_retry)
         self.has_applied = True
 
@@ -157,7 +158,7 @@ class Pipeline:
         except (Exception, asyncio.CancelledError):
             if attempt.has_good_version:
                 is_whole = await self._deployer.roll_back(release.applied)
-                if any(change.before and workloads.pod_template(change.obj) for change in release.applied):
+                if any(change.before and pod_template(change.obj) for change in release.applied):
                     self.progress("rolled back to the previous version" if is_whole else "rolled back in part")
             raise
         if self._debugging:
@@ -276,7 +277,7 @@ class Pipeline:
                     )
                     if attempt.has_good_version:
                         raise DevError(message)
-                    release.failures[f"the URL of {endpoint.name}"] = message
+                    release.failures[release.url_key(endpoint.name)] = message
                     failed.add(endpoint.name)
                 await clock.sleep(_POLL_SECONDS)
         seconds = min(self.options.timeout_seconds, _UPSTREAM_SECONDS) if not failed else 0
@@ -298,7 +299,8 @@ class Pipeline:
 
     async def _fail_proxy(self, attempt: _Attempt, rollout: Rollout, endpoint: Endpoint) -> None:
         """Record that a proxy has no upstream. With a good version raise that, diagnosed before the rollback."""
-        release, name = attempt.release, f"the URL of {endpoint.name}"
+        release = attempt.release
+        name = release.url_key(endpoint.name)
         message = await explain_missing_upstream(self.client, rollout, endpoint, release.applied)
         release.causes[name] = Cause.DEPENDENCY
         if attempt.has_good_version:
@@ -386,7 +388,7 @@ class Pipeline:
         workloads.mark_objects(objects, self.options.name)
         workloads.confine_services(objects, release.project.manifest_names, workloads.PROJECT_LABEL, self.options.name)
         workloads.confine_deployments(objects, release.project.manifest_names, self.options.name)
-        names = [workloads.describe(obj) for obj in objects if workloads.pod_template(obj)]
+        names = [workloads.describe(obj) for obj in objects if pod_template(obj)]
         self.progress(f"deploying {', '.join(names) or 'the manifests'}")
         queue = StartQueue(objects)
         self._warn_once(queue.warnings(release.project.manifest_names))

@@ -101,9 +101,14 @@ class Release:
         failed = self._parts(source) & {*self.failures, *self.causes}
         return bool(failed) and failed <= self.causes.keys()
 
+    @staticmethod
+    def url_key(name: str) -> str:
+        """Return the key of an endpoint in ``failures`` and ``causes``."""
+        return f"the URL of {name}"
+
     def _parts(self, source: str) -> set[str]:
         users = (workloads.describe(obj) for obj, _ in workloads.users_of(source, self.project.objects))
-        return {*users, f"deployment/{source}", f"the URL of {source}"}
+        return {*users, f"deployment/{source}", self.url_key(source)}
 
 
 async def read_project(options: DevOptions, namespace: str, *, is_local: bool = True) -> Project:

@@ -90,6 +90,8 @@ def _is_secret_name(name: str) -> bool:
 
 def mask_secrets(text: str, *, is_file: bool = False) -> str:
     """Replace the secrets in a message. In the text of a file, an assigned value reaches to the end of its line."""
+    if len(text) < 20 and text.isalnum():
+        return text
     for place in _PLACES:
         text = place.sub(lambda match: match[1] + MASK, text)
     pieces = []

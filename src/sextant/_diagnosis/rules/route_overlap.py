@@ -8,6 +8,7 @@ from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.wording import from_condition
 from sextant.api._workloads.rollout import condition
 from sextant.apimachinery import meta
+from sextant.foundation._remedies import split_remedy
 
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
@@ -15,7 +16,7 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
         passed = condition(node, "ServiceNetworkReady", "True")
         if not passed or passed.get("reason") != "RouteOverlapsRange":
             continue
-        cause, _, remedy = str(passed.get("message", "")).partition("; remedy: ")
+        cause, remedy = split_remedy(str(passed.get("message", "")))
         pods = (pod for pod in snapshot.derived(current_pods) if pod["spec"].get("nodeName") == meta.name(node))
         step = f"If pods need those addresses, {remedy}."
         evidence = (from_condition(node, passed | {"message": "Services work in spite of it"}),)

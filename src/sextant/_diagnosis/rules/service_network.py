@@ -8,6 +8,7 @@ from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.wording import from_condition
 from sextant.api._workloads.rollout import condition
 from sextant.apimachinery import meta
+from sextant.foundation._remedies import split_remedy
 
 _SIMULATED = "switched off by the node's configuration"  # as on the nodes of test clusters
 
@@ -20,7 +21,7 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
             continue
         if failed.get("message") == _SIMULATED:
             continue
-        cause, _, remedy = str(failed.get("message", "")).partition("; remedy: ")
+        cause, remedy = split_remedy(str(failed.get("message", "")))
         step = (
             f"On that machine, as root: {remedy}" if remedy else "See logs/node.log in that machine's data directory."
         )

@@ -16,6 +16,7 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import load_settings, supervisor_pid
 from sextant.cluster.supervision.host_checks import host_conflicts
 from sextant.foundation import exit_codes, extras
+from sextant.foundation._remedies import split_remedy
 from sextant.foundation.kernel_modules import BRIDGE_NETFILTER, ModuleState, module_state
 from sextant.foundation.native import code_form, missing_instructions
 from sextant.foundation.programs import find_program
@@ -123,7 +124,7 @@ def _services(layout: Layout, node: str) -> Finding:
     try:
         untested = asyncio.run(check_service_network(layout, node))
     except ServiceNetworkError as error:
-        cause, _, remedy = str(error).partition("; remedy: ")
+        cause, remedy = split_remedy(str(error))
         return Finding("services", False, cause, remedy, failure="failed")
     except NotReadyError as error:
         untested = str(error)

@@ -34,16 +34,16 @@ _CAPITALS: Final = (
 )
 # "E0102 15:04:05 …" of klog, "fatal error: …"
 _AT_START: Final = re.compile(rf"([IWEF])\d{{4}} |({_ANY_CASE})(?: error)?[:\t]")
+# It begins with the character before a word, which lets the search skip most of a line.
 _WITHIN: Final = re.compile(
-    rf"""(?x)(?<![a-z])(?:
+    rf"""(?x)[^A-Za-z0-9/=](?=[A-Za-z]{{3}})(?:
         (?<![\w/=.-])({_CAPITALS})(?![\w/=.-]|\ count)                # 12:00:01 ERROR …
-      | (?i:level|lvl|severity)="?(\w+)                               # level=warn
+      | (?i:loglevel|level|lvl|severity)="?(\w+)                      # level=warn
       | (?<=[\[\t])(?:\w+:)?({_ANY_CASE})(?:\ *[\]\t|]|\ (?=\w+=)|$)  # [core:error]
       | (?<=\|\ )({_ANY_CASE})(?:\ +\||$)                             # | warning |
       | (?<=[\dZ\]P]\ )(?:({_ANY_CASE}|Parse)(?:\ error)?             # PHP Fatal error:
                         |[\w-]+\.({_CAPITALS})):                      # [2026-01-02 15:04:05] app.INFO: …
-    ) | \B(Warning):\                                                 # DeprecationWarning: …
-    """
+    )"""
 )
 
 
@@ -52,8 +52,10 @@ def severity_of_line(line: str) -> int:
     if line.startswith("{"):
         with suppress(orjson.JSONDecodeError):
             return severity_of_fields(orjson.loads(line)) or 0
-    match = _AT_START.match(line) or _WITHIN.search(line, 0, _HEAD)
-    return _SEVERITIES.get(match[match.lastindex or 0].lower(), 0) if match else 0
+    match = _AT_START.match(line) or _WITHIN.search(f" {line[:_HEAD]}")
+    if match:
+        return _SEVERITIES.get(match[match.lastindex or 0].lower(), 0)
+    return WARN if "Warning: " in line[:_HEAD] else 0  # as in Python's "DeprecationWarning: …"
 
 
 def severity_of_fields(fields: dict[str, Any]) -> int | None:

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from sextant.foundation import sysctls
+from sextant.foundation._remedies import with_remedy
 from sextant.foundation.kernel_modules import BRIDGE_NETFILTER, BRIDGE_SYSCTL, is_loaded
 from sextant.foundation.programs import ProgramError, output_of
 from sextant.node.net.routes import overlapping, read_routes
@@ -46,7 +47,7 @@ async def find_overlap(bridge: str, pod_cidr: str, service_cidr: str) -> str:
         if route := overlapping(routes, cidr, bridge):
             cause = f"the {subject} range {cidr} overlaps the route to {route}"
             loss = "pods cannot reach that network's addresses within the range"
-            return f"{cause}, so {loss}; remedy: move that network, or start a new cluster with another {flag}"
+            return with_remedy(f"{cause}, so {loss}", f"move that network, or start a new cluster with another {flag}")
     return ""
 
 

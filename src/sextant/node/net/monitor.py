@@ -5,6 +5,7 @@ import logging
 from collections.abc import Callable, Collection
 from ipaddress import IPv4Network
 
+from sextant.foundation._remedies import with_remedy
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.programs import ProgramError
 from sextant.node.net.causes import find_cause, find_overlap
@@ -65,7 +66,8 @@ class ServiceMonitor:
         except OSError as error:
             return "", f"no network namespace can be made for it: {one_sentence(error)}"
         except ProgramError as error:
-            return f"nothing can be attached to the pod bridge: {one_sentence(error)}; remedy: restart the cluster", ""
+            problem = f"nothing can be attached to the pod bridge: {one_sentence(error)}"
+            return with_remedy(problem, "restart the cluster"), ""
 
     async def _run(self, dns_address: str, name: str) -> str:
         problem = ""
@@ -73,7 +75,7 @@ class ServiceMonitor:
             if (failure := await self.test.run(dns_address, name, timeouts)) is None:
                 return ""
             cause = await find_cause(failure.hook, self._bridge, self._pod_cidr)
-            problem = f"{failure.symptom}: {cause.text}; remedy: {cause.remedy}"
+            problem = with_remedy(f"{failure.symptom}: {cause.text}", cause.remedy)
             if cause.is_evident:
                 break
         return problem
