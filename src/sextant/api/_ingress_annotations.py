@@ -1,4 +1,4 @@
-"""Sextant's own annotations of Ingresses."""
+"""Sextant's own annotations of Ingresses, and the objects that the gateway's installer makes for the mesh."""
 
 from typing import Final
 
@@ -6,3 +6,7 @@ STAND_IN: Final = "sextant.dev/nginx-stand-in"
 """With ``false``, the bundled gateway leaves an Ingress of the class ``nginx`` alone."""
 SHARED_SECRET_FIRST: Final = "sextant.dev/shared-tls-secret"  # noqa: S105 - a name
 """With ``true``, a TLS Secret of the root namespace precedes its namesake beside the Ingress."""
+DEFAULT_CERTIFICATE: Final = "istio-ingressgateway-default-certificate"
+"""The Secret of the root namespace that the gateway presents for hosts without a certificate."""
+LOCALHOST_SERVICE: Final = "istio-ingressgateway-localhost"
+"""The Service that gives the local ports and names of Ingresses to a gateway that a user has installed."""

@@ -10,7 +10,10 @@ import bcrypt
 import pytest
 import pytest_asyncio
 
+from sextant.api._ingress_annotations import DEFAULT_CERTIFICATE
 from sextant.foundation.clock import SystemClock
+from sextant.mesh.generate._ingress_access import ACCESS
+from sextant.mesh.kubernetes.ingress_notices import notices
 from sextant.mesh.model.config import TLS_HOSTS_KEY
 from sextant.mesh.model.ingress_tls import OWNERS_NAME
 from sextant.testing.mesh import LocalMesh
@@ -28,6 +31,10 @@ BCRYPT = bcrypt.hashpw("pä:ss".encode(), bcrypt.gensalt(4)).decode().replace("$
 SHA = "{SHA}" + base64.b64encode(hashlib.sha1("pä:ss".encode()).digest()).decode()
 BASIC = {"auth_type": "basic", "auth_secret": "users"}
 USERS = secret("users", {"auth": f"ann:{APR1}\n"})
+LOGIN = "http://login.default.svc.cluster.local/auth"
+SESSION = {"cookie": "status=202"}
+ASKED = []
+MANAGER = "envoy.filters.network.http_connection_manager"
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -38,7 +45,13 @@ async def mesh(tmp_path_factory):
     async def sink(request):
         if "upgrade" in request.headers:
             return WebSocketResponse(echo)
-        return Response(200, [], b"%d" % len(await request.body(1 << 20)))
+        return Response(200, [], b"%d" % len(await request.body(8 << 20)))
+
+    async def login(request):
+        """Answer as oauth2-proxy does, or with the status that the cookie asks for."""
+        ASKED.append(request)
+        headers = [("set-cookie", "a=1"), ("set-cookie", "b=2"), ("x-user", "ann"), ("www-authenticate", "Bearer")]
+        return Response(int(request.headers.get("cookie", "status=401").partition("=")[2]), headers)
 
     file = tmp_path_factory.mktemp("tls") / "pair.pem"
     file.write_text("".join(AUTHORITY.issue(["backend.test"], SystemClock().now())))
@@ -47,6 +60,7 @@ async def mesh(tmp_path_factory):
         await local.service("other")
         await local.service("sink", handler=sink)
         await local.service("secure", tls=ServerTLS(str(file), str(file)))
+        await local.service("login", handler=login)
         await local.gateway()
         yield local
 
@@ -424,6 +438,16 @@ async def test_a_preflight_may_forbid_caching(mesh):
         ({"auth_type": "digest", "auth_secret": "users"}, 503),
         ({"auth_type": "basic"}, 503),
         ({"auth_url": "http://login.test"}, 503),
+        ({"auth_url": "http://$host/oauth2/auth"}, 503),
+        ({"auth_url": f"{LOGIN}?$unknown"}, 503),
+        ({"auth_url": LOGIN, "auth_snippet": "return 403;"}, 503),
+        ({"auth_url": LOGIN, "auth_response_headers": "x-user: a"}, 503),
+        ({"auth_url": LOGIN, "auth_proxy_set_headers": "default/headers"}, 503),
+        ({"auth_url": LOGIN, "allowlist_source_range": "192.0.2.0/24"}, 403),
+        ({"auth_url": LOGIN, "allowlist_source_range": "127.0.0.1"}, 401),
+        ({"auth_url": "https://secure.default.svc:80"}, 200),
+        ({"auth_url": "", "auth_response_headers": "x-user"}, 200),
+        ({"satisfy": "any", "allowlist_source_range": "192.0.2.0/24"}, 403),
         ({"auth_tls_secret": "default/ca"}, 503),
         ({"configuration_snippet": "add_header a b#c; deny all;"}, 503),
         ({"configuration_snippet": '# deny all;\nmore_set_headers "A: b; deny";', "limit_rps": "1"}, 200),
@@ -531,3 +555,168 @@ async def test_an_istio_gateway_of_another_namespace_does_not_take_a_tls_host(me
     )
     assert await presents(mesh, own)
     assert (await get(mesh, tls=TRUST)).workload == "web-v1"
+
+
+@pytest.mark.parametrize(
+    ("key", "status"),
+    [
+        ("traefik.ingress.kubernetes.io/router.middlewares", 503),
+        ("traefik.ingress.kubernetes.io/router.tls.options", 503),
+        ("haproxy.org/allow-list", 503),
+        ("konghq.com/plugins", 503),
+        ("traefik.ingress.kubernetes.io/router.priority", 200),
+    ],
+)
+async def test_another_controllers_restriction_closes_the_ingress(mesh, key, status):
+    site = ingress()
+    site["metadata"]["annotations"][key] = "default-auth@kubernetescrd"
+    await serve(mesh, site)
+    assert (await get(mesh)).status == status
+    assert key in messages(mesh, "default", "site")
+
+
+def messages(mesh, *key):
+    world = mesh.control.world
+    return " ".join(notice.message for notice in notices(world, world.peek("Ingress", *key), 0))
+
+
+async def test_a_login_as_with_oauth2_proxy(mesh):
+    site = ingress(
+        auth_url="https://$host/oauth2/auth?allowed_groups=staff",
+        auth_signin="https://$host/oauth2/start?rd=$escaped_request_uri",
+        auth_response_headers="X-User, X-Groups",
+        auth_snippet="proxy_set_header X-Forwarded-Method $request_method;\n",
+    )
+    await serve(mesh, site, ingress("oauth2", "/oauth2", to="login"))
+    assert await location(mesh, "/a?b=c&d") == (302, "https://a.test/oauth2/start?rd=%2Fa%3Fb%3Dc%26d")
+    assert mesh.arrivals == []
+    forged = dict.fromkeys(("x-user", "x_user", "x-groups", "x-forwarded-uri", "x-original-url", "x-real-ip"), "eve")
+    answer = await get(mesh, "/a?b", SESSION | forged, method="DELETE")
+    assert [answer.received.get(name) for name in ("x-user", "x_user", "x-groups")] == ["ann", None, None]
+    assert list(answer.headers.get_all("set-cookie")) == ["a=1", "b=2"]
+    asked = ASKED[-1]
+    assert (asked.method, asked.path, asked.raw_query) == ("GET", "/oauth2/auth", "allowed_groups=staff")
+    expected = {"x-original-url": "http://a.test/a?b", "x-forwarded-method": "DELETE", "x-real-ip": "127.0.0.1"}
+    assert {name: asked.headers.get(name) for name in expected} == expected
+    assert "x-forwarded-uri" not in asked.headers
+    assert mesh.explain("http://a.test/", source="ingressgateway").clusters
+
+
+async def test_only_a_success_of_the_auth_url_admits(mesh):
+    await serve(mesh, ingress(to="sink", auth_url=LOGIN))
+    expected = {200: 200, 401: 401, 403: 403, 302: 500, 404: 500, 503: 500}
+    assert {code: (await get(mesh, "/", {"cookie": f"status={code}"})).status for code in expected} == expected
+    assert (await get(mesh)).headers.get("www-authenticate") == "Bearer"
+    client = HttpClient("http://{}:{}".format(*mesh.addresses["ingressgateway:80"]), host="a.test")
+    assert (await client.request("POST", "/", headers=SESSION.items(), body=bytes(4_000_000))).body == b"4000000"
+    peer = await client.websocket("/", headers=list(SESSION.items()))
+    await peer.send("x")
+    assert await peer.receive() == "x"
+    await client.close()
+    upgrade = b"GET / HTTP/1.1\r\nhost: a.test\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n"
+    assert await status_of_raw(mesh, upgrade) == 401
+
+
+async def test_an_auth_url_on_another_host_follows_that_ingress(mesh):
+    site = ingress(auth_url="https://sso.test/sso/auth", auth_signin="https://sso.test/?a=b", auth_method="POST")
+    await serve(mesh, site, ingress("sso", "/sso/(.*)", host="sso.test", to="login", rewrite_target="/$1"))
+    assert await location(mesh, "/x") == (302, "https://sso.test/?a=b&rd=http://a.test%2Fx")
+    assert (ASKED[-1].method, ASKED[-1].path) == ("POST", "/auth")
+
+
+async def test_an_auth_url_fails_closed(mesh):
+    site = ingress(path="/admin", auth_url="http://$host/oauth2/auth")
+    await serve(mesh, site, ingress("open"))
+    assert (await get(mesh, "/admin")).status == 503
+    await serve(mesh, site, ingress("oauth2", "/oauth2", to="missing"))
+    assert (await get(mesh, "/admin")).status == 403
+    match = f"{{listener: {{filterChain: {{filter: {{subFilter: {{name: {ACCESS}}}, name: {MANAGER}}}}}}}}}"
+    removal = obj(
+        "EnvoyFilter", f"configPatches: [{{applyTo: HTTP_FILTER, match: {match}, patch: {{operation: REMOVE}}}}]"
+    )
+    await serve(mesh, ingress(auth_url=LOGIN), removal)
+    assert (await get(mesh, "/", SESSION)).status == 403
+
+
+@pytest.mark.parametrize(
+    ("annotations", "statuses"),
+    [
+        (BASIC | {"allowlist_source_range": "127.0.0.1"}, [200, 200, 200]),
+        (BASIC | {"allowlist_source_range": "192.0.2.0/24"}, [401, 200, 401]),
+        (BASIC | {"denylist_source_range": "192.0.2.0/24"}, [401, 200, 401]),
+        (BASIC | {"allowlist_source_range": "0.0.0.0/0", "denylist_source_range": "127.0.0.1"}, [401, 200, 401]),
+        (BASIC | {"auth_url": LOGIN}, [401, 200, 200]),
+        (BASIC | {"auth_url": LOGIN, "satisfy": "all"}, [401, 401, 401]),
+        ({"auth_url": LOGIN, "allowlist_source_range": "127.0.0.1"}, [200, 200, 200]),
+        ({"auth_url": LOGIN, "allowlist_source_range": "192.0.2.0/24"}, [401, 401, 200]),
+    ],
+)
+async def test_satisfy_any(mesh, annotations, statuses):
+    await serve(mesh, USERS, ingress(**{"satisfy": "any"} | annotations))
+    clients = ({}, {"authorization": basic_header("ann", "pä:ss")}, SESSION)
+    assert [(await get(mesh, "/", headers)).status for headers in clients] == statuses
+
+
+async def sides(mesh, headers=None, times=1):
+    return {(await get(mesh, "/", headers)).workload.partition("-")[0] for _ in range(times)}
+
+
+@pytest.mark.parametrize(
+    ("rules", "to_canary", "to_main"),
+    [
+        ({}, {"beta": "always", "cookie": "beta=never"}, {"beta": "never", "cookie": "beta=always"}),
+        ({}, {"beta": "maybe", "cookie": "a=b; beta=always"}, {"cookie": "alphabeta=always"}),
+        ({"canary_by_header_value": "yes"}, {"beta": "yes"}, {"beta": "always"}),
+        ({"canary_by_header_pattern": "^v[23]"}, {"beta": "v2.1"}, {"beta": "dev2"}),
+        ({"canary_by_header_pattern": "a)(", "canary_weight": "100"}, {}, {"cookie": "beta=never"}),
+    ],
+)
+async def test_a_canary_by_header_then_cookie_then_weight(mesh, rules, to_canary, to_main):
+    canary = ingress("next", to="web", canary="true", canary_by_header="Beta", canary_by_cookie="beta", **rules)
+    await serve(mesh, ingress(proxy_connect_timeout="3"), canary)
+    assert (await sides(mesh, to_canary), await sides(mesh, to_main)) == ({"web"}, {"other"})
+
+
+async def test_a_canary_gets_its_share_and_keeps_its_sessions(mesh):
+    canary = ingress("next", to="web", canary="true", canary_weight="500", canary_weight_total="1000")
+    await serve(mesh, ingress(affinity="cookie"), canary)
+    assert await sides(mesh, times=30) == {"web", "other"}
+    first = await get(mesh)
+    jar = "; ".join(cookie.partition(";")[0] for cookie in first.headers.get_all("set-cookie"))
+    assert {(await get(mesh, "/", {"cookie": jar})).workload for _ in range(16)} == {first.workload}
+
+
+async def test_a_canary_is_protected_by_its_main_ingress_and_needs_its_namespace_and_endpoints(mesh):
+    everything = {"canary": "true", "canary_weight": "100"}
+    await serve(mesh, ingress(auth_url=LOGIN), ingress("next", to="web", **everything))
+    assert ((await get(mesh)).status, await sides(mesh, SESSION)) == (401, {"web"})
+    for canary in (
+        ingress("next", to="missing", **everything),
+        ingress("next", to="web", auth_url=LOGIN, **everything),
+        ingress("red/next", **everything),
+    ):
+        await serve(mesh, ingress(), canary, *tenant(mesh, "red", "web-v2"))
+        assert await sides(mesh) == {"other"}
+    assert "no other Ingress of its namespace" in messages(mesh, "red", "next")
+
+
+@pytest.mark.parametrize(
+    ("by", "setting", "applies"), [("nginx", True, True), ("nginx", False, False), ("istio", True, False)]
+)
+async def test_the_limits_and_headers_of_ingress_nginx_are_opt_in(mesh, by, setting, applies):
+    sites = ingress(by=by, tls="cert"), ingress("upload", "/up", to="sink", by=by, ssl_redirect="false")
+    await serve(mesh, certificate("cert"), *sites, options=f"enableIngressNginxDefaults: {setting}")
+    answer = await get(mesh, "/", {"x_user": "eve"}, tls=TRUST)
+    assert answer.status == 200
+    assert ("strict-transport-security" in answer.headers, "x_user" not in answer.received) == (applies, applies)
+    upload = b"POST /up HTTP/1.1\r\nhost: a.test\r\ncontent-length: 1048577\r\n\r\n" + bytes(1048577)
+    assert await status_of_raw(mesh, upload) == (413 if applies else 200)
+
+
+async def test_the_default_certificate_serves_until_a_host_has_its_own(mesh):
+    default, own = certificate(DEFAULT_CERTIFICATE), certificate("cert")
+    await serve(mesh, default, ingress(tls="cert"))
+    assert await presents(mesh, default)
+    assert (await get(mesh, tls=TRUST)).status == 200
+    await serve(mesh, default, own, ingress(tls="cert"))
+    assert await presents(mesh, own)

@@ -118,7 +118,7 @@ async def test_each_annotation_without_effect_has_an_event(client):
     await create(client, users, ingress("noted", host="n.test", auth_type="basic", auth_secret="users", **options))
     await has_event(client, "noted", "AnnotationIgnored", "/limit-rps is not supported")
     await has_event(client, "noted", "AnnotationIgnored", "'10MB' is not a size")
-    await has_event(client, "noted", "AccessClosed", "/auth-url is not supported")
+    await has_event(client, "noted", "AccessClosed", "no Service, Ingress or ServiceEntry serves login.test:80/")
     await has_event(client, "noted", "AccessClosed", "has no line USER:HASH")
     await has_addresses(client, "noted", faulty(80, "AccessClosed"))
     assert "requests get 503" in (await causes(client, "noted"))[0]

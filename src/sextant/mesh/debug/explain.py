@@ -24,6 +24,7 @@ from sextant.mesh.debug.matching import (
     received_by,
     virtual_host,
 )
+from sextant.mesh.generate._ingress_access import ACCESS, CLIENT_ADDRESS, UNCHECKED
 from sextant.mesh.generate.dns import SEARCH_DOMAIN
 from sextant.mesh.generate.envoy import BLACK_HOLE, origin_of
 from sextant.mesh.generate.gateways import target_ports
@@ -285,17 +286,34 @@ class _Journey:
                 return
         self._note("route", "no route matches (NR)", status=404)
 
+    def _passes_ingress(self, filters: JSONMapping, probe: SimulatedRequest, origin: tuple[str, str]) -> bool:
+        """Follow the access annotations of an Ingress, given its route's ``filters``."""
+        address, ranges = (filters.get(name, {}).get("rbac", {}) for name in (CLIENT_ADDRESS, SOURCE_RANGES))
+        for rules in filter(None, (address.get("rules"), ranges.get("rules"))):
+            policies = {name: policy for name, policy in rules["policies"].items() if name != UNCHECKED}
+            if not self._passes(self._source, {"rules": rules | {"policies": policies}}, probe):
+                return False
+        if "shadow_rules" in address and not _matching_rule(address["shadow_rules"], probe):
+            self._note("policy", "the client's address needs no login", origin)
+            return True
+        script = filters.get(ACCESS, {}).get("filter_context", {}).get("route", {})
+        if "auth" in script:
+            self._note("policy", f"{script['auth']['cluster']} is taken to consent", origin)
+            if script["satisfies_any"]:
+                return True
+        if BASIC_AUTH in filters:
+            if "authorization" not in probe.headers:
+                self._note("policy", "a password is required", origin, 401)
+                return False
+            self._note("policy", "the password is taken to be right", origin)
+        return True
+
     def _act(self, route: JSONMapping, probe: SimulatedRequest) -> None:
         origin, action = origin_of(route), route.get("route")
         self._note("route", route.get("name") or "matches", origin)
         filters = route.get("typed_per_filter_config", {})
-        if SOURCE_RANGES in filters and not self._passes(self._source, filters[SOURCE_RANGES]["rbac"], probe):
+        if not self._passes_ingress(filters, probe, origin):
             return
-        if BASIC_AUTH in filters:
-            if "authorization" not in probe.headers:
-                self._note("policy", "a password is required", origin, 401)
-                return
-            self._note("policy", "the password is taken to be right", origin)
         faults = filters.get("envoy.filters.http.fault", {})
         for name in sorted(faults.keys() & {"delay", "abort"}, reverse=True):
             share = faults[name].get("percentage", {}).get("numerator", 0) / 10_000

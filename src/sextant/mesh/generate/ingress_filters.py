@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from typing import Final, cast
 
 from sextant.foundation.jsonio import JSONObject
+from sextant.mesh.generate._ingress_access import ACCESS_FILTERS, lacks_mark
 from sextant.mesh.generate.envoy import cidr, extension, typed
 from sextant.mesh.generate.schema import Extension, Principal, RBACRules, Route
 from sextant.mesh.model.config import Config
@@ -27,13 +28,24 @@ def _typed_struct(type_name: str, **fields: object) -> JSONObject:
     return {"@type": f"{PREFIX}xds.type.v3.TypedStruct", "type_url": typed(type_name)["@type"], "value": fields}
 
 
+_ACROSS_A_RESTART: Final = {
+    "timeout": "60s",
+    "retry_policy": {
+        "retry_on": "connect-failure,reset,refused-stream,unavailable",
+        "num_retries": 300,
+        "retry_back_off": {"base_interval": "0.1s", "max_interval": "1s"},
+    },
+}
+"""Makes a password check wait while the control plane restarts."""
 _CONFIGS: Final = {
+    **ACCESS_FILTERS,
     SOURCE_RANGES: typed("filters.http.rbac.v3.RBAC"),
     BASIC_AUTH: typed(
         "filters.http.ext_authz.v3.ExtAuthz",
         stat_prefix="ingress",
         transport_api_version="V3",
-        grpc_service={"envoy_grpc": {"cluster_name": CONTROL_PLANE}, "timeout": "10s"},
+        grpc_service={"envoy_grpc": {"cluster_name": CONTROL_PLANE}, **_ACROSS_A_RESTART},
+        filter_enabled_metadata=lacks_mark("satisfied"),
         allowed_headers={"patterns": [{"exact": "authorization"}]},
         status_on_error={"code": 503},
     ),

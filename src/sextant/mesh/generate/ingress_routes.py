@@ -5,18 +5,22 @@ The order is nginx's: a CORS preflight, a redirect and the redirect to HTTPS are
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from typing import Final, NamedTuple
 from urllib.parse import quote, urlsplit
 
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.regex import Regex
 from sextant.mesh.generate import ingress_filters
+from sextant.mesh.generate._canary_routes import with_canary
+from sextant.mesh.generate._ingress_access import CLIENT_ADDRESS, access_script, deny_unchecked, sufficient_addresses
 from sextant.mesh.generate.envoy import glob, header_values, provenance, regex
 from sextant.mesh.generate.httproutes import UNKNOWN_SERVICE
 from sextant.mesh.generate.schema import HeaderMatcher, RegexMatchAndSubstitute, Route, RouteAction, RouteMatch
 from sextant.mesh.generate.virtual_service_routes import EVERY_PATH, RouteContext, route_action, takes_everything
 from sextant.mesh.model._forwarders import forwarders, forwarding_nodes
 from sextant.mesh.model._ingress_protection import has_protected_paths, path_problem, protects
+from sextant.mesh.model._path_matching import literal_match
 from sextant.mesh.model._path_spellings import narrowed
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.hosts import generalizations
@@ -51,6 +55,7 @@ _CLIENT_HEADERS: Final = (
 """The request headers that ingress-nginx replaces, and that applications configured for it therefore trust."""
 _REMOVED_HEADERS: Final = ("proxy", "x-forwarded-port")
 """CGI takes ``Proxy`` for HTTP_PROXY. The port that the client has called is known only from X-Forwarded-Host."""
+_HSTS: Final = ("strict-transport-security", "max-age=31536000; includeSubDomains")
 _NOT_HTTPS: Final[HeaderMatcher] = {
     "name": "x-forwarded-proto",  # Envoy sets it, unless a trusted proxy has
     "string_match": {"exact": "https"},
@@ -219,9 +224,7 @@ def _reachable(routes: list[Route]) -> list[Route]:
 def _interpreted(world: World, ingress: Config, path: IngressPath) -> tuple[str, str]:
     """Return a path's text and how it matches: ``Exact``, ``Prefix`` by segments, ``Characters`` or ``Regex``.
 
-    ``ImplementationSpecific`` is a prefix for the class ``nginx`` and with ``rewrite-target``. Otherwise, as in
-    Istio, it is exact unless it ends in ``/*`` or ``.*``. An invalid regular expression is reduced to its literal
-    start.
+    An invalid regular expression is reduced to its literal start.
     """
     text = path.path
     if path.kind == "Regex":
@@ -229,12 +232,7 @@ def _interpreted(world: World, ingress: Config, path: IngressPath) -> tuple[str,
             return text or "/", "Regex"
         start = literal_start(text)
         return start, "Characters" if start == "/" else "Regex"
-    if path.kind == "Prefix":
-        return (text.rstrip("/"), "Prefix") if text.rstrip("/") else ("/", "Characters")
-    if path.kind != "Exact" and (text in ("", "*") or text.endswith(("/*", ".*"))):
-        return text[:-2] or "/", "Characters"
-    is_for_nginx = is_nginx_class(ingress) or annotations_of(world, ingress).rewrite_target
-    return text, "Characters" if path.kind != "Exact" and is_for_nginx else "Exact"
+    return literal_match(world, ingress, path)
 
 
 def _match(text: str, kind: str, *, is_protected: bool) -> RouteMatch:
@@ -277,9 +275,12 @@ def _path_routes(context: RouteContext, ingress: Config, path: IngressPath, *, i
     elif re.match(r"https?://[\w.-]+(:\d{1,5})?(/|\$|$)", target):
         routes = [base | _rewritten_redirect(match, target)]
     else:
-        routes = list(_forwarding(context, ingress, path, base, _rewrite(match, target) if target else None))
+        forwarding = _forwarding(context, ingress, path, base, _rewrite(match, target) if target else None)
+        routes = [part for route in forwarding for part in with_canary(world, ingress, path, route)]
         if context.port != 443 and _requires_https(context, ingress, path, is_alias=is_alias):
             routes[:0] = _https_redirects(context, base)
+    if annotations.has_nginx_defaults and context.port == 443 and not is_alias and has_certificate(world, path.host):
+        routes = [_with_response_headers(route, [_HSTS]) for route in routes]
     return [*_cors_routes(annotations.cors, base, routes)] if annotations.cors else routes
 
 
@@ -359,12 +360,8 @@ def _forwarding(
     if is_nginx_class(ingress):
         route["request_headers_to_add"] = header_values(_CLIENT_HEADERS, append=False)
         route["request_headers_to_remove"] = list(_REMOVED_HEADERS)
-    filters: JSONObject = ingress_filters.source_ranges(ingress, annotations)
-    if annotations.basic_auth and not path.path.startswith(_ACME_PATH):
-        passwords = password_file(world, ingress.namespace, annotations.basic_auth)
-        filters |= ingress_filters.basic_auth(
-            ingress, passwords.uid if passwords and context.proxy.may_read_secrets else ""
-        )
+    filters = _access_filters(context, ingress, path)
+    if ingress_filters.BASIC_AUTH in filters:
         route["request_headers_to_remove"] = [*(route.get("request_headers_to_remove") or ()), "authorization"]
     if annotations.session_cookie:
         is_literal = path.kind != "Regex" and re.fullmatch(r"/[\w~/%-]*", path.path, re.ASCII)
@@ -374,6 +371,28 @@ def _forwarding(
         yield _narrowed(route, _IS_WEBSOCKET)  # Envoy counts its messages as a body, and nginx does not
         route = route | {"typed_per_filter_config": filters | ingress_filters.body_size(annotations.max_body_bytes)}
     yield route
+
+
+def _access_filters(context: RouteContext, ingress: Config, path: IngressPath) -> JSONObject:
+    world = context.world
+    annotations = annotations_of(world, ingress)
+    if path.path.startswith(_ACME_PATH):
+        annotations = replace(annotations, basic_auth=None, external_auth=None)
+    filters = ingress_filters.source_ranges(ingress, annotations)
+    has_choice = annotations.satisfies_any and (annotations.basic_auth or annotations.external_auth)
+    if has_choice:
+        filters = sufficient_addresses(world, ingress)
+    elif filters and annotations.external_auth:
+        filters = {CLIENT_ADDRESS: filters[ingress_filters.SOURCE_RANGES]}
+    if has_choice or annotations.external_auth or annotations.has_nginx_defaults:
+        filters |= access_script(world, ingress, path.host, annotations)
+    if annotations.external_auth:
+        filters[ingress_filters.SOURCE_RANGES] = deny_unchecked()
+    if annotations.basic_auth:
+        passwords = password_file(world, ingress.namespace, annotations.basic_auth)
+        uid = passwords.uid if passwords and context.proxy.may_read_secrets else ""
+        filters |= ingress_filters.basic_auth(ingress, uid)
+    return filters
 
 
 def _with_timeouts(action: RouteAction, annotations: Annotations) -> RouteAction:

@@ -5,6 +5,7 @@ Envoy's counters show that something was once rejected, but not whether that has
 
 from typing import Final
 
+from sextant.mesh.generate.ingress_filters import CONTROL_PLANE
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.push_context import World
 from sextant.mesh.xds.documents import resource
@@ -17,5 +18,7 @@ READINESS_LAYER: Final = "readiness"
 def with_expected_counts(_world: World, layers: Collection, clusters: int, listeners: int) -> Collection:
     """Add the runtime layer that ``assets/readiness.lua`` reads to a workload's other ``layers``."""
     counts = {"mesh.expected": f"clusters={clusters};listeners={listeners}"}
-    layer = resource("Runtime", {"name": READINESS_LAYER, "layer": counts})
+    # A gateway's password checks are retried while the control plane restarts, and Envoy would allow three at a time.
+    retries = {f"circuit_breakers.{CONTROL_PLANE}.default.max_retries": 1024}
+    layer = resource("Runtime", {"name": READINESS_LAYER, "layer": {**counts, **retries}})
     return shared_collection(Collection({**layers.resources, READINESS_LAYER: layer}))

@@ -9,13 +9,14 @@ from typing import Final, NamedTuple
 from cryptography import x509
 
 from sextant.foundation.jsonio import JSONObject
+from sextant.mesh.model._canaries import canary_problems
 from sextant.mesh.model._ingress_protection import path_problem
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.credentials import key_pair
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.ingress import gateway_services, ingress_status, localhost_ports, rule_hosts
 from sextant.mesh.model.ingress_access import SUPPORTED_HASHES, closures, password_file
-from sextant.mesh.model.ingress_annotations import PREFIX, annotations_of
+from sextant.mesh.model.ingress_annotations import annotations_of
 from sextant.mesh.model.ingress_paths import paths_of
 from sextant.mesh.model.ingress_tls import (
     Claim,
@@ -60,8 +61,10 @@ def status_with_errors(world: World, ingress: Config, now: float) -> JSONObject:
 
 @derived
 def _timeless_notices(world: World, ingress: Config) -> tuple[Notice, ...]:
-    if annotations_of(world, ingress).is_canary:
-        return (Notice("CanaryNotServed", f"{PREFIX}canary is not supported: this Ingress gets no requests", 80),)
+    annotations = annotations_of(world, ingress)
+    if annotations.is_canary:
+        faults = (Notice("CanaryNotServed", problem, 80) for problem in canary_problems(world, ingress))
+        return (*faults, *(Notice("AnnotationIgnored", f"ignored: {reason}") for reason in annotations.ignored))
     return (*_route_notices(world, ingress), *_tls_notices(world, ingress), *_url_notices(world, ingress))
 
 
@@ -83,7 +86,9 @@ def _route_notices(world: World, ingress: Config) -> Iterator[Notice]:
 def _tls_notices(world: World, ingress: Config) -> Iterator[Notice]:
     for entry in ingress.spec.get("tls") or ():
         if not entry.get("secretName") and not all(has_certificate(world, host) for host in entry.get("hosts") or "*"):
-            yield Notice("BadTLSSecret", "a tls entry has no secretName, and there is no default certificate", 443)
+            yield Notice(
+                "BadTLSSecret", "a tls entry has no secretName, and no other Ingress's certificate covers it", 443
+            )
     for claim in claims_of(world, ingress):
         problem, owner = secret_problem(world, ingress.namespace, claim.secret_name), owners(world).get(claim.host)
         if not claim.secret_namespace:

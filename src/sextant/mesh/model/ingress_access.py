@@ -4,6 +4,7 @@ import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from sextant.mesh.model._auth_targets import auth_target
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.ingress import rule_hosts, served_ingresses
@@ -49,6 +50,9 @@ def closures(world: World, ingress: Config, host: str) -> list[str]:
         elif not passwords.hashes:
             expected = "key with a password hash" if auth.is_map else "line USER:HASH under the key 'auth'"
             reasons.append(f"its auth-secret {auth.secret} has no {expected} ({SUPPORTED_HASHES})")
+    external = annotations.external_auth
+    if external and (problem := auth_target(world, ingress.namespace, external, host).problem):
+        reasons.append(f"its auth-url cannot be asked: {problem}")
     if not reasons and (sibling := _closed_hosts(world, ingress.namespace).get(host)):
         reasons.append(f"Ingress {sibling} restricts access to all of {host} in a way that is not supported")
     return reasons

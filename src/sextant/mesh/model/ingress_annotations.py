@@ -4,35 +4,27 @@ Every value is validated here, so that none can make Envoy reject a route config
 """
 
 import re
-from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from ipaddress import ip_network
 from typing import Final, NamedTuple, TypeVar
 
+from sextant.mesh.model._annotation_reader import NGINX_PREFIX, TOKEN, URL_TEXT, AnnotationReader
+from sextant.mesh.model._auth_annotations import ExternalAuth, read_external_auth
+from sextant.mesh.model._canary_annotations import CanaryRules, read_canary_rules
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
+from sextant.mesh.model.ingress import is_nginx_class
 from sextant.mesh.model.push_context import World
 
 T = TypeVar("T")
-PREFIX: Final = "nginx.ingress.kubernetes.io/"
+PREFIX: Final = NGINX_PREFIX
 URL_VARIABLE: Final = r"\$(request_uri|http_host|scheme)\b"
 """The nginx variables that a redirect's URL may contain."""
-_OTHER_PREFIXES: Final = ("ingress.kubernetes.io/", "nginx.org/", "nginx.com/")
-"""Those of ingress-nginx's first releases, and of F5's controller."""
-_GUARD: Final = re.compile(r"auth-(type|secret|url|tls-.*)|(white|allow|deny)list-source-range|basic-auth-.*|jwt-.*")
-_HOST_WIDE: Final = re.compile(r"auth-tls-.*|server-snippets?")
-_HARMLESS_DIRECTIVE: Final = re.compile(
-    r"add_header|more_set_headers|more_clear_headers|proxy_hide_header|proxy_set_header|proxy_http_version|expires|etag"
-    r"|charset|gzip\w*|\w+_timeout|\w*buffer\w*|client_max_body_size|chunked_transfer_encoding|proxy_cache_bypass"
-)
-_QUOTED_OR_COMMENT: Final = re.compile(r"""(?<![^\s;{}])(?:"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|#[^\n]*)""", re.DOTALL)
-_URL_TEXT: Final = r"[\w.~:/@%+,;=&!*()\[\]-]"
-_TOKEN: Final = r"[\w!#$&'*+.^`|~-]+"  # noqa: S105 - HTTP's grammar
 _CORS_METHODS: Final = "GET, PUT, POST, DELETE, PATCH, OPTIONS"
 _CORS_HEADERS: Final = (
     "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,Range,Authorization"
 )
-_MAX_CHARACTERS: Final = 2048
+_NO_CANARY: Final = CanaryRules()
 
 
 class Redirect(NamedTuple):
@@ -89,87 +81,34 @@ class Annotations:
     """Why each annotation that restricts access cannot be enforced. With any, the Ingress serves no request."""
     closes_hosts: bool = False
     """Whether one of those protects the whole host in ingress-nginx, and not only this Ingress's paths."""
+    external_auth: ExternalAuth | None = None
+    satisfies_any: bool = False
+    """Whether one of an allowed address, a password and the consent of ``external_auth`` suffices."""
+    canary: CanaryRules = _NO_CANARY
+    has_nginx_defaults: bool = False
 
     @property
     def is_restricted(self) -> bool:
         """Whether not everybody may use the Ingress."""
-        return bool(self.basic_auth or self.allowed_ranges or self.denied_ranges or self.unenforced)
-
-
-class _Reader:
-    """Reads annotations by name, and records those that are invalid or that nothing has read."""
-
-    def __init__(self, annotations: Mapping[str, str]) -> None:
-        self._annotations = annotations
-        self._unread = {key for key in annotations if key.startswith((PREFIX, *_OTHER_PREFIXES))}
-        self.ignored: list[str] = []
-        self.unenforced: list[str] = []
-        self.closes_hosts = False
-
-    def read(self, name: str, parse: Callable[[str], T], default: T) -> T:
-        key = PREFIX + name
-        self._unread.discard(key)
-        if not (text := str(self._annotations.get(key, "")).strip()) and not (
-            key in self._annotations and _GUARD.fullmatch(name)
-        ):
-            return default
-        try:
-            return parse(text)
-        except ValueError as error:
-            problems = self.unenforced if _GUARD.fullmatch(name) else self.ignored
-            problems.append(f"{key}: {text[:80]!r} is not {error}")
-            return default
-
-    def text(self, name: str, pattern: str, expected: str, default: str = "") -> str:
-        def checked(text: str) -> str:
-            if len(text) > _MAX_CHARACTERS or not re.fullmatch(pattern, text, re.ASCII):
-                raise ValueError(expected)
-            return text
-
-        return self.read(name, checked, default)
-
-    def flag(self, name: str) -> bool | None:
-        text = self.text(name, r"(?i:true|false|[tf01])", "true or false")
-        return text[0] in "tT1" if text else None
-
-    def seconds(self, name: str, default: int = 0) -> int:
-        return int(self.text(name, r"\d{1,9}s?", "a number of seconds", str(default)).removesuffix("s"))
-
-    def names(self, name: str, default: str = "") -> str:
-        """Read a list of methods or header names, which may span lines."""
-        pattern = rf"{_TOKEN}([,\s]+{_TOKEN})*,?"
-        return " ".join(self.text(name, pattern, "a list of names", default).split())
-
-    def report_unread(self) -> None:
-        for key in sorted(self._unread):
-            name = key.partition("/")[2]
-            has_twin = not key.startswith(PREFIX) and PREFIX + name in self._annotations
-            if not has_twin and self._restricts_access(name, str(self._annotations[key]).strip()):
-                self.unenforced.append(f"{key} is not supported")
-                self.closes_hosts |= bool(_HOST_WIDE.fullmatch(name))
-            else:
-                self.ignored.append(f"{key} is not supported")
-
-    def _restricts_access(self, name: str, text: str) -> bool:
-        if name.endswith(("-snippet", "-snippets")):
-            statements = re.split(r"[;{}]", _QUOTED_OR_COMMENT.sub(lambda match: "?" * (match[0][0] != "#"), text))
-            return not all(_HARMLESS_DIRECTIVE.fullmatch(words[0]) for words in map(str.split, statements) if words)
-        if name.startswith("auth-tls-") and self._annotations.get(f"{PREFIX}auth-tls-verify-client") == "off":
-            return False
-        return bool(text and _GUARD.fullmatch(name)) or (name, text) == ("proxy-ssl-verify", "on")
+        return bool(
+            self.basic_auth or self.external_auth or self.allowed_ranges or self.denied_ranges or self.unenforced
+        )
 
 
 @derived
 def annotations_of(_world: World, ingress: Config) -> Annotations:
-    reader = _Reader(ingress.annotations)
-    target = rf"(?:(?![()\[\]]){_URL_TEXT}|\$[1-9])+"
+    reader = AnnotationReader(ingress.annotations)
+    target = rf"(?:(?![()\[\]]){URL_TEXT}|\$[1-9])+"
     protocols = "HTTP|HTTPS|GRPC|GRPCS"
     unset: tuple[str, ...] = ()
     allowed, whitelisted = (reader.read(f"{name}-source-range", _ranges, unset) for name in ("allowlist", "whitelist"))
+    has_defaults = is_nginx_class(ingress) and _world.settings.enable_ingress_nginx_defaults
+    is_canary = bool(reader.flag("canary"))
+    default_size = "1m" if has_defaults else "0"
     parsed = Annotations(
         use_regex=bool(reader.flag("use-regex")),
         rewrite_target=reader.text("rewrite-target", target, "a path or URL with $1 to $9, and without a query"),
-        app_root=reader.text("app-root", rf"/(?:{_URL_TEXT}|[?#])+", "a path below /"),
+        app_root=reader.text("app-root", rf"/(?:{URL_TEXT}|[?#])+", "a path below /"),
         redirect=_redirect(reader),
         ssl_redirect=reader.flag("ssl-redirect"),
         force_ssl_redirect=bool(reader.flag("force-ssl-redirect")),
@@ -177,13 +116,19 @@ def annotations_of(_world: World, ingress: Config) -> Annotations:
         basic_auth=_basic_auth(reader, ingress),
         allowed_ranges=allowed or whitelisted,
         denied_ranges=reader.read("denylist-source-range", _ranges, unset),
-        max_body_bytes=_bytes(reader.text("proxy-body-size", r"(?i:\d{1,10}[bkmg]?)", "a size such as 8m", "0")),
-        connect_seconds=reader.seconds("proxy-connect-timeout"),
-        read_seconds=reader.seconds("proxy-read-timeout"),
+        max_body_bytes=_bytes(
+            reader.text("proxy-body-size", r"(?i:\d{1,10}[bkmg]?)", "a size such as 8m", default_size)
+        ),
+        connect_seconds=reader.seconds("proxy-connect-timeout", 5 if has_defaults else 0),
+        read_seconds=reader.seconds("proxy-read-timeout", 60 if has_defaults else 0),
         send_seconds=reader.seconds("proxy-send-timeout"),
         backend_protocol=reader.text("backend-protocol", f"(?i:{protocols})", f"one of {protocols}").upper(),
         session_cookie=_session_cookie(reader),
-        is_canary=bool(reader.flag("canary")),
+        is_canary=is_canary,
+        canary=read_canary_rules(reader) if is_canary else _NO_CANARY,
+        external_auth=read_external_auth(reader),
+        satisfies_any=reader.text("satisfy", "any|all", "any or all") == "any",
+        has_nginx_defaults=has_defaults,
     )
     reader.report_unread()
     return replace(
@@ -206,8 +151,8 @@ def _ranges(text: str) -> tuple[str, ...]:
     return tuple(map(str, networks))
 
 
-def _redirect(reader: _Reader) -> Redirect | None:
-    pattern = rf"(?:https?://|\$scheme://|/)(?:{_URL_TEXT}|[?#]|{URL_VARIABLE})*"
+def _redirect(reader: AnnotationReader) -> Redirect | None:
+    pattern = rf"(?:https?://|\$scheme://|/)(?:{URL_TEXT}|[?#]|{URL_VARIABLE})*"
     redirects = [
         Redirect(
             reader.text(f"{kind}-redirect", pattern, "a URL with no variable but $request_uri, $http_host and $scheme"),
@@ -218,7 +163,7 @@ def _redirect(reader: _Reader) -> Redirect | None:
     return next((redirect for redirect in redirects if redirect.url), None)
 
 
-def _cors(reader: _Reader) -> Cors | None:
+def _cors(reader: AnnotationReader) -> Cors | None:
     origins = []
     for origin in filter(None, map(str.strip, reader.read("cors-allow-origin", str, "*").split(","))):
         if re.fullmatch(r"[a-z]{1,32}://(\*\.)?[A-Za-z0-9.-]{0,253}(:[0-9]{1,5})?|\*|null", origin):
@@ -236,7 +181,7 @@ def _cors(reader: _Reader) -> Cors | None:
     return Cors(tuple(origins), named) if reader.flag("enable-cors") and origins else None
 
 
-def _basic_auth(reader: _Reader, ingress: Config) -> BasicAuth | None:
+def _basic_auth(reader: AnnotationReader, ingress: Config) -> BasicAuth | None:
     own = rf"({re.escape(ingress.namespace)}/)?[a-z0-9.-]+"
     kind = reader.text("auth-type", "basic", "basic, the only supported type")
     secret = reader.text("auth-secret", own, "the name of a Secret in this namespace")
@@ -249,9 +194,9 @@ def _basic_auth(reader: _Reader, ingress: Config) -> BasicAuth | None:
     return None
 
 
-def _session_cookie(reader: _Reader) -> SessionCookie | None:
+def _session_cookie(reader: AnnotationReader) -> SessionCookie | None:
     reader.text("affinity-mode", "persistent", "persistent, the only supported mode")
-    name = reader.text("session-cookie-name", _TOKEN, "a cookie's name", "INGRESSCOOKIE")
+    name = reader.text("session-cookie-name", TOKEN, "a cookie's name", "INGRESSCOOKIE")
     path = reader.text("session-cookie-path", r"/[\w.~/%-]*", "a path")
     seconds = reader.seconds("session-cookie-max-age", reader.seconds("session-cookie-expires"))
     values = {

@@ -4,11 +4,13 @@ Envoy takes a backend's protocol and connect timeout from its cluster. An Ingres
 of its own, so that other routes to the same Service stay as they are.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Final
 
 from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.mesh.model._auth_targets import auth_service
+from sextant.mesh.model._canaries import canary_of
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.ingress import served_ingresses
@@ -40,14 +42,26 @@ def subset_name(annotations: Annotations) -> str:
 
 
 @derived
-def _subsets(world: World) -> Mapping[str, Mapping[str, Config]]:
-    """Return, by service host, the subsets that Ingresses use, each with the oldest Ingress that does."""
-    by_host: dict[str, dict[str, Config]] = {}
+def _subsets(world: World) -> Mapping[str, Mapping[str, tuple[Config, Annotations]]]:
+    """Return, by service host, the subsets that Ingresses use, each with the oldest such Ingress and its settings."""
+    by_host: dict[str, dict[str, tuple[Config, Annotations]]] = {}
     for ingress in served_ingresses(world, ""):
-        if name := subset_name(annotations_of(world, ingress)):
-            for path in filter(None, (*paths_of(world, ingress), default_path(ingress))):
-                by_host.setdefault(destination(world, ingress, path.backend)[0], {}).setdefault(name, ingress)
+        for host, settings in _subset_users(world, ingress):
+            by_host.setdefault(host, {}).setdefault(subset_name(settings), (ingress, settings))
     return by_host
+
+
+def _subset_users(world: World, ingress: Config) -> Iterator[tuple[str, Annotations]]:
+    """Yield the hosts that an Ingress calls through a subset, each with the settings of that subset."""
+    annotations = annotations_of(world, ingress)
+    auth = annotations.external_auth
+    if auth and auth.is_tls and (host := auth_service(world, ingress.namespace, auth)):
+        yield host, replace(annotations, backend_protocol="HTTPS", connect_seconds=0)
+    if subset_name(annotations):
+        for path in filter(None, (*paths_of(world, ingress), default_path(ingress))):
+            yield destination(world, ingress, path.backend)[0], annotations
+            if canary := canary_of(world, ingress, path):
+                yield destination(world, ingress, canary[1].backend)[0], annotations
 
 
 def with_ingress_subsets(world: World, service: Service, rule: Config | None) -> Config | None:
@@ -55,14 +69,13 @@ def with_ingress_subsets(world: World, service: Service, rule: Config | None) ->
     if not (ingresses := _subsets(world).get(service.hostname)):
         return rule
     subsets = dict(subsets_of(rule))
-    for name, ingress in ingresses.items():
-        annotations = annotations_of(world, ingress)
+    for name, (_, annotations) in ingresses.items():
         settings = [
             _overridden(traffic_policy(rule, port.number, ""), annotations) | {"port": {"number": port.number}}
             for port in service.ports
         ]
         subsets[name] = {"trafficPolicy": {"portLevelSettings": settings}}
-    source = rule or replace(next(iter(ingresses.values())), spec={})
+    source = rule or replace(next(iter(ingresses.values()))[0], spec={})
     return replace(source, spec={**source.spec, "subsets": subsets})
 
 

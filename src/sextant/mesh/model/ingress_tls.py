@@ -10,12 +10,13 @@ from typing import Final, NamedTuple
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from sextant.api._ingress_annotations import SHARED_SECRET_FIRST
+from sextant.api._ingress_annotations import DEFAULT_CERTIFICATE, SHARED_SECRET_FIRST
 from sextant.mesh.model.config import TLS_HOSTS_KEY, Config
 from sextant.mesh.model.credentials import key_pair
 from sextant.mesh.model.graph import derived
 from sextant.mesh.model.hosts import split_scoped
 from sextant.mesh.model.ingress import rule_hosts, served_ingresses
+from sextant.mesh.model.ingress_annotations import annotations_of
 from sextant.mesh.model.push_context import World
 
 OWNERS_NAME: Final = "sextant-ingress-hosts"
@@ -194,4 +195,14 @@ def certificates(world: World) -> dict[tuple[str, str], list[str]]:
     for host, claim in sorted(owners(world).items()):
         if claim.secret_namespace:
             by_secret.setdefault((claim.secret_namespace, claim.secret_name), []).append(host)
+    default = world.settings.root_namespace, DEFAULT_CERTIFICATE
+    has_catch_all = any("*" in hosts for hosts in by_secret.values())
+    if not has_catch_all and not secret_problem(world, *default) and _is_tls_wanted(world):
+        by_secret.setdefault(default, []).append("*")
     return by_secret
+
+
+def _is_tls_wanted(world: World) -> bool:
+    """Whether an Ingress expects HTTPS. Until one does, the default certificate opens no port."""
+    ingresses = served_ingresses(world, "")
+    return any(ingress.spec.get("tls") or annotations_of(world, ingress).force_ssl_redirect for ingress in ingresses)

@@ -96,6 +96,8 @@ class MeshSettings(msgspec.Struct, frozen=True, rename="camel"):
     enable_prometheus_merge: bool = True
     enable_multiple_custom_authz_providers: bool = False
     """In Istio, this is istiod's variable ``PILOT_ENABLE_MULTIPLE_CUSTOM_AUTHZ_PROVIDERS``."""
+    enable_ingress_nginx_defaults: bool = False
+    """Not Istio's: gives the class ``nginx`` ingress-nginx's body limit, timeouts, HSTS and header rules."""
 
     @property
     def trust_domains(self) -> tuple[str, ...]:

@@ -58,6 +58,7 @@ from sextant.mesh.sources.files import DirectorySource
 from sextant.mesh.sources.jwks import JwksResolver
 from sextant.mesh.sources.wasm import WasmFetcher
 from sextant.mesh.xds.discovery_server import server_limits
+from sextant.wire.grpc.calls import UnaryCall
 from sextant.wire.grpc.server import GrpcServer
 from sextant.wire.http.messages import Reply, Request, TransportError
 from sextant.wire.http.server import HttpServer
@@ -139,7 +140,7 @@ class Pilot:
         config, traffic = self._config, Traffic(self.control)
         services = self.control.discovery.services()
         services.unary(CREATE_CERTIFICATE, self.control.issuer.create_certificate, message_bytes=1 << 16)
-        services.unary(CHECK, BasicAuthService(self._world).check, message_bytes=1 << 18)
+        services.unary(CHECK, partial(self._check_password, BasicAuthService(self._world)), message_bytes=1 << 18)
         services.stream_stream(STREAM_LOAD_STATS, traffic.stream)
         listeners = self._handover.listeners if self._handover else configured_listeners(config)
         grpc = [*listeners.grpc, *(replace(listener, tls=tls) for listener in listeners.secure_grpc)]
@@ -158,6 +159,10 @@ class Pilot:
             HttpServer(review, https),
             HttpServer(plain, listeners.http),
         ]
+
+    async def _check_password(self, service: BasicAuthService, message: bytes, call: UnaryCall) -> bytes:
+        await self._synced.wait()
+        return await service.check(message, call)
 
     def _roots(self) -> str:
         own = self._config.ca_cert_file
