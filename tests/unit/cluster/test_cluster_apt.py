@@ -1,6 +1,7 @@
 """Installing packages, with a stand-in for apt-get."""
 
 import contextlib
+import functools
 import os
 
 import click
@@ -54,7 +55,7 @@ def test_a_download_that_does_not_end_is_stopped_and_nothing_is_installed(instal
     monkeypatch.setattr(apt, "DOWNLOAD_SECONDS", 0)
     finished, (report, outcome) = install("-q")
     assert finished == []
-    assert report.startswith("apt-get update was stopped after 0 s; check the network")
+    assert report.startswith("apt-get update was stopped after 0 s without progress; check the network")
     assert outcome == "going on without these packages"
 
 
@@ -72,11 +73,27 @@ def test_an_unreachable_mirror_is_named_though_the_update_succeeds(tmp_path, mon
     assert "apt-get install failed: exit code 100\n" in said
 
 
-def test_dpkg_has_no_timeout(monkeypatch):
-    timeouts = {}
-    monkeypatch.setattr(apt, "_run", lambda arguments, timeout: timeouts.update({arguments[-1]: timeout}) or True)
-    apt.install(["runc"])
-    assert timeouts == {"-q": 600, "--download-only": 600, "runc": None}
+@pytest.mark.parametrize("is_writing", [True, False])
+def test_a_step_is_stopped_only_for_a_lack_of_progress(tmp_path, monkeypatch, is_writing):
+    """The stand-in prints nothing, and writes to a file when it is told to, between two looks."""
+    monkeypatch.setenv("PATH", f"{tmp_path}{os.pathsep}{os.defpath}")
+    monkeypatch.setattr(apt, "PROGRESS_SECONDS", 0.02)
+    monkeypatch.setattr(apt, "DOWNLOAD_SECONDS", 0.05)
+    os.mkfifo(tmp_path / "file")
+    (tmp_path / "apt-get").write_text(f"#!/bin/sh\ndd if=/dev/zero of={tmp_path}/file bs=4k count=640\n")
+    (tmp_path / "apt-get").chmod(0o755)
+    reports = []
+    with contextlib.ExitStack() as stack:
+        opened = functools.cache(lambda: stack.enter_context((tmp_path / "file").open("rb")))
+
+        def report(text):
+            reports.append(text)
+            if is_writing and not opened().read(256 << 10):
+                monkeypatch.setattr(apt, "DOWNLOAD_SECONDS", 600)
+
+        monkeypatch.setattr(apt, "report_progress", report)
+        assert apt._run(["install"], runs_dpkg=True) == is_writing
+    assert len(reports) >= 10 if is_writing else "dpkg --configure -a" in reports[-1]
 
 
 @pytest.mark.parametrize("loader", [b"", b"/lib64/ld-linux-x86-64.so.2"])
