@@ -47,6 +47,8 @@ if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
 os.environ["DOCKER_CONFIG"] = str(Path(__file__).with_name("no-docker-config"))
 # Nor may `sextant dev` download OpenTelemetry's distributions.
 os.environ["SEXTANT_NO_INSTRUMENT"] = "1"
+# Hundreds of clusters would each copy the package. The shared cluster with a node and the upgrades' tests do.
+os.environ.setdefault("SEXTANT_PRIVATE_COPY", "0")
 
 SLOW_MACHINES = [HealthCheck.too_slow]
 

@@ -21,17 +21,22 @@ pytestmark = [*needs_kubectl, *needs_node, pytest.mark.long, pytest.mark.timeout
 SYSTEMD = Path("/lib/systemd/systemd")
 
 
+@pytest.fixture(autouse=True)
+def private_copies(monkeypatch):
+    monkeypatch.setenv("SEXTANT_PRIVATE_COPY", "1")
+
+
 def start_workload(cluster):
     subprocess.run([sys.executable, CHECKOUT / "examples/01-hello/build", cluster.root / "hello.tar"], check=True)
     assert cluster.sextant("image load", str(cluster.root / "hello.tar")).code == 0
     return SteadyWorkload(Kubectl(cluster, "steady"))
 
 
-def assert_unnoticed_upgrade(cluster, workload, *flags):
+def assert_unnoticed_upgrade(cluster, workload, *flags, keeps_pid=False):
     before = supervisor_pid(Layout(cluster.data_dir))
     done = cluster.sextant("upgrade", *flags, timeout=300)
     assert done.code == 0, f"{done.err}\n{cluster.logs()}"
-    assert supervisor_pid(Layout(cluster.data_dir)) != before
+    assert (supervisor_pid(Layout(cluster.data_dir)) == before) == keeps_pid
     assert workload.failed_calls() == [], done.err
     workload.assert_whole()
 
@@ -42,14 +47,16 @@ def test_further_nodes_keep_their_pods_and_the_cluster_its_variables(tmp_path):
         Cluster(tmp_path, [*prefix, "env", "SITE=edge"]).start("--only", "node", "--nodes", "2", "--node-name", "n")
         workload = start_workload(cluster)
         assert "this version already" in cluster.sextant("upgrade").err
-        assert_unnoticed_upgrade(cluster, workload, "--force")
+        assert_unnoticed_upgrade(cluster, workload, "--force", keeps_pid=True)
         assert b"SITE=edge" in Path(f"/proc/{cluster.pid_of('control-plane')}/environ").read_bytes().split(b"\0")
 
 
-def test_a_failed_upgrade_prints_a_way_back_that_works(third_release, tmp_path):
+@pytest.mark.parametrize("role", ["third", "last"])
+def test_a_failed_upgrade_from_a_release_without_a_copy_prints_a_way_back_that_works(role, request, tmp_path):
+    release = request.getfixturevalue(f"{role}_release")
     with network_namespace() as prefix, contextlib.ExitStack() as stack:
         stack.callback((new := Cluster(tmp_path, prefix)).stop)
-        old, kubectl = Cluster(tmp_path, [*prefix, "env", f"PYTHONPATH={third_release}/src"]), Kubectl(new, "default")
+        old, kubectl = Cluster(tmp_path, [*prefix, "env", f"PYTHONPATH={release}/src"]), Kubectl(new, "default")
         old.start("--only", "node,telemetry", "--node-name", "n")
         workload, pid = start_workload(old), supervisor_pid(Layout(new.data_dir))
         kubectl.ok("create configmap precious")
@@ -70,6 +77,8 @@ def test_a_failed_upgrade_prints_a_way_back_that_works(third_release, tmp_path):
             assert (done := new.run(shlex.split(re.search(step, failed.err)[1]), timeout=120)).code == 0, done.err
         old.start("--only", "node")
         kubectl.ok("get configmap precious")
+        assert workload.failed_calls() == []
+        until(lambda: "standby" not in new.run(["nft", "list", "tables"]).out, what="the standby's end")
         workload.assert_whole()
 
 
@@ -136,4 +145,5 @@ def test_a_rootless_cluster_of_the_third_release_stays_under_its_unit(with_syste
     workload = start_workload(old)
     systemctl("unset-environment", "PYTHONPATH")  # stands for installing the new package
     assert_unnoticed_upgrade(new, workload)
+    assert_unnoticed_upgrade(new, workload, "--force", keeps_pid=True)
     assert int(systemctl("show", "--value", "--property=MainPID", "sextant")) == supervisor_pid(Layout(new.data_dir))

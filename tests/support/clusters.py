@@ -322,7 +322,8 @@ def _running_node_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[
     with network_namespace() as prefix:
         cluster = Cluster(root, prefix)
         try:
-            cluster.start("--only", "node,telemetry,console", "--port", "6443", "--node-name", "node-1")
+            as_users_do = Cluster(root, [*prefix, "env", "SEXTANT_PRIVATE_COPY=1"])
+            as_users_do.start("--only", "node,telemetry,console", "--port", "6443", "--node-name", "node-1")
             archive = root / "hello.tar"
             subprocess.run([sys.executable, CHECKOUT / "examples/01-hello/build", archive], check=True)
             assert cluster.sextant("image load", str(archive)).code == 0

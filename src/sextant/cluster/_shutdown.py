@@ -12,6 +12,7 @@ from sextant.cluster.supervision.node_resources import has_left_bridge, has_runn
 from sextant.cluster.supervision.node_setup import take_down
 from sextant.cluster.supervision.orphans import leftovers, stop_leftovers, stop_process
 from sextant.cluster.supervision.reserve import make_room
+from sextant.cluster.upgrade._worker_process import without_worker
 from sextant.foundation import exit_codes
 from sextant.foundation._reporting import CommandError, report_progress, report_warning
 from sextant.foundation.cgroups import UNLIMITED, CgroupTree, Limits
@@ -23,6 +24,11 @@ STOP_SECONDS = 60.0
 def stop_cluster(layout: Layout, settings: ClusterSettings) -> None:
     """Stop everything that ``up`` started. The state stays in the data directory."""
     require_cluster_directory(layout, settings)
+    with without_worker(layout):
+        _stop_everything(layout, settings)
+
+
+def _stop_everything(layout: Layout, settings: ClusterSettings) -> None:
     pid = supervisor_pid(layout)
     if settings.node and os.geteuid() == 0 and (pid is not None or leftovers(layout)):
         from sextant.cluster.wiring.node_shutdown import end_running_pods

@@ -7,6 +7,7 @@ from pathlib import Path
 from cryptography import x509
 
 from sextant.client.kubeconfig import Kubeconfig, load_file, merge_into
+from sextant.cluster._merged_kubeconfigs import remember_merge
 from sextant.cluster.layout import Layout
 from sextant.foundation.jsonio import JSONObject
 
@@ -36,6 +37,7 @@ def merge_cluster(layout: Layout, target: Path) -> str:
         current_context=name,
     )
     merge_into(target, renamed)
+    remember_merge(layout, target)
     return name
 
 

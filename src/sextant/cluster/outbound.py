@@ -1,4 +1,4 @@
-"""A cluster's proxy and CA variables. They are saved, so that they hold also when systemd or another shell starts it.
+"""A cluster's saved variables: proxy, CAs, allowed hosts and etcd's tuning. They hold whoever starts it next.
 
 A variable that is set replaces the saved value, an empty one clears it, and one that is not set leaves it.
 """
@@ -6,6 +6,7 @@ A variable that is set replaces the saved value, an empty one clears it, and one
 import asyncio
 import os
 import re
+from collections.abc import MutableMapping
 from typing import Literal
 
 import msgspec
@@ -15,6 +16,7 @@ from sextant.cluster.settings import ClusterSettings
 from sextant.foundation._reporting import report_progress, report_warning
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.files import write_atomic
+from sextant.wire.http.host_guard import ALLOWED_HOSTS_VARIABLE
 from sextant.wire.http.pool import Origin, dial
 from sextant.wire.http.proxies import PROXY_VARIABLES, Route
 from sextant.wire.tls import ClientTLS
@@ -24,7 +26,11 @@ FILE_NAME = "outbound.json"
 PROBE_SECONDS = 5.0
 _NO_PROXY = "NO_PROXY"
 _CA_VARIABLES = (FILE_VARIABLE, DIRECTORIES_VARIABLE)
-_VARIABLES = (*PROXY_VARIABLES, _NO_PROXY, *_CA_VARIABLES)
+_SETTINGS = (
+    *(ALLOWED_HOSTS_VARIABLE, "ETCD_HEARTBEAT_INTERVAL", "ETCD_ELECTION_TIMEOUT", "ETCD_SNAPSHOT_COUNT"),
+    *("ETCD_QUOTA_BACKEND_BYTES", "ETCD_LOG_LEVEL", "ETCD_UNSUPPORTED_ARCH"),
+)
+_VARIABLES = (*PROXY_VARIABLES, _NO_PROXY, *_CA_VARIABLES, *_SETTINGS)
 _PROXY_FORMS = "use http://, https:// or socks5://[USER:PASSWORD@]HOST[:PORT], and percent-encode the password"
 _OWN_NAMES = ("localhost", ".localhost", "127.0.0.1", "::1", ".svc", ".cluster.local")
 
@@ -68,7 +74,7 @@ def save(layout: Layout) -> None:
     for name, value in variables.items():
         if name not in given:
             report_progress(f"using the saved {name}={_redacted(value)}; an empty value clears it")
-        elif name in PROXY_VARIABLES and value != saved.get(name):
+        elif name in (*PROXY_VARIABLES, *_SETTINGS) and value != saved.get(name):
             report_progress(f"saved {name}={_redacted(value)} with the cluster")
         if name in _CA_VARIABLES and not certificates_in(*_paths(name, value)):
             report_warning(f"{name}={value} holds no readable certificate in PEM format")
@@ -88,6 +94,14 @@ def export(layout: Layout, settings: ClusterSettings) -> None:
                 os.environ[spelling] = variables[name]
             else:
                 os.environ.pop(spelling, None)
+
+
+def drop_saved(environment: MutableMapping[str, str]) -> None:
+    """Remove the variables that ``save`` has kept, so that they do not override what is saved later."""
+    for name in _VARIABLES:
+        for spelling in _spellings(name):
+            if _is_usable(name, environment.get(spelling, "")):
+                environment.pop(spelling, None)
 
 
 def export_for_builds(layout: Layout, settings: ClusterSettings) -> None:
@@ -136,7 +150,7 @@ def _given() -> dict[str, str]:
 
 
 def _spellings(name: str) -> tuple[str, ...]:
-    return (name,) if name in _CA_VARIABLES else (name, name.lower())
+    return (name,) if name in (*_CA_VARIABLES, *_SETTINGS) else (name, name.lower())
 
 
 def _paths(name: str, value: str) -> list[str]:

@@ -1,9 +1,11 @@
 """A cluster's saved settings and supervisor lock, shared by ``up``, ``down`` and ``status``."""
 
+import contextlib
 import fcntl
 import os
 import select
 import socket
+from collections.abc import Iterator
 from ipaddress import IPv4Network
 from pathlib import Path
 
@@ -25,6 +27,7 @@ CLUSTER_CIDR = "10.88.0.0/15"
 SERVICE_CIDR = "10.96.0.0/16"
 POD_CIDR = "10.88.0.0/16"
 GATEWAY = "10.88.0.1"
+_LOCK_VARIABLE = "SEXTANT_SUPERVISOR_LOCK"
 _LOCK_SECONDS, _LOCK_PAUSE_SECONDS = 10, 0.01
 
 
@@ -212,7 +215,18 @@ class SupervisorLock:
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        heir, _, descriptor = os.environ.pop(_LOCK_VARIABLE, "").partition(":")
+        self._fd = int(descriptor) if heir == str(os.getpid()) else os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
+        os.set_inheritable(self._fd, False)
+
+    @contextlib.contextmanager
+    def passed_on(self) -> Iterator[dict[str, str]]:
+        """Keep the lock across an execve(2) in the block. Yield the variables by which the next program finds it."""
+        os.set_inheritable(self._fd, True)
+        try:
+            yield {_LOCK_VARIABLE: f"{os.getpid()}:{self._fd}"}
+        finally:
+            os.set_inheritable(self._fd, False)
 
     def acquire(self) -> bool:
         """Take the lock; return False if another supervisor holds it.

@@ -1,8 +1,10 @@
 """What an upgrade rests on: fingerprints, kept configuration, and the quorum check."""
 
-import os
-import signal
+import contextlib
+import sqlite3
+import subprocess
 import sys
+from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
@@ -14,8 +16,8 @@ from sextant.cluster.ha.membership import Peer
 from sextant.cluster.ha.report import Report
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.cluster.supervision import backups
-from sextant.cluster.upgrade import checks, containers, launchers, procedure
+from sextant.cluster.supervision import _code_copies, backups
+from sextant.cluster.upgrade import _lost_protections, checks, containers, launchers, procedure
 from sextant.cluster.upgrade.checks import endangers_quorum
 from sextant.cluster.upgrade.launchers import Detached
 from sextant.foundation.errors import SextantError
@@ -58,7 +60,8 @@ def test_a_replaced_default_is_kept_and_put_back_unless_the_new_one_was_edited(t
     layout = Layout(tmp_path).create()
     old = (path := config_files.telemetry_configuration(layout)).read_text()
     monkeypatch.setattr(config_files, "TELEMETRY", config_files.TELEMETRY + "extensions:\n")
-    for _ in range(2):
+    for without in ((), (), ("metrics",)):  # other flags give another default
+        save_settings(layout, ClusterSettings(node=False, without=without))
         new = config_files.telemetry_configuration(layout).read_text()
     assert (tmp_path / "telemetry.yaml.previous").read_text() == old != new
     path.write_text(new + edit)
@@ -76,16 +79,29 @@ def test_the_first_member_waits_while_etcd_cannot_spare_it(members, must_wait):
     assert endangers_quorum(report, "0") == must_wait
 
 
-@pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGTERM])
-def test_a_signal_after_the_stop_does_not_prevent_the_start(tmp_path, monkeypatch, number):
-    monkeypatch.setattr(procedure, "_stop_systems", lambda _layout: signal.raise_signal(number))
-    monkeypatch.setattr(checks, "require_upgraded", AsyncMock())
-    previous = signal.signal(number, lambda *_: pytest.fail("the command would have ended"))
-    try:
-        procedure._restart(Layout(tmp_path).create(), ClusterSettings(node=False), launcher := Mock(), force=False)
-    finally:
-        signal.signal(number, previous)
-    launcher.start.assert_called_once()
+def test_the_copy_is_what_is_imported_and_counts_after_a_reboot_only_if_synced(tmp_path, monkeypatch):
+    layout = Layout(tmp_path).create()
+    program = f"""
+import pathlib
+from sextant.cluster.defaults import config_files
+from sextant.cluster.supervision._code_copies import Layout, run_from_copy
+run_from_copy(Layout(pathlib.Path({str(tmp_path)!r})))
+from sextant.cluster import sdnotify
+print(config_files.ALERTS_FILE, sdnotify.__file__)
+"""
+    monkeypatch.setenv("SEXTANT_PRIVATE_COPY", "1")
+    paths = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    [copy] = (layout.run / "code").iterdir()
+    assert [Path(path).is_relative_to(copy) for path in paths] == [True, True]
+    (tmp_path / "boot").write_text("another")
+    monkeypatch.setattr(_code_copies, "syncfs", Mock())
+    for expected in (None, copy):
+        with monkeypatch.context() as rebooted:
+            rebooted.setattr(_code_copies, "BOOT_ID", tmp_path / "boot")
+            assert _code_copies.find_copy(layout, copy.name) == expected
+        _code_copies.sync_copies(layout)
+    _code_copies.remove_copies(layout, keep=())
+    assert not copy.exists()
 
 
 def test_a_surplus_node_that_would_prevent_the_start_prevents_the_stop(tmp_path):
@@ -110,21 +126,6 @@ def launcher_with_up(script, tmp_path, monkeypatch):
     return Detached(Layout(tmp_path).create())
 
 
-@pytest.mark.parametrize("connect", [os.openpty, os.pipe])
-def test_a_warning_to_a_lost_connection_does_not_leave_the_cluster_stopped(tmp_path, monkeypatch, connect):
-    launcher = launcher_with_up("echo warning >&2", tmp_path, monkeypatch)
-    (remote, local), original = connect(), os.dup(2)
-    os.close(remote)
-    os.dup2(local, 2)
-    try:
-        assert launcher.start()
-    finally:
-        os.dup2(original, 2)
-        os.close(original)
-        os.close(local)
-    assert launcher.layout.supervisor_log.read_text() == "warning\n"
-
-
 def test_a_start_whose_failure_was_shown_is_not_repeated(tmp_path, monkeypatch, capfd):
     launcher = launcher_with_up("echo error >&2; exit 1", tmp_path, monkeypatch)
     assert not launcher.start()
@@ -132,12 +133,33 @@ def test_a_start_whose_failure_was_shown_is_not_repeated(tmp_path, monkeypatch, 
     assert not launcher.layout.supervisor_log.exists()
 
 
-def test_a_rollback_names_the_protections_that_the_first_release_lacks(tmp_path, monkeypatch, capsys):
-    monkeypatch.setattr(procedure, "launcher_of", Mock())
-    monkeypatch.setattr(procedure, "_stop_systems", Mock())
-    procedure.prepare_rollback(Layout(tmp_path), ClusterSettings(), force=False)
-    told = capsys.readouterr().err
-    assert all(words in told for words in ("warning: 0.1.0", "Ingress", "16686", "removed nodes"))
+def test_a_rollback_that_would_open_something_names_it_and_stops_nothing(tmp_path, monkeypatch):
+    def ingress(name, annotation):
+        annotations = {f"nginx.ingress.kubernetes.io/{annotation}": "x"}
+        return {"metadata": {"namespace": "shop", "name": name, "annotations": annotations}}
+
+    removed = {"metadata": {"name": "sextant-removed-nodes.v1"}, "data": {"stolen": "1"}}
+    lists = [{"items": [ingress("admin", "auth-secret"), ingress("public", "rewrite-target")]}, {"items": [removed]}]
+    monkeypatch.setattr(_lost_protections, "load_file", Mock())
+    monkeypatch.setattr(_lost_protections, "connect", lambda *_, **__: AsyncMock(list=AsyncMock(side_effect=lists)))
+    monkeypatch.setattr(procedure, "stop_systems", stop := Mock())
+    (tmp_path / "telemetry").mkdir()
+    with contextlib.closing(sqlite3.connect(tmp_path / "telemetry/explorer.db")) as database:
+        database.executescript("""
+            CREATE TABLE spans (resource);
+            CREATE TABLE logs AS SELECT '{"sextant.injected":"true"}' AS resource;
+        """)
+    with pytest.raises(SextantError, match=r"(?s)shop/admin.*stolen.*16686.*nothing was stopped") as refusal:
+        procedure.prepare_rollback(Layout(tmp_path), ClusterSettings(), force=False)
+    assert "public" not in str(refusal.value)
+    stop.assert_not_called()
+    procedure.prepare_rollback(Layout(tmp_path), ClusterSettings(), force=True)
+    stop.assert_called_once()
+
+
+def test_what_a_rollback_could_not_check_counts_as_lost(tmp_path):
+    [line] = _lost_protections.lost_protections(Layout(tmp_path), ClusterSettings())
+    assert "could not be listed" in line
 
 
 @pytest.mark.parametrize("command", [procedure.upgrade_machine, procedure.prepare_rollback])

@@ -9,6 +9,7 @@ import click
 from sextant.cli._data_dir import data_dir_option
 from sextant.cli.output import show
 from sextant.cli.tables import format_table
+from sextant.cluster._optional_files import ignored_files
 from sextant.cluster.invocation import forget_advice, to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings, supervisor_pid
@@ -19,6 +20,7 @@ from sextant.cluster.supervision.orphans import leftovers
 from sextant.cluster.supervision.process_status import load_states, missing_systems
 from sextant.cluster.supervision.reserve import FULL_BYTES
 from sextant.cluster.supervision.running_code import warn_of_other_code
+from sextant.cluster.upgrade._handover import upgrade_notice
 from sextant.foundation import exit_codes
 
 __all__ = ["ANSWER_SECONDS", "FULL_BYTES", "STALE_SECONDS", "status"]
@@ -47,6 +49,8 @@ def status(data_dir: Path, output: str | None) -> int:
     if settings is None:
         click.echo(f"not ready: there is no cluster in {layout.root}: start one with '{to_type('up', layout=layout)}'")
         return exit_codes.FAILURE
+    if notice := upgrade_notice(layout):
+        show(f"warning: {notice}", err=True)
     pid = supervisor_pid(layout)
     orphans = leftovers(layout)
     if pid is None and not orphans:
@@ -71,6 +75,8 @@ def status(data_dir: Path, output: str | None) -> int:
         click.echo(f"{name} is missing: another program had its port when the cluster started")
     if settings.disabled:
         click.echo(f"disabled: {', '.join(settings.disabled)}")
+    for line in ignored_files(layout).values():
+        show(f"warning: {line}", err=True)
     _warn_of_backups(layout)
     _warn_of_site_folders(layout, settings)
     warn_of_host_conflicts(layout, settings)

@@ -1,5 +1,6 @@
 """``sextant up``: the whole cluster on this machine."""
 
+import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -20,7 +21,6 @@ from sextant.cluster.settings import (
     ClusterSettings,
     load_settings,
     require_restore_finished,
-    save_settings,
     supervisor_pid,
 )
 
@@ -141,10 +141,13 @@ def _part_names(_context: click.Context, _option: click.Parameter, given: tuple[
     "[default: the last ones]",
 )
 @click.option("--detach", is_flag=True, help="Return when the cluster is ready and leave it running.")
+@click.option("--restart", is_flag=True, help="Restart running systems, to read their files again. Pods keep running.")
 @click.option("--install", is_flag=True, help="Install missing system programs first (Debian-like systems, as root).")
 @click.option("--supervise", is_flag=True, hidden=True, help="Internal: run the supervisor for 'up --detach'.")
 def up(data_dir: Path, detach: bool, install: bool, supervise: bool, ha: bool = False, **choices: Any) -> int:
     """Start the cluster on this machine. Settings default to those of the previous start.
+
+    If it runs with other settings, its systems are restarted with the new ones, and pods keep running.
 
     \b
     Examples:
@@ -156,15 +159,24 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, ha: bool = 
       sextant up --detach --ha --advertise-address 192.0.2.1   the first of several control planes
     """
     from sextant.cli.commands.snapshot import finish_interrupted
-    from sextant.cluster._shutdown import stop_containers, stop_supervisor
+    from sextant.cli.main import OWN_NAMES
+    from sextant.cluster._shutdown import stop_supervisor
     from sextant.cluster.defaults.config_files import write_default_retention
     from sextant.cluster.supervision import preflight, startup
+    from sextant.cluster.supervision._restart import adopt_settings
     from sextant.cluster.supervision.host_checks import warn_of_host_conflicts
-    from sextant.cluster.supervision.node_setup import set_up
     from sextant.cluster.supervision.orphans import stop_leftovers
-    from sextant.cluster.supervision.running_code import warn_of_other_code
+    from sextant.cluster.upgrade._handover import follow_journal
 
-    layout = Layout(data_dir.absolute()).create()
+    layout = Layout(data_dir.absolute())
+    is_restart = choices.pop("restart", False)
+    if supervise and not layout.restore_journal.exists():
+        startup.require_settings(layout)
+    if (
+        not supervise and "up" in sys.argv[1:] and Path(sys.argv[0]).name in OWN_NAMES
+    ):  # a program that calls this is not replaced
+        follow_journal(layout)
+    layout.create()
     finish_interrupted(layout)
     require_restore_finished(layout)
     if supervise:
@@ -183,9 +195,7 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, ha: bool = 
     is_converting = ha and not last.ha
     if not is_converting and (pid := supervisor_pid(layout)) is not None:
         click.echo(f"the cluster in {layout.root} is running already (process {pid})", err=True)
-        warn_of_other_code(layout)
-        _tell_unmet_choices(layout, choices)
-        return startup.join_running(layout)
+        return _change_running(layout, choices, has_etcd=has_etcd, is_restart=is_restart)
     for part in stop_leftovers(layout):
         click.echo(f"{part.name} had lost its supervisor (process {part.pid}): it is started again", err=True)
     settings = _checked_settings(layout, last, choices, has_etcd=has_etcd)
@@ -200,11 +210,7 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, ha: bool = 
         from sextant.cluster.ha.founding import ensure_member
 
         ensure_member(layout, settings.node_name, settings.advertise_address)
-    settings = msgspec.structs.replace(settings, displaced=tuple(preflight.without_taken_ports(settings)))
-    if settings.node:  # volumes are bound to the name: it outlasts a renamed host, and goes into backups
-        settings = msgspec.structs.replace(settings, node_name=settings.effective_node_name)
-    save_settings(layout, settings)
-    set_up(layout, settings, stop_containers)
+    settings = adopt_settings(layout, settings)
     warn_of_host_conflicts(layout, settings)
     return (startup.start_detached if detach else startup.supervise)(layout, settings)
 
@@ -242,9 +248,7 @@ def _checked_settings(
     from sextant.cluster.wiring.ranges import with_ranges
 
     preflight.require_room(layout)
-    preflight.require_api_files(layout)
-    preflight.require_node_files(layout)
-    preflight.require_confinement_file(layout)
+    preflight.require_protections(layout)
     settings = settings_for(last, **_without_ranges(choices))
     require_stores(layout, (system.name for system in chosen(settings)))
     if has_etcd:
@@ -252,7 +256,8 @@ def _checked_settings(
         from sextant.cluster.supervision.etcd_preflight import require_etcd_ports
 
         settings = with_managed_etcd(layout, settings, choices["store"])
-        require_etcd_ports(settings)
+        if not (last.ha and supervisor_pid(layout)):
+            require_etcd_ports(settings)
     else:
         require_usable_store(layout, settings.store)
     preflight.require_extras(settings)
@@ -266,22 +271,41 @@ def _without_ranges(choices: dict[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in choices.items() if name not in ("cluster_cidr", "service_cidr")}
 
 
-def _tell_unmet_choices(layout: Layout, choices: dict[str, Any]) -> None:
-    """Warn if the flags differ from a running cluster's settings, and raise if a requested system is not running."""
+def _change_running(layout: Layout, choices: dict[str, Any], *, has_etcd: bool, is_restart: bool) -> int:
+    """Apply the flags to a running cluster, wait until it is ready, and return the exit code."""
+    from sextant.cluster.supervision import preflight, startup
+    from sextant.cluster.supervision._restart import change_that_ends_pods, restart_systems
+    from sextant.cluster.supervision.running_code import runs_other_code, warn_of_other_code
     from sextant.cluster.wiring.ranges import with_ranges
 
+    warn_of_other_code(layout)
     running = load_settings(layout)
-    if running is None or all(choice is None for choice in choices.values()):
-        return
+    if running is None or not (is_restart or any(choice is not None for choice in choices.values())):
+        return startup.join_running(layout)
     wanted = msgspec.structs.replace(settings_for(running, **_without_ranges(choices)), displaced=running.displaced)
     wanted = with_ranges(layout, wanted, choices.get("cluster_cidr"), choices.get("service_cidr"))
-    remedy = f"run '{to_type('down', layout=layout)}', then this command again"
+    if wanted == running and not is_restart:
+        return startup.join_running(layout)
+    if flag := change_that_ends_pods(running, wanted):
+        remedy = f"this change of {flag} needs '{to_type('down', layout=layout)}', then this command again"
+    elif runs_other_code(layout):
+        remedy = f"run '{to_type('upgrade', layout=layout)}', then this command again"
+    else:
+        preflight.require_valid_files(layout, wanted)
+        return restart_systems(layout, running, _checked_settings(layout, running, choices, has_etcd=has_etcd))
+    if is_restart:
+        raise click.ClickException(f"nothing is restarted: {remedy}")
+    _tell_unmet_choices(running, wanted, remedy)
+    return startup.join_running(layout)
+
+
+def _tell_unmet_choices(running: ClusterSettings, wanted: ClusterSettings, remedy: str) -> None:
+    """Warn that a running cluster keeps its settings, and raise if a requested system or node is not running."""
     if absent := [name for name in wanted.added if name not in running.added]:
         raise click.ClickException(f"{', '.join(absent)} cannot be added to a running cluster: {remedy}")
     if wanted.nodes != running.nodes:
         raise click.ClickException(f"the running cluster keeps its --nodes {running.nodes}: {remedy}")
-    if wanted != running:
-        click.echo(f"warning: a running cluster keeps its settings: {remedy}", err=True)
+    click.echo(f"warning: a running cluster keeps its settings: {remedy}", err=True)
 
 
 def settings_for(

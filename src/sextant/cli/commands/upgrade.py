@@ -14,25 +14,23 @@ from sextant.foundation.files import LockFile
 
 @click.command()
 @data_dir_option
-@click.option(
-    "--rollback", is_flag=True, help="Stop the systems and put back replaced configuration, for the earlier package."
-)
+@click.option("--rollback", is_flag=True, help="Go back to the version before the last upgrade.")
 @click.option(
     "--force",
     is_flag=True,
     help="Go on although this version runs already, the snapshot or standby DNS fails, etcd would lose its quorum, "
-    "or the container seems to end with the supervisor.",
+    "the container seems to end with the supervisor, or a rollback would lose a protection.",
 )
 def upgrade(data_dir: Path, rollback: bool, force: bool) -> int:
     """Restart this machine's systems on the installed version, after a snapshot without volumes. Pods keep running.
 
     Install the new package first. With several machines, upgrade one at a time, control planes first.
-    A stopped cluster is not started.
+    If the new version does not become ready, the cluster goes back by itself. A stopped cluster is not started.
 
     \b
     Examples:
       sextant upgrade
-      sextant upgrade --rollback   then install the earlier package, and run 'sextant up --detach'
+      sextant upgrade --rollback
     """
     from sextant.cluster.upgrade.procedure import prepare_rollback, upgrade_machine
 

@@ -2,12 +2,14 @@
 
 import asyncio
 import contextlib
+import glob
 import logging
 import os
 import signal
 import sys
 from collections import deque
 from collections.abc import Sequence
+from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
@@ -15,6 +17,7 @@ from sextant.cluster.alertmanager.api import AlertmanagerClient, AlertmanagerErr
 from sextant.cluster.confinement.sandbox import end_with_parent
 from sextant.cluster.defaults.alertmanager import URL, find_alertmanager
 from sextant.cluster.sdnotify import Notifier
+from sextant.foundation import yamlio
 from sextant.foundation.clock import Clock
 from sextant.foundation.programs import started_program
 
@@ -52,11 +55,13 @@ async def run_alertmanager(file: Path, flags: Sequence[str], clock: Clock) -> No
         for number in (signal.SIGINT, signal.SIGTERM):
             asyncio.get_running_loop().add_signal_handler(number, stop)
         async with asyncio.TaskGroup() as group:
+            prober = group.create_task(_ping_while_it_answers(notifier, clock))
             follower = group.create_task(_follow(file, content, notifier, clock))
             assert process.stderr is not None
             last_lines = await _copy_log(process.stderr)
             code = await process.wait()
             follower.cancel()
+            prober.cancel()
     if not is_stopping.is_set():
         raise AlertmanagerError(why_ended(file, last_lines, code))
 
@@ -79,19 +84,32 @@ async def _copy_log(stream: asyncio.StreamReader) -> list[str]:
     return [line.decode(errors="replace") for line in last]
 
 
-async def _follow(file: Path, seen: bytes | None, notifier: Notifier, clock: Clock) -> None:
+async def _follow(file: Path, seen: dict[Path, bytes | None], notifier: Notifier, clock: Clock) -> None:
     """Report readiness, and then reload the configuration whenever its content differs from ``seen``."""
     client = AlertmanagerClient(URL)
     try:
         while not await client.is_ready():
             await clock.sleep(_POLL_SECONDS)
         notifier.send("READY=1")
+        notifier.send("WATCHDOG=1")  # the first ping arms the watchdog
         while True:
             await clock.sleep(CHECK_SECONDS)
             if _content(file) != seen:
                 await clock.sleep(SETTLE_SECONDS)
                 seen = _content(file)
                 await _reload(client, file)
+    finally:
+        await client.close()
+
+
+async def _ping_while_it_answers(notifier: Notifier, clock: Clock) -> None:
+    """Pass Alertmanager's signs of life to the supervisor's watchdog, which restarts both processes without them."""
+    client = AlertmanagerClient(URL)
+    try:
+        while notifier.watchdog_seconds:
+            await clock.sleep(notifier.watchdog_seconds / 12)
+            if await client.is_ready():
+                notifier.send("WATCHDOG=1")
     finally:
         await client.close()
 
@@ -103,7 +121,26 @@ async def _reload(client: AlertmanagerClient, file: Path) -> None:
         logger.error("%s is not in use, and the previous configuration stays: %s", file, error)  # noqa: TRY400 - no bug
 
 
-def _content(file: Path) -> bytes | None:
+def _content(file: Path) -> dict[Path, bytes | None]:
+    """Return the content of the configuration and of the templates that it names."""
+    content = {file: _read(file)}
+    for pattern in _template_patterns(content[file] or b""):
+        for name in glob.glob(pattern, root_dir=file.parent):  # noqa: PTH207 - a pattern may be absolute
+            content[file.parent / name] = _read(file.parent / name)
+    return content
+
+
+@lru_cache(maxsize=1)
+def _template_patterns(configuration: bytes) -> list[str]:
+    try:
+        document = yamlio.load(configuration, duplicates=[])
+    except yamlio.YAMLError:  # Alertmanager reports that when it tries
+        return []
+    patterns = document.get("templates") if isinstance(document, dict) else None
+    return list(map(str, patterns)) if isinstance(patterns, list) else []
+
+
+def _read(file: Path) -> bytes | None:
     try:
         return file.read_bytes()
     except OSError:  # Alertmanager reports that when it tries

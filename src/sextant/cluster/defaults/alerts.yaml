@@ -81,6 +81,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Target {{ $labels.instance }} of the job {{ $labels.job }} cannot be scraped."
+      - alert: FeatureDisabled
+        expr: sextant_feature_disabled{job=~"apiserver|kubelet|prometheus"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster runs without {{ $labels.feature }}: see 'sextant status'."
   - name: sextant-backups
     rules:
       - alert: BackupFailed

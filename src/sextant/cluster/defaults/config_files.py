@@ -13,6 +13,7 @@ from sextant.cluster.defaults.scrape_jobs import JOB_NAMES, cluster_jobs
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.foundation.files import write_atomic, write_if_changed
+from sextant.foundation.fingerprints import code_fingerprint
 from sextant.images.oci.documents import as_utf8
 
 ALERTS_FILE = Path(__file__).with_name("alerts.yaml")
@@ -156,7 +157,7 @@ def telemetry_configuration(layout: Layout) -> Path:
         processors="memory_limiter, k8s_attributes" if settings.node else "memory_limiter",
         metrics_exporter="debug" if "metrics" in left_out else "otlp_http/metrics",
     )
-    return _written(layout.root / "telemetry.yaml", text)
+    return _written(layout, layout.root / "telemetry.yaml", text)
 
 
 def telemetry_warning(layout: Layout, settings: ClusterSettings) -> str:
@@ -213,9 +214,9 @@ def metrics_configuration(layout: Layout, *, has_kube_state: bool = True, has_cr
     jobs = orjson.dumps({"scrape_configs": configs}, option=orjson.OPT_INDENT_2)
     (layout.root / "metrics").mkdir(mode=0o700, exist_ok=True)
     write_if_changed(layout.root / "metrics" / "cluster-jobs.json", jobs)
-    _written(layout.root / "metrics" / "cluster-alerts.yaml", ALERTS_FILE.read_text(encoding="utf-8"))
+    _written(layout, layout.root / "metrics" / "cluster-alerts.yaml", ALERTS_FILE.read_text(encoding="utf-8"))
     text = METRICS if has_credentials else METRICS.replace("run/credentials/metrics/", "")
-    return _written(layout.root / "metrics.yaml", text)
+    return _written(layout, layout.root / "metrics.yaml", text)
 
 
 def put_back_previous(layout: Layout) -> list[str]:
@@ -236,13 +237,23 @@ def _previous(path: Path) -> Path:
     return path.with_name(f"{path.name}.previous")
 
 
-def _written(path: Path, default: str) -> Path:
+def _keep_previous(layout: Layout, path: Path, text: str) -> None:
+    """Keep the file that this build first replaces, which is the earlier build's. Later ones are its own."""
+    replacer = layout.run / f"{path.name}.replaced-by"
+    if _previous(path).exists() and replacer.exists() and replacer.read_text() == code_fingerprint():
+        return
+    write_atomic(_previous(path), text.encode(), mode=0o600)
+    layout.run.mkdir(mode=0o700, exist_ok=True)
+    write_atomic(replacer, code_fingerprint())
+
+
+def _written(layout: Layout, path: Path, default: str) -> Path:
     """Write a default configuration file unless the user has edited it, and return its path. A replaced one is kept."""
     wanted = _MARK.format(_digest(default, path.parent)) + default
     present = path.read_bytes().decode(errors="replace") if path.exists() else None
     if present is None or (present != wanted and _is_unedited(present, path.parent)):
         if present is not None:
-            write_atomic(_previous(path), present.encode(), mode=0o600)
+            _keep_previous(layout, path, present)
         write_atomic(path, wanted.encode(), mode=0o600)
     return path
 

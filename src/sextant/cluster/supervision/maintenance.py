@@ -1,4 +1,4 @@
-"""The supervisor's periodic maintenance: managing the reserved disk space and rotating system logs."""
+"""The supervisor's periodic maintenance: the reserved disk space, the systems' logs and merged kubeconfigs."""
 
 import asyncio
 import logging
@@ -17,6 +17,8 @@ RESERVE_SECONDS = 5.0
 It gives the node time to evict a pod that would otherwise fill the next freed space too.
 """
 LOG_SECONDS = 10.0
+_FIRST_RENEWAL_SECONDS = 60.0
+_RENEWAL_SECONDS = 3600.0
 MAX_LOG_BYTES = 10 << 20
 
 logger = logging.getLogger("sextant.supervisor")
@@ -40,6 +42,16 @@ async def keep_logs_short(files: list[Path], clock: Clock) -> None:
             rotate_log(file)
 
     await _repeat(look, LOG_SECONDS, clock, "logs were not rotated")
+
+
+async def keep_merged_kubeconfigs(layout: Layout, clock: Clock) -> None:
+    def look() -> None:
+        from sextant.cluster._merged_kubeconfigs import renew_merged
+
+        renew_merged(layout)
+
+    await clock.sleep(_FIRST_RENEWAL_SECONDS)
+    await _repeat(look, _RENEWAL_SECONDS, clock, "merged kubeconfigs were not renewed")
 
 
 def rotate_log(file: Path, max_bytes: int = MAX_LOG_BYTES) -> None:

@@ -35,7 +35,6 @@ _API_FILES = {
     "audit-policy.yaml": "audit.policy:read_audit_policy",
     "authentication.yaml": "authn.config:read_authentication_config",
     "encryption.yaml": "persistence.ciphers:read_encryption_config",
-    "history.yaml": "history.config:read_history_config",
 }
 
 
@@ -97,8 +96,29 @@ def can_run_rootless() -> bool:
     return True
 
 
+def require_protections(layout: Layout) -> None:
+    """Raise if a file that protects something is invalid: the cluster must not run without it."""
+    _require_api_protections(layout)
+    require_confinement_file(layout)
+
+
+def require_valid_files(layout: Layout, settings: ClusterSettings) -> None:
+    """Raise also for a file that a start would ignore. Before a restart, refusing leaves the cluster as it is."""
+    require_api_files(layout)
+    require_node_files(layout)
+    require_confinement_file(layout)
+    if settings.node and (layout.root / "runtime.toml").exists():
+        resolve_name("sextant.cluster.wiring.nodeconfig:runtime_config")(layout)
+
+
 def require_api_files(layout: Layout) -> None:
-    """Raise if a configuration file would crash the API server at start. Only the needed parsers are imported."""
+    """Raise if one of the API server's configuration files is invalid. Only the needed parsers are imported."""
+    _require_api_protections(layout)
+    if (layout.root / "history.yaml").exists():
+        resolve_name("sextant.apiserver.history.config:read_history_config")(layout.root / "history.yaml")
+
+
+def _require_api_protections(layout: Layout) -> None:
     for name, reader in _API_FILES.items():
         if (layout.root / name).exists():
             resolve_name(f"sextant.apiserver.{reader}")(layout.root / name)

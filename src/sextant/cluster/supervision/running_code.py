@@ -30,6 +30,12 @@ def runs_other_code(layout: Layout) -> bool:
     return supervisor_pid(layout) is not None and not _is_held(_lock_file(layout))
 
 
+def running_fingerprint(layout: Layout) -> str:
+    """Return the fingerprint of the supervisor's code, or "" if there is none or it declares none."""
+    held = filter(_is_held, layout.run.glob("code-*.lock"))
+    return next((path.stem.removeprefix("code-") for path in held), "")
+
+
 def warn_of_other_code(layout: Layout) -> None:
     if runs_other_code(layout):
         report_warning(

@@ -13,6 +13,7 @@ from functools import cache, partial
 from msgspec.structs import replace
 
 from sextant.cluster import _stores, outbound
+from sextant.cluster._optional_files import forget_ignored_files, ignored_files
 from sextant.cluster.balancer.kubeconfigs import redirect_worker
 from sextant.cluster.bundled.parts import POD_NETWORK
 from sextant.cluster.confinement.sandbox import is_confined
@@ -23,9 +24,10 @@ from sextant.cluster.nodes.members import running_node_names
 from sextant.cluster.pod_logs import pod_logs_warning
 from sextant.cluster.sdnotify import Notifier
 from sextant.cluster.serve import run_loop
-from sextant.cluster.settings import ClusterSettings, SupervisorLock, load_settings
+from sextant.cluster.settings import LOOPBACK, ClusterSettings, SupervisorLock, load_settings, supervisor_pid
 from sextant.cluster.supervision import maintenance
-from sextant.cluster.supervision.backup_schedule import back_up_on_schedule
+from sextant.cluster.supervision._code_copies import run_from_copy
+from sextant.cluster.supervision.backup_schedule import back_up_on_schedule, backup_problem
 from sextant.cluster.supervision.forking import ForkedProcess, become, can_fork, fork, own_command
 from sextant.cluster.supervision.further_nodes import further_parts, look_after_nodes
 from sextant.cluster.supervision.orphans import STOP_SECONDS, stop_process
@@ -56,9 +58,11 @@ from sextant.cluster.systems import (
     essential,
     web_pages,
 )
+from sextant.cluster.upgrade._handover import Handover, resume_upgrades, sync_copies_later
 from sextant.foundation import exit_codes, logs
 from sextant.foundation._reporting import CommandError, report_progress, report_result, report_warning
 from sextant.foundation.clock import SystemClock
+from sextant.foundation.errors import SextantError
 from sextant.foundation.processes import set_oom_score_adj
 from sextant.foundation.tracing import ENDPOINT_VARIABLE
 from sextant.wire.http.host_guard import ALLOWED_HOSTS_VARIABLE
@@ -78,6 +82,8 @@ CORE_OOM_SCORE_ADJ, OTHER_OOM_SCORE_ADJ = -999, -900
 
 The supervisor, control plane and node are killed last of all; other systems are killed before Guaranteed pods.
 """
+_ALERTING_WAIT_SECONDS = 30.0
+"""How long the metrics system and Alertmanager wait for the control plane, whose absence they must report."""
 
 
 def start_detached(layout: Layout, settings: ClusterSettings) -> int:
@@ -126,13 +132,24 @@ def join_running(layout: Layout) -> int:
     """
     settings = load_settings(layout) or ClusterSettings()
     if outbound.effective(layout) != outbound.load(layout):
-        remedy = f"run '{to_type('down', layout=layout)}', then this command again"
-        report_warning(f"a running cluster keeps its proxy and CA variables: {remedy}")
+        remedy = f"'{to_type('up', '--restart', layout=layout)}' applies the new ones, and pods keep running"
+        report_warning(f"a running cluster keeps its proxy and CA variables, allowed hosts and etcd's tuning: {remedy}")
+    return wait_for_running(layout, settings)
+
+
+def wait_for_running(layout: Layout, settings: ClusterSettings) -> int:
+    """Wait for a cluster whose supervisor runs, and return the exit code. On success, print its kubeconfig's path."""
+
+    def supervisor_code() -> int | None:
+        return exit_codes.FAILURE if supervisor_pid(layout) is None else None
+
     try:
-        code = wait_for_cluster(layout, settings, 0.0, lambda: None)
+        code = wait_for_cluster(layout, settings, 0.0, supervisor_code)
     except QuorumPendingError as pending:
         return _leave_waiting(pending)
     if code == exit_codes.OK:
+        for line in (*missing_systems(layout.parts_file).values(), *ignored_files(layout).values()):
+            report_warning(line)
         report_result(str(layout.kubeconfig))
     return code
 
@@ -145,23 +162,49 @@ def supervise(layout: Layout, settings: ClusterSettings) -> int:
     if not lock.acquire():
         raise CommandError(f"another supervisor runs the cluster in {layout.root}")
     logs.configure(format="text", level="info")
+    handover = Handover(layout, lock)
+    try:
+        return _supervise(layout, settings, handover)
+    except Exception as error:
+        handover.after_crash(error)
+        raise
+
+
+def _supervise(layout: Layout, settings: ClusterSettings, handover: Handover) -> int:
     outbound.save(layout)
     os.environ["SEXTANT_DATA_DIR"] = str(layout.root)  # where the parts look for what they are not told
     if settings.joined:
         redirect_worker(layout, settings)
 
+    handover.take_office()
+    run_from_copy(layout)
     notifier = Notifier.from_environment()
     set_oom_score_adj(os.getpid(), CORE_OOM_SCORE_ADJ)
     faulthandler.enable()  # the log gets the stacks after a crash, or after SIGABRT from systemd's watchdog
 
     spares = _prefork(layout, settings) if can_fork() else {}
     pauses = PauseRequests(layout, notifier)
+    has_paused = False
     while True:
         with pauses.running():
-            settings = load_settings(layout) or settings  # a restore may have changed them
+            if has_paused:
+                require_settings(layout)
+                handover.after_pause()
+                outbound.drop_saved(os.environ)
+            has_paused = True
+            forget_ignored_files(layout)
+            settings = load_settings(layout) or settings  # a restore or another "up" may have changed them
             outbound.export(layout, settings)
             if not run_loop(_run_parts(layout, settings, notifier, pauses, spares)):
                 return exit_codes.OK
+
+
+def require_settings(layout: Layout) -> ClusterSettings:
+    """Return the settings of a cluster that has been started. If its disk has gone, no blank one takes its place."""
+    settings = load_settings(layout)
+    if settings is None:
+        raise CommandError(f"{layout.cluster_file} has gone: is the disk of {layout.root} mounted?")
+    return settings
 
 
 def _prefork(layout: Layout, settings: ClusterSettings) -> dict[str, Spare]:
@@ -176,6 +219,7 @@ async def _run_parts(
     layout: Layout, settings: ClusterSettings, notifier: Notifier, pauses: PauseRequests, spares: dict[str, Spare]
 ) -> bool:
     """Run the cluster's processes and the supervisor's chores. Return whether a pause ended that, and not a stop."""
+    from sextant.cluster.alertmanager._missing_metrics import alert_of_missing_metrics
     from sextant.cluster.supervision.health import report_to_service_manager
 
     has_started, clock = asyncio.Event(), SystemClock()
@@ -199,11 +243,16 @@ async def _run_parts(
             group.create_task(_stores.keep_recording(layout, has_started, clock)),
             group.create_task(back_up_on_schedule(layout, clock)),
             group.create_task(look_after_nodes(layout, settings, clock)),
+            group.create_task(maintenance.keep_merged_kubeconfigs(layout, clock)),
+            group.create_task(resume_upgrades(layout, clock)),
+            group.create_task(sync_copies_later(layout, clock)),
         ]
         supervisor = Supervisor(all_parts, clock, layout.parts_file)
         chores.append(group.create_task(pauses.follow(supervisor.request_pause)))
         if settings.ha:
             chores.append(group.create_task(_look_after_etcd(layout, parts[0], supervisor)))
+        if settings.runs_optional(ALERTMANAGER):
+            chores.append(group.create_task(alert_of_missing_metrics(layout, settings.effective_node_name, clock)))
         await supervisor.run(has_started.set)
         for chore in chores:
             chore.cancel()
@@ -261,9 +310,25 @@ def parts_of(layout: Layout, settings: ClusterSettings) -> list[ProcessSpec]:
             start_seconds=math.inf if system.name == ETCD else START_SECONDS,  # it waits for the other members
             also_notifies=system.name == NODE,  # its Node is still Ready from before, while it does not serve yet
             is_essential=system.name in essential(settings),
+            probe=partial(_etcd_answers, layout) if system.name == ETCD else None,
+            longest_wait_seconds=_ALERTING_WAIT_SECONDS if _can_alert_alone(system, layout) else None,
         )
         for system in chosen(settings)
     ]
+
+
+def _can_alert_alone(system: System, layout: Layout) -> bool:
+    return system.name == ALERTMANAGER or (system.name == "metrics" and system.kubeconfig(layout).exists())
+
+
+async def _etcd_answers(layout: Layout) -> bool:
+    """Whether the member tells its status, which it does without a quorum too."""
+    from sextant.cluster.ha.membership import status_of
+
+    try:
+        return await status_of(layout, LOOPBACK) is not None
+    except (SextantError, OSError):  # the question could not be asked, which is not etcd's fault
+        return True
 
 
 def _command_of(system: System, layout: Layout, settings: ClusterSettings) -> list[str]:
@@ -337,7 +402,7 @@ def say_ready(layout: Layout, settings: ClusterSettings) -> None:
     for warning in filter(None, (telemetry_warning(layout, settings), pod_logs_warning(layout, settings))):
         report_warning(warning)
     missing = missing_systems(layout.parts_file)
-    for line in missing.values():
+    for line in filter(None, (*missing.values(), *ignored_files(layout).values(), backup_problem(layout))):
         report_warning(line)
     settings = replace(settings, displaced=(*settings.displaced, *missing))
     if CONTROL_PLANE not in [system.name for system in chosen(settings)]:

@@ -78,6 +78,10 @@ class ProcessSpec:
     """While this file exists, the process is kept stopped and the cluster does without it."""
     spare: Spare | None = None
     """A pre-forked process for the first start."""
+    probe: Callable[[], Awaitable[bool]] | None = None
+    """Asks a Go program, which sends no watchdog pings, whether it is alive. Each yes counts as a ping."""
+    longest_wait_seconds: float | None = None
+    """After this time the process starts although its prerequisites are not ready."""
 
     def is_held(self) -> bool:
         return self.hold_file is not None and self.hold_file.exists()
@@ -128,10 +132,17 @@ class ProcessSpec:
             pings, missed = channel.pings, missed + 1 if is_silent else 0
         self.has_hung = True
         with contextlib.suppress(ProcessLookupError):
-            process.send_signal(DUMP_SIGNAL)
+            process.send_signal(signal.SIGQUIT if self.probe else DUMP_SIGNAL)
             process.send_signal(signal.SIGCONT)
             await clock.sleep(_DUMP_SECONDS)
             process.kill()
+
+    async def keep_probing(self, clock: Clock) -> None:
+        channel = self._channel
+        while self.probe is not None and channel is not None:
+            await clock.sleep(self.watchdog_seconds / _WATCHDOG_LOOKS)
+            if self._has_served and await self.probe():
+                channel.pings += 1
 
     async def stop_when_held(self, clock: Clock) -> None:
         if self.hold_file is None:
@@ -241,8 +252,24 @@ class Supervisor:
     async def _start_in_order(
         self, group: asyncio.TaskGroup, watchers: list[asyncio.Task[None]], on_ready: Callable[[], None]
     ) -> None:
+        started: set[str] = set()
+
+        def start(part: ProcessSpec) -> None:
+            if part.name not in started:
+                started.add(part.name)
+                watchers.append(group.create_task(self._keep_running(group, part), name=part.name))
+
+        async def start_after(seconds: float, part: ProcessSpec) -> None:
+            await self._clock.sleep(seconds)
+            start(part)
+
+        watchers.extend(
+            group.create_task(start_after(part.longest_wait_seconds, part))
+            for part in self._parts
+            if part.longest_wait_seconds is not None
+        )
         for part in self._parts:
-            watchers.append(group.create_task(self._keep_running(group, part), name=part.name))
+            start(part)
             if part.is_prerequisite:
                 await self._served[part.name].wait()
         for served in self._served.values():
@@ -265,9 +292,11 @@ class Supervisor:
             readiness = group.create_task(self._note_readiness(part))
             watchdog = group.create_task(part.kill_when_hung(self._clock))
             hold = group.create_task(part.stop_when_held(self._clock))
+            probing = group.create_task(part.keep_probing(self._clock))
             try:
                 code = await process.wait()
             finally:
+                probing.cancel()
                 hold.cancel()
                 watchdog.cancel()
                 readiness.cancel()  # a part that has ended must not be noted as ready

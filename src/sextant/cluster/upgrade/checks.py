@@ -5,6 +5,7 @@ import os
 from collections.abc import Collection
 from pathlib import Path
 
+from sextant.cluster._stores import require_stores
 from sextant.cluster.ha.programs import find_etcd
 from sextant.cluster.ha.report import Report, survey
 from sextant.cluster.layout import Layout
@@ -14,6 +15,7 @@ from sextant.cluster.supervision.health import examine
 from sextant.cluster.supervision.node_setup import require_nodes
 from sextant.cluster.supervision.process_status import Phase, load_states, missing_systems
 from sextant.cluster.supervision.running_code import runs_other_code
+from sextant.cluster.systems import chosen
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
 
@@ -33,9 +35,8 @@ def require_same_place(pid: int) -> None:
 
 def require_startable(layout: Layout, settings: ClusterSettings) -> None:
     """Raise if the installed code refuses the cluster's configuration, or lacks a library or a program."""
-    preflight.require_api_files(layout)
-    preflight.require_node_files(layout)
-    preflight.require_confinement_file(layout)
+    require_stores(layout, [system.name for system in chosen(settings)])
+    preflight.require_valid_files(layout, settings)
     preflight.require_extras(settings)
     preflight.require_node(settings, layout)
     require_nodes(layout, settings, is_asked=False)
@@ -65,6 +66,11 @@ async def require_upgraded(layout: Layout, expected: Collection[str]) -> None:
     """Raise unless the cluster is ready on the installed code, with all the ``expected`` systems."""
     if runs_other_code(layout):
         raise SextantError("something has started the cluster from another installation")
+    await require_ready(layout, expected)
+
+
+async def require_ready(layout: Layout, expected: Collection[str]) -> None:
+    """Raise unless the cluster is ready, with all the ``expected`` systems."""
     settings, clock = load_settings(layout) or ClusterSettings(), SystemClock()
     deadline = clock.monotonic() + SETTLE_SECONDS
     while True:

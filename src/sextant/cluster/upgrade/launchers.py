@@ -2,12 +2,11 @@
 
 import os
 import re
-import select
 import shlex
 import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -16,21 +15,23 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings, supervisor_pid
 from sextant.cluster.supervision.waiting import READY_SECONDS, wait_for_cluster
 from sextant.foundation import exit_codes
+from sextant.foundation._reporting import report_progress
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
 from sextant.foundation.programs import find_program
 
 _POLL_SECONDS = 0.1
-_STDERR = 2
-_NOT_INHERITED = ("PYTHON", "VIRTUAL_ENV", "NOTIFY_SOCKET", "WATCHDOG_")
+_NOT_INHERITED = ("PYTHON", "VIRTUAL_ENV", "NOTIFY_SOCKET", "WATCHDOG_", "SEXTANT_SUPERVISOR_")
 """Prefixes of the variables that select the old code, or belong to the old process."""
 
 
 @dataclass(frozen=True, slots=True)
 class Detached:
-    """Starts the supervisor with ``sextant up --detach``."""
+    """Starts the supervisor with ``sextant up --detach``, by default with this process's Python and variables."""
 
     layout: Layout
+    python: str = ""
+    environment: Mapping[str, str] | None = None
 
     @property
     def start_command(self) -> str:
@@ -38,16 +39,17 @@ class Detached:
 
     def start(self) -> bool:
         """Start the cluster, and return whether it became ready. If not, the reason has been printed."""
-        is_ready = self._run_up()
-        if is_ready or not _has_lost_stderr():
-            return is_ready
-        with self.layout.supervisor_log.open("ab") as log:  # 'up' has ended at its first message
-            return self._run_up(stderr=log.fileno())
-
-    def _run_up(self, stderr: int | None = None) -> bool:
-        command = [sys.executable, "-P", "-m", "sextant", "up", "--detach", "--data-dir", str(self.layout.root)]
-        # In this session, Ctrl-C would make it stop the systems again.
-        done = subprocess.run(command, stdout=subprocess.DEVNULL, stderr=stderr, start_new_session=True, check=False)  # noqa: S603 - our own command
+        words = ["-P", "-m", "sextant", "up", "--detach", "--data-dir", str(self.layout.root)]
+        done = subprocess.run(  # noqa: S603 - our own command
+            [self.python or sys.executable, *words],
+            env=self.environment,
+            capture_output=True,  # a lost terminal or a full disk would end it at its first message
+            start_new_session=True,  # Ctrl-C would make it stop the systems again
+            check=False,
+        )
+        for line in done.stderr.decode(errors="replace").splitlines():
+            if " is running already " not in line:
+                report_progress(line)
         return done.returncode == exit_codes.OK
 
 
@@ -131,13 +133,6 @@ def adopt_environment(pid: int) -> None:
             os.environ[name] = os.pathsep.join(dict.fromkeys((*os.get_exec_path(), *value.split(os.pathsep))))
         elif name and not name.startswith(_NOT_INHERITED):
             os.environ.setdefault(name, value)
-
-
-def _has_lost_stderr() -> bool:
-    """Whether standard error is a terminal that has hung up or a pipe without a reader, as after SSH disconnects."""
-    poller = select.poll()
-    poller.register(_STDERR, select.POLLHUP | select.POLLERR)
-    return bool(poller.poll(0))
 
 
 def _read_proc(pid: int, name: str) -> str:

@@ -1,36 +1,43 @@
-"""The steps of upgrading one machine, and of preparing it for the earlier package again. Neither touches a pod."""
+"""The commands that upgrade one machine and take it back. Neither touches a pod.
+
+They check, write a plan to the journal, and then only watch: ``_worker`` carries the plan out, with them or without.
+"""
 
 import asyncio
 import contextlib
+import os
 import signal
+import time
 from collections.abc import Iterator
 from datetime import UTC, datetime
 
+from msgspec.structs import replace
+
+from sextant.cluster import outbound
 from sextant.cluster.defaults.config_files import put_back_previous
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, supervisor_pid
 from sextant.cluster.snapshots.saving import Contents, save_snapshot
 from sextant.cluster.supervision import backups
-from sextant.cluster.supervision.orphans import STOP_SECONDS, stop_leftovers, stop_process
-from sextant.cluster.supervision.process_status import load_states, missing_systems
-from sextant.cluster.supervision.readiness import NotReadyError
+from sextant.cluster.supervision._code_copies import ensure_copy, sync_copies
+from sextant.cluster.supervision._restart import stop_systems
+from sextant.cluster.supervision.process_status import missing_systems
 from sextant.cluster.supervision.running_code import runs_other_code
-from sextant.cluster.supervision.snapshot_lock import locked
-from sextant.cluster.upgrade import checks
+from sextant.cluster.upgrade import _journal, _worker_process, checks
+from sextant.cluster.upgrade._affected import report_affected
+from sextant.cluster.upgrade._handover import can_start, running_build
+from sextant.cluster.upgrade._journal import Build, Journal, Phase, Plan, own_build
+from sextant.cluster.upgrade._lost_protections import lost_protections
 from sextant.cluster.upgrade.containers import ends_container
-from sextant.cluster.upgrade.launchers import Launcher, SystemdUnit, adopt_environment, launcher_of
+from sextant.cluster.upgrade.launchers import Detached, Launcher, SystemdUnit, adopt_environment, launcher_of
 from sextant.cluster.upgrade.standby_dns import standby_dns
 from sextant.foundation import exit_codes
 from sextant.foundation._reporting import report_progress, report_warning
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
 
-_LOST_PROTECTIONS = """\
-warning: 0.1.0 lacks these protections:
-  - it serves Ingress paths with a password or another access restriction to everybody: delete such Ingresses first
-  - it shows injected instrumentation's traces and logs to every local user at port 16686: delete telemetry/explorer.db*
-  - it accepts the certificates of removed nodes again"""
+_MOST_WORKERS = 5
 
 
 def upgrade_machine(layout: Layout, settings: ClusterSettings, *, force: bool) -> int:
@@ -40,61 +47,203 @@ def upgrade_machine(layout: Layout, settings: ClusterSettings, *, force: bool) -
         SextantError: a check or a safeguard has failed, and nothing was stopped.
 
     """
-    launcher = launcher_of(layout, pid := supervisor_pid(layout))
+    if _journal.is_under_way(layout) and _is_for_this_package(layout):
+        return _resume(layout, settings)
+    pid = supervisor_pid(layout)
     if pid is None:
-        _require_shut_down(layout, launcher)
-        _save_state(layout)
-        report_progress(
-            f"the cluster is stopped: '{launcher.start_command}', or its systemd unit, starts it on this version"
-        )
+        _upgrade_stopped(layout)
         return exit_codes.OK
-    _require_lasting_container(pid, force=force)
+    launcher = _launcher(layout, pid, force=force)
     if not force and not runs_other_code(layout):
         asyncio.run(checks.require_upgraded(layout, missing_systems(layout.parts_file)))
+        if (journal := _journal.read(layout)) and journal.phase is Phase.FAILED:  # the cause has been mended
+            _journal.advance(layout, Phase.FAILED, Phase.DONE)
         report_progress("the cluster runs this version already; --force restarts its systems all the same")
         return exit_codes.OK
     checks.require_same_place(pid)
-    adopt_environment(pid)
+    _require_none_under_way(layout)
+    _adopt_variables(layout, pid)
     checks.require_startable(layout, settings)
     if isinstance(launcher, SystemdUnit):
         launcher.require_this_installation()
-    snapshot = ""
+    report_affected(layout, settings)
+    plan = _plan(layout, launcher, own_build())
     with _safeguard(force=force):
         checks.require_other_members(layout, settings)
     with _safeguard(force=force):
-        snapshot = _save_state(layout)
-    try:
-        _restart(layout, settings, launcher, force=force)
-    except (SextantError, NotReadyError, OSError) as error:
-        if supervisor_pid(layout) == pid:
-            raise
-        report_progress(f"error: the upgrade has failed: {error}\n{_way_back(layout, settings, launcher, snapshot)}")
-        return exit_codes.FAILURE
-    except KeyboardInterrupt:
-        report_progress(
-            f"\ninterrupted: pods keep running; if the systems have stopped, run '{launcher.start_command}'"
-        )
-        raise
-    report_progress(f"upgraded; the way back begins with '{to_type('upgrade', '--rollback', layout=layout)}'")
-    return exit_codes.OK
+        plan = replace(plan, snapshot=_save_state(layout))
+    return _report(layout, settings, _carry_out(layout, settings, plan, force=force))
 
 
 def prepare_rollback(layout: Layout, settings: ClusterSettings, *, force: bool) -> None:
-    """Stop this machine's systems, and put back the configuration files that the installed code has replaced."""
-    launcher = launcher_of(layout, pid := supervisor_pid(layout))
+    """Go back to the build before the last upgrade. If it has no copy, stop the systems for the earlier package."""
+    pid = supervisor_pid(layout)
+    journal = _journal.read(layout)
+    earlier = journal.predecessor if journal else None
+    if pid is not None and journal is not None:
+        _require_none_under_way(layout)
+        running = running_build(layout)
+        if running.fingerprint != journal.wanted.fingerprint:
+            earlier = None
+        elif journal.plan.installed == own_build().fingerprint != running.fingerprint:
+            report_progress(f"the cluster has gone back to {running} already")
+            return
+    if pid is None or earlier is None or not can_start(layout, earlier):
+        _stop_for_earlier_package(layout, settings, earlier, force=force)
+        return
+    checks.require_same_place(pid)
+    _adopt_variables(layout, pid)
+    plan = _plan(layout, _launcher(layout, pid, force=force), earlier)
+    if _carry_out(layout, settings, plan, force=force).phase is not Phase.DONE:
+        raise SextantError(f"the rollback has failed: {_journal.reason(layout)}")
+    report_progress(f"the cluster runs {earlier} again, until the next '{to_type('upgrade', layout=layout)}'")
+
+
+def _upgrade_stopped(layout: Layout) -> None:
+    launcher = Detached(layout)
+    _require_shut_down(layout, launcher)
+    _save_state(layout)
+    journal = _journal.read(layout)
+    if journal and journal.wanted.fingerprint != own_build().fingerprint:
+        _journal.discard(layout)
+    report_progress(
+        f"the cluster is stopped: '{launcher.start_command}', or its systemd unit, starts it on this version"
+    )
+
+
+def _stop_for_earlier_package(layout: Layout, settings: ClusterSettings, earlier: Build | None, *, force: bool) -> None:
+    pid = supervisor_pid(layout)
+    launcher = launcher_of(layout, pid)
     if pid is not None:
         _require_lasting_container(pid, force=force)
         checks.require_same_place(pid)
         with _safeguard(force=force):
             checks.require_other_members(layout, settings)
-    _stop_systems(layout)
+    if lost := lost_protections(layout, settings):
+        is_after_first_release = bool(earlier and earlier.fingerprint)
+        with _safeguard(force=force or is_after_first_release):
+            raise SextantError("\n  - ".join(("going back to 0.1.0 would open", *lost)))
+    with _worker_process.without_worker(layout), contextlib.ExitStack() as stack:
+        with _safeguard(force=True):  # it needs the API, whose failure may be the reason to go back
+            if pid is not None:
+                stack.enter_context(standby_dns(layout, settings))
+        stop_systems(layout)
+        if _journal.is_under_way(layout):
+            _journal.discard(layout)
     for line in put_back_previous(layout):
         report_progress(line)
     if "alertmanager" in settings.added:
         report_warning("a version without '--with alertmanager' drops that flag, and alerts then reach nobody")
-    report_progress(_LOST_PROTECTIONS)
-    report_progress("the systems are stopped; pods keep running, but without cluster DNS")
+    report_progress("the systems are stopped; pods keep running")
     report_progress(f"now install the earlier package, and run '{launcher.start_command}'")
+
+
+def _launcher(layout: Layout, pid: int, *, force: bool) -> Launcher:
+    """Return what starts a new supervisor. Raises if the present one must end for that, and its pods would too."""
+    if running_build(layout).python:  # it replaces itself
+        with contextlib.suppress(SextantError):
+            return launcher_of(layout, pid)
+        return Detached(layout)
+    launcher = launcher_of(layout, pid)
+    _require_lasting_container(pid, force=force)
+    return launcher
+
+
+def _adopt_variables(layout: Layout, pid: int) -> None:
+    """Take over the supervisor's variables, except those that may have been saved anew since it started."""
+    own = dict(os.environ)
+    adopt_environment(pid)
+    if running_build(layout).python:
+        outbound.drop_saved(os.environ)
+        os.environ.update(own | dict(os.environ))
+
+
+def _plan(layout: Layout, launcher: Launcher, new: Build) -> Plan:
+    old = running_build(layout)
+    last = _journal.read(layout)
+    plan = Plan(
+        old,
+        new,
+        installed=own_build().fingerprint,
+        earlier=last.predecessor if last and last.wanted.fingerprint == old.fingerprint else None,
+        expected=tuple(sorted(checks.ready_systems(layout))),
+    )
+    if last and new == plan.earlier:  # it may lack systems that came later
+        plan = replace(plan, expected=tuple(name for name in plan.expected if name in last.plan.expected))
+    if isinstance(launcher, SystemdUnit):
+        return replace(plan, unit=launcher.name, is_user_unit=launcher.is_user, supervisor=launcher.old_pid)
+    return plan
+
+
+def _carry_out(layout: Layout, settings: ClusterSettings, plan: Plan, *, force: bool) -> Journal:
+    ensure_copy(layout)
+    sync_copies(layout)
+    with contextlib.ExitStack() as stack:
+        with _safeguard(force=force or plan.new != own_build()):  # a failed API may be the reason for a rollback
+            stack.enter_context(standby_dns(layout, settings))
+        if not force:  # another machine's upgrade may have begun since the first check
+            checks.require_other_members(layout, settings)
+        outbound.save(layout)
+        _worker_process.log_file(layout).write_bytes(b"")
+        for number in (signal.SIGHUP, signal.SIGTERM):  # an earlier release's supervisor would start no worker
+            stack.enter_context(_ignoring(number))
+        _journal.begin(layout, plan)
+        return _watch(layout)
+
+
+def _is_for_this_package(layout: Layout) -> bool:
+    journal = _journal.read(layout)
+    return journal is not None and journal.plan.new.fingerprint == own_build().fingerprint
+
+
+def _require_none_under_way(layout: Layout) -> None:
+    if _journal.is_under_way(layout):
+        report_progress("the last upgrade has not finished, and comes first")
+        _watch(layout)
+        raise SextantError("the last upgrade has only just ended: run this command again")
+
+
+def _resume(layout: Layout, settings: ClusterSettings) -> int:
+    if (pid := supervisor_pid(layout)) is not None:
+        checks.require_same_place(pid)
+        _adopt_variables(layout, pid)
+    report_progress("resuming the upgrade that has begun")
+    return _report(layout, settings, _watch(layout))
+
+
+def _watch(layout: Layout) -> Journal:
+    """Show the worker's log until the journal is finished, and replace a worker that has ended early."""
+    workers = 0
+    with _worker_process.log_file(layout).open("a+", errors="replace") as log:
+        while workers <= _MOST_WORKERS:
+            workers += _worker_process.ensure_worker(layout)
+            is_idle = not _worker_process.has_worker(layout)
+            journal = _journal.read(layout)
+            with contextlib.suppress(OSError):  # the terminal has hung up
+                for line in log.read().splitlines():
+                    report_progress(line)
+            if journal is None:
+                raise SextantError(f"the upgrade's journal has gone: is the disk of {layout.root} mounted?")
+            if journal.is_finished and is_idle:
+                return journal
+            try:
+                time.sleep(_worker_process.POLL_SECONDS)
+            except KeyboardInterrupt:
+                report_progress(f"\nthe upgrade goes on: '{to_type('status', layout=layout)}' shows its outcome")
+                raise
+    raise SextantError(f"the upgrade keeps being interrupted: see {_worker_process.log_file(layout)}")
+
+
+def _report(layout: Layout, settings: ClusterSettings, journal: Journal) -> int:
+    if journal.phase is Phase.DONE:
+        report_progress(f"upgraded; the way back begins with '{to_type('upgrade', '--rollback', layout=layout)}'")
+        return exit_codes.OK
+    report_progress(f"error: the upgrade has failed: {_journal.reason(layout)}")
+    if journal.phase is Phase.RETURNED:
+        report_progress(f"The cluster has gone back to {journal.plan.old}. No pod was stopped.")
+    else:
+        report_progress(_way_back(layout, settings, journal.plan))
+    return exit_codes.FAILURE
 
 
 @contextlib.contextmanager
@@ -127,7 +276,7 @@ def _require_lasting_container(pid: int, *, force: bool) -> None:
 
 
 def _require_shut_down(layout: Layout, launcher: Launcher) -> None:
-    """Raise if systems or pods run without a supervisor, as after an upgrade that was killed."""
+    """Raise if systems or pods run without a supervisor."""
     try:
         backups.require_stopped(layout)
     except SextantError as error:
@@ -145,37 +294,15 @@ def _save_state(layout: Layout) -> str:
     return name
 
 
-def _restart(layout: Layout, settings: ClusterSettings, launcher: Launcher, *, force: bool) -> None:
-    expected = checks.ready_systems(layout)
-    with contextlib.ExitStack() as stack:
-        with _safeguard(force=force):
-            stack.enter_context(standby_dns(layout, settings))
-        if not force:  # another machine's upgrade may have begun since the first check
-            checks.require_other_members(layout, settings)
-        report_progress("restarting the systems; pods keep running")
-        for number in (signal.SIGHUP, signal.SIGTERM):  # a lost terminal or a time limit would leave them stopped
-            stack.enter_context(_ignoring(number))
-        _stop_systems(layout)
-        if not launcher.start():
-            raise SextantError("the cluster did not become ready")
-        asyncio.run(checks.require_upgraded(layout, expected))
-
-
-def _stop_systems(layout: Layout) -> None:
-    with locked(layout):  # not in the middle of a snapshot or a restore
-        if pid := supervisor_pid(layout):
-            stop_process(pid, STOP_SECONDS * (len(load_states(layout.parts_file)) + 1))
-        stop_leftovers(layout)
-
-
-def _way_back(layout: Layout, settings: ClusterSettings, launcher: Launcher, snapshot: str) -> str:
+def _way_back(layout: Layout, settings: ClusterSettings, plan: Plan) -> str:
+    launcher = SystemdUnit(layout, plan.unit, plan.is_user_unit, plan.supervisor) if plan.unit else Detached(layout)
     lines = [
         "No pod was stopped. To go back:",
         f"  1. {to_type('upgrade', '--rollback', layout=layout)}",
         "  2. install the earlier package",
         f"  3. {launcher.start_command}",
     ]
-    if snapshot and not (settings.store or settings.joined):
-        restore = to_type("snapshot", "restore", snapshot, layout=layout)
+    if plan.snapshot and not (settings.store or settings.joined):
+        restore = to_type("snapshot", "restore", plan.snapshot, layout=layout)
         lines.append(f"To also undo all changes to objects since the upgrade began, run after step 1: {restore}")
     return "\n".join(lines)

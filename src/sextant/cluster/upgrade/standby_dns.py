@@ -5,7 +5,8 @@ before connection tracking on the way out. So host firewalls and tracked flows s
 is replaced need not cooperate. The rules apply only while a lease is renewed, so a killed standby does no lasting harm.
 In a user namespace the kernel may forbid rewriting packets, so there the DNS Service's address gets a DNAT rule.
 
-It is a process of its own, since for a rootless node it must join that node's user namespace.
+It is a process of its own, since for a rootless node it must join that node's user namespace. It outlives its
+command for as long as pods would otherwise have no DNS.
 """
 
 import asyncio
@@ -15,6 +16,7 @@ import select
 import socket
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
@@ -29,11 +31,17 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.nodes.members import running_nodes
 from sextant.cluster.rootless.node import ensure_keeper, sockets_inside
 from sextant.cluster.serve import run_loop
-from sextant.cluster.settings import ClusterSettings, load_settings
+from sextant.cluster.settings import ClusterSettings, SupervisorLock, load_settings, lock_holder, supervisor_pid
+from sextant.cluster.supervision._code_copies import environment_for
+from sextant.cluster.supervision.node_resources import has_running_pods
+from sextant.cluster.supervision.process_status import Phase, load_states
+from sextant.cluster.systems import NODE, NODE_LISTENERS
+from sextant.cluster.upgrade._journal import is_under_way
 from sextant.cluster.wiring.listeners import network_config
 from sextant.foundation import exit_codes, logs
 from sextant.foundation.conntrack import forget_flows
 from sextant.foundation.errors import SextantError
+from sextant.foundation.fingerprints import code_fingerprint
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.foundation.netns import open_socket, run_inside
 from sextant.foundation.privileges import is_in_user_namespace
@@ -46,6 +54,7 @@ LEASE_SECONDS, RENEW_SECONDS = 15, 3.0
 SYNC_SECONDS, START_SECONDS = 30.0, 120.0
 DRAIN_SECONDS = 0.5
 """How long queries that have arrived may take, once new ones go to the node's own server again."""
+_POLL_SECONDS = 0.5
 _TABLE = "ip sextant-standby-dns"
 _REMOVAL = f"add table {_TABLE}\ndelete table {_TABLE}\n"
 _READY = b"ready\n"
@@ -53,22 +62,54 @@ _READY = b"ready\n"
 
 @contextlib.contextmanager
 def standby_dns(layout: Layout, settings: ClusterSettings) -> Iterator[None]:
-    """Answer the DNS queries of this machine's pods during the block. Raises if the standby does not start."""
-    if not settings.node or CLUSTER_DNS in settings.disabled:
+    """Answer the DNS queries of this machine's pods from now until its own server is back after the block.
+
+    Raises:
+        SextantError: the standby does not start.
+
+    """
+    if not settings.node or CLUSTER_DNS in settings.disabled or _still_serves(layout):
         yield
         return
-    command, log_file = [sys.executable, "-P", "-m", __name__, str(layout.root)], layout.logs / "standby-dns.log"
-    with (
-        log_file.open("wb") as log,
-        subprocess.Popen(  # noqa: S603 - our own program
-            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, start_new_session=True
-        ) as process,
-    ):
-        assert process.stdout is not None
+    log_file = layout.logs / "standby-dns.log"
+    with log_file.open("wb") as log:
+        process = subprocess.Popen(  # noqa: S603 - our own program
+            [sys.executable, "-P", "-m", __name__, str(layout.root)],
+            env=environment_for(layout, code_fingerprint(), os.environ),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=log,
+            start_new_session=True,
+        )
+    assert process.stdin is not None
+    assert process.stdout is not None
+    with process.stdin, process.stdout:
         if not select.select([process.stdout], [], [], START_SECONDS)[0] or process.stdout.readline() != _READY:
             process.kill()
+            process.wait()
             raise SextantError(f"pods would have no DNS during the restart, as its standby failed: see {log_file}")
         yield
+    if not _still_serves(layout):
+        process.wait()
+
+
+def _lock_file(layout: Layout) -> Path:
+    return layout.run / "standby-dns.lock"
+
+
+def _still_serves(layout: Layout) -> bool:
+    """Whether a standby runs and stays. One that is about to end is waited for."""
+    while lock_holder(_lock_file(layout)) is not None:
+        if _is_needed(layout):
+            return True
+        time.sleep(_POLL_SECONDS)
+    return False
+
+
+def _is_needed(layout: Layout) -> bool:
+    phases = {state.phase for state in load_states(layout.parts_file) if state.name in (NODE, NODE_LISTENERS)}
+    is_back = supervisor_pid(layout) is not None and phases == {Phase.READY} and not is_under_way(layout)
+    return not is_back and has_running_pods(layout)
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,7 +175,7 @@ def _pod_networks(layout: Layout, settings: ClusterSettings) -> list[_PodNetwork
 
 
 async def _serve(layout: Layout, settings: ClusterSettings, networks: list[_PodNetwork]) -> int:
-    """Serve until standard input ends. While no API server runs, the answers come from the informers' caches."""
+    """Serve until released. While no API server runs, the answers come from the informers' caches."""
     client = connect(load_file(layout.kubeconfig).client_config(), user_agent="sextant-standby-dns")
     informers = InformerFactory(client)
     dns = ClusterDNS(
@@ -162,7 +203,7 @@ async def _serve(layout: Layout, settings: ClusterSettings, networks: list[_PodN
             stack.callback(network.forget_translations)
             stack.push_async_callback(network.nft, _REMOVAL)
         os.write(sys.stdout.fileno(), _READY)
-        while not await asyncio.to_thread(_input_ends_within, RENEW_SECONDS):
+        while not await asyncio.to_thread(_is_released_soon, layout):
             for network in networks:
                 await network.nft(network.lease(settings.dns_address))
         for network in networks:
@@ -171,11 +212,18 @@ async def _serve(layout: Layout, settings: ClusterSettings, networks: list[_PodN
     return exit_codes.OK
 
 
-def _input_ends_within(seconds: float) -> bool:
-    return bool(select.select([sys.stdin], [], [], seconds)[0])
+def _is_released_soon(layout: Layout) -> bool:
+    """Whether standard input has ended and pods need no standby. It waits up to the lease's next renewal."""
+    for _ in range(int(RENEW_SECONDS / _POLL_SECONDS)):
+        if select.select([sys.stdin], [], [], 0)[0] and not _is_needed(layout):
+            return True
+        time.sleep(_POLL_SECONDS)
+    return False
 
 
 def _main(layout: Layout) -> int:
+    if not SupervisorLock(_lock_file(layout)).acquire():
+        raise SextantError("another standby runs")
     settings = load_settings(layout) or ClusterSettings()
     networks = _pod_networks(layout, settings)  # before any thread starts, which would forbid joining a user namespace
     logs.configure(format="text", level="info")

@@ -69,11 +69,13 @@ def listener_components(
 
 
 async def expose_backup_metrics(layout: Layout, _components: object) -> None:
-    """Add the metrics of the supervisor's backups to this process's, since the supervisor has no endpoint."""
+    """Add the metrics of the supervisor's backups and systems to this process's, since it has no endpoint."""
+    from sextant.cluster._optional_files import disabled_feature_metrics
     from sextant.cluster.supervision.backup_schedule import backup_metrics
     from sextant.foundation.instruments import PROCESS
 
     PROCESS.collectors["backups"] = partial(backup_metrics, layout)
+    PROCESS.collectors["features"] = partial(disabled_feature_metrics, layout)
 
 
 def _with_clusters_parts(layout: Layout, settings: ClusterSettings, api: ClientConfig) -> ClusterSettings:

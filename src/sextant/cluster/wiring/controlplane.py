@@ -17,11 +17,14 @@ from sextant.apiserver.audit.policy import read_audit_policy
 from sextant.apiserver.authn.config import AuthenticationConfig, read_authentication_config
 from sextant.apiserver.crd.controller import CRDController
 from sextant.apiserver.factory import ServerConfig
-from sextant.apiserver.history.config import discard_archive, read_history_config
+from sextant.apiserver.history.config import HistoryConfig, discard_archive, read_history_config
 from sextant.apiserver.objects.allocators import ServiceRanges
 from sextant.apiserver.persistence.ciphers import read_encryption_config
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.server import ApiServer, ApiServerConfig
+from sextant.client.endpoint import connect
+from sextant.client.kubeconfig import load_file
+from sextant.cluster._optional_files import ignored_if_invalid
 from sextant.cluster._stores import record_stores, require_stores
 from sextant.cluster.bundled.parts import CLUSTER_DNS, INGRESS, LOCAL_STORAGE, METRICS_SERVER, SERVICE_LB
 from sextant.cluster.bundled.registry_route import RegistryRoute
@@ -41,7 +44,7 @@ from sextant.cluster.wiring.identity import ensure_identity, keep_identity
 from sextant.cluster.wiring.registries import offered_registries
 from sextant.cluster.wiring.remote import remote_endpoint
 from sextant.foundation.clock import SystemClock
-from sextant.foundation.config import read_mapping
+from sextant.foundation.config import ConfigError, read_mapping
 from sextant.store.factory import StoreConfig, cluster_at
 from sextant.wire.egress import parse_address
 from sextant.wire.http.server import TCPListener
@@ -108,9 +111,16 @@ def _scheduler(layout: Layout, *, is_shared: bool) -> dict[str, Any]:
     """
     from sextant.scheduler.config.file import read_configuration
     from sextant.scheduler.config.settings import SchedulerConfig
+    from sextant.scheduler.profiles import profiles_of
 
     path = layout.root / "scheduler.yaml"
-    file = read_configuration(path if path.exists() else None)
+    file = read_configuration(None)
+    with ignored_if_invalid(layout, path.name, "the scheduler has its defaults"):
+        if path.exists():
+            given = read_configuration(path)
+            # Only making the plug-ins checks their names and arguments.
+            profiles_of(SchedulerConfig(configuration=given), connect(load_file(layout.kubeconfig).client_config()))
+            file = given
     is_elected = is_shared and file.leader_election.leader_elect
     return {"scheduler": SchedulerConfig(configuration=file, leader_elect=is_elected, rejoins_election=True)}
 
@@ -139,13 +149,22 @@ def api_configs(layout: Layout, settings: ClusterSettings, pki: ClusterPKI, stor
     edges = replace(_edges(layout, pki, advertise), endpoint=_endpoint(settings))
     if load_settings(layout) is not None:
         edges = _with_bundled_parts(edges, layout, settings)
-    history_file = layout.root / "history.yaml"
-    if (history := read_history_config(history_file)) is None:
-        discard_archive(history_file)
+    history = _history(layout)
     return {
         "store": cluster_at(store) if store else StoreConfig(layout.store),
         "apiserver": ServerConfig(core, edges, _local_registry(layout, settings), history),
     }
+
+
+def _history(layout: Layout) -> HistoryConfig | None:
+    """Return the history's settings. The defaults are no substitute for invalid ones: they might delete records."""
+    file = layout.root / "history.yaml"
+    history = None
+    with ignored_if_invalid(layout, file.name, "no changes are recorded"):
+        history = read_history_config(file)
+        if history is None:
+            discard_archive(file)
+    return history
 
 
 def _with_bundled_parts(features: FeaturesConfig, layout: Layout, settings: ClusterSettings) -> FeaturesConfig:
@@ -194,7 +213,10 @@ def _local_registry(layout: Layout, settings: ClusterSettings) -> str:
     if "registry" not in settings.added:
         return ""
     file = layout.root / "registry.yaml"
-    given = read_mapping(file) if file.exists() else {}
+    try:
+        given = read_mapping(file) if file.exists() else {}
+    except ConfigError:  # the registry does not start, and says why
+        return ""
     address = parse_address(host := str(given.get("host", "127.0.0.1")))
     is_everywhere = not host or (address is not None and address.is_unspecified)
     return join_host_port("127.0.0.1" if is_everywhere else host, given.get("port", 5000))

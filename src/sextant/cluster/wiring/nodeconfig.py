@@ -1,5 +1,6 @@
 """Derives the configuration of the local kubelet and container runtime from the cluster's settings."""
 
+import logging
 import os
 import zlib
 from collections.abc import Iterable
@@ -8,6 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from sextant.addons.imagepolicy.mirror import MirrorConfig
+from sextant.cluster._optional_files import ignored_if_invalid
 from sextant.cluster.bundled.parts import POD_LOGS, POD_NETWORK, SERVICE_LB
 from sextant.cluster.layout import SYSTEM_DATA_DIR, Layout
 from sextant.cluster.nodes.members import cluster_layout, stored_nodes
@@ -16,6 +18,7 @@ from sextant.cluster.settings import POD_BRIDGE, ClusterSettings, load_settings
 from sextant.cluster.wiring.listeners import network_config
 from sextant.cluster.wiring.registries import known_control_planes
 from sextant.foundation.cgroups import DEFAULT_ROOT
+from sextant.foundation.files import write_if_changed
 from sextant.images.policy.pull import CLUSTER_FILE
 from sextant.node.config import KubeletTLS, NodeConfig
 from sextant.node.kubeletconfig import KubeletConfiguration, read_kubelet_configuration
@@ -28,6 +31,8 @@ from sextant.node.volumes.hostpaths import CONTAINER_LOGS, KUBELET_ROOT
 from sextant.runtime.config import ImageSharing, RuntimeConfig
 from sextant.runtime.configfile import configured, read_document
 from sextant.runtime.net.bridge import BridgeConfig
+
+_logger = logging.getLogger("sextant.cluster")
 
 
 def runtime_config(layout: Layout) -> RuntimeConfig:
@@ -80,7 +85,30 @@ def kubelet_configuration(layout: Layout) -> KubeletConfiguration:
     Only the cluster in /var/lib/sextant uses ``/kubepods`` by default. Any other gets a ``cgroupRoot`` of its own, so
     that limits and eviction concern only its pods. A further node's is below the one that the file names.
     """
-    config = read_kubelet_configuration(layout.root / "kubelet.yaml")
+    return _with_cgroup_root(layout, read_kubelet_configuration(layout.root / "kubelet.yaml"))
+
+
+def _usable_kubelet_configuration(layout: Layout) -> KubeletConfiguration:
+    """Fall back on the last valid file: the defaults would lift its limits, and might evict pods. It grants nothing."""
+    file = layout.root / "kubelet.yaml"
+    last_valid = layout.run / "last-valid-kubelet.yaml"
+    consequence = "the node has its last valid settings" if last_valid.exists() else "the node has its defaults"
+    config = None
+    with ignored_if_invalid(layout, file.name, consequence):
+        config = kubelet_configuration(layout)
+    if config is None:
+        return _with_cgroup_root(layout, replace(read_kubelet_configuration(last_valid), allowed_unsafe_sysctls=()))
+    try:
+        if file.exists():
+            write_if_changed(last_valid, file.read_bytes())
+        else:
+            last_valid.unlink(missing_ok=True)
+    except OSError as error:
+        _logger.warning("no copy of %s is kept: %s", file, error)
+    return config
+
+
+def _with_cgroup_root(layout: Layout, config: KubeletConfiguration) -> KubeletConfiguration:
     if (settings := load_settings(layout)) and settings.node_number > 1:
         return replace(config, cgroup_root=config.cgroup_root.rstrip("/") + own_cgroup(layout))
     if config.cgroup_root == "/" and layout.root.resolve() != SYSTEM_DATA_DIR.resolve():
@@ -95,7 +123,8 @@ def own_cgroup(layout: Layout) -> str:
 
 def node_config(layout: Layout, settings: ClusterSettings, *, has_listeners: bool = True) -> NodeConfig:
     """Return the agent's configuration. Without ``has_listeners``, another process serves DNS and published ports."""
-    name, kubelet = settings.effective_node_name, kubelet_configuration(layout)
+    name = settings.effective_node_name
+    kubelet = _usable_kubelet_configuration(layout)
     tls = KubeletTLS(layout.pki / f"node-{name}.crt", layout.pki / f"node-{name}.key", layout.pki / "ca.crt")
     has_configured_cni = _has_configured_cni(layout)
     return NodeConfig(

@@ -1,0 +1,60 @@
+"""What a mistake in one of the data directory's files does to a start.
+
+* A file that protects something, such as ``encryption.yaml``, stops the start: see ``supervision.preflight``.
+* The file of a system that Kubernetes does not need ends only that system, which is then missing.
+* Any other file is ignored. Its reader leaves a note in ``run/ignored``, for ``up``, ``status`` and the alert.
+"""
+
+import contextlib
+import logging
+from collections.abc import Iterator
+
+from sextant.cluster.layout import Layout
+from sextant.cluster.supervision.process_status import missing_systems
+from sextant.foundation.config import ConfigError
+from sextant.foundation.errors import one_sentence
+from sextant.foundation.exposition import family
+from sextant.foundation.files import write_if_changed
+
+_NOTES = "ignored"
+
+logger = logging.getLogger("sextant.cluster")
+
+
+@contextlib.contextmanager
+def ignored_if_invalid(layout: Layout, name: str, consequence: str) -> Iterator[None]:
+    """Turn a ``ConfigError`` of the block, which reads the file ``name``, into a log line and a note."""
+    note = layout.run / _NOTES / name
+    try:
+        yield
+    except ConfigError as error:
+        text = f"{name} is ignored, and {consequence}: {one_sentence(error)}"
+        logger.error("%s", text)  # noqa: TRY400 - no bug
+        try:
+            note.parent.mkdir(mode=0o700, exist_ok=True)
+            write_if_changed(note, text.encode(errors="replace"))
+        except OSError as failure:
+            logger.warning("that is not noted for 'sextant status': %s", failure)
+    else:
+        note.unlink(missing_ok=True)
+
+
+def ignored_files(layout: Layout) -> dict[str, str]:
+    """Return a sentence on each file that the running systems ignore, by its name."""
+    notes = {}
+    for note in sorted((layout.run / _NOTES).glob("[!.]*")):
+        with contextlib.suppress(FileNotFoundError):
+            notes[note.name] = note.read_text(errors="replace")
+    return notes
+
+
+def forget_ignored_files(layout: Layout) -> None:
+    for name in ignored_files(layout):
+        (layout.run / _NOTES / name).unlink(missing_ok=True)
+
+
+def disabled_feature_metrics(layout: Layout) -> list[str]:
+    names = (*ignored_files(layout), *missing_systems(layout.parts_file))
+    samples = [f'{{feature="{name}"}} 1' for name in names]
+    text = "An ignored file of the data directory, or a missing system."
+    return family("sextant_feature_disabled", "gauge", text, *samples) if samples else []

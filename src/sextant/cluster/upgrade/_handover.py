@@ -1,0 +1,177 @@
+"""The supervisor's side of an upgrade: it replaces itself with the build that the journal wants.
+
+It does so with execve(2) at the end of a pause, and keeps its process ID and its lock. So whatever waits for it, be it
+systemd, a terminal or a container's entrypoint, notices nothing.
+"""
+
+import asyncio
+import contextlib
+import logging
+import os
+import sys
+from pathlib import Path
+from typing import NoReturn
+
+import msgspec
+
+from sextant.cluster import outbound
+from sextant.cluster.invocation import to_type
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import SupervisorLock, supervisor_pid
+from sextant.cluster.supervision import _code_copies
+from sextant.cluster.supervision.running_code import running_fingerprint
+from sextant.cluster.upgrade import _journal, _worker_process
+from sextant.cluster.upgrade._journal import Build, Phase
+from sextant.foundation._reporting import report_warning
+from sextant.foundation.clock import Clock
+from sextant.foundation.files import write_if_changed
+from sextant.foundation.fingerprints import code_fingerprint
+
+RESUME_SECONDS = 5.0
+SYNC_SECONDS = 60.0
+"""After this time the kernel has written a new copy by itself, so that syncing it is cheap."""
+_MANAGER_VARIABLES = ("NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID")
+
+logger = logging.getLogger("sextant.supervisor")
+
+
+def running_build(layout: Layout) -> Build:
+    """Return the supervisor's build. Only a supervisor that can replace itself tells its ``python``."""
+    fingerprint = running_fingerprint(layout)
+    with contextlib.suppress(FileNotFoundError, msgspec.DecodeError):
+        build = msgspec.json.decode(_build_file(layout).read_bytes(), type=Build)
+        if build.fingerprint == fingerprint:
+            return build
+    return Build(fingerprint)
+
+
+def can_start(layout: Layout, build: Build) -> bool:
+    """Whether a build can run without being installed."""
+    return os.access(build.python, os.X_OK) and _code_copies.find_copy(layout, build.fingerprint) is not None
+
+
+def follow_journal(layout: Layout) -> None:
+    """Hand this ``up`` to the earlier build if the machine has gone back from the installed one."""
+    journal = _journal.read_if_valid(layout)
+    if journal is None or journal.plan.installed != code_fingerprint():
+        return
+    build = journal.wanted
+    if build.fingerprint != code_fingerprint() and can_start(layout, build):
+        upgrade = to_type("upgrade", layout=layout)
+        report_warning(f"the cluster has gone back to {build}, and stays on it until '{upgrade}'")
+        _execute(layout, build, sys.argv[1:], dict(os.environ))
+
+
+class Handover:
+    """Replaces the supervisor. Create it before the supervisor changes its environment."""
+
+    def __init__(self, layout: Layout, lock: SupervisorLock) -> None:
+        self._layout = layout
+        self._lock = lock
+        self._environment = dict(os.environ)
+
+    def take_office(self) -> None:
+        """Record this build, forget an upgrade that an installation has overtaken, and delete unused copies."""
+        try:
+            journal = _journal.read_if_valid(self._layout)
+            if journal and _is_overtaken(journal):
+                _journal.discard(self._layout)
+                journal = None
+            needed = journal.plan.fingerprints if journal else set()
+            _code_copies.remove_copies(self._layout, keep={code_fingerprint(), *needed})
+            write_if_changed(_build_file(self._layout), msgspec.json.encode(_journal.own_build()))
+        except OSError as error:
+            logger.warning("the running build is not recorded: %s", error)
+
+    def after_pause(self) -> None:
+        """Become the wanted build if an upgrade is under way."""
+        journal = _journal.read_if_valid(self._layout)
+        if journal is not None and not journal.is_finished:
+            self._become(journal.wanted)
+
+    def after_crash(self, error: Exception) -> None:
+        """Become the old build if this one is on trial, since a container would end with this process."""
+        journal = _journal.read_if_valid(self._layout)
+        if journal is None or journal.is_finished or supervisor_pid(self._layout) != os.getpid():
+            return
+        old = journal.plan.old
+        if old.fingerprint != code_fingerprint() and can_start(self._layout, old):
+            logger.error("the new supervisor has failed", exc_info=error)
+            _journal.add_reason(self._layout, f"the supervisor has failed: {error!r}")
+            self._become(old)
+
+    def _become(self, build: Build) -> None:
+        environment = self._environment
+        if "NOTIFY_SOCKET" not in environment:  # a unit's variables are its own
+            environment = _environment_of_worker(self._layout) or environment
+        outbound.drop_saved(environment)
+        logger.info("the supervisor restarts on %s", build)
+        arguments = ["up", "--supervise", "--data-dir", str(self._layout.root)]
+        try:
+            with self._lock.passed_on() as variables:
+                _execute(self._layout, build, arguments, environment | variables)
+        except OSError as error:
+            logger.exception("the supervisor stays as it is")
+            _journal.add_reason(self._layout, f"{build.python} cannot be run: {error}")
+
+
+async def resume_upgrades(layout: Layout, clock: Clock) -> None:
+    """Give an unfinished upgrade a worker whenever it has none, until cancelled."""
+    while True:
+        await clock.sleep(RESUME_SECONDS)
+        try:
+            if await asyncio.to_thread(_worker_process.ensure_worker, layout):
+                logger.warning("an interrupted upgrade is resumed: see %s", _worker_process.log_file(layout))
+        except OSError as error:
+            logger.warning("an interrupted upgrade is not resumed yet: %s", error)
+
+
+async def sync_copies_later(layout: Layout, clock: Clock) -> None:
+    await clock.sleep(SYNC_SECONDS)
+    try:
+        await asyncio.to_thread(_code_copies.sync_copies, layout)
+    except OSError as error:
+        logger.warning("the package will be copied again after the next boot: %s", error)
+
+
+def upgrade_notice(layout: Layout) -> str:
+    """Return what ``sextant status`` says of an upgrade that is under way or has failed, or ""."""
+    try:
+        journal = _journal.read(layout)
+    except _journal.JournalError as error:
+        return str(error)
+    if journal is None or journal.phase is Phase.DONE:
+        return ""
+    change = f"the change to {journal.plan.new}"
+    if not journal.is_finished:
+        return f"{change} has not finished ({journal.phase}): see {_worker_process.log_file(layout)}"
+    outcome = "was taken back" if journal.phase is Phase.RETURNED else "has failed"
+    return f"{change} {outcome}: {_journal.reason(layout)}"
+
+
+def _is_overtaken(journal: _journal.Journal) -> bool:
+    builds = (journal.wanted,) if journal.is_finished else (journal.plan.old, journal.plan.new)
+    return all(build.fingerprint != code_fingerprint() for build in builds)
+
+
+def _build_file(layout: Layout) -> Path:
+    return layout.run / "build.json"
+
+
+def _environment_of_worker(layout: Layout) -> dict[str, str]:
+    """Return the variables of the upgrade's command, or none. They may hold secrets, so the journal has none."""
+    try:
+        process = Path("/proc", str(int(_worker_process.pid_file(layout).read_text())))
+        is_worker = b"upgrade._worker" in (process / "cmdline").read_bytes()
+        if not is_worker or process.stat().st_uid != os.geteuid() or not _worker_process.has_worker(layout):
+            return {}
+        entries = os.fsdecode((process / "environ").read_bytes()).split("\0")
+    except (OSError, ValueError):  # it was killed, or the disk had no room for its number
+        return {}
+    pairs = (entry.partition("=") for entry in entries)
+    return {name: value for name, _, value in pairs if name and name not in _MANAGER_VARIABLES}
+
+
+def _execute(layout: Layout, build: Build, arguments: list[str], environment: dict[str, str]) -> NoReturn:
+    command = [build.python, "-P", "-m", "sextant", *arguments]
+    os.execve(build.python, command, _code_copies.environment_for(layout, build.fingerprint, environment))  # noqa: S606 - our own command

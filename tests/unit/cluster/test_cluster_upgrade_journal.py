@@ -1,0 +1,128 @@
+"""An upgrade's state machine, interrupted before each of its effects. ``tests/e2e`` does that to real clusters."""
+
+import errno
+import itertools
+import os
+import random
+import sys
+
+import pytest
+
+from sextant.cluster.layout import Layout
+from sextant.cluster.upgrade import _journal, _worker
+from sextant.cluster.upgrade._handover import upgrade_notice
+from sextant.cluster.upgrade._journal import Build, Journal, Phase, Plan
+from sextant.foundation.errors import SextantError
+
+FIRST, OLD, NEW = (Build(name, "1", sys.executable) for name in ("first", "old", "new"))
+PLAN = Plan(OLD, NEW, "new", earlier=FIRST)
+
+
+class Killed(BaseException):
+    pass
+
+
+class Machine:
+    """Runs one build or none. ``faults`` names what happens before the effects with certain numbers."""
+
+    def __init__(self, root, faults, working):
+        self.layout = Layout(root / "data").create()
+        self.away = root / "away"
+        self.faults = {}
+        self.effects = itertools.count()
+        self.working = working
+        self.running = OLD
+        (self.layout.run / "code/old/sextant").mkdir(parents=True)
+        _journal.begin(self.layout, Plan(FIRST, OLD, "old"))
+        _journal.advance(self.layout, Phase.SWITCHING, Phase.DONE)
+        self.faults = faults
+
+    def effect(self):
+        fault = self.faults.pop(next(self.effects), None)
+        if fault == "kill":
+            raise Killed
+        if fault == "full":
+            raise OSError(errno.ENOSPC, "No space left on device")
+        if fault == "absent" and not self.away.exists():
+            os.renames(self.layout.root, self.away)
+
+    def switch(self, journal):
+        self.effect()
+        self.running = None
+        self.effect()
+        self.running = journal.wanted
+
+    def require_ready(self, journal):
+        self.effect()
+        self.running = self.running or journal.wanted
+        if self.running != journal.wanted or self.running not in self.working:
+            raise SextantError("not ready")
+
+    def attempt(self, work):
+        """Return whether ``work`` came to its end. Afterwards the disk is back."""
+        try:
+            work()
+        except (Killed, OSError):
+            return False
+        finally:
+            if self.away.exists():
+                assert not self.layout.root.exists(), "written in the absent disk's place"
+                os.renames(self.away, self.layout.root)
+        return True
+
+
+def upgrade(root, faults, working):
+    machine = Machine(root, faults, working)
+
+    def interruptible(call):
+        return lambda *arguments, **options: machine.effect() or call(*arguments, **options)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, "fsync", lambda _descriptor: machine.effect())
+        for name in ("unlink", "replace"):
+            patch.setattr(os, name, interruptible(getattr(os, name)))
+        machine.attempt(lambda: _journal.begin(machine.layout, PLAN))
+        while not machine.attempt(lambda: _worker.carry_out(machine.layout, machine)):
+            assert _journal.read(machine.layout).wanted in (OLD, NEW)
+    journal = _journal.read(machine.layout)
+    assert journal.is_finished
+    assert machine.running == journal.wanted
+    assert machine.running in working
+    assert journal.predecessor == {OLD: FIRST, NEW: OLD}[machine.running]
+    return machine
+
+
+@pytest.mark.parametrize("working", [(OLD, NEW), (OLD,)], ids=["good", "broken"])
+@pytest.mark.parametrize("fault", ["kill", "full", "absent"])
+def test_one_build_runs_after_a_fault_at_any_step(tmp_path, fault, working):
+    undisturbed = upgrade(tmp_path, {}, working)
+    assert undisturbed.running == working[-1]
+    for step in range(next(undisturbed.effects)):
+        assert upgrade(tmp_path / str(step), {step: fault}, working).faults == {}
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_one_build_runs_after_several_faults(tmp_path, seed):
+    chance = random.Random(seed)
+    faults = {chance.randrange(4, 30): chance.choice(["kill", "full", "absent"]) for _ in range(6)}
+    upgrade(tmp_path, faults, chance.choice([(OLD, NEW), (OLD,)]))
+
+
+def test_without_a_copy_the_new_build_stays_and_status_says_why(tmp_path):
+    machine = Machine(tmp_path, {}, working=())
+    _journal.begin(machine.layout, Plan(Build(), NEW, "new"))
+    _worker.carry_out(machine.layout, machine)
+    assert machine.running == NEW
+    assert upgrade_notice(machine.layout) == "the change to 1 (build new) has failed: not ready"
+
+
+def test_a_forced_restart_keeps_the_way_back_and_a_rollback_uses_it_up():
+    assert Journal(Phase.DONE, Plan(NEW, NEW, "new", earlier=OLD)).predecessor == OLD
+    assert Journal(Phase.DONE, Plan(NEW, OLD, "new", earlier=OLD)).predecessor is None
+
+
+def test_a_journal_of_a_later_version_is_reported_and_not_carried_out(tmp_path):
+    layout = Layout(tmp_path).create()
+    _journal.begin(layout, Plan(OLD, NEW, "new", version=2))
+    assert not _journal.is_under_way(layout)
+    assert "switching.json" in upgrade_notice(layout)

@@ -1,0 +1,92 @@
+"""What a cluster keeps, renews or does without by itself."""
+
+import os
+from unittest.mock import patch
+
+import pytest
+
+from sextant.client.kubeconfig import load_file
+from sextant.cluster import outbound
+from sextant.cluster._merged_kubeconfigs import renew_merged
+from sextant.cluster._optional_files import ignored_files
+from sextant.cluster.alertmanager import runner
+from sextant.cluster.ha.programs import TUNABLE
+from sextant.cluster.kubeconfig_merge import merge_cluster
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import ClusterSettings
+from sextant.cluster.supervision._restart import change_that_ends_pods
+from sextant.cluster.wiring import controlplane
+from sextant.cluster.wiring.identity import ensure_identity
+from sextant.cluster.wiring.nodeconfig import node_config
+from sextant.foundation.clock import SystemClock
+
+
+@pytest.fixture
+def layout(tmp_path):
+    return Layout(tmp_path / "data").create()
+
+
+def test_an_invalid_kubelet_file_keeps_the_last_limits_and_grants_nothing(layout):
+    file = layout.root / "kubelet.yaml"
+    file.write_text("{podPidsLimit: 77, allowedUnsafeSysctls: [net.*]}")
+    node_config(layout, ClusterSettings())
+    file.write_text("podPidsLimmit: 78")
+    config = node_config(layout, ClusterSettings())
+    assert (config.kubelet.pod_pids_limit, config.allowed_unsafe_sysctls) == (77, ())
+    assert "podPidsLimmit" in ignored_files(layout)["kubelet.yaml"]
+    file.unlink()
+    assert node_config(layout, ClusterSettings()).kubelet.pod_pids_limit == -1
+    assert ignored_files(layout) == {}
+
+
+def test_an_invalid_history_file_deletes_no_record(layout):
+    (layout.root / "history.yaml").write_text("retension: 9000h")
+    (layout.root / "history").mkdir()
+    (layout.root / "history/history.db").touch()
+    assert controlplane._history(layout) is None
+    assert (layout.root / "history/history.db").exists()
+    assert list(ignored_files(layout)) == ["history.yaml"]
+
+
+@pytest.mark.parametrize("name", ["SEXTANT_ALLOWED_HOSTS", *TUNABLE])
+def test_a_variable_holds_at_later_starts_until_it_is_cleared(layout, name):
+    for given, expected in (({name: "7"}, "7"), ({}, "7"), ({name: ""}, None), ({}, None)):
+        with patch.dict(os.environ, given, clear=True):
+            outbound.save(layout)
+            outbound.export(layout, ClusterSettings())
+            assert os.environ.get(name) == expected
+
+
+def test_a_new_or_edited_template_is_a_change_of_alertmanagers_configuration(tmp_path):
+    file = tmp_path / "alertmanager.yaml"
+    file.write_text("templates: ['*.tmpl']")
+    for name, text, is_change in (("a.tmpl", "1", True), ("a.tmpl", "2", True), ("notes", "1", False)):
+        before = runner._content(file)
+        (tmp_path / name).write_text(text)
+        assert (runner._content(file) != before) == is_change
+
+
+def test_a_merged_context_is_renewed_and_nothing_else_changes(layout, tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    target = tmp_path / "config"
+    for cluster in (layout, Layout(tmp_path / "other").create()):
+        ensure_identity(cluster, ClusterSettings(), ())
+        merge_cluster(cluster, target)
+    expected = load_file(target)
+    later = SystemClock().now() + 300 * 24 * 3600
+    monkeypatch.setattr(SystemClock, "now", lambda _self: later)
+    ensure_identity(layout, ClusterSettings(), ())
+    renewed = load_file(layout.kubeconfig).users["admin"]
+    assert renewed != expected.users["admin"]
+    expected.users["admin"] = renewed
+    renew_merged(layout)
+    assert load_file(target).document() == expected.document()
+
+
+@pytest.mark.parametrize(
+    ("change", "flag"),
+    [({"publish": "0.0.0.0"}, ""), ({"nodes": 3}, ""), ({"nodes": 1}, "--nodes"), ({"node_name": "b"}, "--node-name")],
+)
+def test_only_a_change_that_would_end_pods_needs_a_stop(change, flag):
+    running = {"nodes": 2, "node_name": "a"}
+    assert change_that_ends_pods(ClusterSettings(**running), ClusterSettings(**running | change)) == flag
