@@ -10,6 +10,7 @@ import msgspec
 from sextant.cli._data_dir import data_dir_option
 from sextant.cli.nodeaddress import checked_address, checked_mtu, checked_range, publish_option
 from sextant.cli.runoptions import checked_store
+from sextant.cluster._old_defaults import CURRENT_DEFAULTS, OLD_DEFAULTS
 from sextant.cluster.bundled.parts import PARTS, canonical_names
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
@@ -98,6 +99,11 @@ def _part_names(_context: click.Context, _option: click.Parameter, given: tuple[
     callback=checked_range,
     help=f"A new cluster's range for Services.  [default: {SERVICE_CIDR}, or, without --store, one that overlaps no "
     "route]",
+)
+@click.option(
+    "--defaults",
+    type=click.Choice([OLD_DEFAULTS, CURRENT_DEFAULTS]),
+    help=f"The release whose defaults the cluster has.  [default: the last choice, else {CURRENT_DEFAULTS}]",
 )
 @click.option(
     "--mtu",
@@ -324,6 +330,7 @@ def settings_for(
     disabled: tuple[str, ...] | None = None,
     publish: str | None = None,
     nodes: int | None = None,
+    defaults: str | None = None,
 ) -> ClusterSettings:
     """Return ``last``, the settings of the previous ``up``, overridden by the flags of this one.
 
@@ -342,6 +349,7 @@ def settings_for(
         "advertise_address": advertise_address,
         "store": store,
         "mtu": mtu,
+        "defaults": defaults,
         "nodes": nodes,
         "publish": publish,
         "disabled": disabled,
