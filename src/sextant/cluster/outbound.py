@@ -5,7 +5,6 @@ A variable that is set replaces the saved value, an empty one clears it, and one
 
 import asyncio
 import os
-import re
 from collections.abc import MutableMapping
 from typing import Literal
 
@@ -14,6 +13,7 @@ import msgspec
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
 from sextant.foundation._reporting import report_progress, report_warning
+from sextant.foundation._secrets import MASK, split_login
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.files import write_atomic
 from sextant.wire.http.host_guard import ALLOWED_HOSTS_VARIABLE
@@ -167,4 +167,5 @@ def _is_usable(name: str, value: str) -> bool:
 
 
 def _redacted(value: str) -> str:
-    return re.sub(r"(?s)^(\w+://)?.*@", r"\1***@", value)
+    scheme, login, rest = split_login(value)
+    return f"{scheme}{MASK}@{rest}" if login else value

@@ -31,7 +31,7 @@ _IGNORED_ANNOTATIONS: Final = re.compile(
     r"|^deployment\.kubernetes\.io/revision$|^control-plane\.alpha\.kubernetes\.io/leader$"
 )
 _PUBLIC_IN_SECRET: Final = re.compile(r"(type|immutable|metadata\.(labels|finalizers|ownerReferences))(?!\w)")
-_LINE_KEY: Final = re.compile(r"""["']?([\w./-]++)["']?[ \t]*+[:=]""")
+_LINE_KEY: Final = re.compile(r"""["']?([\w./-]++)["']?[ \t]*+[:=]""")  # "tls.key": |
 _PLAIN_KEY: Final = re.compile(r"[\w-]+", re.ASCII)
 
 _Leaf = tuple[str, Any, Any, bool]
