@@ -77,7 +77,7 @@ def resource_name(text: str) -> str:
 def find_sources(root: Path, name: str) -> list[Source]:
     """Find the folders that can be built into images: ``root`` itself, under ``name``, and then its subfolders."""
     below = [source for folder in _subfolders(root, _MAX_DEPTH) for source in _sources_in(folder, root)]
-    generated = list(filter(_is_guessed, below))
+    generated = list(filter(is_guessed, below))
     is_tutorial = any(_STARTING_POINT.match(source.directory.name) for source in generated)
     finished = [source for source in generated if is_tutorial and source.directory.name in _FINISHED]
     below = [source for source in below if source not in generated or source in (finished or generated)]
@@ -90,7 +90,7 @@ def find_sources(root: Path, name: str) -> list[Source]:
         return below
     members = {root / source.target for source in own}
     own = [source for source in own if not (source.target and _build_kind(root / source.target))]
-    return [*own, *(one for one in below if not _is_guessed(one) or one.directory not in members)]
+    return [*own, *(one for one in below if not is_guessed(one) or one.directory not in members)]
 
 
 def select_sources(sources: list[Source], root: Path, named_images: Collection[str]) -> list[Source]:
@@ -101,12 +101,12 @@ def select_sources(sources: list[Source], root: Path, named_images: Collection[s
     """
     sources = [source for source in sources if source.name in named_images or not _is_stray_page(source, named_images)]
     if own := [source for source in sources if source.directory == root]:
-        is_generated, names = _is_guessed(own[0]), {source.name for source in own}
+        is_generated, names = is_guessed(own[0]), {source.name for source in own}
         others = [source for source in sources if source.name not in names]
         sources = own + [
             one for one in others if one.name in named_images or (is_generated and _stands_alone(one, root))
         ]
-    guessed = [one for one in sources if _is_guessed(one) and one.name not in named_images]
+    guessed = [one for one in sources if is_guessed(one) and one.name not in named_images]
     is_other_language = PythonProject.is_at(root) or other_language(root)
     if is_other_language and not own and len(guessed) == len(sources):
         return []  # they are the assets of a project that cannot be built
@@ -176,7 +176,7 @@ def _language(folder: Path) -> Language | None:
         return None
 
 
-def _is_guessed(source: Source) -> bool:
+def is_guessed(source: Source) -> bool:
     """Whether a source was found by files that assets and tools have too. Any Python project with a command counts."""
     return source.kind is BuildKind.GENERATED and not python.needs_dockerfile(Folder(source.directory))
 
@@ -192,7 +192,7 @@ def _is_stray_page(source: Source, named_images: Collection[str]) -> bool:
 
 def _stands_alone(source: Source, root: Path) -> bool:
     """Whether a subfolder is a service with a build of its own, and not the packaging of the project around it."""
-    if _is_guessed(source) or not _PACKAGING.isdisjoint(source.directory.relative_to(root).parts):
+    if is_guessed(source) or not _PACKAGING.isdisjoint(source.directory.relative_to(root).parts):
         return False
     if source.kind is not BuildKind.DOCKERFILE or not (path := source.dockerfile or find_dockerfile(source.directory)):
         return True

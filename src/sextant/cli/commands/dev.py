@@ -161,6 +161,8 @@ def dev(directory: Path, once: bool, delete: bool, data_dir: Path, connection: C
         if flags["prints"] or flags["print_dockerfile"]:
             _print(options, connection.namespace or "default", flags["registry"], dockerfile=flags["print_dockerfile"])
             return exit_codes.OK
+        if _has_old_defaults(layout, connection, is_local=flags["local"]):
+            options = replace(options, has_old_defaults=True, may_instrument=False)
         if not delete:  # a folder with nothing to run starts no cluster
             project = asyncio.run(read_project(options, connection.namespace or "default"))
             options = replace(options, choice=project.contents.choice)
@@ -232,19 +234,38 @@ def _options(directory: Path, *, once: bool, **flags: Any) -> "DevOptions":
     )
 
 
+def _selected_context(connection: Connection, *, is_local: bool) -> tuple[list[Path], str]:
+    """Return the kubeconfig files, and the context that is asked for in them."""
+    from sextant.cli.kubectl.session import kubeconfig_paths
+    from sextant.client.kubeconfig import default_paths
+
+    if is_local:
+        return [], ""
+    paths = kubeconfig_paths(connection) if connection.kubeconfig else default_paths()
+    return list(paths), connection.context
+
+
+def _has_old_defaults(layout: Layout, connection: Connection, *, is_local: bool) -> bool:
+    from sextant.cluster.settings import load_settings
+    from sextant.dev.target import foreign_context
+
+    settings = load_settings(layout)
+    if settings is None or not settings.has_old_defaults:
+        return False
+    return foreign_context(layout, *_selected_context(connection, is_local=is_local)) is None
+
+
 def _target(layout: Layout, connection: Connection, options: "DevOptions", **flags: Any) -> "Target":
     """Select the cluster for ``sextant dev``, starting the local one if needed.
 
     Any other cluster is refused unless it is allowed by name.
     """
-    from sextant.cli.kubectl.session import kubeconfig_paths
-    from sextant.client.kubeconfig import default_paths, load
+    from sextant.client.kubeconfig import load
     from sextant.dev.target import Target, foreign_context, start_cluster
 
     if connection.server or connection.user or connection.groups or connection.request_timeout:
         raise click.UsageError("dev takes its server and user from a context: use --context or --kubeconfig")
-    paths = [] if flags["local"] else kubeconfig_paths(connection) if connection.kubeconfig else default_paths()
-    context = "" if flags["local"] else connection.context
+    paths, context = _selected_context(connection, is_local=flags["local"])
     if foreign := foreign_context(layout, paths, context):
         name, config = foreign
         if flags["allow_context"] != name or not flags["registry"]:

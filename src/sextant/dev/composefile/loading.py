@@ -66,6 +66,7 @@ def load_model(
     *,
     found_in: Path | None = None,
     default_name: str = "",
+    allows_unknown_keys: bool = False,
 ) -> Model:
     """Load the project of ``files``, of which each overrides those before it. Paths are relative to the first.
 
@@ -79,7 +80,8 @@ def load_model(
 
     """
     files = [Path(os.path.normpath(file.absolute())) for file in files]
-    loader, folder = _Loader(boundary, environment), found_in or files[0].parent
+    loader = _Loader(boundary, environment, Tally(allows_unknown_keys=allows_unknown_keys))
+    folder = found_in or files[0].parent
     try:
         return loader.load(files, profiles, folder, default_name)
     except ComposeError as error:
@@ -89,10 +91,10 @@ def load_model(
 
 
 class _Loader:
-    def __init__(self, boundary: Boundary, environment: Mapping[str, str]) -> None:
+    def __init__(self, boundary: Boundary, environment: Mapping[str, str], tally: Tally | None = None) -> None:
         self._boundary, self._environment = boundary, environment
         self._home = environment.get("HOME") or str(Path.home())
-        self._tally = Tally()
+        self._tally = tally or Tally()
         self._files: dict[Path, None] = {}
         self._parsed: dict[Path, list[JSONObject]] = {}
         self.unset: set[str] = set()

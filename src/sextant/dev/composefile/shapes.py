@@ -26,6 +26,7 @@ class Tally:
 
     warnings: list[str] = field(default_factory=list)
     values: int = 0
+    allows_unknown_keys: bool = False
 
 
 @dataclass(slots=True)
@@ -197,7 +198,10 @@ class Record(Shape):
         for key in value:
             if key not in self.fields and not key.startswith("x-"):
                 similar = difflib.get_close_matches(key[:100], self.fields, 1)
-                raise at.error(f"unknown key {key!r}" + (f"; did you mean {similar[0]!r}?" if similar else ""))
+                problem = f"unknown key {key!r}" + (f"; did you mean {similar[0]!r}?" if similar else "")
+                if not at.tally.allows_unknown_keys:
+                    raise at.error(problem)
+                at.warn(f"ignoring the {problem}")
         return {key: _expand(self.fields[key], entry, at / key) for key, entry in value.items() if key in self.fields}
 
     def merge(self, base: Any, override: Any, at: Location) -> Any:
