@@ -10,9 +10,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 SOURCES = sorted((ROOT / "src" / "sextant").rglob("*.py"))
 
-MAX_FUNCTION_LINES = 60
-MAX_FILE_LINES = 600
-TABLES = {ROOT / "src/sextant/compat/modules.py", ROOT / "src/sextant/compat/names.py"}
+MAX_FUNCTION_STATEMENTS = 50
+MAX_FILE_STATEMENTS = 450
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 
@@ -25,9 +24,24 @@ def statements(node: ast.AST) -> Iterator[ast.AST]:
             yield from statements(inner)
 
 
-def body_lines(node: Function) -> int:
-    body = node.body[1:] if ast.get_docstring(node) else node.body
-    return (body[-1].end_lineno or 0) - body[0].lineno + 1 if body else 0
+def statement_count(node: ast.AST) -> int:
+    """Count without imports and docstrings. Line breaks and comments are free, and ``a, b = x, y`` counts as two."""
+    count = 0
+    for statement in statements(node):
+        match statement:
+            case ast.Import() | ast.ImportFrom() | ast.Expr(value=ast.Constant()):
+                pass
+            case ast.Assign(targets=[ast.Tuple()], value=ast.Tuple(elts=values)):
+                count += len(values)
+            case ast.stmt():
+                count += 1
+    return count
+
+
+def test_packing_lines_does_not_lower_the_count() -> None:
+    packed = "a, b = 1, 2\nif a: call(a, b)"
+    spread = "'docstring'\na = 1\nb = 2\n# why\nif a:\n  call(\n    a,\n    b,\n  )"
+    assert statement_count(ast.parse(packed)) == statement_count(ast.parse(spread)) == 4
 
 
 def shadowed_annotations(node: ast.ClassDef) -> Iterator[ast.Name]:
@@ -40,16 +54,19 @@ def shadowed_annotations(node: ast.ClassDef) -> Iterator[ast.Name]:
             yield from (name for name in ast.walk(annotation) if isinstance(name, ast.Name) and name.id in method_names)
 
 
-def test_no_function_is_over_budget_hides_an_import_or_shadows_a_type() -> None:
+def test_nothing_is_over_budget_hides_an_import_or_shadows_a_type() -> None:
     faults = []
     for path in SOURCES:
-        for node in statements(ast.parse(path.read_text())):
+        module = ast.parse(path.read_text())
+        if statement_count(module) > MAX_FILE_STATEMENTS:
+            faults.append(f"{path} has {statement_count(module)} statements")
+        for node in statements(module):
             if isinstance(node, ast.ClassDef):
                 faults += [f"{path}:{name.lineno} a method shadows {name.id}" for name in shadowed_annotations(node)]
             if not isinstance(node, Function):
                 continue
-            if body_lines(node) > MAX_FUNCTION_LINES:
-                faults.append(f"{path}:{node.lineno} {node.name} has {body_lines(node)} lines")
+            if statement_count(node) > MAX_FUNCTION_STATEMENTS:
+                faults.append(f"{path}:{node.lineno} {node.name} has {statement_count(node)} statements")
             faults += [
                 f"{path}:{inner.lineno} imports {inner.module} inside a function"
                 for inner in statements(node)
@@ -57,15 +74,6 @@ def test_no_function_is_over_budget_hides_an_import_or_shadows_a_type() -> None:
                 if not {"cli", "cluster"} & set(path.relative_to(ROOT).parts)
             ]
     assert faults == []
-
-
-def test_no_file_is_over_budget() -> None:
-    long = {
-        str(path.relative_to(ROOT)): lines
-        for path in SOURCES
-        if (lines := path.read_text().count("\n")) > MAX_FILE_LINES and path not in TABLES
-    }
-    assert long == {}
 
 
 def test_no_module_has_an_empty_name() -> None:
