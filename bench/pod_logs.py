@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from bench import Result, Scenario
+from bench._flash_wear import wear
 from bench._machine import CLOCK, cpu_of, scratch
 from sextant.telemetry.exporters.explorer import log_queries
 from sextant.telemetry.exporters.explorer.output_store import OutputStore
@@ -153,4 +154,5 @@ def scenarios() -> list[Scenario]:
     return [
         Scenario("search", "searches of a million stored lines", search),
         Scenario("store", "the collector's processor time for 2,000 lines a second", store),
+        Scenario("wear", "disk writes for one line a second; needs root", wear),
     ]

@@ -160,7 +160,7 @@ async def test_bursts_of_twenty_thousand_lines_and_a_kill(tmp_path, kubeconfig):
     collector.write(10)
     async with collector.running():
         numbers = await collector.catch_up()
-    assert set(range(collector.written)) - set(numbers) <= {19_999, 59_999}  # a record that was held back
+    assert set(numbers) == set(range(collector.written))
     assert numbers.count(0) == 1
 
 

@@ -441,3 +441,49 @@ async def test_a_quiet_log_stays_open_and_is_followed_through_rotation_and_delet
         shutil.rmtree(site.file("web").parent)
         await site.collect()
     assert await site.bodies() == ["one", "two", "three", "four"]
+
+
+async def test_a_running_containers_lines_are_written_for_a_search_or_at_its_end(site):
+    def files():
+        paths = [*site.directory.glob("store/pod-output.db*"), *site.directory.glob("positions/*")]
+        return {path: (path.stat().st_size, path.stat().st_mtime_ns) for path in paths}
+
+    status = {"name": "app", "state": {"running": {}}}
+    metadata = {"name": "web", "namespace": "default", "uid": "web-uid"}
+    pod = {
+        "metadata": metadata,
+        "spec": {"nodeName": "here", "containers": [{"name": "app"}]},
+        "status": {"containerStatuses": [status]},
+    }
+    async with site.receiving(flush_interval="1h"):
+        site.receiver._observe(pod)
+        await site.collect()
+        before = files()
+        for line in "abc":
+            site.write("web", line)
+            await site.collect()
+        assert files() == before
+        assert await site.bodies(timeout="32s") == ["a", "b", "c"]  # as with kubectl's --request-timeout
+        async with site.receiver._turn:
+            before = files()
+        site.write("web", "last")
+        status["state"] = {"terminated": {}}
+        await site.collect()
+        assert files() != before
+
+
+async def test_the_saved_position_is_before_a_record_that_may_still_grow(site):
+    def saved():
+        return orjson.loads((site.directory / "positions/files.json").read_bytes())[0]["offset"]
+
+    async with site.receiving():
+        site.write("web", "done")
+        await site.collect()
+        sent = site.file("web").stat().st_size
+        for line in ("Traceback (most recent call last):", "  more"):
+            with site.file("web").open("a") as file:
+                file.write(f"2200-01-01T00:00:00.000000000Z stdout F {line}\n")
+            await site.collect()
+            assert saved() == sent
+        await site.collect()
+        assert saved() == site.file("web").stat().st_size

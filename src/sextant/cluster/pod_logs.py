@@ -56,6 +56,9 @@ def _write_configuration(layout: Layout, settings: ClusterSettings) -> Path | No
             "log_directories": list(map(str, directories)),
             "local_nodes": list(nodes),
         }
+        own = layout.root / "telemetry.yaml"
+        if not own.exists() or b"logs/pod_logs" not in as_utf8(own.read_bytes()):  # other exporters would wait
+            receiver["flush_interval"] = "2m"
         document["service"] = {"pipelines": {"logs/pod_logs": {"receivers": ["pod_logs"], "exporters": [explorer]}}}
     write_if_changed(path, orjson.dumps(document, option=orjson.OPT_INDENT_2).replace(b"$", b"$$"))
     return path

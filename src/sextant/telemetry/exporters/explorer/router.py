@@ -12,6 +12,7 @@ import orjson
 
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
+from sextant.telemetry import _pending_output
 from sextant.telemetry.exporters.explorer import jaeger, log_queries, queries
 from sextant.telemetry.exporters.explorer.log_queries import Sources
 from sextant.telemetry.exporters.explorer.output_store import OutputStore
@@ -97,6 +98,8 @@ class PrivateRouter:
             scope = msgspec.json.decode(await request.body(_MAX_SCOPE_BYTES), type=dict[str, int] | None)
         except msgspec.DecodeError as error:
             return _error(400, f"the body must map namespaces to their creation times, or be null: {error}")
+        if request.path in _LOG_QUERIES:
+            await _pending_output.request(self._clock)
         sources = Sources(self._store, self._output, scope)
         async with self._reading:
             if request.path != _JAEGER:

@@ -63,8 +63,10 @@ class Search(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     @classmethod
     def parse(cls, parameters: Mapping[str, str], now: int) -> "Search":
         """Read a request's parameters; ``ValueError`` names one that is unknown or invalid."""
+        # Kubernetes' clients add their own deadline to every request, and keep it themselves.
+        fields = {name: value for name, value in parameters.items() if name != "timeout"}
         try:
-            return msgspec.convert({**parameters, "now": now}, cls, strict=False)
+            return msgspec.convert({**fields, "now": now}, cls, strict=False)
         except msgspec.ValidationError as error:
             raise ValueError(str(error)) from error
 

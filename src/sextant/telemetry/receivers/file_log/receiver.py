@@ -164,7 +164,7 @@ class FileLog:
         if self._store is None or not self._is_dirty:
             return
         try:
-            await asyncio.to_thread(save, self._store, list(self._checkpoints))
+            await asyncio.to_thread(save, self._store, self._checkpoints_to_save())
         except OSError as error:
             if not self._is_unwritable:
                 self._settings.logger.warning(
@@ -174,6 +174,9 @@ class FileLog:
         else:
             self._is_dirty = self._is_unwritable = False
         self._saved_at = self._clock.monotonic()
+
+    def _checkpoints_to_save(self) -> list[Checkpoint]:
+        return list(self._checkpoints)
 
     async def _read_batch(self, paths: list[str], *, is_all: bool) -> None:
         found = await asyncio.to_thread(self._opened, paths)

@@ -18,6 +18,8 @@ class PodLogsConfig(ClusterAccess, frozen=True):
     """Where the read positions are kept."""
     exclude_namespaces: list[str] = msgspec.field(default_factory=list)
     poll_interval: Duration = Duration(1)
+    flush_interval: Duration = Duration(0)
+    """How long running containers' records may wait for a full batch or for a search of the explorer."""
 
     def __post_init__(self) -> None:
         if not self.directory:

@@ -49,6 +49,11 @@ class Joiner:
     def is_empty(self) -> bool:
         return self._entry is None
 
+    @property
+    def held(self) -> Entry | None:
+        """The record that may still grow."""
+        return self._entry
+
     def add(self, time: int, line: str, records: list[Entry]) -> None:
         """Take a line, and append the record that it completes, if any, to ``records``."""
         plain, entry = without_colours(line), self._entry

@@ -7,6 +7,7 @@ import os
 import re
 from collections import deque
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -15,6 +16,7 @@ import msgspec
 
 from sextant.foundation.component import Host
 from sextant.foundation.files import make_dir, write_atomic
+from sextant.telemetry import _pending_output
 from sextant.telemetry.cluster import PODS, EventHandler, InformerFactory, Registration, last_state
 from sextant.telemetry.component import Consumer, Settings, Signal
 from sextant.telemetry.processors.k8s_attributes.owners import Object
@@ -44,7 +46,10 @@ _Listings = dict[str, tuple[int, list[os.DirEntry[str]]]]
 
 
 class PodLogs(FileLog):
-    """The ``pod_logs`` receiver. Positions are saved only after the records before them were accepted."""
+    """The ``pod_logs`` receiver. Positions are saved only after the records before them were accepted.
+
+    Between commits, the log files are the durable copy of what has been read: after a kill, it is read again.
+    """
 
     def __init__(self, config: PodLogsConfig, settings: Settings, next_: Mapping[Signal, Consumer]) -> None:
         files = FileLogConfig(
@@ -69,6 +74,8 @@ class PodLogs(FileLog):
         self._resting: dict[Checkpoint, LogFile] = {}
         self._stack = contextlib.AsyncExitStack()
         self._first_poll_by = self._clock.monotonic() + _SYNC_SECONDS
+        self._commit_by = 0.0
+        self._held_offsets: dict[Checkpoint, int] = {}
 
     async def start(self, host: Host) -> None:
         client = self._own.client(self._clock)
@@ -86,6 +93,7 @@ class PodLogs(FileLog):
         self._listing = factory.informer(PODS).add_handler(handler)
         host.spawn(factory.run(), name="pods")
         await super().start(host)
+        self._stack.enter_context(_pending_output.offering(self._commit_for_search))
 
     async def stop(self) -> None:
         async with self._stack:
@@ -111,6 +119,7 @@ class PodLogs(FileLog):
 
     def _gone(self, pod: Object) -> None:
         """Keep a deleted pod for a while, as its last lines may be unread."""
+        self._commit_by = 0.0
         self._deleted.append((self._clock.monotonic() + _DELETED_SECONDS, pod["metadata"]["uid"]))
         if self._remote is not None:
             self._remote.forget(pod)
@@ -121,7 +130,22 @@ class PodLogs(FileLog):
         while self._deleted and self._deleted[0][0] < self._clock.monotonic():
             self._pods.pop(self._deleted.popleft()[1], None)
         await super()._look()
-        await self._commit()
+        self._outbox.settle(self._now())
+        if self._is_commit_due():
+            await self._commit()
+
+    def _is_commit_due(self) -> bool:
+        if self._clock.monotonic() >= self._commit_by or self._outbox.has_sent_early or self._outbox.is_blocked:
+            return True
+        # the node may soon delete the log of a container that has ended
+        waiting = (run for run, stream in self._outbox.streams.items() if stream.records)
+        return not all(_is_running(run, self._pods.get(run.uid)) for run in waiting)
+
+    async def _commit_for_search(self) -> None:
+        if not self._outbox.has_sent_early and any(stream.records for stream in self._outbox.streams.values()):
+            async with self._turn:
+                if not self._is_ending:
+                    await self._commit()
 
     def _find(self) -> list[str]:
         """Return the log files that may have news. Those of one container are in the order of their writing."""
@@ -178,7 +202,7 @@ class PodLogs(FileLog):
             *lines, rest = data.split(b"\n")
             if not lines and len(data) < _CHUNK:
                 return  # the line is still being written
-            self._outbox.stream(run).add_cri_lines(lines)
+            self._outbox.stream(run).add_chunk(lines, checkpoint)
             checkpoint.offset += len(data) - len(rest) if lines else len(data)
             self._is_dirty = True
             await self._outbox.added(len(data))
@@ -211,6 +235,7 @@ class PodLogs(FileLog):
 
     async def _save(self) -> None:
         if self._is_ending:
+            self._outbox.settle(self._now(), is_end=True)
             await self._commit()
 
     async def _commit(self) -> None:
@@ -219,14 +244,46 @@ class PodLogs(FileLog):
             return
         if self._listing is not None and self._listing.has_synced:
             self._remote.prune()
-        positions = dict(self._remote.positions)
-        if not await self._outbox.flush(self._now(), is_end=self._is_ending):
+        positions = self._before_held_records(self._remote.positions)
+        self._commit_by = self._clock.monotonic() + self._own.flush_interval
+        if not await self._outbox.send():
             return
+        self._note_held_offsets()
         await super()._save()
         if positions != self._saved_positions:
             with contextlib.suppress(OSError):  # as on a full disk; the next poll tries again
                 await asyncio.to_thread(write_atomic, self._directory / "remote.json", msgspec.json.encode(positions))
                 self._saved_positions = positions
+
+    def _before_held_records(self, read: Mapping[str, Position]) -> dict[str, Position]:
+        positions = dict(read)
+        for run, stream in self._outbox.streams.items():
+            key = f"{run.uid}/{run.container}"
+            if key in positions and stream.held_time():
+                positions[key] = min(positions[key], (stream.held_time(), 0))
+        return positions
+
+    def _note_held_offsets(self) -> None:
+        offsets: dict[Checkpoint, int] = {}
+        for stream in self._outbox.streams.values():
+            for checkpoint, offset in stream.held_origins():
+                offsets[checkpoint] = min(offset, offsets.get(checkpoint, offset))
+        if offsets != self._held_offsets:
+            self._held_offsets = offsets
+            self._is_dirty = True
+
+    def _checkpoints_to_save(self) -> list[Checkpoint]:
+        """Return the checkpoints, each set back to before the records that may still grow and so were not sent."""
+        return [replace(mark, offset=self._held_offsets.get(mark, mark.offset)) for mark in self._checkpoints]
+
+
+def _is_running(run: Run, pod: Object | None) -> bool:
+    if pod is None or pod["metadata"].get("deletionTimestamp"):
+        return False
+    status = pod.get("status") or {}
+    containers = [*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())]
+    running = (container for container in containers if "running" in (container.get("state") or {}))
+    return any((each["name"], each.get("restartCount", 0)) == (run.container, run.restart) for each in running)
 
 
 def _rests(checkpoint: Checkpoint, file: LogFile) -> bool:

@@ -1,7 +1,7 @@
 """The output of each container on its way from lines to OTLP requests."""
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
 from functools import lru_cache
 from typing import Final, NamedTuple
@@ -11,6 +11,7 @@ from sextant.foundation.errors import one_sentence
 from sextant.telemetry import pod_output
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.errors import is_retryable
+from sextant.telemetry.receivers.file_log.checkpoints import Checkpoint
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.telemetry.receivers.pod_logs.multiline import MAX_CHARACTERS, MAX_GAP, Joiner
 from sextant.telemetry.receivers.stanza.entry import Entry
@@ -51,6 +52,8 @@ class _Channel:
         self.partial = b""
         """The beginning of a line that the runtime has split."""
         self.partial_time = 0
+        self.origin: tuple[Checkpoint, int] | None = None
+        """A file and an offset from which reading again would yield all that is held back."""
 
 
 class Stream:
@@ -81,6 +84,23 @@ class Stream:
                 channel.partial = b""
                 channel.joiner.add(time, text.decode("utf-8", "replace").removesuffix("\r"), self.records)
         self._has_grown = True
+
+    def add_chunk(self, lines: Iterable[bytes], checkpoint: Checkpoint) -> None:
+        """Like ``add_cri_lines``, for the lines at a checkpoint's offset."""
+        before = [(channel, channel.joiner.held, channel.partial) for channel in self._channels.values()]
+        self.add_cri_lines(lines)
+        for channel, held, partial in before:
+            if not partial and (held is None or held is not channel.joiner.held):
+                channel.origin = (checkpoint, checkpoint.offset)
+
+    def held_origins(self) -> list[tuple[Checkpoint, int]]:
+        holding = (channel for channel in self._channels.values() if channel.partial or channel.joiner.held)
+        return [channel.origin for channel in holding if channel.origin]
+
+    def held_time(self) -> int:
+        """Return the time of the record that ``add_line`` has left incomplete, or 0."""
+        held = self._channels[b"stdout"].joiner.held
+        return held.time if held else 0
 
     def add_line(self, time: int, text: bytes) -> None:
         self._channels[b"stdout"].joiner.add(time, text.decode("utf-8", "replace").removesuffix("\r"), self.records)
@@ -119,6 +139,12 @@ class Outbox:
         self._size = 0
         self._refused: Payload | None = None
         self._sending = asyncio.Lock()
+        self.has_sent_early = False
+        """Whether a full batch has gone since the last ``send``."""
+
+    @property
+    def streams(self) -> Mapping[Run, Stream]:
+        return self._streams
 
     @property
     def is_blocked(self) -> bool:
@@ -134,15 +160,23 @@ class Outbox:
         """Note that ``size`` bytes were given to a stream, and send a batch if there is enough for one."""
         self._size += size
         if self._size >= _BATCH_BYTES and not self.is_blocked:
+            self.has_sent_early = True
             await asyncio.shield(self._deliver(self._batch()))
 
     async def flush(self, now: int, *, is_end: bool = False) -> bool:
         """Send all complete records, and return whether they were taken."""
-        settled = [(run, stream) for run, stream in self._streams.items() if stream.flush(now, is_end=is_end)]
-        batch = self._batch()
-        for run, _ in settled:
-            del self._streams[run]
-        return await asyncio.shield(self._deliver(batch))
+        self.settle(now, is_end=is_end)
+        return await self.send()
+
+    def settle(self, now: int, *, is_end: bool = False) -> None:
+        """Complete the records that cannot grow any more. Call it once in a poll."""
+        for run, stream in list(self._streams.items()):
+            if stream.flush(now, is_end=is_end) and not stream.records:
+                del self._streams[run]
+
+    async def send(self) -> bool:
+        self.has_sent_early = False
+        return await asyncio.shield(self._deliver(self._batch()))
 
     def _batch(self) -> Payload | None:
         entries: list[Entry] = []
