@@ -121,6 +121,11 @@ class Layout:
         return self.run / "api-servers.json"
 
     @property
+    def digests_in_use(self) -> Path:
+        """The digests that the cluster's objects name, which the control plane lists for the registry."""
+        return self.run / "registry" / "digests-in-use"
+
+    @property
     def cri_socket(self) -> Path:
         return self.run / "cri.sock"
 

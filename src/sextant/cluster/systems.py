@@ -211,6 +211,8 @@ def _console(layout: Layout) -> list[str]:
 
 def _registry(layout: Layout) -> list[str]:
     places = [f"--directory={layout.root / 'registry'}", f"--runtime-directory={layout.root / 'runtime'}"]
+    if CONTROL_PLANE not in (load_settings(layout) or ClusterSettings()).without:
+        places.append(f"--digests-in-use={layout.digests_in_use}")
     return [*_registered("registry")(layout), *places]
 
 
@@ -355,7 +357,7 @@ SYSTEMS = (
         arguments=_registry,
         is_optional=True,
         confinement=Confinement(
-            ("registry",), reads_if_enabled={"serve_node_images": ("runtime/images", "runtime/content")}
+            ("registry", "run/registry"), reads_if_enabled={"serve_node_images": ("runtime/images", "runtime/content")}
         ),
     ),
 )

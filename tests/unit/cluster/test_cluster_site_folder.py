@@ -89,6 +89,20 @@ async def test_objects_are_applied_repaired_and_pruned_also_across_a_restart(cli
     assert await stored(client) == {"a": "2", "own": "0"}
 
 
+async def test_a_job_that_deletes_itself_runs_once_for_each_version(client, site):
+    async def runs(image):
+        pod = {"restartPolicy": "Never", "containers": [{"name": "c", "image": image}]}
+        spec = {"ttlSecondsAfterFinished": 0, "template": {"spec": pod}}
+        job = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "j"}, "spec": spec}
+        site.restart()
+        assert await site.sync({"a.yaml": maps(a="1"), "job.yaml": image and json.dumps(job)}) == ""
+        if found := await find(client, r.JOBS, "j", "default"):
+            await client.call("DELETE", r.JOBS.path("default", "j"), [("propagationPolicy", "Background")])
+        return bool(found)
+
+    assert [await runs(image) for image in ("a", "a", "b", "b", None, "b")] == [True, False, True, False, False, True]
+
+
 async def test_a_folder_that_is_in_effect_causes_no_write(client, site, monkeypatch):
     await site.sync({"a.yaml": maps(a="1")})
     monkeypatch.setattr(type(client), "apply", None)

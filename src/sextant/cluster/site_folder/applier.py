@@ -17,6 +17,7 @@ from sextant.client.discovery import Discovery, UnknownResourceError
 from sextant.client.lookup import find
 from sextant.client.resources import ResourceType
 from sextant.client.rest import RestClient, Selection
+from sextant.cluster.site_folder._started_jobs import StartedJobs, deletes_itself
 from sextant.cluster.site_folder.folders import MANIFESTS, Listing
 from sextant.cluster.site_folder.inventory import Entry, Inventory, ObjectId, read_inventories, write_inventory
 from sextant.cluster.site_folder.manifest_files import ManifestFiles, Wanted
@@ -45,6 +46,7 @@ class ManifestApplier:
         self._files, self._machine = ManifestFiles(folder), machine
         self._applied: dict[ObjectId, tuple[str, str]] = {}
         """The digest and resource version of each object's last apply. While both hold, it needs no other."""
+        self._jobs = StartedJobs(client)
         self._own: Inventory = {}
         self._others: dict[str, Inventory] = {}
 
@@ -134,12 +136,17 @@ class ManifestApplier:
             version = versions[resource].get((key.namespace, key.name))
             if self._applied.get(key) == (wanted.digest, version):
                 continue
+            runs_once = deletes_itself(key, wanted.obj)
+            if runs_once and await self._jobs.has(key, wanted.digest):
+                continue
             metadata = wanted.obj["metadata"] | {"labels": {**meta.labels(wanted.obj), LABEL: "true"}}
             try:
                 stored = await applier.apply(resource, wanted.obj | {"metadata": metadata})
             except SextantError as error:
                 problems.append(f"{wanted.file}: {key} was refused: {error}")
                 continue
+            if runs_once:
+                await self._jobs.add(key, wanted.digest)
             if meta.resource_version(stored) != version:
                 logger.info("applied %s of %s", key, wanted.file)
             self._applied[key] = (wanted.digest, meta.resource_version(stored))
@@ -174,6 +181,7 @@ class ManifestApplier:
 
     async def _delete(self, key: ObjectId) -> str:
         """Delete an object if it still has the label. Return why it stays in the inventory, or ""."""
+        await self._jobs.discard(key)
         mapper = await self._discovery.mapper()
         served = (each.type for each in mapper.preferred() if (each.type.group, each.type.kind) == key[:2])
         if (resource := next(served, None)) is None:

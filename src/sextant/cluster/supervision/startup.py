@@ -26,6 +26,7 @@ from sextant.cluster.sdnotify import Notifier
 from sextant.cluster.serve import run_loop
 from sextant.cluster.settings import LOOPBACK, ClusterSettings, SupervisorLock, load_settings, supervisor_pid
 from sextant.cluster.supervision import maintenance
+from sextant.cluster.supervision._caches import free_caches_when_short
 from sextant.cluster.supervision._code_copies import run_from_copy
 from sextant.cluster.supervision.backup_schedule import back_up_on_schedule, backup_problem
 from sextant.cluster.supervision.forking import ForkedProcess, become, can_fork, fork, own_command
@@ -249,6 +250,8 @@ async def _run_parts(
         ]
         supervisor = Supervisor(all_parts, clock, layout.parts_file)
         chores.append(group.create_task(pauses.follow(supervisor.request_pause)))
+        if settings.node:
+            chores.append(group.create_task(free_caches_when_short(layout, clock)))
         if settings.ha:
             chores.append(group.create_task(_look_after_etcd(layout, parts[0], supervisor)))
         if settings.runs_optional(ALERTMANAGER):

@@ -16,6 +16,7 @@ from pathlib import Path
 import orjson
 
 from sextant.foundation.files import write_atomic
+from sextant.images._cache_limits import bound_build_cache, mark_used
 from sextant.images.building.leftovers import remove_leftovers
 from sextant.images.building.steps import Progress
 from sextant.images.content import ContentStore
@@ -69,6 +70,7 @@ class BuildCache:
                 await self._acquire(file.fileno(), fcntl.LOCK_EX, "waiting for the running builds to end")
             if _try_lock(file.fileno(), fcntl.LOCK_EX):
                 await remove_leftovers(self.root, self.access.clock, self.progress)
+                await bound_build_cache(self.root, self.access.clock.now(), self.progress)
             if is_shared:
                 await self._acquire(file.fileno(), fcntl.LOCK_SH, "waiting while the build cache is cleaned up")
             for directory in (self.root, self.root / _LAYERS, self.root / _IMAGES, self.root / _LOCKS):
@@ -76,6 +78,7 @@ class BuildCache:
             try:
                 yield
             finally:
+                mark_used(self.root.parent / "lock")
                 if _try_lock(file.fileno(), fcntl.LOCK_EX):
                     await remove_leftovers(self.root, self.access.clock, lambda _: None)
 

@@ -20,6 +20,7 @@ from sextant.foundation._children.blocking import run_blocking
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.programs import find_program, run_program
 from sextant.foundation.trees import remove_tree
+from sextant.images._cache_limits import remove_build_cache
 from sextant.images.building.buildah_dialect import BuildahDialect
 from sextant.images.building.cache import BuildCache, link_or_copy
 from sextant.images.building.dockerfile import Dockerfile
@@ -107,10 +108,7 @@ async def build_dockerfile(
 
 async def clear_cache(cache: BuildCache) -> None:
     """Delete the cache, which the caller has locked."""
-    if (cache.root / "buildah").exists() and os.geteuid() != 0:  # its files belong to the user's subordinate ids
-        await run_step("deleting buildah's layers", [find_program("buildah"), "unshare", "rm", "-rf", str(cache.root)])
-    else:
-        await asyncio.to_thread(remove_tree, cache.root)
+    await remove_build_cache(cache.root)
 
 
 def _build_arguments(dockerfile: Dockerfile) -> list[str]:

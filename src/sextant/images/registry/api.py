@@ -3,7 +3,7 @@
 import asyncio
 import re
 import threading
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from dataclasses import dataclass
 from email.utils import formatdate
 from pathlib import Path
@@ -86,19 +86,20 @@ class DistributionAPI:
             raise ProtocolError(403, "DENIED", f"the images below {PREFIX} are the node's, and can only be pulled")
         return await self._routes[method, found[2]](_Call(request, user, self._storage.repository(found[1]), found[3]))
 
-    def collect_garbage(self, keep: int) -> None:
+    def collect_garbage(self, keep: int, in_use: Collection[str] = ()) -> None:
         """Garbage-collect the registry: delete old manifests and unused blobs. Blocks.
 
         Of the manifests that a tag previously pointed to, the last ``keep`` are kept. A blob is deleted only if it was
         also unused in the previous run, which spares the blobs of a push whose manifest has not arrived yet.
+        The manifests ``in_use`` stay too.
         """
         with self._changing:
             try:
                 for repository in map(self._storage.repository, self._storage.names()):
-                    for digest in repository.superseded(keep):
+                    for digest in repository.superseded(keep, in_use):
                         self._audit.append("expire", {"repository": repository.name, "digest": digest})
                         repository.delete_manifest(digest)
-                    repository.trim_histories(keep)
+                    repository.trim_histories(keep, in_use)
             finally:  # also on a full disk: unlike an audit record, this needs no space
                 unused = self._storage.unused_blobs()
                 doomed = unused & self._unused

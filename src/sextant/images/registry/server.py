@@ -40,6 +40,7 @@ from sextant.wire.tls import ServerTLS
 _ALWAYS = [("docker-distribution-api-version", "registry/2.0"), ("x-content-type-options", "nosniff")]
 _READS = ("GET", "HEAD")
 COLLECT_SECONDS = 3600.0
+_ANSWER_POLL_SECONDS = 1.0
 
 
 class RegistryConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -81,6 +82,13 @@ class RegistryConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         Meta(description="Of its ecosystem, serve only such dependencies: go:PATH[@VERSION] or pypi:NAME[SPECIFIER]."),
     ] = ()
     deny_dependency: Annotated[tuple[str, ...], Meta(description="Refuse such dependencies, even if cached.")] = ()
+    max_dependency_bytes: Annotated[
+        int, Meta(description="The size of the dependency cache; 10 GiB by default, and 0 for no limit.", ge=0)
+    ] = 10 << 30
+    digests_in_use: Annotated[
+        NoAccess[str],
+        Meta(description="A file of digests to keep. Each collection deletes it, and waits until it is written again."),
+    ] = ""
 
 
 class RegistryServer:
@@ -136,6 +144,8 @@ class RegistryServer:
     def _ecosystems(self, host: Host, stack: AsyncExitStack) -> dict[str, Ecosystem]:
         config, ecosystems = self._config, dict[str, Ecosystem]()
         cache = DependencyCache(Path(config.directory) / "dependencies", host)
+        if config.max_dependency_bytes and (config.go_upstream or config.python_upstream):
+            host.spawn(cache.keep_within(config.max_dependency_bytes), name="trimming of dependencies")
         if config.go_upstream:
             upstream, database = Upstream(config.go_upstream, host.clock), None
             stack.push_async_callback(upstream.close)
@@ -153,9 +163,20 @@ class RegistryServer:
         while True:
             await host.clock.sleep(COLLECT_SECONDS)
             try:
-                await asyncio.to_thread(self._api.collect_garbage, self._config.keep_untagged)
+                in_use = await self._ask_for_digests(host)
+                await asyncio.to_thread(self._api.collect_garbage, self._config.keep_untagged, in_use)
             except (OSError, SextantError, ProtocolError) as error:
                 host.logger.warning("garbage collection failed: %s", error)
+
+    async def _ask_for_digests(self, host: Host) -> set[str]:
+        if not self._config.digests_in_use:
+            return set()
+        file = Path(self._config.digests_in_use)
+        await asyncio.to_thread(file.parent.mkdir, mode=0o700, exist_ok=True)
+        await asyncio.to_thread(file.unlink, missing_ok=True)
+        while not await asyncio.to_thread(file.exists):
+            await host.clock.sleep(_ANSWER_POLL_SECONDS)
+        return set((await asyncio.to_thread(file.read_text)).split())
 
     async def stop(self) -> None:
         await self._stack.aclose()

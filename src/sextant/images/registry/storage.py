@@ -191,22 +191,24 @@ class StoredRepository:
         """Return the manifests that are unreachable from any tag, each index before its members."""
         return self._unreachable(self._manifests(), set())
 
-    def superseded(self, keep: int) -> list[str]:
+    def superseded(self, keep: int, in_use: Collection[str] = ()) -> list[str]:
         """Return the expired manifests: those older than the last ``keep`` entries of a tag's history.
 
-        Manifests reachable only from them are included.
+        Manifests reachable only from them are included, and those ``in_use`` are not.
         """
         histories = [self._history(tag) for tag in filter(is_tag, _names(self._directory / "history"))]
         if not (expired := {digest for history in histories for digest in history[:-keep]}):
             return []
         candidates = self._reachable(expired)
         recent = {digest for history in histories for digest in history[-keep:]}
-        return self._unreachable(candidates, recent | (self._manifests() - candidates))
+        return self._unreachable(candidates, recent | set(in_use) | (self._manifests() - candidates))
 
-    def trim_histories(self, keep: int) -> None:
+    def trim_histories(self, keep: int, in_use: Collection[str] = ()) -> None:
+        """Shorten the tags' histories. A manifest ``in_use`` stays listed, so that it expires later."""
         for tag in filter(is_tag, _names(self._directory / "history")):
             if len(history := self._history(tag)) > keep:
-                _write(self._directory / "history" / tag, "\n".join(history[-keep:]).encode())
+                kept = [digest for digest in history[:-keep] if digest in in_use] + history[-keep:]
+                _write(self._directory / "history" / tag, "\n".join(kept).encode())
 
     def _unreachable(self, candidates: set[str], roots: set[str]) -> list[str]:
         present = self._manifests()

@@ -61,8 +61,12 @@ class VolumeReclaimer:
             group.create_task(self._runner.run())
             if self._provisioned:
                 self._runner.enqueue_all(await asyncio.to_thread(self._provisioned.names))
-                while True:
-                    self._runner.enqueue(await self._provisioned.created.get())
+                try:
+                    while True:
+                        self._runner.enqueue(await self._provisioned.created.get())
+                finally:  # disks are changed while the node is stopped
+                    for name in self._provisioned.names():
+                        self._provisioned.record(name)
 
     async def _sync(self, name: str) -> Result | None:
         gone = self._gone.get(name)

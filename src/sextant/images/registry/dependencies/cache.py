@@ -11,6 +11,7 @@ from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.files import fsync_dir
 from sextant.foundation.trees import remove_tree
+from sextant.images._cache_limits import IN_USE_SECONDS, mark_used, trim_dependencies
 from sextant.images.registry.dependencies.download import Download, write_pieces
 from sextant.images.registry.dependencies.errors import ChecksumError, MissingError, ProxyError
 
@@ -35,20 +36,36 @@ class DependencyCache:
         self._directory, self._partial = directory, directory / "partial"
         self._host = host
         self._downloads: dict[str, Download] = {}
+        self._has_grown = True
         self._checked: dict[str, float] = {}
         remove_tree(self._partial, ignore_errors=True)
 
     def path(self, key: str) -> Path:
         return self._directory / hashlib.sha256(key.encode()).hexdigest()
 
+    async def keep_within(self, limit: int) -> None:
+        """Delete the least recently used files beyond ``limit`` bytes, until cancelled."""
+        clock = self._host.clock
+        while True:
+            is_due = self._has_grown
+            self._has_grown = False
+            await clock.sleep(IN_USE_SECONDS)
+            try:
+                if is_due:
+                    await asyncio.to_thread(trim_dependencies, self._directory.resolve(), clock.now(), limit=limit)
+            except OSError as error:
+                self._host.logger.warning("the dependency cache was not trimmed: %s", error)
+
     async def immutable(self, key: str, fill: Fill) -> Path:
         """Return a file that is downloaded once and never changes."""
+        mark_used(self.path(key))
         if not self.path(key).exists():
             await self._download(key, fill)
         return self.path(key)
 
     async def streamed(self, key: str, receive: Receive) -> Path | Download:
         """Like ``immutable``, but a download that takes long is returned while it is under way."""
+        mark_used(self.path(key))
         if self.path(key).exists():
             return self.path(key)
         download = self._join(key, receive)
@@ -65,6 +82,7 @@ class DependencyCache:
             await asyncio.to_thread(file.write_bytes, await read())
 
         clock, path = self._host.clock, self.path(key)
+        mark_used(path)
         if not path.exists():
             await self._first_listing(key, fill)
             self._checked[key] = clock.monotonic()
@@ -118,6 +136,7 @@ class DependencyCache:
                 self._host.logger.warning("%s is not cached: %s", key, error)
         finally:
             del self._downloads[key]
+            self._has_grown = True
             download.end(problem)
             with contextlib.suppress(OSError):
                 download.partial.unlink()

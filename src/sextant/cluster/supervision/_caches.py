@@ -1,0 +1,53 @@
+"""Freeing the build cache and the dependency cache before the node would evict pods for lack of disk space."""
+
+import asyncio
+import logging
+import shutil
+from pathlib import Path
+
+from sextant.cluster.layout import Layout
+from sextant.cluster.supervision.disk_floor import least_free_bytes
+from sextant.foundation.clock import Clock
+from sextant.foundation.errors import SextantError
+
+_LOOK_SECONDS = 5.0
+_PAUSE_SECONDS = 300.0
+
+logger = logging.getLogger("sextant.supervisor")
+
+
+async def free_caches_when_short(layout: Layout, clock: Clock) -> None:
+    while True:
+        await clock.sleep(_LOOK_SECONDS)
+        try:
+            await free_caches(layout, clock.now())
+        except (OSError, SextantError) as error:
+            logger.warning("the caches were not freed: %s", error)
+            await clock.sleep(_PAUSE_SECONDS)
+
+
+async def free_caches(layout: Layout, now: float) -> None:
+    """Delete from the caches on the node's disk while that is near its eviction threshold."""
+    builds = layout.build_cache / "v1"
+    dependencies = layout.root / "registry" / "dependencies"
+    if _shortage(layout, builds):
+        from sextant.images._cache_limits import free_build_cache
+
+        if await free_build_cache(builds, now):
+            logger.warning("the disk of %s is nearly full: the build cache is deleted", layout.root)
+    if shortage := _shortage(layout, dependencies):
+        from sextant.images._cache_limits import trim_dependencies
+
+        if freed := await asyncio.to_thread(trim_dependencies, dependencies, now, to_free=shortage):
+            logger.warning(
+                "the disk of %s is nearly full: %d MiB of cached dependencies are deleted", layout.root, freed >> 20
+            )
+
+
+def _shortage(layout: Layout, cache: Path) -> int:
+    if cache.is_symlink() or not cache.is_dir():
+        return 0
+    usage = shutil.disk_usage(cache)
+    if usage.free > usage.total // 2:  # spares loading and reading the node's configuration
+        return 0
+    return max(least_free_bytes(layout, cache) - usage.free, 0)
