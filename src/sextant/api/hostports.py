@@ -221,6 +221,10 @@ class PortPolicy:
             limit, tuple(grants), tuple(sources), tuple(warnings), frozenset(loopback), frozenset(names[OTLP_KEY])
         )
 
+    @staticmethod
+    def known_keys() -> list[str]:
+        return list(_KEYS)
+
     def namespace_refusal(self, namespace: str) -> str:
         """Return why a namespace may not publish ports, and the remedy; "" if it may."""
         if self.namespaces is None or namespace in self.namespaces:

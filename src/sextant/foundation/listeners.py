@@ -24,6 +24,7 @@ class ListeningSocket:
     port: int
     protocol: str
     inode: int
+    uid: int = 0
 
     def serves(self, address: str) -> bool:
         """Whether it takes traffic to an IPv4 ``address``. The kernel does not list ``IPV6_V6ONLY``, so ``::`` does."""
@@ -47,7 +48,9 @@ def parse_sockets(table: str, protocol: str) -> Iterator[ListeningSocket]:
             address, port = fields[1].split(":")
             words = (int(address[start : start + 8], 16) for start in range(0, len(address), 8))
             packed = b"".join(word.to_bytes(4, sys.byteorder) for word in words)
-            yield ListeningSocket(ip_address(packed), int(port, 16), protocol, int("".join(fields[9:10]) or 0))
+            uid = int("".join(fields[7:8]) or 0)
+            inode = int("".join(fields[9:10]) or 0)
+            yield ListeningSocket(ip_address(packed), int(port, 16), protocol, inode, uid)
 
 
 def read_listeners() -> list[ListeningSocket]:

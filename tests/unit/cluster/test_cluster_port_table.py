@@ -354,6 +354,12 @@ async def test_the_end_of_a_refusal_is_recorded_once(node):
     node.events.normal.assert_called_once_with(wanted, "PortGranted", f"externalIP {NODE_ADDRESS}:443/TCP: allowed")
 
 
+async def test_a_policy_with_a_misspelt_key_is_refused(cluster):
+    policy = {"metadata": {"name": "sextant-ports"}, "data": {"namespace": "blue"}}
+    with pytest.raises(StatusError, match=r'data\[namespace\]: Unsupported value.*"namespaces"'):
+        await cluster.client().create(r.CONFIGMAPS, policy, "kube-system")
+
+
 async def test_a_policy_that_is_not_text_is_not_silently_ignored(cluster):
     binary = {"binaryData": {"namespaces": base64.b64encode("blue".encode("utf-16")).decode()}}
     with pytest.raises(StatusError, match=r"binaryData\[namespaces\].*convert the file to UTF-8"):

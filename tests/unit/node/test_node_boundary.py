@@ -1,25 +1,31 @@
 """Who reaches the bridge address, in a real kernel: on hosts with CNI plug-ins, and with overlapping networks."""
 
+import errno
 import json
+import socket
 import subprocess
-import sys
 from ipaddress import IPv4Network
+from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
+from sextant.cluster.ports import start_ports
+from sextant.foundation.netns import open_socket
+from sextant.node.net import policyrules
 from sextant.node.net.boundary import boundary_chains
-from sextant.node.net.ownership import Ownership
+from sextant.node.net.network import NodeNetwork, NodeNetworkConfig
+from sextant.node.net.ownership import Ownership, ReservedPort
 from sextant.node.net.portguard import PortGuard
 from sextant.node.net.routes import parse_routes
 from sextant.node.net.tunnel import LINK
-from sextant.node.services.nftables_proxier import Table, transaction
+from sextant.node.services.model import Endpoint, ServicePort
+from sextant.node.services.nftables_proxier import Table, table_of, transaction
 from tests.support.clusters import network_namespace, why_no_node
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(why_no_node()), reason=why_no_node())]
 
 GATEWAY, RANGES = "172.20.0.1", [IPv4Network("172.20.0.0/16"), IPv4Network("172.21.0.0/16")]
-KNOCK = "import socket, sys; s = socket.socket(); s.settimeout(0.3); print(s.connect_ex((sys.argv[1], 9)))"
 
 
 def run(prefix, script, stdin=""):
@@ -34,9 +40,15 @@ def cable(node, other, link, network):
     run(other, f"ip addr add {network}.2/24 dev eth0; ip link set eth0 up; ip route add default via {network}.1")
 
 
-def reaches(prefix, address):
+def socket_in(prefix):
+    return open_socket(Path(prefix[1].removeprefix("--net=")), socket.AF_INET, socket.SOCK_STREAM)
+
+
+def reaches(prefix, address, port=9):
     """Whether the node's kernel answers, with a refusal."""
-    return run(prefix, f"{sys.executable} -IS -c '{KNOCK}' {address}").strip() == "111"
+    with socket_in(prefix) as sock:
+        sock.settimeout(0.3)
+        return sock.connect_ex((address, port)) == errno.ECONNREFUSED
 
 
 def routes(node):
@@ -87,3 +99,68 @@ def test_a_node_is_no_way_to_another_nodes_pods_or_to_further_cluster_ips():
         assert [reaches(lan, address) for address in targets] == [False, False]
         assert [reaches(node, address) for address in targets] == [True, True]
         assert reaches(other_node, GATEWAY)
+
+
+def service_port(namespace, number, target=0):
+    """Return a port that is published at 192.0.2.1, with a node port, and with an endpoint if it has a target."""
+    endpoints = (Endpoint(GATEWAY, target, "n"),) if target else ()
+    vips = ("192.0.2.1",)
+    return ServicePort(
+        namespace, f"s{number}", "", vips, "TCP", number, endpoints, 30000 + number, load_balancer_vips=vips
+    )
+
+
+def test_a_service_leads_to_a_pod_in_the_hosts_network_and_to_nothing_else_on_the_bridge():
+    with network_namespace() as node, network_namespace() as lan:
+        run(node, f"ip link add pods0 up type bridge; ip addr add {GATEWAY}/16 dev pods0")
+        cable(node, lan, "lan", "192.0.2")
+        guard = PortGuard(Mock(), "n", [ReservedPort(4317, "the collector's")], *map(str, RANGES))
+        pod = {"metadata": {"namespace": "edge"}, "spec": {"hostNetwork": True}}
+        config = NodeNetworkConfig(bridge="pods0", gateway=GATEWAY)
+        network = NodeNetwork(config, Mock(lister=Mock(list=list)), Mock(), "n", port_guard=guard, pods=lambda: [pod])
+        network._host_routes = routes(node)
+        ports = [service_port("edge", 80, 9), service_port("edge", 81, 4317), service_port("tenant", 82, 9)]
+        table = table_of(ports, service_cidr=str(RANGES[1]), node_name="n")
+        table.chains.update(network._boundary(ports))
+        run(node, "nft -f -", transaction(None, table))
+        assert [port for port in (80, 81, 82, 30080, 30082) if reaches(lan, "192.0.2.1", port)] == [80, 30080]
+        assert not reaches(lan, GATEWAY)
+
+
+@pytest.mark.parametrize("port", [2000, 32000])
+def test_a_local_program_does_not_get_the_clients_of_a_service_without_endpoints(port):
+    with network_namespace() as node, network_namespace() as lan, socket_in(node) as listener:
+        cable(node, lan, "lan", "192.0.2")
+        listener.bind(("192.0.2.1", port))
+        listener.listen()
+        run(node, "nft -f -", transaction(None, table_of([service_port("shop", 2000)], service_cidr=str(RANGES[1]))))
+        assert reaches(lan, "192.0.2.1", port)
+
+
+def of_namespace(name):
+    return [{"namespaceSelector": {"matchLabels": {"name": name}}}]
+
+
+MODEL_SERVER = {"podSelector": {"matchLabels": {"k8s-app": "inference"}}}
+
+
+@pytest.mark.parametrize(
+    ("namespace", "spec", "is_allowed"),
+    [
+        ("shop", {"policyTypes": ["Ingress"]}, True),
+        ("shop", {"policyTypes": ["Egress"]}, False),
+        ("shop", {"egress": [{"ports": [{"port": 8008}, {"port": 8033}]}]}, True),
+        ("kube-system", {**MODEL_SERVER, "ingress": [{"from": of_namespace("shop")}]}, True),
+        ("kube-system", {**MODEL_SERVER, "ingress": [{"from": of_namespace("blog")}]}, False),
+    ],
+)
+def test_network_policies_apply_to_the_model_server(namespace, spec, is_allowed):
+    with network_namespace() as node, network_namespace() as pod:
+        cable(node, pod, "pods0", "172.20.0")
+        caller = policyrules.PolicyPod(IPv4Network("172.20.0.2"), "shop", "n", {}, {})
+        cluster = policyrules.Cluster([caller], {"shop": {"name": "shop"}})
+        policy = {"metadata": {"namespace": namespace}, "spec": spec}
+        run(node, "nft -f -", policyrules.ruleset([policy], cluster, "n", "pods0", GATEWAY))
+        assert {reaches(pod, GATEWAY, port) for port in start_ports("inference")} == {is_allowed}
+        assert reaches(pod, GATEWAY, 53)
+        assert reaches(node, GATEWAY, 8008)

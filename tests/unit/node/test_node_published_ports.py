@@ -3,7 +3,7 @@
 import os
 import socket
 from ipaddress import IPv4Network, ip_address
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import msgspec
 import pytest
@@ -19,7 +19,9 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
 from sextant.cluster.supervision.host_checks import host_conflicts
 from sextant.controllers.servicelb import NODE_LABEL, NOT_PUBLISHED
+from sextant.foundation.clock import VirtualClock
 from sextant.foundation.listeners import ListeningSocket, read_listeners, socket_owner
+from sextant.foundation.tasks import TaskSet
 from sextant.node.net import holders, published
 from sextant.node.net.ownership import Ownership
 from sextant.node.net.portguard import PortGuard
@@ -120,6 +122,35 @@ async def test_a_program_of_the_machine_keeps_its_port_also_while_it_restarts(ma
     assert bool(await machine.serve(ssh)) != is_taken
     machine.now += published.RESTART_SECONDS
     assert await machine.serve(ssh)
+
+
+async def test_an_ordinary_user_keeps_a_port_but_takes_none_from_a_service(machine):
+    web = balancer("web", 9000)
+    machine.listeners = [ListeningSocket(ip_address(ADDRESS), 9000, "TCP", 1, uid=1000)]
+    assert not await machine.serve(web)
+    listener = machine.listeners.pop()
+    machine.now += published.RESTART_SECONDS
+    assert await machine.serve(web)
+    machine.listeners.append(listener)
+    assert await machine.serve(web)
+    machine.node = node("n", ADDRESS, web=["9000/TCP"])
+    machine.start(ADDRESS)
+    assert await machine.serve(web)
+
+
+async def test_a_refusal_is_repeated_before_its_event_expires_for_as_long_as_it_holds(machine):
+    clock = VirtualClock()
+    machine.publisher._poll = machine.publisher._writer.run = AsyncMock()
+    tasks = TaskSet(pytest.fail)
+    machine.publisher.start(Mock(clock=clock, spawn=tasks.spawn), Mock())
+    await machine.serve(balancer("old", 80, year=2020), balancer("newer", 80))
+    (refusal,) = machine.warnings
+    await clock.advance(3500)
+    assert machine.warnings == [refusal] * 3
+    await machine.serve(balancer("newer", 80))
+    await clock.advance(3500)
+    assert machine.warnings == [refusal] * 3
+    await tasks.cancel()
 
 
 async def test_host_ports_node_ports_and_other_load_balancers_come_first(machine):
@@ -310,6 +341,7 @@ def test_a_real_listener_and_its_owner_are_seen(kind, protocol):
             sock.listen()
         (seen,) = [entry for entry in read_listeners() if entry.inode == os.fstat(sock.fileno()).st_ino]
         assert (str(seen.address), seen.port, seen.protocol) == (*sock.getsockname(), protocol)
+        assert seen.uid == os.geteuid()
         assert socket_owner(seen.inode).pid == os.getpid()
 
 

@@ -6,6 +6,7 @@ import re
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Coroutine
+from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock, MagicMock, Mock
@@ -124,8 +125,11 @@ async def test_pods_wait_for_policies_that_are_slow_to_come(machine: Machine, is
     await enforcer.isolate(pod | {"spec": {"hostNetwork": True}})
     if is_refused:
         enforcer._policies.reflector.refused.set()
-    else:
-        enforcer._policies = informer()
+        with pytest.raises(OSError, match="let nodes list and watch them"):
+            await enforcer.isolate(pod)
+    assert "not listed yet" in enforcer.problem
+    enforcer._policies = informer()
+    assert not enforcer.problem
     await enforcer.isolate(pod)
 
 
@@ -167,11 +171,83 @@ def test_the_kernel_reports_a_flush() -> None:
     subprocess.run(["unshare", "--net", sys.executable, "-c", FLUSH], check=True, timeout=60)
 
 
+DAMAGE = """
+import asyncio, subprocess, tempfile
+from pathlib import Path
+from unittest.mock import AsyncMock, Mock
+from sextant.foundation.clock import SystemClock
+from sextant.node.net import network, policies, policyrules
+from sextant.runtime.net import bridge
+
+def informer(*objects):
+    return Mock(wait_synced=AsyncMock(), lister=Mock(list=lambda: list(objects)))
+
+def nft(command):
+    return sorted(subprocess.check_output(["nft", command]).split())
+
+async def main(directory):
+    host = Mock(clock=SystemClock(), spawn=asyncio.create_task)
+    metadata = {"namespace": "kube-system", "name": "a"}
+    web = {"metadata": metadata, "spec": {"clusterIP": "10.96.0.5", "ports": [{"port": 80}]}}
+    services = network.NodeNetwork(network.NodeNetworkConfig(), informer(web), informer(), "n")
+    services._listen = services._route_services = AsyncMock()
+    await services.start(host)
+    policies._filter_bridged = Mock()
+    enforcer = policies.PolicyEnforcer(host, "n", "pods0", "10.88.0.1")
+    enforcer._policies = informer({"metadata": metadata})
+    enforcer._cluster = AsyncMock(return_value=policyrules.Cluster([], {}))
+    await enforcer._apply()
+    bridge.GLANCE_SECONDS = 0.05
+    pods = bridge.BridgeNetwork(bridge.BridgeConfig(), Path(directory))
+    await pods._apply_rules()
+    tasks = [host.spawn(enforcer._follow()), host.spawn(pods.keep_open(host.clock))]
+    whole = nft("list ruleset")
+    for damage in (
+        "flush table inet sextant_policies",
+        "flush chain inet sextant_policies Ingress_all",
+        "flush table ip sextant_services",
+        "flush set ip sextant_services no_endpoints",
+        "insert rule ip sextant-pods-cni0 input accept",
+    ):
+        nft(damage)
+        while nft("list ruleset") != whole:
+            await asyncio.sleep(0.05)
+        async with services._writing, enforcer._applying, pods._writing:
+            assert not any(owner._seal.is_broken() for owner in (services, enforcer, pods))
+    nft("add table ip theirs")
+    assert not any(owner._seal.is_broken() for owner in (services, enforcer, pods))
+
+with tempfile.TemporaryDirectory() as directory:
+    asyncio.run(main(directory))
+"""
+
+
+@pytest.mark.root
+@pytest.mark.skipif(bool(why_no_node()), reason=why_no_node())
+def test_a_table_that_is_emptied_or_edited_is_repaired() -> None:
+    subprocess.run(["unshare", "--net", sys.executable, "-c", DAMAGE], check=True, timeout=60)
+
+
 async def test_the_tunnel(machine: Machine) -> None:
     way: Any = tunnel.Tunnel("192.0.2.1", "10.88.0.0/24", informer(), machine.clock)
     way._make_link = way._route = AsyncMock()
     machine.spawn(way.run())
     await machine.assert_restored()
+
+
+async def test_the_tunnels_routes(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    routes = [Mock(link=tunnel.LINK, destination=IPv4Network("10.88.1.0/24"))]
+    monkeypatch.setattr(asyncio, "to_thread", AsyncMock(return_value=routes))
+    peer = {"metadata": {"annotations": {tunnel.ADDRESS_ANNOTATION: "192.0.2.2"}}, "spec": {"podCIDR": "10.88.1.0/24"}}
+    way: Any = tunnel.Tunnel("192.0.2.1", "10.88.0.0/24", informer(peer), machine.clock)
+    way._make_link = AsyncMock()
+    way._route = AsyncMock()
+    machine.spawn(way.run())
+    await machine.clock.advance(100)
+    assert way._route.await_count == 1
+    routes.clear()
+    await machine.clock.advance(30)
+    assert way._route.await_count == 2
 
 
 async def test_masquerade_and_host_ports(machine: Machine, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

@@ -70,6 +70,9 @@ class ConfigMapStrategy(Strategy):
         errors += [field.invalid(Path("data").key(key), key, text) for key in obj.get("data") or {} if key in binary]
         if _is_port_policy(obj):  # ignoring a limit would let every namespace publish
             errors += [field.forbidden(Path("binaryData").key(key), _NOT_TEXT) for key in binary]
+            known = PortPolicy.known_keys()
+            unknown = [key for key in obj.get("data") or {} if key not in known]
+            errors += [field.not_supported(Path("data").key(key), key, known) for key in unknown]
         size = sum(len(value.encode()) for value in (obj.get("data") or {}).values())
         size += sum(_decoded_length(value) for value in binary.values())
         return [*errors, field.too_long(_ROOT, "", MAX_BYTES)] if size > MAX_BYTES else errors

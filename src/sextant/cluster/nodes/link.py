@@ -15,6 +15,7 @@ from pathlib import Path
 
 from sextant.cluster.nodes.members import FurtherNode
 from sextant.cluster.settings import POD_BRIDGE, ClusterSettings
+from sextant.foundation._nftables_seal import TableSeal
 from sextant.foundation.clock import Clock
 from sextant.foundation.nftables import CHECK_SECONDS, GLANCE_SECONDS, is_in_kernel
 from sextant.foundation.programs import output_of
@@ -112,9 +113,11 @@ def remove_link() -> None:
 async def keep_rules(first: ClusterSettings, clock: Clock) -> None:
     """Keep the link's rules in place until cancelled, since the host's firewall may be reloaded or start later."""
     told, uplinks = "", None
+    seal = TableSeal(_TABLE)
     while True:
         if (current := await _uplinks()) != uplinks:
-            await _write_rules(first)
+            with seal.writing():
+                await _write_rules(first)
             uplinks = current
         try:
             await let_through(NODES_LINK)
@@ -125,8 +128,9 @@ async def keep_rules(first: ClusterSettings, clock: Clock) -> None:
             told = str(error)
         for _ in range(round(CHECK_SECONDS / GLANCE_SECONDS)):
             await clock.sleep(GLANCE_SECONDS)
-            if not is_in_kernel(_TABLE):
-                await _write_rules(first)
+            if not is_in_kernel(_TABLE) or seal.is_broken():
+                with seal.writing():
+                    await _write_rules(first)
 
 
 def _rules(first: ClusterSettings, uplinks: Sequence[str]) -> str:

@@ -45,9 +45,13 @@ class PortHolders:
             if claim.address == EVERY_ADDRESS or claim.address in addresses
         }
 
-    def listener(self, port: int, protocol: str, addresses: Collection[str] | None = None) -> str:
+    def listener(
+        self, port: int, protocol: str, addresses: Collection[str] | None = None, *, only_root: bool = False
+    ) -> str:
         """Name the pod or program that listens on a port of one of ``addresses``, or of any; "" if none does."""
         for sock in self._sockets:
+            if only_root and sock.uid != 0:
+                continue
             if (sock.port, sock.protocol) == (port, protocol) and (
                 addresses is None or any(map(sock.serves, addresses))
             ):

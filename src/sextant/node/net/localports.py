@@ -29,6 +29,7 @@ from sextant.client.rest import RestClient, Selection
 from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.node.net._reports import ServiceWarning, repeat_warnings
 from sextant.node.net.forwarder import MAX_CONNECTIONS, PortForwarder, SocketMaker, local_socket
 from sextant.node.net.holders import PortHolders
 from sextant.node.net.hostpods import HostNetworkPods
@@ -77,7 +78,7 @@ class LocalPortPublisher:
         self._services = SharedInformer(client, SERVICES, selection=Selection(fields="spec.type=LoadBalancer"))
         self._changed = asyncio.Event()
         self._forwarders: dict[_Route, PortForwarder] = {}
-        self._problems: set[tuple[str, str]] = set()
+        self._problems: list[ServiceWarning] = []
         self._services.add_handler(EventHandler(self._wake, self._wake, self._wake))
         is_honoured = guard.is_honoured if guard else lambda _claim: True
         self._pods = (
@@ -90,6 +91,7 @@ class LocalPortPublisher:
     async def start(self, host: Host) -> None:
         host.spawn(self._services.run(), name="load balancers")
         host.spawn(self._events.run(), name="load balancer events")
+        host.spawn(repeat_warnings(self._events, host.clock, lambda: self._problems), name="refused local ports")
         if self._pods is not None:
             host.spawn(self._pods.informer.run(), name="pods with host ports")
         host.spawn(self._run(host), name="local ports")
@@ -113,7 +115,7 @@ class LocalPortPublisher:
             await self._sync(host)
 
     async def _sync(self, host: Host) -> None:
-        problems: list[tuple[JSONObject, str, str]] = []
+        problems: list[ServiceWarning] = []
         wanted: dict[_Route, JSONObject] = {}
         needed = await self._pods.needed_ports({route.local_port for route in self._forwarders}) if self._pods else {}
         for service in sorted(self._services.lister.list(), key=lambda found: found["metadata"]["creationTimestamp"]):
@@ -142,10 +144,11 @@ class LocalPortPublisher:
             else:
                 message = f"port {route.port} is published at 127.0.0.1:{route.local_port}"
                 self._events.normal(service, PUBLISHED, message)
+        told = {(meta.uid(service), message) for service, _, message in self._problems}
         for service, reason, message in problems:
-            if (service["metadata"]["uid"], message) not in self._problems:
+            if (meta.uid(service), message) not in told:
                 self._events.warning(service, reason, message)
-        self._problems = {(service["metadata"]["uid"], message) for service, _, message in problems}
+        self._problems = problems
 
     def _judge(self, service: JSONMapping, route: _Route) -> Verdict:
         if route.local_port in self._reserved:

@@ -16,6 +16,7 @@ from sextant.apimachinery.meta import labels
 from sextant.client.cache.informer import EventHandler, SharedInformer
 from sextant.client.rest import RestClient
 from sextant.foundation import sysctls
+from sextant.foundation._nftables_seal import TableSeal
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.component import Component, Host
 from sextant.foundation.conntrack import forget_flows, local_addresses
@@ -28,6 +29,7 @@ from sextant.foundation.tasks import guard
 from sextant.node.dns.component import ClusterDNS
 from sextant.node.dns.forward import DNS_PORT, SocketOpener, free_socket, host_socket
 from sextant.node.net import policyrules, tunnel
+from sextant.node.net._host_endpoints import admission_rules
 from sextant.node.net.boundary import collector_chains
 from sextant.node.net.forwarder import PortForwarder
 from sextant.node.net.monitor import ServiceMonitor
@@ -37,7 +39,15 @@ from sextant.node.net.routes import OWN_METRIC, SERVICE_PROTOCOL, Route, overlap
 from sextant.node.services.conntrack import ServedFlows
 from sextant.node.services.healthcheck import HealthCheckServers
 from sextant.node.services.model import ZONE_LABEL, ServicePort, is_ipv4, service_ports
-from sextant.node.services.nftables_proxier import TABLE, Table, removal, table_from_listing, table_of, transaction
+from sextant.node.services.nftables_proxier import (
+    MAPS,
+    TABLE,
+    Table,
+    removal,
+    table_from_listing,
+    table_of,
+    transaction,
+)
 
 SETTLE_SECONDS = 0.05
 # The rules of all services are computed at once. Where that takes long, changes are gathered for a multiple of that
@@ -129,7 +139,10 @@ class NodeNetwork:
         publisher: AddressPublisher | None = None,
         health_checks: HealthCheckServers | None = None,
         client: RestClient | None = None,
+        pods: Callable[[], Collection[JSONObject]] = tuple,
     ) -> None:
+        self._pods = pods
+        self._seal = TableSeal(f"ip {TABLE}", tuple(MAPS))
         self._publisher = publisher
         self._health_checks = health_checks
         self._port_guard = port_guard
@@ -297,7 +310,7 @@ class NodeNetwork:
 
     async def _follow(self) -> None:
         assert self._host is not None
-        watch = TableWatch(f"ip {TABLE}", self._host.clock)
+        watch = TableWatch(f"ip {TABLE}", self._host.clock, seal=self._seal)
         while True:
             if self._problem:
                 await self._host.clock.sleep(RETRY_SECONDS)
@@ -315,12 +328,8 @@ class NodeNetwork:
             self._services.lister.list(), self._slices.lister.list(), self._node_name, self._topology_zone
         )
         ports = [self._answered_here(port) for port in ports]
-        boundary = {}
         if self._port_guard is not None:
             ports = self._port_guard.screen(self._services.lister.list(), ports)
-            boundary = self._port_guard.boundary(
-                self._config.bridge, self._config.gateway, self._host_routes, self._services.lister.list()
-            ) | collector_chains(self._config.gateway, ports)
         if self._publisher is not None:
             ports = await self._publisher.assign(self._services.lister.list(), ports, self._host_routes)
         self._is_dns_here = any(map(self._is_own_dns, ports))
@@ -329,21 +338,34 @@ class NodeNetwork:
         wanted = table_of(
             ports, service_cidr=self._config.service_cidr, node_name=self._node_name, pod_cidr=self._config.pod_cidr
         )
-        wanted = replace(wanted, chains={**wanted.chains, **boundary})
+        wanted = replace(wanted, chains={**wanted.chains, **self._boundary(ports)})
         took = self._host.clock.monotonic() - began
         self._settle = min(max(SETTLE_SECONDS, took * SETTLE_FACTOR), MAX_SETTLE_SECONDS)
-        if self._table is None:
+        if self._table is None or self._seal.is_broken():
             self._table = await self._left_table()
         text = transaction(self._table, wanted)
         if text:
-            await self._run_nft(text, wanted)
-        was_missing = self._table is None  # flows that began without rules lead nowhere
+            with self._seal.writing():
+                await self._run_nft(text, wanted)
+        was_missing = self._table is None or self._table.is_partial  # flows that began without rules lead nowhere
         self._table = wanted
         flows = ServedFlows(ports)
         if was_missing or flows != self._flows:
             await self._forget_flows(flows)
         self._flows = flows
         await self._route_services()
+
+    def _boundary(self, ports: Sequence[ServicePort]) -> dict[str, list[str]]:
+        if self._port_guard is None:
+            return {}
+        gateway = self._config.gateway
+        chains = self._port_guard.boundary(
+            self._config.bridge, gateway, self._host_routes, self._services.lister.list()
+        )
+        hook, *rules = chains["boundary_input"]
+        admitted = admission_rules(gateway, ports, self._pods(), self._port_guard.is_honoured)
+        chains["boundary_input"] = [hook, *admitted, *rules]
+        return chains | collector_chains(gateway, ports)
 
     async def _survey_routes(self) -> None:
         """Note which routes to Services exist, and whether another program has one into the Service range.

@@ -1,7 +1,7 @@
 """NetworkPolicy enforcement: keeps the nftables rules in sync with the API.
 
-Promises: a container starts only after the policies are listed and enforced for its pod, unless the API server refuses
-to list them; rules persist across agent restarts. Other nodes' pods are watched only once a policy exists.
+Promises: a container starts only after the policies are listed and enforced for its pod; rules persist across agent
+restarts. Other nodes' pods are watched only once a policy exists.
 """
 
 import asyncio
@@ -14,8 +14,10 @@ from sextant.client.cache.factory import CacheSyncTimeoutError, InformerFactory
 from sextant.client.cache.informer import EventHandler
 from sextant.client.resources import NAMESPACES, NETWORKPOLICIES, PODS
 from sextant.client.rest import RestClient
+from sextant.foundation._nftables_seal import TableSeal
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.component import Host
+from sextant.foundation.errors import one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.nftables import TableWatch
 from sextant.foundation.programs import ProgramError, output_of
@@ -29,9 +31,12 @@ logger = logging.getLogger("sextant.node.policies")
 
 
 class PolicyEnforcer:
-    """The NetworkPolicy controller of one node. It is inactive until started."""
+    """The NetworkPolicy controller of one node with the bridge address ``gateway``. It is inactive until started."""
 
-    def __init__(self, client: RestClient, node_name: str, bridge: str) -> None:
+    def __init__(self, client: RestClient, node_name: str, bridge: str, gateway: str = "") -> None:
+        self._gateway = gateway
+        self._seal = TableSeal(TABLE)
+        self._failure = ""
         self._node_name = node_name
         self._bridge = bridge
         self._informers = InformerFactory(client)
@@ -45,7 +50,18 @@ class PolicyEnforcer:
 
     @property
     def _awaits_list(self) -> bool:
-        return self._is_started and not (self._policies.has_synced or self._policies.reflector.refused.is_set())
+        return self._is_started and not self._policies.has_synced
+
+    @property
+    def problem(self) -> str:
+        """Why the policies are not enforced, so that pods are held back; "" if they are."""
+        if not self._awaits_list:
+            return self._failure
+        reflector = self._policies.reflector
+        problem = f"network policies are not listed yet: {reflector.last_error or 'no answer yet'}"
+        if reflector.refused.is_set():
+            problem += "; let nodes list and watch them, or use 'sextant up --disable network-policy'"
+        return problem
 
     async def start(self, host: Host) -> None:
         self._is_started = True
@@ -55,10 +71,7 @@ class PolicyEnforcer:
         try:
             await self._informers.wait_synced(LIST_SECONDS)
         except CacheSyncTimeoutError as error:
-            if self._awaits_list:
-                logger.warning("containers on the pod network wait for the network policies: %s", error)
-            else:
-                logger.warning("network policies are not enforced until this node may list them: %s", error)
+            logger.warning("containers on the pod network wait for the network policies: %s", error)
 
     async def withdraw(self) -> None:
         """Remove the rules that an earlier agent left, instead of starting."""
@@ -75,8 +88,7 @@ class PolicyEnforcer:
 
         """
         if self._awaits_list and member_of(pod):
-            reason = self._policies.reflector.last_error or "no answer yet"
-            raise OSError(f"network policies are not listed yet: {reason}")
+            raise OSError(self.problem)
         if member_of(pod) and any(
             meta.namespace(policy) == meta.namespace(pod) for policy in self._policies.lister.list()
         ):
@@ -95,7 +107,7 @@ class PolicyEnforcer:
 
     async def _follow(self) -> None:
         await self._policies.wait_synced()
-        watch = TableWatch(TABLE, self._informers.client.clock, lambda: self._written != REMOVAL)
+        watch = TableWatch(TABLE, self._informers.client.clock, lambda: self._written != REMOVAL, self._seal)
         while True:
             self._changed.clear()
             await self._apply()
@@ -105,13 +117,23 @@ class PolicyEnforcer:
 
     async def _apply(self) -> None:
         async with self._applying:
-            policies = self._policies.lister.list()
-            text = ruleset(policies, await self._cluster(), self._node_name, self._bridge) if policies else REMOVAL
-            if text != self._written:
-                if text != REMOVAL:
-                    _filter_bridged()
+            try:
+                await self._write()
+            except (ProgramError, CacheSyncTimeoutError, OSError) as error:
+                self._failure = f"network policies cannot be enforced: {one_sentence(error)}"
+                raise
+            self._failure = ""
+
+    async def _write(self) -> None:
+        text = REMOVAL
+        if policies := self._policies.lister.list():
+            text = ruleset(policies, await self._cluster(), self._node_name, self._bridge, self._gateway)
+        if text != REMOVAL:
+            _filter_bridged()
+        if text != self._written:
+            with self._seal.writing():
                 await output_of("nft", "-f", "-", stdin=text.encode())
-                self._written = text
+            self._written = text
 
     async def _cluster(self) -> Cluster:
         for kind in (PODS, NAMESPACES):

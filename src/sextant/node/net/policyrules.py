@@ -2,11 +2,14 @@
 
 A selected pod has a chain per direction that drops whatever no policy allows. Replies, and traffic between a pod and
 its own node, are always allowed. The rules see Service addresses after DNAT.
+
+The bundled model server is a process of the node, but serves users' data. So policies see its ports as a pod in
+kube-system that has the bridge address.
 """
 
 import contextlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from ipaddress import IPv4Network, collapse_addresses
 
 from sextant.apimachinery import meta
@@ -18,6 +21,8 @@ from sextant.node.pod.spec import every_container
 TABLE = "inet sextant_policies"
 REMOVAL = f"table {TABLE}\ndelete table {TABLE}\n"
 _PROTOCOLS = {"TCP": "tcp", "UDP": "udp", "SCTP": "sctp"}
+_MODEL_SERVER_LABELS = {"k8s-app": "inference"}
+_MODEL_SERVER_PORTS = "{ 8008, 8033 }"
 # By direction: the selected pod's address in a packet, the peer's, and the key of the peers in a rule.
 _SIDES = {"Egress": ("saddr", "daddr", "to"), "Ingress": ("daddr", "saddr", "from")}
 
@@ -64,12 +69,15 @@ class Cluster:
         return [member for member in self.members if member.namespace in spaces and selector.matches(member.labels)]
 
 
-def ruleset(policies: Iterable[JSONObject], cluster: Cluster, node: str, bridge: str) -> str:
+def ruleset(policies: Iterable[JSONObject], cluster: Cluster, node: str, bridge: str, gateway: str = "") -> str:
     """Compile NetworkPolicies to an ``nft -f`` script that atomically replaces the policy table.
 
-    ``node`` is this node's name and ``bridge`` its pod bridge. If no policy selects a pod of this node, the script
-    removes the table.
+    ``node`` is this node's name, ``bridge`` its pod bridge and ``gateway`` the address of that. If no policy selects a
+    pod of this node, the script removes the table.
     """
+    if gateway:
+        model_server = PolicyPod(IPv4Network(gateway), "kube-system", node, _MODEL_SERVER_LABELS, {})
+        cluster = replace(cluster, members=[*cluster.members, model_server])
     chains: dict[str, list[str]] = {}
     jumps: dict[str, dict[IPv4Network, list[str]]] = {way: {} for way in _SIDES}
     for number, policy in enumerate(policies):
@@ -91,10 +99,14 @@ def ruleset(policies: Iterable[JSONObject], cluster: Cluster, node: str, bridge:
         chains |= {f"{way}_{one.network_address}": [*rules, "drop"] for one, rules in pods.items()}
         choices = ", ".join(f"{pod.network_address} : goto {way}_{pod.network_address}" for pod in pods)
         chains[f"{way}_all"] = [
-            "type filter hook forward priority 10",
             "ct state established,related accept",
             f'iifname "{bridge}" meta nfproto ipv6 drop',  # or link-local addresses would be a way round
             *([f"ip {_SIDES[way][0]} vmap {{ {choices} }}"] if pods else []),
+        ]
+        chains[f"{way}_forward"] = ["type filter hook forward priority 10", f"goto {way}_all"]
+        chains[f"{way}_input"] = [
+            "type filter hook input priority 10",
+            f'iifname != "lo" tcp dport {_MODEL_SERVER_PORTS} goto {way}_all',
         ]
     body = "".join("\n  ".join([f" chain {name} {{", *rules]) + "\n }\n" for name, rules in chains.items())
     return f"{REMOVAL}table {TABLE} {{\n{body}}}\n"

@@ -21,6 +21,7 @@ from sextant.client.rest import RestClient, Selection
 from sextant.foundation.component import Host
 from sextant.foundation.conntrack import local_addresses
 from sextant.foundation.jsonio import JSONObject
+from sextant.node.net._reports import ServiceWarning, repeat_warnings
 from sextant.node.net.boundary import boundary_chains
 from sextant.node.net.ownership import CONFIG_MAPS, Ownership, ReservedPort, Verdict
 from sextant.node.net.routes import Route
@@ -68,6 +69,7 @@ class PortGuard:
         }
         self._subscribers: list[Callable[[], None]] = []
         self._reported: dict[tuple[str, Claim], str] = {}
+        self._warnings: list[ServiceWarning] = []
         self.ownership = Ownership(self._reserved)
 
     async def start(self, host: Host) -> None:
@@ -77,6 +79,7 @@ class PortGuard:
         self._nodes.add_handler(EventHandler(self._refresh, self._node_updated, self._refresh))
         host.spawn(self._informers.run(), name="port policy")
         host.spawn(self._events.run(), name="port events")
+        host.spawn(repeat_warnings(self._events, host.clock, lambda: self._warnings), name="refused ports")
         await self._wait_for_policy()
         self._refresh()
         host.spawn(self._poll(host), name="machine addresses")
@@ -141,18 +144,20 @@ class PortGuard:
     def screen(self, services: Sequence[JSONObject], ports: Iterable[ServicePort]) -> list[ServicePort]:
         """Return the Services' ``ports`` without the node ports and external IPs that are refused.
 
-        Each refusal and each exemption is recorded once, as an event of its Service, and so is its end.
+        Each refusal and each exemption is recorded as an event of its Service, and so is its end.
         """
         refused, reported = set(), {}
+        self._warnings = []
         for service, claim, verdict in self._verdicts(services):
             if not verdict.is_honoured:
                 refused.add((claim.namespace, claim.service, claim.address, claim.port, claim.protocol))
             key = (meta.uid(service), claim)
             if verdict.message:
                 reported[key] = verdict.message
+                warning = (service, EXEMPTED if verdict.is_honoured else REFUSED, f"{claim}: {verdict.message}")
+                self._warnings.append(warning)
                 if self._reported.get(key) != verdict.message:
-                    reason = EXEMPTED if verdict.is_honoured else REFUSED
-                    self._events.warning(service, reason, f"{claim}: {verdict.message}")
+                    self._events.warning(*warning)
             elif key in self._reported:
                 self._events.normal(service, GRANTED, f"{claim}: allowed")
         self._reported = reported

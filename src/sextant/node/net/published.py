@@ -2,40 +2,34 @@
 
 The Service proxy's rules serve the ports, so nothing listens and they outlast the agent. A Service gets no port that
 the port guard refuses or that anything else holds. Of two Services, the one that has the port keeps it, also across a
-restart of the agent; otherwise the older one gets it.
+restart of the agent; otherwise the older one gets it. Of the programs that start to listen on a Service's port, only
+those of root take it away.
 """
 
-import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 from ipaddress import IPv4Address
 
-import msgspec
-
 from sextant.api import loadbalancers
 from sextant.api.hostports import EVERY_ADDRESS, Claim
 from sextant.api.loadbalancers import Grant, NodeReport, port_name
 from sextant.apimachinery import meta
-from sextant.apimachinery.status import StatusError
 from sextant.client.events import EventRecorder
-from sextant.client.resources import NODES
 from sextant.client.rest import RestClient
 from sextant.foundation.backoff import Backoff
-from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.conntrack import local_addresses
-from sextant.foundation.errors import one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.tasks import guard
+from sextant.node.net._reports import ReportWriter, ServiceWarning, repeat_warnings
 from sextant.node.net.holders import PortHolders
 from sextant.node.net.portguard import GRANTED, REFUSED, PortGuard
 from sextant.node.net.routes import Route, uplinks_of
 from sextant.node.net.tunnel import ADDRESS_ANNOTATION, LINK, NODES_LINK
 from sextant.node.services.model import ServicePort
 from sextant.node.services.nftables_proxier import LOCAL_PROTOCOLS
-from sextant.wire.http.messages import TransportError
 
 POLL_SECONDS = 2.0
 """The interval at which the machine's addresses and listeners are read again."""
@@ -82,15 +76,19 @@ class AddressPublisher:
         self._outcomes: dict[tuple[str, str], tuple[JSONObject, str]] = {}
         """By a Service's uid and a claim: the Service, and why the claim is refused or ""."""
         self._announced: dict[tuple[str, str], str] = {}
-        self._applied: NodeReport | None = None
-        self._written: str | None = None
-        self._is_due = asyncio.Event()
+        self._granted: set[str] = set()
+        """The ports in the last report. They stay the Services' while the machine has no address."""
+        annotation = loadbalancers.REPORT_ANNOTATION
+        self._writer = ReportWriter(
+            client, node_name, annotation, REPORT_SECONDS, partial(self._annotation, annotation)
+        )
 
     def start(self, host: Host, wake: Callable[[], None]) -> None:
         """Follow the machine, and call ``wake`` when the ports must be assigned anew."""
         self._report = loadbalancers.node_report(node) if (node := self._node()) else None
-        host.spawn(self._keep_reporting(), name="published port report")
+        host.spawn(self._writer.run(), name="published port report")
         if self._address:
+            host.spawn(repeat_warnings(self._events, host.clock, self._refusals), name="refused published ports")
             host.spawn(
                 guard("published ports", partial(self._poll, wake), host.clock, Backoff(0.5, 10.0), logger),
                 name="published ports",
@@ -140,8 +138,11 @@ class AddressPublisher:
             else:
                 self._events.normal(service, GRANTED, f"{key[1]}: published by the node {self._node_name}")
         self._announced = {key: refusal for key, (_, refusal) in self._outcomes.items()}
-        self._applied = self._report
-        self._is_due.set()
+        self._writer.submit(self._report)
+
+    def _refusals(self) -> list[ServiceWarning]:
+        outcomes = self._outcomes.items()
+        return [(service, REFUSED, f"{claim}: {refusal}") for (_, claim), (service, refusal) in outcomes if refusal]
 
     def _annotation(self, name: str) -> str | None:
         return meta.annotations(node).get(name) if (node := self._node()) else None
@@ -199,9 +200,12 @@ class AddressPublisher:
         own = (address for address in local_addresses() if not address.startswith("127.") and address != self._gateway)
         self._addresses = tuple(sorted(address for address in own if self._address in (address, EVERY_ADDRESS)))
         now = self._client.clock.monotonic()
-        heard = {
-            port: (name, now) for port in self._claimed if (name := self._holders.listener(*port, self._addresses))
-        }
+        if self._report:
+            self._granted = {port for grant in self._report.services.values() for port in grant.ports}
+        heard = {}
+        for port in self._claimed:
+            if name := self._holders.listener(*port, self._addresses, only_root=port_name(*port) in self._granted):
+                heard[port] = name, now
         recent = {port: last for port, last in self._last_heard.items() if now - last[1] < RESTART_SECONDS}
         self._last_heard = recent | heard
         taken = {port: name for port, (name, _) in self._last_heard.items()} | self._holders.pods_by_port(
@@ -216,26 +220,6 @@ class AddressPublisher:
             await self._survey()
             if (self._addresses, self._taken) != before:
                 wake()
-
-    async def _keep_reporting(self) -> None:
-        while True:
-            await self._is_due.wait()
-            self._is_due.clear()
-            try:
-                async with timeout(self._client.clock, REPORT_SECONDS):
-                    await self._write_report()
-            except (StatusError, TransportError, TimeoutError) as error:
-                logger.warning("the published ports are reported later: %s", one_sentence(error))
-                await self._client.clock.sleep(REPORT_SECONDS)
-                self._is_due.set()
-
-    async def _write_report(self) -> None:
-        text = msgspec.json.encode(self._applied).decode() if self._applied else None
-        cached = self._annotation(loadbalancers.REPORT_ANNOTATION)
-        if text != cached or text != self._written:  # the cache may lag behind the last write
-            patch = {"metadata": {"annotations": {loadbalancers.REPORT_ANNOTATION: text}}}
-            await self._client.patch(NODES, self._node_name, patch)
-            self._written = text
 
 
 def main_address(addresses: Collection[str], routes: Collection[Route], advertised: str = "") -> str:

@@ -13,11 +13,13 @@ import orjson
 
 from sextant.apimachinery import meta
 from sextant.client.cache.informer import EventHandler, SharedInformer
+from sextant.foundation._nftables_seal import TableSeal
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.nftables import TableWatch
 from sextant.foundation.programs import find_program, output_of
-from sextant.node.net.routes import OWN_METRIC
+from sextant.foundation.tasks import first_of
+from sextant.node.net.routes import OWN_METRIC, read_all_routes
 
 ADDRESS_ANNOTATION = "sextant.dev/tunnel-address"
 LINK = "sextant-vx"
@@ -28,6 +30,7 @@ _TABLE = "ip sextant_tunnel"
 REMOVAL = f"table {_TABLE}\ndelete table {_TABLE}\n"
 HEADER_BYTES = 50
 _CLUSTER_PREFIX = 15
+_ROUTE_CHECK_SECONDS = 30.0
 
 
 def peers_of(nodes: Iterable[JSONObject], own: IPv4Network, cluster_cidr: str = "") -> dict[IPv4Network, IPv4Address]:
@@ -56,7 +59,10 @@ class Tunnel:
         self._address = address
         self._own = IPv4Network(pod_cidr)
         self._nodes = nodes
-        self._watch = TableWatch(_TABLE, clock or SystemClock())
+        self._clock = clock or SystemClock()
+        self._seal = TableSeal(_TABLE)
+        self._watch = TableWatch(_TABLE, self._clock, seal=self._seal)
+        self._written: dict[IPv4Network, IPv4Address] | None = None
         self._changed = asyncio.Event()
         nodes.add_handler(EventHandler(self._note, self._note, self._note))
 
@@ -65,16 +71,29 @@ class Tunnel:
 
     async def run(self) -> None:
         await self._nodes.wait_synced()
-        written = None
+        self._written = None
+        await first_of(self._follow(), self._check_routes())
+
+    async def _check_routes(self) -> None:
+        """Have the tunnel set up again when a route is gone, as all are once its link was down."""
+        while True:
+            await self._clock.sleep(_ROUTE_CHECK_SECONDS)
+            if peers := self._written:
+                routes = await asyncio.to_thread(read_all_routes)
+                if peers.keys() - {route.destination for route in routes if route.link == LINK}:
+                    self._written = None
+                    self._changed.set()
+
+    async def _follow(self) -> None:
         while True:
             self._changed.clear()
-            if (peers := peers_of(self._nodes.lister.list(), self._own, self._cluster_cidr)) != written:
+            if (peers := peers_of(self._nodes.lister.list(), self._own, self._cluster_cidr)) != self._written:
                 await self._admit(peers.values())
                 await self._make_link()
                 await self._route(peers)
-                written = peers
+                self._written = peers
             if await self._watch.lost_before(self._changed):
-                written = None
+                self._written = None
 
     async def _admit(self, machines: Iterable[IPv4Address]) -> None:
         known = ", ".join({self._address, *map(str, machines)})
@@ -97,7 +116,8 @@ class Tunnel:
  }}
 }}
 """
-        await output_of("nft", "-f", "-", stdin=text.encode())
+        with self._seal.writing():
+            await output_of("nft", "-f", "-", stdin=text.encode())
 
     async def _make_link(self) -> None:
         links = orjson.loads(await output_of("ip", "-json", "address"))

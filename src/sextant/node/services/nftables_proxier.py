@@ -46,6 +46,7 @@ def table_of(ports: Sequence[ServicePort], *, service_cidr: str, node_name: str 
     """Build the nftables table that implements the given Service ports on this node, whose pods have ``pod_cidr``."""
     served = [port for port in ports if port.protocol.lower() in LOCAL_PROTOCOLS]
     chains: dict[str, Sequence[str]] = dict(_hooks(service_cidr))
+    chains["refuse_input"] = _input_refusals(served)
     sticky: dict[str, int] = {}
     for port in served:
         for endpoint in port.reachable_endpoints:
@@ -284,6 +285,20 @@ def _hooks(service_cidr: str) -> dict[str, list[str]]:
         "refuse_forward": [_hook("filter", "forward", 0), *refuse, *unknown],
         "refuse_output": [_hook("filter", "output", 0), *refuse],
     }
+
+
+def _input_refusals(ports: Sequence[ServicePort]) -> list[str]:
+    """Return the chain that keeps the clients of a Service without endpoints from local listeners on its port."""
+    matches = ["ip daddr . meta l4proto . th dport @no_endpoints"]
+    unserved = {
+        f"{_proto(port)} . {port.node_port}" for port in ports if port.node_port and not port.reachable_endpoints
+    }
+    if unserved:
+        matches.append(f"ip daddr != 127.0.0.0/8 meta l4proto . th dport {{ {', '.join(sorted(unserved))} }}")
+    rules = [_hook("filter", "input", 0), "ct state != new accept"]
+    for match in matches:
+        rules += [f"meta l4proto tcp {match} reject with tcp reset", f"{match} reject"]
+    return rules
 
 
 def _hook(kind: str, hook: str, priority: int) -> str:

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from sextant.foundation import sysctls
+from sextant.foundation._nftables_seal import TableSeal
 from sextant.foundation.clock import Clock
 from sextant.foundation.conntrack import Flow, forget_flows, local_addresses
 from sextant.foundation.files import write_atomic
@@ -57,6 +58,7 @@ class BridgeNetwork:
         self._refused_sysctls: set[str] = set()
         self.pool = self._pool(self._told.read_text() if self._told.exists() else config.pod_cidr)
         self.table = f"sextant-pods-{config.name}"
+        self._seal = TableSeal(f"ip {self.table}")
         self.problem = "not started"
         self.masquerade_problem = ""
         self._host_ports: dict[str, list[str]] = {}
@@ -92,7 +94,7 @@ class BridgeNetwork:
             was_there = is_in_kernel(f"ip {self.table}")
             for _ in range(round(CHECK_SECONDS / GLANCE_SECONDS)):
                 await clock.sleep(GLANCE_SECONDS)
-                if was_there and not is_in_kernel(f"ip {self.table}"):
+                if was_there and (not is_in_kernel(f"ip {self.table}") or self._seal.is_broken()):
                     break
             if not self.problem:
                 self._keep_sysctls()
@@ -159,7 +161,8 @@ class BridgeNetwork:
 
     async def _restore_rules(self) -> None:
         async with self._writing:
-            is_outdated = self._is_filtered != sysctls.is_on(BRIDGE_SYSCTL)
+            has_new_filtering = self._is_filtered != sysctls.is_on(BRIDGE_SYSCTL)
+            is_outdated = has_new_filtering or bool(self.masquerade_problem) or self._seal.is_broken()
             table = f"ip {self.table}"
             if self._has_table and (is_outdated or (not is_in_kernel(table) and await is_lost(table, self.config.nft))):
                 try:
@@ -220,7 +223,8 @@ table ip {self.table} {{
 }}
 """
         try:
-            outcome = await run_program(self.config.nft, "-f", "-", stdin=ruleset.encode())
+            with self._seal.writing():
+                outcome = await run_program(self.config.nft, "-f", "-", stdin=ruleset.encode())
             self.masquerade_problem = outcome.err.decode(errors="replace").strip() if outcome.code else ""
         except FileNotFoundError:
             self.masquerade_problem = f"{self.config.nft} is not installed"

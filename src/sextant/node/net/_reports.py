@@ -1,0 +1,80 @@
+"""How a node makes its decisions about ports known. It may write only its own Node, and events."""
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterable
+
+import msgspec
+
+from sextant.api.loadbalancers import NodeReport
+from sextant.apimachinery.status import StatusError
+from sextant.client.events import EventRecorder
+from sextant.client.resources import NODES
+from sextant.client.rest import RestClient
+from sextant.foundation.clock import Clock, timeout
+from sextant.foundation.errors import one_sentence
+from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.messages import TransportError
+
+REPEAT_SECONDS = 1500.0
+"""The API server keeps an event for an hour, which leaves time for one repetition to be lost."""
+
+ServiceWarning = tuple[JSONObject, str, str]
+"""A Service, and the reason and message of an event."""
+
+logger = logging.getLogger("sextant.node.ports")
+
+
+async def repeat_warnings(
+    events: EventRecorder, clock: Clock, standing: Callable[[], Iterable[ServiceWarning]]
+) -> None:
+    """Keep the events of the ``standing`` warnings from expiring."""
+    while True:
+        await clock.sleep(REPEAT_SECONDS)
+        for service, reason, message in standing():
+            events.warning(service, reason, message)
+
+
+class ReportWriter:
+    """Keeps the latest report in an ``annotation`` of the Node, whose present value ``stored`` returns, if known.
+
+    A write may take ``seconds``, and is repeated as long after a failure.
+    """
+
+    def __init__(
+        self,
+        client: RestClient,
+        node_name: str,
+        annotation: str,
+        seconds: float,
+        stored: Callable[[], str | None] | None = None,
+    ) -> None:
+        self._client = client
+        self._node_name = node_name
+        self._annotation = annotation
+        self._seconds = seconds
+        self._wanted: str | None = None
+        self._written: str | None = None
+        self._stored = stored or (lambda: self._written)
+        self._is_due = asyncio.Event()
+
+    def submit(self, report: NodeReport | None) -> None:
+        self._wanted = msgspec.json.encode(report).decode() if report else None
+        self._is_due.set()
+
+    async def run(self) -> None:
+        while True:
+            await self._is_due.wait()
+            self._is_due.clear()
+            try:
+                async with timeout(self._client.clock, self._seconds):
+                    await self._write(self._wanted)
+            except (StatusError, TransportError, TimeoutError) as error:
+                logger.warning("the published ports are reported later: %s", one_sentence(error))
+                await self._client.clock.sleep(self._seconds)
+                self._is_due.set()
+
+    async def _write(self, text: str | None) -> None:
+        if text != self._stored() or text != self._written:  # a cache may lag behind the last write
+            await self._client.patch(NODES, self._node_name, {"metadata": {"annotations": {self._annotation: text}}})
+            self._written = text
