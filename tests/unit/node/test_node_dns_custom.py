@@ -4,7 +4,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sextant.client.resources import CONFIGMAPS, EVENTS, SERVICES
+from sextant.client.resources import CONFIGMAPS, EVENTS, NODES, SERVICES
+from sextant.foundation.tasks import TaskSet
 from sextant.node.dns import forward
 from sextant.node.dns import message as dns
 from sextant.node.dns.custom import CustomConfig
@@ -165,6 +166,79 @@ async def test_a_server_that_is_down_is_passed_over():
         assert (await resolve(data, "a.example")).records == [dns.address_record("a.example", "192.0.2.1", 60)]
 
 
+async def test_a_silent_server_is_not_waited_for_until_it_is_back(monkeypatch):
+    async def first_asked():
+        """Return who gets a query first."""
+        asked.clear()
+        await forwarder.look_up("a.example", dns.A)
+        return asked[0]
+
+    async def exchange(sock, data, query):
+        address = "{}:{}".format(*sock.getpeername())
+        if query.name:
+            asked.append(address)
+        if address == first and query.name in unanswered:
+            sock.close()
+            raise TimeoutError
+        return await real_exchange(sock, data, query)
+
+    asked = []
+    real_exchange = forward._exchange_udp
+    monkeypatch.setattr(forward, "_exchange_udp", exchange)
+    tasks = TaskSet(pytest.fail)
+    async with outside_resolver() as first, outside_resolver() as second:
+        forwarder = forward.Forwarder(lambda: [first, second], tasks=tasks)
+        unanswered = {"a.example"}
+        await first_asked()
+        await becomes(lambda: not tasks)
+        assert await first_asked() == first, "it has passed its health check"
+        unanswered.add("")
+        await becomes(first_asked, second)
+        unanswered.clear()
+        await becomes(first_asked, first)
+        await tasks.cancel()
+
+
+async def test_nodes_have_names_and_kubeadms_corefile_is_read(monkeypatch):
+    async with (
+        Cluster(ClusterOptions(controllers=(), scheduler=False)) as cluster,
+        outside_resolver("known.example. A 192.0.2.1") as public,
+        outside_resolver("wiki.corp.example. A 192.0.2.2") as corporate,
+    ):
+        monkeypatch.setattr("sextant.node.dns.component.upstream_resolvers", lambda _own: [public])
+        client = cluster.client()
+        await client.create(SERVICES, WEB)
+        async with cluster_dns(cluster) as port:
+            status = {"addresses": [{"type": "InternalIP", "address": "10.88.0.1"}]}
+            for name in ("known.example", "unknown.example", "worker"):
+                await client.create(NODES, {"metadata": {"name": name}, "status": status})
+            await becomes(lambda: short(port, "Worker"), ["10.88.0.1"])
+            assert await short(port, "worker", "AAAA") == "NOERROR"
+            assert await short(port, "unknown.example") == ["10.88.0.1"]
+            assert await short(port, "known.example") == ["192.0.2.1"]
+
+            corefile = f"""
+                .:53 {{
+                    rewrite name shop.example {WEB_NAME}
+                    kubernetes cluster.local in-addr.arpa ip6.arpa {{
+                        pods insecure
+                    }}
+                    prometheus :9153
+                    forward . /etc/resolv.conf
+                }}
+                corp.example:53 {{
+                    forward . {corporate}
+                }}"""
+            await client.create(
+                CONFIGMAPS, {"metadata": {"name": "coredns"}, "data": {"Corefile": corefile}}, "kube-system"
+            )
+            await becomes(lambda: short(port, "shop.example"), ["10.96.0.20"])
+            assert await short(port, "wiki.corp.example") == ["192.0.2.2"]
+            assert await short(port, "known.example") == ["192.0.2.1"]
+    (warning,) = CustomConfig("cluster.local", main_file=corefile).main_file_warnings
+    assert warning.startswith("Corefile, line 7: prometheus: ignored")
+
+
 async def test_a_stub_server_is_asked_from_the_pods_network():
     def in_pod_network(kind):
         kinds.append(kind)
@@ -213,7 +287,9 @@ WORDS = st.sampled_from(
 @given(st.lists(WORDS, max_size=12), st.sampled_from(["", "forward", "rewrite", "rewrite name", "hosts {\n", "cache"]))
 def test_no_text_breaks_the_configuration(words, start):
     text = " ".join([start, *words, "\n}" * start.count("{")])
-    config = CustomConfig("cluster.local", {"a.override": text, "a.server": f"x {{\n{text}\n}}", "b.server": text})
+    config = CustomConfig(
+        "cluster.local", {"a.override": text, "a.server": f"x {{\n{text}\n}}", "b.server": text}, f". {{\n{text}\n}}"
+    )
     main = config.block_for(WEB_NAME)
     assert main.has_kubernetes
     assert all(hosts.answer(WEB_NAME, dns.A) is None for hosts in main.hosts)

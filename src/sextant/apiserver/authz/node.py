@@ -46,7 +46,7 @@ _STANDING_RULES = (
 _NODE_OBJECTS = {("", "nodes"), ("storage.k8s.io", "csinodes")}
 _NODE_SETTINGS = {
     ("configmaps", hostports.POLICY_NAMESPACE, name)
-    for name in (hostports.POLICY_NAME, hostports.EXEMPTIONS_NAME, ALLOW_LIST_NAME, "coredns-custom")
+    for name in (hostports.POLICY_NAME, hostports.EXEMPTIONS_NAME, ALLOW_LIST_NAME, "coredns", "coredns-custom")
 } | {("configmaps", bundled.NAMESPACE, bundled.CONFIG_MAP)}
 _REFERENCED = {"secrets", "configmaps", "persistentvolumeclaims", "serviceaccounts"}
 

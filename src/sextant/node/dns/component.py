@@ -1,25 +1,30 @@
 """Cluster DNS as a component: the server on the pod bridge, kept up to date with the API's objects."""
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Collection, Sequence
 
 from sextant.client.cache.factory import CacheSyncTimeoutError, InformerFactory
 from sextant.client.cache.informer import EventHandler, SharedInformer
 from sextant.client.events import EventRecorder
-from sextant.client.resources import CONFIGMAPS, NAMESPACES
+from sextant.client.resources import CONFIGMAPS, NAMESPACES, NODES
 from sextant.client.rest import RestClient, Selection
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.component import Host
+from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.tasks import guard
+from sextant.node.dns.corefile import CorefileError
 from sextant.node.dns.custom import CustomConfig
 from sextant.node.dns.forward import DNS_PORT, SocketOpener, host_socket
+from sextant.node.dns.hosts import Hosts
 from sextant.node.dns.resolvconf import upstream_resolvers
 from sextant.node.dns.resolver import Resolver
 from sextant.node.dns.server import DNSServer
-from sextant.node.dns.zone import Zone, build_zone
+from sextant.node.dns.zone import TTL, Zone, build_zone
 
 CUSTOM_NAMESPACE, CUSTOM_NAME = "kube-system", "coredns-custom"
+_MAIN_NAME = "coredns"
 APPLIED, IGNORED = "DNSConfigApplied", "DNSConfigIgnored"
 MAX_EVENTS = 8
 """How many warnings about one version of the ConfigMap become events. More would be combined, or dropped."""
@@ -34,7 +39,7 @@ class ClusterDNS:
     """Answers for ``domain`` at ``address``. Start it once the informers have synced, or it would deny existing names.
 
     ``aliases`` are the server's other addresses, to which it never forwards. ``sockets`` opens sockets in the pods'
-    network namespace. With a ``client``, it also follows the namespaces and the ConfigMap ``coredns-custom``.
+    network namespace. With a ``client``, it also follows the namespaces, the nodes and CoreDNS's ConfigMaps.
     ``further`` has the address and the sockets of each other network in which it serves the same zone.
     """
 
@@ -66,6 +71,9 @@ class ClusterDNS:
         self._informers = InformerFactory(client) if client else None
         self._namespaces = self._informers.informer(NAMESPACES) if self._informers else None
         self._custom = _CustomWatch(self._informers, domain, resolvers) if self._informers else None
+        self._nodes = self._informers.informer(NODES) if self._informers else None
+        if self._nodes is not None:
+            self._nodes.add_handler(EventHandler(self._wake, self._node_updated, self._wake))
         for informer in filter(None, (services, slices, self._namespaces)):
             informer.add_handler(EventHandler(self._wake, self._wake, self._wake))
 
@@ -102,6 +110,10 @@ class ClusterDNS:
     def _wake(self, *_change: object) -> None:
         self._changed.set()
 
+    def _node_updated(self, old: JSONObject, new: JSONObject) -> None:
+        if _internal_ips(old) != _internal_ips(new):
+            self._changed.set()
+
     async def _follow(self, host: Host) -> None:
         while True:
             await self._changed.wait()
@@ -117,33 +129,61 @@ class ClusterDNS:
             namespaces = [namespace["metadata"]["name"] for namespace in self._namespaces.lister.list()]
         services, slices = self._services.lister.list(), self._slices.lister.list()
         self._zone = build_zone(self._zone.domain, int(host.clock.now()), services, slices, namespaces)
+        node_hosts = _node_hosts(self._nodes.lister.list() if self._nodes is not None else ())
+        for server in self._servers:
+            server.resolver.node_hosts = node_hosts
+
+
+def _internal_ips(node: JSONObject) -> list[str]:
+    addresses = (node.get("status") or {}).get("addresses") or ()
+    return [entry.get("address", "") for entry in addresses if entry.get("type") == "InternalIP"]
+
+
+def _node_hosts(nodes: Sequence[JSONObject]) -> Hosts:
+    hosts = Hosts(zones=[""], fallthrough=[""], ttl=TTL)
+    for node in nodes:
+        for address in _internal_ips(node):
+            with contextlib.suppress(CorefileError):  # the API accepts any text as an address
+                hosts.add([address, node["metadata"]["name"]])
+    return hosts
 
 
 class _CustomWatch:
-    """Applies each version of the ConfigMap to the resolvers, and tells in events what was left out."""
+    """Applies each version of the two ConfigMaps to the resolvers, and tells in events what was left out."""
 
     def __init__(self, informers: InformerFactory, domain: str, resolvers: Sequence[Resolver]) -> None:
         self._domain = domain
         self._resolvers = resolvers
         self._applied: object = None
-        self._informer = informers.informer(
-            CONFIGMAPS, CUSTOM_NAMESPACE, Selection(fields=f"metadata.name={CUSTOM_NAME}")
-        )
-        self._informer.add_handler(EventHandler(self.apply, self.apply, self.apply))
+        self._informers = {
+            name: informers.informer(CONFIGMAPS, CUSTOM_NAMESPACE, Selection(fields=f"metadata.name={name}"))
+            for name in (CUSTOM_NAME, _MAIN_NAME)
+        }
+        for informer in self._informers.values():
+            informer.add_handler(EventHandler(self.apply, self.apply, self.apply))
         self.events = EventRecorder(informers.client, "cluster-dns")
 
     def apply(self, *_change: object) -> None:
-        config_map = self._informer.lister.get(CUSTOM_NAME, CUSTOM_NAMESPACE) or {}
-        data, binary = config_map.get("data") or {}, sorted(config_map.get("binaryData") or ())
-        if (data, binary) == self._applied:
+        custom = self._stored(CUSTOM_NAME)
+        main = self._stored(_MAIN_NAME)
+        contents = [config_map.get(field) for config_map in (custom, main) for field in ("data", "binaryData")]
+        if contents == self._applied:
             return
-        self._applied = data, binary
-        config = CustomConfig(self._domain, data)
+        self._applied = contents
+        config = CustomConfig(self._domain, custom.get("data"), (main.get("data") or {}).get("Corefile", ""))
         for resolver in self._resolvers:
             resolver.configure(config)
-        warnings = [*config.warnings, *(f"{key} is ignored: it is not UTF-8 text under 'data'" for key in binary)]
+        self._report(custom, config.warnings)
+        self._report(main, config.main_file_warnings)
+
+    def _stored(self, name: str) -> JSONObject:
+        return self._informers[name].lister.get(name, CUSTOM_NAMESPACE) or {}
+
+    def _report(self, config_map: JSONObject, left_out: Sequence[str]) -> None:
+        binary = sorted(config_map.get("binaryData") or ())
+        warnings = [*left_out, *(f"{key} is ignored: it is not UTF-8 text under 'data'" for key in binary)]
         for warning in warnings:
-            logger.warning("%s/%s: %r", CUSTOM_NAMESPACE, CUSTOM_NAME, warning)
+            logger.warning("%s/%s: %r", CUSTOM_NAMESPACE, config_map["metadata"]["name"], warning)
         for warning in warnings[:MAX_EVENTS]:
             self.events.warning(config_map, IGNORED, warning)
         if config_map:

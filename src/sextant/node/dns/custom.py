@@ -1,7 +1,8 @@
 """Reads the ConfigMap ``coredns-custom`` of k3s and AKS: stub domains, rewrites and host entries. No I/O.
 
 A key ``*.override`` has directives for the main server block, and a key ``*.server`` further server blocks. What cannot
-be honoured is left out, in as small a piece as possible, and named in a warning.
+be honoured is left out, in as small a piece as possible, and named in a warning. The Corefile of kubeadm's ConfigMap
+``coredns`` is read in the same way, after those keys.
 """
 
 import contextlib
@@ -56,10 +57,12 @@ class ServerBlock:
 class CustomConfig:
     """The server blocks of the cluster ``domain``: kubeadm's, extended by the ConfigMap's ``data``.
 
+    ``main_file`` is a whole Corefile, whose block for the root zone extends the main one.
+
     No server block and no ``hosts`` directive can hide all of the cluster's own names.
     """
 
-    def __init__(self, domain: str, data: Mapping[str, str] | None = None) -> None:
+    def __init__(self, domain: str, data: Mapping[str, str] | None = None, main_file: str = "") -> None:
         self._domain = domain
         self._services = f"svc.{domain}"
         self._data = data or {}
@@ -72,6 +75,11 @@ class CustomConfig:
         fragments = sorted(key for key in self._data if key.endswith((".override", ".server")))
         for key in fragments:
             self._read(key)
+        own_warnings = self.warnings
+        self.warnings = []
+        self._read_main_file(main_file)
+        self.main_file_warnings = self.warnings
+        self.warnings = own_warnings
         self._main.forwards.append(Forward())
         for key in sorted(self._data.keys() - {*fragments, *self._hosts_files}):
             self.warnings.append(f"{key} is ignored: a key must end in .server or .override, or be a hosts file")
@@ -84,14 +92,32 @@ class CustomConfig:
             name = name.partition(".")[2]
         return self._main
 
-    def _read(self, key: str) -> None:
+    def _parse(self, key: str, text: str) -> Sequence[Directive]:
         self._key = key
         try:
-            directives = corefile.parse(self._data[key])
+            return corefile.parse(text)
         except CorefileError as error:
             self.warnings.append(f"{key} is ignored: {error}")
-            return
-        for directive in directives:
+            return ()
+
+    def _read_main_file(self, text: str) -> None:
+        for directive in self._parse("Corefile", text):
+            if directive.words in (["."], [".:53"], ["dns://.:53"]):
+                self._extend_main(directive.block)
+            else:
+                with self._or_warning(directive):
+                    self._add_server(directive)
+
+    def _extend_main(self, plugins: Sequence[Directive]) -> None:
+        for plugin in plugins:
+            with self._or_warning(plugin):
+                if plugin.words[0] == "kubernetes":
+                    self._check_kubernetes(plugin)
+                else:
+                    self._add_plugin(self._main, plugin)
+
+    def _read(self, key: str) -> None:
+        for directive in self._parse(key, self._data[key]):
             with self._or_warning(directive):
                 if key.endswith(".server"):
                     self._add_server(directive)
@@ -133,7 +159,9 @@ class CustomConfig:
         elif plugin == "hosts":
             block.hosts.append(self._hosts(block, directive))
         elif plugin == "kubernetes":
-            self._check_kubernetes(block, directive)
+            if block is self._main:
+                raise CorefileError("the main server block has this plug-in already")
+            self._check_kubernetes(directive)
             block.has_kubernetes = True
         elif plugin == "cache":
             if len(arguments) > 1:
@@ -201,9 +229,7 @@ class CustomConfig:
         lines = (line.partition("#")[0].split() for line in self._data[key].removeprefix("\ufeff").splitlines())
         return [Directive(directive.line, words) for words in lines if words]
 
-    def _check_kubernetes(self, block: ServerBlock, directive: Directive) -> None:
-        if block is self._main:
-            raise CorefileError("the main server block has this plug-in already")
+    def _check_kubernetes(self, directive: Directive) -> None:
         if not {self._domain} <= set(_zones(directive.words[1:])) <= {self._domain, *REVERSE_ZONES}:
             raise CorefileError(f"its zones must be {self._domain} and, optionally, {' and '.join(REVERSE_ZONES)}")
         standard = (["pods", "insecure"], ["fallthrough", *REVERSE_ZONES], ["ttl", str(TTL)])

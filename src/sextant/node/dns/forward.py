@@ -6,6 +6,7 @@ import random
 import socket
 from collections.abc import Callable, Sequence
 
+from sextant.foundation.tasks import TaskSet
 from sextant.node.dns import message as dns
 from sextant.node.dns.resolvconf import STUB
 from sextant.wire.http.accept import IP_FREEBIND
@@ -14,6 +15,8 @@ FORWARD_SECONDS = 2.0
 MIN_ATTEMPTS = 3
 """Resolvers are asked a second time until there have been this many attempts, since a datagram may be lost."""
 DNS_PORT = 53
+_HEALTH_CHECK_SECONDS = 1.0
+_NO_ANSWER = (TimeoutError, OSError, asyncio.IncompleteReadError)
 
 logger = logging.getLogger("sextant.node.dns")
 
@@ -49,11 +52,22 @@ class Forwarder:
 
     With ``is_sticky``, the one that answered last is asked first. ``sockets`` opens the sockets to IPv4 resolvers that
     are not on loopback.
+
+    As in CoreDNS, a resolver that misses a query gets a health check, which runs in ``tasks``. If it misses that too,
+    it is asked last until it passes one. So one slow name does not send a private zone's queries to the next resolver.
     """
 
     def __init__(
-        self, upstreams: Callable[[], Sequence[str]], sockets: SocketOpener = host_socket, *, is_sticky: bool = False
+        self,
+        upstreams: Callable[[], Sequence[str]],
+        sockets: SocketOpener = host_socket,
+        *,
+        is_sticky: bool = False,
+        tasks: TaskSet | None = None,
     ) -> None:
+        self._tasks = tasks
+        self._down: set[str] = set()
+        self._in_check: set[str] = set()
         self._upstreams = upstreams
         self._sockets = sockets
         self._is_sticky = is_sticky
@@ -68,22 +82,48 @@ class Forwarder:
 
         ``data`` is the query in wire format, and ``query`` the same query parsed.
         """
-        exchange = _exchange_tcp if over_tcp else _exchange_udp
         upstreams = self._upstreams()
         if self._is_sticky:
             upstreams = sorted(upstreams, key=self._last.__ne__)
         if "." not in query.name.rstrip("."):  # the stub would ask the LAN by LLMNR, and answer SERVFAIL
             upstreams = sorted(upstreams, key=STUB.__eq__)
+        upstreams = sorted(upstreams, key=self._down.__contains__)
+        for upstream in self._down.intersection(upstreams):
+            self._start_check(upstream, over_tcp=over_tcp)
         for upstream in [*upstreams, *upstreams][: max(len(upstreams), MIN_ATTEMPTS)]:
             try:
                 async with asyncio.timeout(FORWARD_SECONDS):
-                    reply = await exchange(await self._connect(upstream, over_tcp=over_tcp), data, query)
-            except (TimeoutError, OSError, asyncio.IncompleteReadError) as error:
+                    reply = await self._exchange(upstream, data, query, over_tcp=over_tcp)
+            except _NO_ANSWER as error:
                 logger.info("resolver %s did not answer for %s: %s", upstream, query.name, repr(error))
+                self._start_check(upstream, over_tcp=over_tcp)
             else:
                 self._last = upstream
                 return reply
         return dns.build_reply(query, dns.FAILURE)
+
+    def _start_check(self, upstream: str, *, over_tcp: bool) -> None:
+        if self._tasks is not None and upstream not in self._in_check:
+            self._in_check.add(upstream)
+            self._tasks.spawn(self._check(upstream, over_tcp=over_tcp), name="resolver health check")
+
+    async def _check(self, upstream: str, *, over_tcp: bool) -> None:
+        """Ask for the root's name servers, without recursion. Any reply will do, also a refusal."""
+        data = bytearray(dns.build_query("", dns.NS))
+        data[2] = 0  # the flag RD
+        try:
+            async with asyncio.timeout(_HEALTH_CHECK_SECONDS):
+                await self._exchange(upstream, bytes(data), dns.parse_query(bytes(data)), over_tcp=over_tcp)
+        except _NO_ANSWER:
+            self._down.add(upstream)
+        finally:
+            self._in_check.discard(upstream)
+
+    async def _exchange(self, upstream: str, data: bytes, query: dns.Query, *, over_tcp: bool) -> bytes:
+        exchange = _exchange_tcp if over_tcp else _exchange_udp
+        reply = await exchange(await self._connect(upstream, over_tcp=over_tcp), data, query)
+        self._down.discard(upstream)
+        return reply
 
     async def _connect(self, upstream: str, *, over_tcp: bool) -> socket.socket:
         (host, port), kind = endpoint_of(upstream), socket.SOCK_STREAM if over_tcp else socket.SOCK_DGRAM

@@ -9,9 +9,11 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
+from sextant.foundation.tasks import TaskSet
 from sextant.node.dns import message as dns
 from sextant.node.dns.custom import HOST_RESOLVERS, CustomConfig, Forward, ServerBlock
 from sextant.node.dns.forward import DNS_PORT, Forwarder, SocketOpener, endpoint_of
+from sextant.node.dns.hosts import Hosts
 from sextant.node.dns.rewrite import AnswerRule, rewrite_answer, rewrite_name
 from sextant.node.dns.zone import MAX_ALIASES, Zone
 
@@ -27,6 +29,8 @@ class _Route:
     answer_rules: Sequence[AnswerRule]
     answer: dns.Answer | None = None
     forward: Forward | None = None
+    fallback: dns.Answer | None = None
+    """The answer if ``forward`` does not know the name."""
 
     @property
     def alias(self) -> str:
@@ -50,7 +54,7 @@ class Resolver:
     """Answers queries from the current ``zone``, ``host_resolvers`` and a ``CustomConfig``.
 
     ``own_addresses`` are those of this server. ``sockets`` opens sockets in the pods' network, from where the servers
-    of a ``forward`` directive are asked.
+    of a ``forward`` directive are asked. ``tasks`` runs their health checks.
     """
 
     def __init__(
@@ -59,7 +63,10 @@ class Resolver:
         host_resolvers: Callable[[], Sequence[str]],
         own_addresses: Collection[str],
         sockets: SocketOpener,
+        tasks: TaskSet | None = None,
     ) -> None:
+        self._tasks = tasks
+        self.node_hosts = Hosts(())
         self._zone = zone
         self._host_resolvers = host_resolvers
         self._own = {(address, DNS_PORT) for address in (*own_addresses, "127.0.0.1")}  # as seen from CoreDNS's pod
@@ -82,7 +89,8 @@ class Resolver:
 
     async def _reply_later(self, data: bytes, query: dns.Query, route: _Route, *, over_tcp: bool) -> bytes:
         forward = route.forward
-        if forward and route.query is query and not route.answer_rules and (forwarder := self._forwarder(forward)):
+        is_plain = route.query is query and not route.answer_rules and route.fallback is None
+        if forward and is_plain and (forwarder := self._forwarder(forward)):
             changes_transport = forward.prefer_udp if over_tcp else forward.force_tcp
             if not changes_transport:  # the reply is relayed, whatever records it has
                 reply = await forwarder.ask(data, query, over_tcp=over_tcp)
@@ -101,8 +109,12 @@ class Resolver:
             answer = self._zone().answer(query)
         if answer is not None:
             return _Route(block, query, answer_rules, answer)
+        # A node's address is usually that of its pod bridge, so the network's own record of its full name comes first.
+        node = self.node_hosts.answer(name, query.type)
+        if node is not None and "." not in name:
+            return _Route(block, query, answer_rules, node)
         forward = next((forward for forward in block.forwards if forward.takes(name)), None)
-        return _Route(block, query, answer_rules, None if forward else dns.FAILURE, forward)
+        return _Route(block, query, answer_rules, None if forward else dns.FAILURE, forward, node)
 
     async def _resolve(self, route: _Route, depth: int) -> dns.Answer:
         """Complete a route. ``depth`` counts the aliases, and the forwards to this server, that have led to it."""
@@ -116,6 +128,8 @@ class Resolver:
                 answer = await forwarder.look_up(query.name, query.type, over_tcp=route.forward.force_tcp)
             else:
                 answer = await self._resolve(self._route(query), depth + 1)
+            if answer.rcode != dns.NOERROR and route.fallback is not None:
+                answer = route.fallback
         elif route.alias:
             target = await self._resolve(self._route(replace(query, name=route.alias)), depth + 1)
             answer = replace(answer, records=[*answer.records, *target.records])
@@ -132,9 +146,9 @@ class Resolver:
                 ]
 
             if others == [HOST_RESOLVERS]:
-                self._forwarders[forward] = Forwarder(self._host_resolvers)
+                self._forwarders[forward] = Forwarder(self._host_resolvers, tasks=self._tasks)
             else:
-                forwarder = Forwarder(upstreams, self._sockets, is_sticky=not forward.is_sequential)
+                forwarder = Forwarder(upstreams, self._sockets, is_sticky=not forward.is_sequential, tasks=self._tasks)
                 self._forwarders[forward] = forwarder if others else None
         return self._forwarders[forward]
 

@@ -54,8 +54,10 @@ class DNSServer:
         self.host = host
         self.port = port
         known = upstreams if callable(upstreams) else lambda: upstreams
-        self.resolver = Resolver(zone, lambda: [one for one in known() if one != host], (host, *aliases), sockets)
         self._tasks = TaskSet(self._failed)
+        self.resolver = Resolver(
+            zone, lambda: [one for one in known() if one != host], (host, *aliases), sockets, self._tasks
+        )
         self._forwards = 0
         self._connections = 0
         self._udp: asyncio.DatagramTransport | None = None
