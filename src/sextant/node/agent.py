@@ -112,7 +112,7 @@ class NodeAgent:
             config.data_dir / "device-plugins", self._is_active, self._status_changed, self._host_paths.translate
         )
         self._drivers = CSIDrivers(client, config.name, self._host_paths.translate)
-        self._policies = PolicyEnforcer(client, config.name, config.network.bridge)
+        self._policies = PolicyEnforcer(client, config.name, config.network.bridge, config.network.gateway)
         self._port_guard = PortGuard(
             client, config.name, config.port_table, config.pod_cidr, config.network.service_cidr
         )
@@ -243,6 +243,7 @@ class NodeAgent:
             on_tested=self._status_changed,
             publisher=publisher,
             health_checks=health_checks,
+            pods=self._runnable_pods,
             client=self._client,
         )
 
@@ -410,6 +411,8 @@ class NodeAgent:
         self._heartbeat.wake()
 
     def _stuck_pods(self) -> str:
+        if self._policies.problem:
+            return self._policies.problem
         stuck = [worker for worker in self._workers.values() if worker.faults.problem]
         more = f" (and {len(stuck) - 1} more)" if len(stuck) > 1 else ""
         return f"pod {stuck[0].label}{more}: {stuck[0].faults.problem}" if stuck else ""

@@ -2,16 +2,19 @@
 
 from collections.abc import Callable
 
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, polling
+from sextant.foundation.tasks import first_of
 from sextant.node.cri import POD_UID, CRIClient, CRIError
 
 RELIST_SECONDS = 1.0
+_EVENTED_RELIST_SECONDS = 5.0
+"""The interval beside the events, of which a runtime may lose some."""
 
 
 async def follow(
     cri: CRIClient, clock: Clock, on_change: Callable[[str], None], on_connect: Callable[[], None]
 ) -> None:
-    """Call ``on_change`` with the UID of each changed pod, from the runtime's events or, without those, by relisting.
+    """Call ``on_change`` with the UID of each changed pod, from the runtime's events and by relisting.
 
     ``on_connect`` is called when the event stream has started.
 
@@ -20,15 +23,17 @@ async def follow(
 
     """
     try:
-        await cri.follow(on_connect, on_change)
+        await first_of(
+            cri.follow(on_connect, on_change), _relist(cri, polling(clock), on_change, _EVENTED_RELIST_SECONDS)
+        )
     except CRIError as error:
         if error.code != "UNIMPLEMENTED":
             raise
-        await _relist(cri, clock, on_change)
+        await _relist(cri, clock, on_change, RELIST_SECONDS)
     raise CRIError("UNAVAILABLE", "the runtime ended the stream of container events")
 
 
-async def _relist(cri: CRIClient, clock: Clock, on_change: Callable[[str], None]) -> None:
+async def _relist(cri: CRIClient, clock: Clock, on_change: Callable[[str], None], seconds: float) -> None:
     before: set[tuple[str, str, str]] = set()
     while True:
         items = [*await cri.sandboxes(), *await cri.containers()]
@@ -36,4 +41,4 @@ async def _relist(cri: CRIClient, clock: Clock, on_change: Callable[[str], None]
         for uid in {uid for uid, _, _ in now ^ before}:
             on_change(uid)
         before = now
-        await clock.sleep(RELIST_SECONDS)
+        await clock.sleep(seconds)

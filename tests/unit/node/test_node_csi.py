@@ -160,6 +160,21 @@ async def test_a_failed_expansion_is_told_to_the_resizer_and_the_user(world, cod
     assert [condition["type"] for condition in status["conditions"]] == ["FileSystemResizePending", "NodeResizeError"]
 
 
+async def test_a_pod_waits_until_its_volume_is_expanded(world):
+    await bind_claim(world)
+    await patch_claim(world, PENDING)
+    container = world.container("main", volumeMounts=[{"name": "v", "mountPath": "/v"}])
+    volumes = [{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}]
+    async with driver(world, "EXPAND_VOLUME", NodeExpandVolume=GrpcError(Status.INTERNAL, "no")) as asked:
+        await world.create(world.pod_of("user", container, volumes=volumes))
+        cause = 'MountVolume.NodeExpandVolume failed for volume "pv" : INTERNAL: no'
+        await world.until_told("user", "FailedMount", f'MountVolume.SetUp failed for volume "v" : {cause}')
+        await world.until(lambda: len(asked("NodeExpandVolume")) > 2)
+        assert world.running("main") is None
+        await patch_claim(world, {"capacity": {"storage": "2Gi"}, "allocatedResourceStatuses": None})
+        await world.until_ready("user")
+
+
 async def test_usage_is_the_drivers(world):
     await bind_claim(world)
     stats = {"usage": [{"unit": "BYTES", "total": 9, "used": 5, "available": 4}]}

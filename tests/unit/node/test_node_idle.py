@@ -80,3 +80,13 @@ async def test_a_settled_pods_status_is_read_again_only_at_the_relist(world, mon
     await world.pass_time(2 * REFRESH_SECONDS)
     assert not asked
     await world.until(lambda: asked, RELIST_SECONDS)
+
+
+async def test_an_exit_whose_event_is_lost_is_noticed_within_seconds(world):
+    await world.start()
+    await world.create(world.pod_of("job", restartPolicy="Never"))
+    await world.until_ready("job")
+    await world.pass_time(10)
+    world.runtime._listeners.clear()
+    world.runtime.exit(world.running("main"), 0)
+    await world.until_phase("job", "Succeeded", seconds=30)

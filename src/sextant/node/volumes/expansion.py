@@ -1,6 +1,6 @@
 """The node's part in expanding a CSI volume: NodeExpandVolume, then the claim's status.
 
-Promises: a failure is reported on the claim and the pod, is retried, and never keeps a container from starting.
+Promises: a failure is reported on the claim and the pod, and is retried. It fails a new mount, not one in use.
 Upstream counterpart: ``operationexecutor.NodeExpander``.
 """
 
@@ -40,7 +40,12 @@ class NodeExpander:
         """Expand the mounted PersistentVolume ``volume`` if that is due, and return its size on this node.
 
         ``mounted_size`` is the last such answer, or "" if the volume has just been mounted.
+
+        Raises:
+            VolumeSourceError: the volume has just been mounted, and its expansion has failed.
+
         """
+        is_new = not mounted_size
         mounted_size = mounted_size or _storage(claim["status"], "capacity")
         size = size_due(claim, volume, mounted_size)
         if not size:
@@ -49,11 +54,16 @@ class NodeExpander:
         try:
             is_expanded = await self._expand(claim, size, expand)
         except (GrpcError, VolumeSourceError) as error:
+            failure = f"MountVolume.NodeExpandVolume failed {subject} : {error}"
             for obj in _involved(pod, claim):
-                self._events.warning(
-                    obj, "VolumeResizeFailed", f"MountVolume.NodeExpandVolume failed {subject} : {error}"
-                )
+                self._events.warning(obj, "VolumeResizeFailed", failure)
+            # a driver that expands only unused volumes would otherwise keep the pod from ever starting
+            is_in_use = isinstance(error, GrpcError) and error.code == Status.FAILED_PRECONDITION
+            if is_new and not is_in_use:
+                raise VolumeSourceError(failure) from error
         except (StatusError, TransportError) as error:
+            if is_new:
+                raise VolumeSourceError(f"the expansion {subject} was not recorded: {error}") from error
             logger.info("the expansion %s is tried again later: %s", subject, error)
         else:
             for obj in _involved(pod, claim) if is_expanded else ():
