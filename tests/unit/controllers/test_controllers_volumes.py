@@ -7,9 +7,11 @@ import pytest
 from sextant.api.bootstrap import storage_classes
 from sextant.client import resources as r
 from sextant.client.rest import DeleteOptions
+from sextant.cluster.bundled._local_path import provide_local_path
 from sextant.controllers.volumes.binder import PROVISIONER, SELECTED_NODE
 from sextant.controllers.volumes.matching import best_volume
 from sextant.controllers.volumes.provisioner import DIRECTORY, NAME, PROVISIONED_BY, problem_of
+from sextant.foundation.tasks import first_of
 from sextant.node.volumes.reclaim import VolumeReclaimer
 
 ONCE = ["ReadWriteOnce"]
@@ -334,3 +336,16 @@ async def test_a_claim_with_the_class_annotation_is_provisioned(world):
     await world.client.create(r.PERSISTENTVOLUMECLAIMS, body, namespace)
     await world.until(bound)
     assert [made["spec"]["storageClassName"] for made in await world.items(r.PERSISTENTVOLUMES, "")] == ["standard"]
+
+
+async def test_a_claim_of_k3ss_class_is_provisioned(world):
+    async def bound():
+        return await phase(world, r.PERSISTENTVOLUMECLAIMS, "c", namespace) == "Bound"
+
+    namespace = await world.namespace()
+    await world.client.create(r.STORAGECLASSES, storage_classes()[0])
+    await world.client.create(r.NODES, {"metadata": {"name": "n", "annotations": {DIRECTORY: "/volumes"}}})
+    body = claim(storageClassName="local-path") | {"metadata": {"name": "c", "annotations": {SELECTED_NODE: "n"}}}
+    await world.client.create(r.PERSISTENTVOLUMECLAIMS, body, namespace)
+    await first_of(world.until(bound), provide_local_path(world.client))
+    assert [made["spec"]["storageClassName"] for made in await world.items(r.PERSISTENTVOLUMES, "")] == ["local-path"]

@@ -10,6 +10,7 @@ from typing import Any
 from sextant.client.endpoint import client_for
 from sextant.client.leaderelection import Candidacy
 from sextant.client.rest import RestClient
+from sextant.cluster.bundled._local_path import provide_local_path
 from sextant.cluster.bundled.dns import give_way_to_dns_pods
 from sextant.cluster.bundled.ingress import IngressInstaller
 from sextant.cluster.bundled.model_access import grant_model_access
@@ -63,7 +64,10 @@ class BundledObjects:
     async def start(self, host: Host) -> None:
         """Create the built-in objects in the background, so that a webhook or full disk cannot block startup."""
         client, config = self._client, self._config
-        jobs: dict[str, _Job] = {"dns": partial(give_way_to_dns_pods, client)}
+        jobs: dict[str, _Job] = {
+            "dns": partial(give_way_to_dns_pods, client),
+            "local-path": partial(provide_local_path, client),
+        }
         if config.has_ingress and config.shared_address:
             await self._campaign(host, _INGRESS_LEASE, partial(self._persist, "ingress", self._install_ingress))
         elif config.has_ingress:

@@ -12,6 +12,7 @@ from sextant.apiserver.bootstrap import DNS_NAMESPACE, DNS_SERVICE
 from sextant.apiserver.objects.contract import DeleteOptions
 from sextant.apiserver.objects.resources import ResourceRegistry
 from sextant.client import resources
+from sextant.cluster.bundled._local_path import LOCAL_PATH
 from sextant.cluster.bundled.objects import is_bundled
 from sextant.cluster.ports import INGRESS_GATEWAY, INGRESS_NAMESPACE
 from sextant.foundation.jsonio import JSONObject
@@ -84,7 +85,8 @@ async def remove_load_balancer_addresses(registry: ResourceRegistry) -> None:
 
 async def remove_storage_class(registry: ResourceRegistry) -> None:
     """Remove the default StorageClass. Its volumes stay in use, and are still reclaimed."""
-    own = {(meta.name(storage_class), storage_class["provisioner"]) for storage_class in storage_classes()}
+    (bundled,) = storage_classes()
+    own = {(name, bundled["provisioner"]) for name in (meta.name(bundled), LOCAL_PATH)}
     await _delete(registry, "storage.k8s.io", "storageclasses", lambda obj: (meta.name(obj), obj["provisioner"]) in own)
 
 
