@@ -226,6 +226,14 @@ def test_containers_outlive_the_killed_node(web: Kubectl) -> None:
 
 
 @pytest.mark.long
+def test_a_load_balancer_shows_an_address_that_works(web: Kubectl) -> None:
+    web.ok("expose deployment hello --name shown --type LoadBalancer --port 81 --target-port 8080")
+    (entry,) = until(lambda: web.get("service shown")["status"]["loadBalancer"].get("ingress"))
+    assert (entry["ip"], entry["ports"][0]["port"]) == ("127.0.0.1", 8081)
+    until(lambda: "Hello from hello-" in web.cluster.run(["curl", "-s", "http://127.0.0.1:8081"]).out)
+    web.ok("delete service shown")
+
+
 def test_dns_and_published_ports_outlast_the_agent(web: Kubectl) -> None:
     check_service_outlasts_the_agent(web, signal.SIGTERM, 18080)
 

@@ -9,7 +9,8 @@ from typing import Final
 
 import msgspec
 
-from sextant.api.hostports import PORTS_ANNOTATION, Claim, parse_network
+from sextant.api._node_reports import ASSIGNED_LOCALLY
+from sextant.api.hostports import LOOPBACK, PORTS_ANNOTATION, Claim, parse_network
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 
 PUBLISHED_PORTS_ANNOTATION: Final = "sextant.dev/published-ports"
@@ -39,9 +40,9 @@ class NodeReport(msgspec.Struct, frozen=True):
     services: Mapping[str, Grant] = {}
 
 
-def node_report(node: JSONMapping) -> NodeReport | None:
+def node_report(node: JSONMapping, annotation: str = REPORT_ANNOTATION) -> NodeReport | None:
     """Return a Node's report; None if it publishes nothing, or if the report is malformed."""
-    text = (node["metadata"].get("annotations") or {}).get(REPORT_ANNOTATION)
+    text = (node["metadata"].get("annotations") or {}).get(annotation)
     try:
         report = msgspec.json.decode(text, type=NodeReport) if text else None
     except msgspec.DecodeError:
@@ -79,6 +80,8 @@ def uses_bundled_balancer(service: JSONMapping) -> bool:
     assigned = next((condition["status"] for condition in conditions if condition["type"] == ASSIGNED_CONDITION), "")
     if assigned == "False" or (assigned and not addresses):
         return False
+    if addresses == [LOOPBACK]:
+        return any(condition.get("reason") == ASSIGNED_LOCALLY for condition in conditions)
     return addresses in ([], [spec.get("clusterIP")]) or any(
         (condition.get("type"), condition.get("message")) == (PUBLISHED_CONDITION, published_message(addresses))
         for condition in conditions

@@ -53,7 +53,15 @@ class NodeListeners:
         services, slices = self._informers.informer(SERVICES), self._informers.informer(ENDPOINTSLICES)
         guard = PortGuard(client, config.node_name, config.port_table, network.pod_cidr, network.service_cidr)
         to_pods = partial(sockets, socket.SOCK_STREAM)
-        publisher = LocalPortPublisher(client, config.node_name, (), far=to_pods, guard=guard, log_root=config.log_root)
+        publisher = LocalPortPublisher(
+            client,
+            config.node_name,
+            (),
+            far=to_pods,
+            guard=guard,
+            log_root=config.log_root,
+            is_only_way_in=sockets is not host_socket,
+        )
         networks = [(network, sockets), *further]
         self._components: list[Component] = [*bridge_listeners(networks, services, slices, client), guard]
         if network.has_load_balancer:

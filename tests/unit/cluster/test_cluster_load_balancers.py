@@ -105,6 +105,40 @@ async def test_ports_are_published_unless_reserved_or_taken(client):
         await publisher.stop()
 
 
+async def shown(client, name):
+    return (await client.get(r.SERVICES, name, "default"))["status"]["loadBalancer"].get("ingress")
+
+
+async def test_without_root_a_service_shows_loopback_while_it_has_a_port_there(client):
+    port = free_port()
+    local = [{"ip": "127.0.0.1", "ipMode": "Proxy", "ports": [{"port": port, "protocol": "TCP"}]}]
+    await client.create(r.NODES, {"metadata": {"name": "n", "labels": {NODE_LABEL: "rootless"}}})
+    publisher = LocalPortPublisher(client, "n", (), is_only_way_in=True)
+    async with StandaloneHost("test", SystemClock()) as host:
+        await publisher.start(host)
+        await client.create(r.SERVICES, balancer("first", 80, annotation=f"80:{port}"), "default")
+        await becomes(lambda: shown(client, "first"), local)
+        second = await client.create(r.SERVICES, balancer("second", port), "default")
+        await becomes(lambda: shown(client, "second"), [{"ip": second["spec"]["clusterIP"], "ipMode": "VIP"}])
+        first = await client.patch(
+            r.SERVICES, "first", {"metadata": {"annotations": {PORTS_ANNOTATION: ""}}}, "default"
+        )
+        await becomes(lambda: shown(client, "second"), local)
+        await becomes(lambda: shown(client, "first"), [{"ip": first["spec"]["clusterIP"], "ipMode": "VIP"}])
+        await publisher.stop()
+
+
+async def test_a_service_that_another_controller_leaves_without_an_address_is_taken_back(client, monkeypatch):
+    monkeypatch.setattr("sextant.controllers.servicelb._TAKE_BACK_SECONDS", 0.05)
+    await client.create(r.NODES, {"metadata": {"name": "n", "labels": {NODE_LABEL: "T0"}}})
+    web = await client.create(r.SERVICES, balancer("web", 80), "default")
+    ours = [{"ip": web["spec"]["clusterIP"], "ipMode": "VIP"}]
+    await becomes(lambda: shown(client, "web"), ours)
+    removal = {"status": {"loadBalancer": {"ingress": None}}}
+    await client.patch(r.SERVICES, "web", removal, "default", subresource="status")
+    await becomes(lambda: shown(client, "web"), ours)
+
+
 def _binds(sock, port):
     try:
         sock.bind(("127.0.0.1", port))

@@ -5,7 +5,7 @@ from typing import Final
 
 from sextant._diagnosis.services import Route, routes, selector_of
 from sextant._diagnosis.snapshot import Snapshot, group
-from sextant.api.hostports import local_ports
+from sextant.api.hostports import LOOPBACK, local_ports
 from sextant.api.loadbalancers import ASSIGNED_CONDITION, balancer_ingress
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import suppress_status
@@ -70,7 +70,7 @@ def _balancer_addresses(service: JSONObject) -> Iterator[str]:
         if port["port"] in local and port.get("protocol", "TCP") == "TCP":
             yield f"{_scheme(port)}localhost:{local[port['port']]}"
         for host in hosts:
-            if host and host != service["spec"].get("clusterIP"):
+            if host and host != service["spec"].get("clusterIP") and not (local and host == LOOPBACK):
                 yield f"{_scheme(port)}{f'[{host}]' if ':' in host else host}:{port['port']}"
 
 

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Callable, Iterable
+from http import HTTPStatus
 
 import msgspec
 
@@ -70,7 +71,9 @@ class ReportWriter:
                 async with timeout(self._client.clock, self._seconds):
                     await self._write(self._wanted)
             except (StatusError, TransportError, TimeoutError) as error:
-                logger.warning("the published ports are reported later: %s", one_sentence(error))
+                is_unregistered = isinstance(error, StatusError) and error.code == HTTPStatus.NOT_FOUND
+                level = logging.INFO if is_unregistered else logging.WARNING
+                logger.log(level, "the published ports are reported later: %s", one_sentence(error))
                 await self._client.clock.sleep(self._seconds)
                 self._is_due.set()
 

@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from sextant.api._node_reports import LOCAL_REPORT_ANNOTATION
 from sextant.api.hostports import (
     FIRST_UNPRIVILEGED_PORT,
     LOOPBACK,
@@ -21,6 +22,7 @@ from sextant.api.hostports import (
     load_balancer_claim,
     local_ports,
 )
+from sextant.api.loadbalancers import Grant, NodeReport, port_name
 from sextant.apimachinery import meta
 from sextant.client.cache.informer import EventHandler, SharedInformer
 from sextant.client.events import EventRecorder
@@ -29,7 +31,7 @@ from sextant.client.rest import RestClient, Selection
 from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.jsonio import JSONMapping, JSONObject
-from sextant.node.net._reports import ServiceWarning, repeat_warnings
+from sextant.node.net._reports import ReportWriter, ServiceWarning, repeat_warnings
 from sextant.node.net.forwarder import MAX_CONNECTIONS, PortForwarder, SocketMaker, local_socket
 from sextant.node.net.holders import PortHolders
 from sextant.node.net.hostpods import HostNetworkPods
@@ -59,7 +61,7 @@ class LocalPortPublisher:
 
     ``far`` creates sockets in the network namespace that can reach cluster IPs. The ``reserved`` ports are never
     published; ``guard`` decides about the others. If the node's pods share this process's loopback, ``log_root`` is
-    the directory of their logs.
+    the directory of their logs. With ``is_only_way_in``, the ports are reported for the Services' status.
     """
 
     def __init__(
@@ -70,7 +72,12 @@ class LocalPortPublisher:
         far: SocketMaker = local_socket,
         guard: PortGuard | None = None,
         log_root: Path | None = None,
+        *,
+        is_only_way_in: bool = False,
     ) -> None:
+        self._writer = (
+            ReportWriter(client, node_name, LOCAL_REPORT_ANNOTATION, RETRY_SECONDS) if is_only_way_in else None
+        )
         self._guard = guard
         self._reserved = reserved
         self._far = far
@@ -94,6 +101,8 @@ class LocalPortPublisher:
         host.spawn(repeat_warnings(self._events, host.clock, lambda: self._problems), name="refused local ports")
         if self._pods is not None:
             host.spawn(self._pods.informer.run(), name="pods with host ports")
+        if self._writer is not None:
+            host.spawn(self._writer.run(), name="local port report")
         host.spawn(self._run(host), name="local ports")
 
     async def stop(self) -> None:
@@ -104,6 +113,8 @@ class LocalPortPublisher:
         self._changed.set()
 
     async def _run(self, host: Host) -> None:
+        await self._services.wait_synced()
+        self._changed.set()
         while True:
             if self._problems:
                 with contextlib.suppress(TimeoutError):
@@ -118,7 +129,8 @@ class LocalPortPublisher:
         problems: list[ServiceWarning] = []
         wanted: dict[_Route, JSONObject] = {}
         needed = await self._pods.needed_ports({route.local_port for route in self._forwarders}) if self._pods else {}
-        for service in sorted(self._services.lister.list(), key=lambda found: found["metadata"]["creationTimestamp"]):
+        services = sorted(self._services.lister.list(), key=lambda found: found["metadata"]["creationTimestamp"])
+        for service in services:
             try:
                 routes = list(_routes(service))
             except ValueError as error:
@@ -144,6 +156,17 @@ class LocalPortPublisher:
             else:
                 message = f"port {route.port} is published at 127.0.0.1:{route.local_port}"
                 self._events.normal(service, PUBLISHED, message)
+        self._warn(problems)
+        if self._writer is not None:
+            self._writer.submit(self._report(services))
+
+    def _report(self, services: list[JSONObject]) -> NodeReport:
+        ports: dict[str, list[str]] = {meta.key_of(service): [] for service in services}
+        for route in self._forwarders:
+            ports[route.service].append(port_name(route.local_port, "TCP"))
+        return NodeReport(LOOPBACK, {key: Grant(tuple(names)) for key, names in ports.items()})
+
+    def _warn(self, problems: list[ServiceWarning]) -> None:
         told = {(meta.uid(service), message) for service, _, message in self._problems}
         for service, reason, message in problems:
             if (meta.uid(service), message) not in told:
