@@ -358,6 +358,15 @@ async def test_the_start_does_not_wait_for_old_output_to_expire(tmp_path, monkey
     assert waits == [True]
 
 
+async def test_pods_output_with_a_size_of_its_own_evicts_nothing_else(tmp_path):
+    async with support.site(tmp_path, max_size_mib=2, share_size=False) as site, site.receiving():
+        for batch in range(12):
+            await site.explorer.consume(payload(Signal.LOGS, [{"body": f"sent-{batch} " + "x" * 900}] * 200))
+        site.write("web", "\n".join(["y" * 900] * 3000))
+        await site.collect()
+        assert all(3 << 19 < part.size <= 2 << 20 for part in (site.explorer._store, site.explorer._output))
+
+
 async def test_pods_output_and_traces_share_the_size_limit(tmp_path):
     async with support.site(tmp_path, max_size_mib=2) as site, site.receiving():
         for batch in range(12):

@@ -45,6 +45,8 @@ def _write_configuration(layout: Layout, settings: ClusterSettings) -> Path | No
         "receivers": {"pod_logs": receiver},
         "exporters": {explorer: {"private_socket": str(explorer_socket(layout))}},
     }
+    if settings.has_old_defaults:
+        document["exporters"][explorer]["share_size"] = False
     if _is_wanted(settings):
         nodes = _local_nodes(layout, settings)
         directories = [node.logs / "pods" for node in nodes.values()]

@@ -19,6 +19,7 @@ from sextant.cli.local_cluster import running_settings
 from sextant.client.resources import NAMESPACES, PODS
 from sextant.cluster.installed import installed
 from sextant.cluster.layout import Layout, default_data_dir
+from sextant.cluster.settings import ClusterSettings
 from sextant.cluster.systems import console_sources
 from sextant.foundation import exit_codes
 
@@ -65,7 +66,8 @@ def _local_sources(session: Session) -> dict[str, str]:
     """Return the addresses of the session's cluster's metrics and traces, if it runs them on this machine."""
     for directory in (*(path.resolve().parent for path in session.kubeconfigs), default_data_dir()):
         if settings := running_settings(Layout(directory), session.server):
-            return console_sources(settings)
+            # With the defaults of 0.1.0, whatever serves the ports of absent systems is read in their place.
+            return console_sources(ClusterSettings() if settings.has_old_defaults else settings)
     return {}
 
 

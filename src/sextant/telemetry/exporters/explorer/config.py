@@ -18,6 +18,7 @@ class ExplorerConfig(HTTPServerConfig, frozen=True):
     retention: Duration = _THREE_DAYS
     private_socket: NoAccess[str] = ""
     show_injected: bool = False
+    share_size: bool = True
 
     def __post_init__(self) -> None:
         if not self.directory:

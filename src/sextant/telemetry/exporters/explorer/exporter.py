@@ -24,7 +24,7 @@ class Explorer:
     """The ``explorer`` exporter. It acknowledges a payload once it is stored and searchable.
 
     Pods' output has a database of its own, which only ``private_socket`` serves. Each of the two databases has half of
-    the size limit, and may use what the other leaves of its half.
+    the size limit, and may use what the other leaves of its half. Without ``share_size``, each has the whole.
     """
 
     needs = Level.RAW
@@ -35,6 +35,7 @@ class Explorer:
         self._clock = settings.clock
         self._logger = settings.logger
         self._max_bytes = config.max_size_mib << 20
+        self._shares_size = config.share_size
         directory = Path(config.directory).expanduser()
         self._store = Store(directory, self._max_bytes, settings.logger)
         self._output = OutputStore(directory, settings.logger)
@@ -100,13 +101,15 @@ class Explorer:
     def _rebalance(self) -> None:
         """Take back the space that one database has borrowed. A failure must not make the sender repeat its data."""
         self._store.max_bytes = self._left_by(self._output)
-        if self._store.size + self._output.size > self._max_bytes:
+        if self._shares_size and self._store.size + self._output.size > self._max_bytes:
             try:
                 self._expire(0)
             except StoreError as error:
                 self._logger.warning("the size limit is exceeded: %s", error)
 
     def _left_by(self, other: Database) -> int:
+        if not self._shares_size:
+            return self._max_bytes
         return self._max_bytes - min(other.size, self._max_bytes // 2)
 
     def _oldest_kept(self) -> int:
