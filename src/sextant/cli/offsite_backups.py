@@ -2,7 +2,7 @@
 
 import signal
 from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -11,6 +11,7 @@ import click
 from sextant.cluster import outbound
 from sextant.cluster.layout import Layout
 from sextant.cluster.offsite import encryption, transfer
+from sextant.cluster.offsite._retention import expired, offer_of_adoption
 from sextant.cluster.offsite.bucket import S3Client
 from sextant.cluster.offsite.locations import (
     ENCRYPTED_SUFFIX,
@@ -22,7 +23,7 @@ from sextant.cluster.offsite.locations import (
     own_series,
 )
 from sextant.cluster.settings import ClusterSettings, load_settings
-from sextant.cluster.supervision.archives import replacing
+from sextant.cluster.supervision._read_back import replacing_compared
 from sextant.cluster.supervision.backup_schedule import FILE_NAME, Schedule, read_schedule
 from sextant.cluster.supervision.backups import BackupError, require_cluster
 from sextant.foundation.clock import SystemClock
@@ -33,6 +34,7 @@ def back_up_to_bucket(
 ) -> None:
     """Upload a backup. In a folder it gets the next numbered name, and then all but ``keep`` of those are deleted."""
     require_cluster(layout)
+    folder = target
     schedule = _schedule_for(layout, target)
     keys = _keys(layout, target.name, recipients or schedule.recipients)
     with _connected(layout, schedule) as client, _interruptible():
@@ -49,26 +51,38 @@ def back_up_to_bucket(
         click.echo(f"uploaded: {target}, {size / 1e6:.1f} MB", err=True)
         if not keys:
             click.echo("warning: it is not encrypted, and holds the cluster's keys: name a recipient", err=True)
-        for _, old in earlier[: max(0, len(earlier) + 1 - keep)] if keep else ():
-            client.delete(old)
+        if keep and folder.is_folder:
+            _delete_expired(client, folder, own_series(layout), schedule.adopt, keep)
+
+
+def _delete_expired(client: S3Client, folder: S3Location, series: str, adopted: Sequence[str], keep: int) -> None:
+    stored = (item.location for item in client.stored(folder))
+    archives = {location: name for location in stored if (name := NumberedName.parse(location.name))}
+    for location in expired(archives, series, adopted, keep):
+        client.delete(location)
+    if offer := offer_of_adoption(archives.values(), series, adopted):
+        click.echo(f"warning: {offer}", err=True)
 
 
 def back_up_encrypted(layout: Layout, save: transfer.Save, target: Path, recipients: Sequence[str]) -> None:
     require_cluster(layout)
     keys = _keys(layout, target.name, recipients)
-    with _interruptible(), replacing(target) as file:
+    with _interruptible(), replacing_compared(target) as file:
         transfer.write_encrypted(layout, save, target.name, file, keys)
 
 
 @contextmanager
-def fetched(layout: Layout, source: S3Location | Path, identity: Path | None) -> Iterator[Path]:
-    """Yield a backup as an unencrypted local file, which lasts until exit."""
+def fetched(
+    layout: Layout, source: S3Location | Path, identity: Path | None, *, scratch: Path | None = None
+) -> Iterator[Path]:
+    """Yield a backup as an unencrypted local file, which lasts until exit: in ``scratch``, or the data directory."""
     identities = encryption.read_identities(identity) if identity else []
     if isinstance(source, Path) and not (source.is_file() and encryption.is_encrypted(source)):
         _warn_of_needless_key(source, identity)
         yield source
         return
-    with transfer.staging(layout.create()) as directory, _interruptible():
+    place = nullcontext(scratch) if scratch else transfer.staging(layout.create())
+    with place as directory, _interruptible():
         if isinstance(source, Path):
             archive = source
         else:
@@ -76,7 +90,7 @@ def fetched(layout: Layout, source: S3Location | Path, identity: Path | None) ->
                 source = transfer.newest(client, source) if source.is_folder else source
                 if source.name.endswith(ENCRYPTED_SUFFIX):  # before a long download
                     _require_key(source, identity)
-                click.echo(f"restoring {source}", err=True)
+                click.echo(f"{'reading' if scratch else 'restoring'} {source}", err=True)
                 archive = transfer.download(client, source, directory)
         if encryption.is_encrypted(archive):
             _require_key(source, identity)

@@ -44,7 +44,7 @@ from sextant.store.local import local_engine
 from tests.support.archives import write_earlier_archive
 from tests.support.cli_runner import CliRunner
 
-FILES = ("pki/ca.crt", "kubelet.yaml", "node/volumes/pvc/data", "runtime/images/image.json")
+FILES = ("pki/ca.crt", "kubelet.yaml", "node/volumes/pvc-1/data", "runtime/images/image.json")
 STEPS = {"os.rename", "os.mkdir", "os.remove", "os.rmdir", "os.link", "os.truncate", "os.chmod"}
 
 
@@ -70,7 +70,7 @@ def fill(layout, word):
             await engine.stop()
 
     asyncio.run(put())
-    for name in (*FILES, f"node/volumes/{word}/data"):
+    for name in (*FILES, f"node/volumes/pvc-{word}/data"):
         (layout.root / name).parent.mkdir(parents=True, exist_ok=True)
         (layout.root / name).write_text(word)
     ContentStore(layout.runtime / "content").put(word.encode())
@@ -154,7 +154,7 @@ def test_volumes_on_another_disk_stay_there(tmp_path):
     (layout.node / "volumes").symlink_to(tmp_path / "disk")
     restore_snapshot(layout, "good", no_containers)
     assert state(layout) == saved
-    assert sorted(path.name for path in (tmp_path / "disk").iterdir()) == ["pvc", "saved"]
+    assert sorted(path.name for path in (tmp_path / "disk").iterdir()) == ["pvc-1", "pvc-saved"]
 
 
 @pytest.mark.parametrize("name", ["manifests", "images", "certs.d"])
@@ -235,7 +235,7 @@ def test_a_backup_with_a_damaged_store_still_yields_its_volumes(tmp_path, capsys
         file.write_bytes(b"garbage" * 1000)
     archive = write_earlier_archive(layout.root, tmp_path / "backup.tar", "node/volumes", "run/cluster.json")
     backups.restore(Layout(tmp_path / "rebuilt"), archive)
-    assert (tmp_path / "rebuilt/node/volumes/pvc/data").read_text() == "saved"
+    assert (tmp_path / "rebuilt/node/volumes/pvc-1/data").read_text() == "saved"
     assert "warning: the restored store cannot be opened" in capsys.readouterr().err
 
 
@@ -297,7 +297,7 @@ def test_backups_and_exported_snapshots_are_one_format(tmp_path):
     assert state(rebuilt) == saved
     backups.save(layout, tmp_path / "backup.tar")
     import_snapshot(fill(layout, "damaged"), "backup", tmp_path / "backup.tar")
-    (layout.node / "volumes/pvc/data").unlink()
+    (layout.node / "volumes/pvc-1/data").unlink()
     restore_snapshot(layout, "backup", no_containers)
     assert state(layout) == now
 
@@ -386,7 +386,7 @@ def test_a_full_disk_leaves_everything_as_it_was(tmp_path, monkeypatch):
     assert not [*tmp_path.rglob(".restoring"), *tmp_path.rglob(".scratch*")]
 
 
-@pytest.mark.parametrize("large", ["store/large", "node/volumes/pvc/large"])
+@pytest.mark.parametrize("large", ["store/large", "node/volumes/pvc-1/large"])
 def test_a_snapshot_stays_above_the_eviction_threshold(tmp_path, monkeypatch, large):
     layout = cluster(tmp_path / "data", node=True)
     free_mib = 1024 + 512 + 200  # the threshold, its margin, and the room for snapshots
@@ -415,7 +415,7 @@ def with_room(monkeypatch, layout, mib):
 
 
 def test_an_import_counts_the_unpacked_data_but_not_its_holes(tmp_path, monkeypatch):
-    with ((layout := cluster(tmp_path / "data")).node / "volumes/pvc/large").open("wb") as file:
+    with ((layout := cluster(tmp_path / "data")).node / "volumes/pvc-1/large").open("wb") as file:
         file.write(b"x" * (8 << 20))
         file.truncate(1 << 30)
     backups.save(layout, archive := tmp_path / "backup.tar.gz")
@@ -427,7 +427,7 @@ def test_an_import_counts_the_unpacked_data_but_not_its_holes(tmp_path, monkeypa
 
 
 def test_only_a_stopped_cluster_is_restored_past_the_eviction_threshold(tmp_path, monkeypatch):
-    ((layout := cluster(tmp_path)).node / "volumes/pvc/large").write_bytes(b"x" * (8 << 20))
+    ((layout := cluster(tmp_path)).node / "volumes/pvc-1/large").write_bytes(b"x" * (8 << 20))
     saved = state(layout)
     save_snapshot(layout, "good")
     with_room(monkeypatch, fill(layout, "damaged"), 7)
@@ -578,7 +578,7 @@ def assert_sparse(path: Path) -> None:
 
 @pytest.mark.parametrize("name", ["plain", "long-" * 40, os.fsdecode(b"\xff")], ids=["plain", "long", "bytes"])
 def test_holes_take_no_room_in_a_backup(tmp_path, name):
-    layout, member = cluster(tmp_path / "data"), Path("node/volumes/pvc", name)
+    layout, member = cluster(tmp_path / "data"), Path("node/volumes/pvc-1", name)
     with (layout.root / member).open("wb") as file:
         file.seek(1 << 30)
         file.write(b"middle")

@@ -24,6 +24,7 @@ from sextant.foundation import scratch
 from sextant.foundation.clock import VirtualClock
 from sextant.foundation.errors import SextantError
 from sextant.foundation.trees import remove_tree
+from tests.support.archives import write_earlier_archive
 
 
 class CountingClock(VirtualClock):
@@ -176,7 +177,7 @@ async def test_lowering_keep_makes_room_on_a_full_backup_disk(tmp_path, monkeypa
     async def back_up(_layout, archive, _floor):
         if len(list(archive.parent.iterdir())) == 3:
             raise SextantError("no room")
-        archive.touch()
+        write_earlier_archive(layout.root, archive)
 
     async def on_day(day, keep):
         await backup_schedule.back_up_if_due(layout, backup_schedule.Schedule(keep=keep), VirtualClock(day * 86400))
@@ -188,6 +189,11 @@ async def test_lowering_keep_makes_room_on_a_full_backup_disk(tmp_path, monkeypa
     assert [await on_day(day, keep=7) for day in (1, 2, 3)][-1] == [1, 2, 3]
     with pytest.raises(SextantError, match="no room"):
         await on_day(4, keep=3)
+    newest = max((tmp_path / "backups").iterdir())
+    newest.write_text("damaged")
+    with pytest.raises(SextantError, match="no room"):
+        await on_day(4, keep=1)
+    write_earlier_archive(layout.root, newest)
     assert await on_day(4, keep=2) == [3, 4]
 
 

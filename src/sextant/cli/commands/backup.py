@@ -3,6 +3,7 @@
 import sys
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
@@ -10,6 +11,9 @@ from sextant.cli._data_dir import data_dir_option
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import supervisor_pid
 from sextant.foundation import exit_codes
+
+if TYPE_CHECKING:
+    from sextant.cluster.offsite.locations import S3Location
 
 _NEW_FILE = click.Path(path_type=Path, dir_okay=False)
 _FILE = click.Path(path_type=Path, dir_okay=False, exists=True)
@@ -28,8 +32,20 @@ _FILE = click.Path(path_type=Path, dir_okay=False, exists=True)
 @click.option(
     "--keep", type=click.IntRange(min=1), help="In an S3 folder, keep only this many of this data directory's backups."
 )
+@click.option("--verify", is_flag=True, help="Write nothing: read all of ARCHIVE, check it, and open its store.")
+@click.option("-i", "--identity", type=_FILE, help="With --verify, the file with an encrypted backup's private key.")
+@click.option("--read-back", is_flag=True, hidden=True)
 @data_dir_option
-def backup(archive: str | Path, data_dir: Path, recipients: tuple[str, ...] = (), keep: int | None = None) -> int:
+def backup(
+    archive: str | Path,
+    data_dir: Path,
+    recipients: tuple[str, ...] = (),
+    keep: int | None = None,
+    *,
+    verify: bool = False,
+    identity: Path | None = None,
+    read_back: bool = False,
+) -> int:
     """Back up the cluster's objects, keys and persistent volume data to ARCHIVE, a file or an s3:// URL.
 
     It has only the volumes that Sextant provisioned on this machine. On a worker, or after 'up --store', it does not
@@ -37,29 +53,38 @@ def backup(archive: str | Path, data_dir: Path, recipients: tuple[str, ...] = ()
 
     \b
     Examples:
-      sextant backup monday.tar.gz                   while it runs
+      sextant backup monday.tar.gz                   while it runs; pods with volumes pause briefly
+      sextant backup --verify monday.tar.gz
       sextant down && sextant backup monday.tar.gz   with its metrics, and with volumes at rest
       sextant backup s3://backups/edge1 --keep 7 --recipient age1...
     """
     from sextant.cli import offsite_backups
+    from sextant.cluster.offsite._streaming import StreamingSave
     from sextant.cluster.offsite.locations import ENCRYPTED_SUFFIX, s3_location, staging_directory
     from sextant.cluster.supervision import backups
 
     layout, location = Layout(data_dir.absolute()), s3_location(str(archive))
+    if verify and (recipients or keep):
+        raise click.UsageError("--verify writes nothing, so it takes neither --recipient nor --keep")
+    if verify:
+        return _verify(layout, location or _as_path(_FILE, archive), identity)
+    if identity:
+        raise click.UsageError("--identity needs --verify: a backup is encrypted with --recipient")
+    save = StreamingSave(partial(_save, layout), partial(_expected_bytes, layout))
     if keep and not (location and location.is_folder):
         raise click.UsageError("--keep needs a folder in a bucket, such as s3://BUCKET/PREFIX")
     if supervisor_pid(layout) is None:
         backups.require_stopped(layout)
     if location:
-        offsite_backups.back_up_to_bucket(layout, partial(_save, layout), location, recipients, keep)
+        offsite_backups.back_up_to_bucket(layout, save, location, recipients, keep)
         return exit_codes.OK
     target = _as_path(_NEW_FILE, archive).absolute()
     if recipients or target.suffix.lower() == ENCRYPTED_SUFFIX:
-        offsite_backups.back_up_encrypted(layout, partial(_save, layout), target, recipients)
-    elif backups.done_as_root(layout, "backup", str(target)):
+        offsite_backups.back_up_encrypted(layout, save, target, recipients)
+    elif backups.done_as_root(layout, "backup", str(target), *["--read-back"] * read_back):
         return exit_codes.OK
     else:
-        backups.save(layout, target)
+        backups.save(layout, target, read_back=read_back)
     if target.parent != staging_directory(layout):  # else this is the rootless step of a transfer
         click.echo(f"written: {archive}, {target.stat().st_size / 1e6:.1f} MB", err=True)
     return exit_codes.OK
@@ -70,6 +95,38 @@ def _save(layout: Layout, target: Path) -> None:
 
     if not backups.done_as_root(layout, "backup", str(target)):
         backups.save(layout, target)
+
+
+def _expected_bytes(layout: Layout) -> int:
+    from sextant.cluster._capture.procedure import volume_places
+    from sextant.cluster.supervision.backups import kept_paths
+    from sextant.foundation.trees import tree_usage
+
+    places = {*map(layout.root.joinpath, kept_paths(layout)), *filter(Path.is_symlink, volume_places(layout))}
+    return sum(tree_usage(place.resolve())[0] for place in places)
+
+
+def _verify(layout: Layout, source: "S3Location | Path", identity: Path | None) -> int:
+    import tempfile
+
+    from sextant.cli import offsite_backups
+    from sextant.cluster._capture.consistency import warn_of_inconsistent
+    from sextant.cluster._capture.reading import verify
+
+    with (
+        tempfile.TemporaryDirectory(prefix="sextant-verify-") as scratch,
+        offsite_backups.fetched(layout, source, identity, scratch=Path(scratch)) as archive,
+        archive.open("rb") as file,
+    ):
+        scan = verify(file, archive)
+    if scan.index is None:
+        click.echo("warning: it has no checksums, so changed or missing files may go unnoticed", err=True)
+    else:
+        warn_of_inconsistent(scan.index.inconsistent)
+    objects = "a store that opens" if scan.has_objects else "no objects"
+    volumes = "1 volume" if len(scan.volumes) == 1 else f"{len(scan.volumes)} volumes"
+    click.echo(f"{'verified' if scan.index else 'readable'}: {source}, with {objects} and {volumes}", err=True)
+    return exit_codes.OK
 
 
 def _as_path(kind: click.Path, archive: str | Path) -> Path:

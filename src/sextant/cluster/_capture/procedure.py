@@ -84,6 +84,12 @@ def require_present(layout: Layout, paths: Sequence[str]) -> None:
         raise BackupError(f"{link} is a link to {os.path.realpath(link)}, which is missing: mount its disk")
 
 
+def volume_places(layout: Layout) -> list[Path]:
+    """Return the nodes' directories of volumes, and the entries of those."""
+    folders = [inventory.root / "volumes" for inventory in _stores.volume_inventories(layout)]
+    return [*folders, *(volume for folder in folders for volume in folder.glob("*"))]
+
+
 class _Capture:
     def __init__(self, request: Request, sink: Sink) -> None:
         self._request = request
@@ -119,7 +125,7 @@ class _Capture:
             self._sink.add_directory(self._root / folder, folder)
         for volume in volumes:
             add(volume)
-            if volume.source.is_dir():
+            if volume.source.is_dir():  # else it is a stray file, or its claim has been deleted
                 self._outcome.volumes.append(volume.name)
 
     def _add_live(self, ledger: Ledger) -> None:

@@ -64,7 +64,7 @@ class Scan:
                 continue
             if member.name == MANIFEST:
                 self.manifest = parse_manifest(self._read_document(member), self._archive)
-            elif member.name == "store" or is_volume(member.name):
+            elif member.name == "store" or (member.isdir() and is_volume(member.name)):
                 self._directories.add(member.name)
             yield member
             self._reader.seek(self.tar.offset)

@@ -68,7 +68,8 @@ class S3Client:
         import_extra("botocore", "aws")
         from botocore.session import Session
 
-        session, ca_file = Session(), directory / settings.ca_file if settings.ca_file else None
+        session = Session()
+        ca_file = directory / os.path.expanduser(settings.ca_file) if settings.ca_file else None  # noqa: PTH111 - never raises
         if ca_file and not ca_file.is_file():
             raise S3Error(f"the ca_file {ca_file} does not exist")
         with _failing_to("use S3"):

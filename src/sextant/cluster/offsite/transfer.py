@@ -1,9 +1,9 @@
 """Sending a backup to a bucket or an encrypted file, and fetching it from there.
 
-The archive is first written to the data directory. So a slow link does not draw out the copying of volumes, and
-nothing unencrypted reaches the destination.
+The archive is verified, encrypted and sent while it is written, so nothing unencrypted reaches the destination.
 """
 
+import itertools
 import os
 import shutil
 from collections.abc import Callable, Generator, Iterable, Iterator
@@ -14,6 +14,7 @@ from typing import IO, Any
 
 from sextant.cluster.layout import Layout
 from sextant.cluster.offsite import encryption
+from sextant.cluster.offsite._streaming import producing
 from sextant.cluster.offsite.bucket import PART_BYTES, S3Client, Stored, part_size
 from sextant.cluster.offsite.locations import (
     ARCHIVE_SUFFIXES,
@@ -23,10 +24,12 @@ from sextant.cluster.offsite.locations import (
     own_series,
     staging_directory,
 )
-from sextant.foundation._reporting import report_transfer, report_warning
+from sextant.foundation._reporting import report_status, report_transfer, report_warning
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import LockFile, make_dir
 from sextant.foundation.trees import remove_tree
+
+_EQUAL_PARTS = 9_000
 
 Save = Callable[[Path], None]
 """Writes the cluster's archive to a file."""
@@ -49,26 +52,56 @@ def staging(layout: Layout) -> Iterator[Path]:
 
 def write_encrypted(layout: Layout, save: Save, name: str, file: IO[bytes], recipients: list[Any]) -> None:
     """Write an encrypted backup to ``file``, which is to be called ``name``."""
-    with staging(layout) as directory:
-        save(archive := directory / _staged_name(name))
-        with closing(encryption.encrypted(archive, recipients, PART_BYTES)) as pieces:
-            file.writelines(pieces)
+    with (
+        staging(layout) as directory,
+        producing(save, directory / _staged_name(name)) as archive,
+        closing(encryption.encrypted(archive.path, recipients, PART_BYTES)) as pieces,
+    ):
+        file.writelines(pieces)
 
 
 def upload(layout: Layout, save: Save, client: S3Client, target: S3Location, recipients: list[Any]) -> int:
     """Upload a backup as the object ``target``, and return its size before encryption."""
+    size = 0
+
+    def parts() -> Generator[bytes, None, None]:
+        """Yield the archive's parts. A failed backup raises before their end, so that the upload is aborted."""
+        nonlocal size
+        with producing(save, directory / _staged_name(target.name)) as archive:
+            each = part_size(archive.size * 5 // 4)
+            pieces = encryption.encrypted(archive.path, recipients, each) if recipients else _read(archive.path, each)
+            with closing(pieces):
+                yield from _growing(pieces)
+        size = archive.size
+
     with staging(layout) as directory:
         numbered = NumberedName.parse(target.name)
         is_own = numbered is not None and numbered.series == own_series(layout)
         client.abort_uploads(
             S3Location(target.bucket, target.key.removesuffix(target.name) + own_series(layout)) if is_own else target
         )
-        save(archive := directory / _staged_name(target.name))
-        size = archive.stat().st_size
-        each = part_size(size)
-        with closing(encryption.encrypted(archive, recipients, each) if recipients else _read(archive, each)) as parts:
-            client.upload(target, report_transfer("uploading", parts, size))
+        with closing(parts()) as stream:
+            client.upload(target, _counted(stream))
     return size
+
+
+def _growing(pieces: Iterator[bytes]) -> Iterator[bytes]:
+    """Join ever more pieces once an archive far outgrows its estimate, since S3 takes only 10,000 parts."""
+    for number in itertools.count():
+        doublings = max(0, number - _EQUAL_PARTS) // 100
+        part = b"".join(itertools.islice(pieces, 1 << doublings))
+        if not part:
+            return
+        yield part
+
+
+def _counted(parts: Iterable[bytes]) -> Iterator[bytes]:
+    sent = 0
+    for part in parts:
+        yield part
+        sent += len(part)
+        report_status(f"uploading: {sent / 1e6:.0f} MB")
+    report_status("")
 
 
 def own_archives(layout: Layout, client: S3Client, folder: S3Location) -> list[tuple[NumberedName, S3Location]]:

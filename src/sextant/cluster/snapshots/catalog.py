@@ -12,7 +12,7 @@ import msgspec
 from sextant.cluster._capture.copying import make_durable
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
-from sextant.cluster.settings import load_settings
+from sextant.cluster.settings import load_settings, require_restore_finished
 from sextant.cluster.supervision import archives, backups
 from sextant.cluster.supervision.archives import Manifest
 from sextant.cluster.supervision.disk_floor import least_free_bytes
@@ -118,10 +118,19 @@ def creating(layout: Layout, name: str) -> Iterator[Path]:
 def delete_snapshot(layout: Layout, name: str) -> None:
     existing(layout, name)
     with locked(layout):
+        if _is_being_restored(layout, name):
+            require_restore_finished(layout)
         _remove_scratch(layout)
         existing(layout, name).rename(layout.snapshots / f"{_SCRATCH}deleted")
         fsync_dir(layout.snapshots)
         _remove_scratch(layout)
+
+
+def _is_being_restored(layout: Layout, name: str) -> bool:
+    try:
+        return msgspec.json.decode(layout.restore_journal.read_bytes(), type=dict[str, object]).get("snapshot") == name
+    except (FileNotFoundError, msgspec.DecodeError):
+        return False
 
 
 def _remove_scratch(layout: Layout) -> None:

@@ -12,6 +12,7 @@ import msgspec
 from sextant.cluster._capture.copying import make_durable
 from sextant.cluster.layout import RESTORE_SCRATCH as SCRATCH
 from sextant.cluster.snapshots.catalog import SnapshotError
+from sextant.foundation._inventory import is_broken_link
 from sextant.foundation.files import fsync_dir
 from sextant.foundation.trees import remove_tree
 from sextant.runtime.system.mounts import mount_points
@@ -20,8 +21,20 @@ from sextant.store.migration_marker import MARKER
 from sextant.store.snapshot import ETCD_MEMBER
 
 _NEVER_MOVED = (SCRATCH, "lost+found")
-_OF_THE_STORE = ("*.log", "*.new", "lock", "mark", MARKER, ETCD_MEMBER, f"{OLDER_STORE}*", f"{SCRATCH_PREFIX}*")
+_NUMBER = "[0-9]" * 8
+_OF_THE_STORE = (
+    f"{_NUMBER}*.log",
+    f"{_NUMBER}*.new",
+    "lock",
+    "mark",
+    MARKER,
+    ETCD_MEMBER,
+    f"{OLDER_STORE}*",
+    f"{SCRATCH_PREFIX}*",
+)
 """The patterns of the store's own files, as in ``docs/format/store.md``, and of what a start would import."""
+_OF_THE_REGISTRY = ("registry-format", "lock", "blobs", "ingest", "repositories", "dependencies", "audit.jsonl*")
+_OWN = {"store": _OF_THE_STORE, "registry": _OF_THE_REGISTRY}
 
 
 class Place(msgspec.Struct):
@@ -50,14 +63,35 @@ class Exchange:
         A directory that is a mount point or a link stays, and its contents are exchanged.
         """
         path = self._root / name
-        if inside := [point for point in self._mounts if path.resolve() in point.parents]:
+        self.require_reachable(name)
+        if not (path.is_dir() and self.is_elsewhere(name)):
+            return self.add_entry(name)
+        self.require_replaceable(name)
+        if name == "store":
+            _require_no_lookalikes(path)
+        self._place(name, None)
+        (new := path / SCRATCH / "new").rmdir()
+        return new
+
+    def require_reachable(self, name: str) -> None:
+        path = self._root / name
+        if is_broken_link(path):
+            raise SnapshotError(f"{path} is a link to {path.readlink()}, which is missing: mount its disk")
+
+    def require_replaceable(self, name: str) -> None:
+        """Raise if the contents of the path ``name`` are on an absent disk, or include a mount."""
+        self.require_reachable(name)
+        path = (self._root / name).resolve()
+        if inside := [point for point in self._mounts if path in point.parents]:
             raise SnapshotError(f"{inside[0]} is a mount point, so {path} cannot be replaced: unmount it")
-        if path.is_dir() and self.is_elsewhere(name):
-            self._place(name, None)
-            (new := path / SCRATCH / "new").rmdir()
-            return new
-        if path.resolve() in self._mounts:
-            raise SnapshotError(f"{path} is a mount point, so it cannot be replaced: unmount it")
+
+    def add_entry(self, name: str) -> Path:
+        """Like ``add``, but a link is replaced itself, and its target stays as it is."""
+        path = self._root / name
+        if not path.is_symlink():
+            self.require_replaceable(name)
+            if path.resolve() in self._mounts:
+                raise SnapshotError(f"{path} is a mount point, so it cannot be replaced: unmount it")
         names = self._place(str(Path(name).parent), []).names
         assert names is not None, "no path of a snapshot is inside another"
         names.append(path.name)
@@ -83,6 +117,8 @@ def carry_out(root: Path, places: Iterable[Place]) -> None:
     for place in places:
         directory = root / place.directory
         old, new = directory / SCRATCH / "old", directory / SCRATCH / "new"
+        if not old.parent.exists():
+            raise SnapshotError(f"the restore cannot finish until the disk of {directory} is mounted again")
         if old.exists():
             names = place.names if place.names is not None else _contents(root, place)
             for name in (name for name in names if name not in _NEVER_MOVED):
@@ -91,15 +127,24 @@ def carry_out(root: Path, places: Iterable[Place]) -> None:
             old.rename(old.with_name("replaced"))  # from now on, an entry in the directory is a new one
             fsync_dir(old.parent)
         for path in sorted(new.glob("*")):
-            if path.name not in _NEVER_MOVED:
+            if path.name not in _NEVER_MOVED and (place.names is not None or _is_own(place, path)):
                 path.rename(directory / path.name)
         fsync_dir(directory)
 
 
 def _contents(root: Path, place: Place) -> list[str]:
-    """Return the names of a directory's entries. Of a disk that holds the store, only the store's own files count."""
-    patterns = _OF_THE_STORE if place.directory == "store" else ("*",)
-    return [path.name for path in (root / place.directory).iterdir() if any(map(path.match, patterns))]
+    return [path.name for path in (root / place.directory).iterdir() if _is_own(place, path)]
+
+
+def _is_own(place: Place, path: Path) -> bool:
+    """Whether an entry of a linked or mounted directory is the cluster's. The user may keep more on such a disk."""
+    return any(map(path.match, _OWN.get(place.directory, ("*",))))
+
+
+def _require_no_lookalikes(store: Path) -> None:
+    for path in (*store.glob("*.log"), *store.glob("*.new")):
+        if not any(map(path.match, _OF_THE_STORE)):
+            raise SnapshotError(f"{path} is no file of the store, which would take it for one: move it elsewhere")
 
 
 def _move_out(path: Path, old: Path) -> None:

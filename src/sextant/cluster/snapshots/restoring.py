@@ -7,25 +7,30 @@ kill leaves the old state, and after it the supervisor, ``up`` or the next snaps
 import contextlib
 import filecmp
 from collections.abc import Callable, Iterator
+from functools import partial
+from itertools import filterfalse
 from pathlib import Path
 from typing import Literal
 
 import msgspec
 
 from sextant.cluster._capture.copying import copy_tree
+from sextant.cluster._capture.revocations import carry_removals
+from sextant.cluster._stores import record_restored
 from sextant.cluster.defaults.config_files import relocate_telemetry
 from sextant.cluster.ha.member import member_file
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.nodes.members import require_cluster_directory, surplus_nodes
 from sextant.cluster.settings import ClusterSettings, load_settings, require_restore_finished, supervisor_pid
-from sextant.cluster.snapshots import catalog, exchange, history, pods, revisions
+from sextant.cluster.snapshots import _volumes, catalog, exchange, history, pods, revisions
 from sextant.cluster.snapshots.catalog import SnapshotError
 from sextant.cluster.supervision import archives, backups, node_setup, pausing
 from sextant.cluster.supervision.archives import Manifest
 from sextant.cluster.supervision.node_resources import has_running_pods
 from sextant.cluster.supervision.snapshot_lock import locked
 from sextant.foundation._reporting import report_warning
+from sextant.foundation.errors import SextantError
 from sextant.foundation.files import LockFile, LockHeldError, fsync_dir, write_atomic
 from sextant.store.disk.wal import holds_store
 from sextant.store.errors import CorruptLogError
@@ -50,6 +55,7 @@ class _Journal(msgspec.Struct):
     places: list[exchange.Place]
     restarts_all: bool
     """Whether the keys, nodes or address ranges change, so that all pods and the pod network must go."""
+    refills: list[_volumes.Refill] = []
 
 
 def restore_snapshot(layout: Layout, name: str, stop_containers: Callable[[Layout], None]) -> None:
@@ -74,12 +80,17 @@ def restore_snapshot(layout: Layout, name: str, stop_containers: Callable[[Layou
         try:
             with catalog.explaining_full_disk(layout, outcome, remedy if supervisor_pid(layout) is not None else ""):
                 plan, saved, store = _prepare(layout, source, manifest, settings)
-                journal = _Journal(2, name, manifest, plan.places, _changes_identity(layout, source, settings))
+                refills = _prepare_volumes(plan, layout, source, manifest)
+                plan.make_durable()
+                journal = _Journal(2, name, manifest, plan.places, _changes_identity(layout, source, settings), refills)
                 with pausing.paused(layout), _without_backup(layout):
+                    _keep_removals(layout, source, saved)
                     _renumber(layout, saved, store)
                     write_atomic(layout.restore_journal, msgspec.json.encode(journal))
         finally:  # a paused supervisor waits for the lock
             _finish(layout, stop_containers)
+        if not manifest.has_volumes:
+            _volumes.warn_of_unclaimed(layout, saved)
 
 
 @contextlib.contextmanager
@@ -154,14 +165,14 @@ def _prepare(
     """Copy the snapshot beside what it replaces. Return that plan, the saved store, and the place for the new one."""
     plan = exchange.Exchange(layout.root)
     (plan.scratch / _PODS_RUN).touch()
-    for name in dict.fromkeys((*catalog.paths_of(layout, manifest), *catalog.paths_of(source, manifest))):
+    for name in filterfalse(archives.IN_VOLUMES.match, _paths(layout, source, manifest)):
         path, saved = layout.root / name, source.root / name
         if name in (*_OF_THE_MACHINE, "store", archives.SETTINGS) or _is_same_file(path, saved):
             continue
         if name in _USER_FOLDERS and plan.is_elsewhere(name):
             report_warning(f"{path} is a link or a mount point, so it stays as it is, and in effect")
         elif saved.exists():
-            _copy(layout, saved, plan.add(name), is_volume=bool(archives.IN_VOLUMES.match(name)))
+            _copy(layout, saved, plan.add(name))
         elif path.exists() and not name.endswith(archives.SETTINGS):  # by which a surplus node is found and removed
             plan.add(name)
     if settings is not None:
@@ -172,8 +183,33 @@ def _prepare(
         contents = revisions.read_store(plan.scratch / "saved")
     except CorruptLogError as error:
         raise SnapshotError(f"the snapshot {source.root.name!r} is damaged: {error}") from error
-    plan.make_durable()
     return plan, contents, store
+
+
+def _prepare_volumes(
+    plan: exchange.Exchange, layout: Layout, source: Layout, manifest: Manifest
+) -> list[_volumes.Refill]:
+    copy = partial(_copy, layout, is_volume=True)
+    folders = filter(archives.IN_VOLUMES.match, _paths(layout, source, manifest))
+    return [refill for folder in folders for refill in _volumes.prepare(plan, layout, source, folder, copy)]
+
+
+def _paths(layout: Layout, source: Layout, manifest: Manifest) -> list[str]:
+    return list(dict.fromkeys((*catalog.paths_of(layout, manifest), *catalog.paths_of(source, manifest))))
+
+
+def _keep_removals(layout: Layout, source: Layout, saved: Booted) -> None:
+    """Keep removed machines locked out. A snapshot must be able to mend a lost store, so that is only a warning."""
+    try:
+        if holds_store(layout.store):
+            carry_removals(revisions.read_store(layout.store), layout, saved, source)
+            return
+        cause = "the store is gone"
+    except (SextantError, CorruptLogError) as error:
+        cause = str(error)
+    if (load_settings(layout) or ClusterSettings()).advertise_address:
+        remove = to_type("node", "remove", "NAME", layout=layout)
+        report_warning(f"machines that were removed since the snapshot have access until '{remove}': {cause}")
 
 
 def _copy(layout: Layout, source: Path, target: Path, *, is_volume: bool = False) -> None:
@@ -209,6 +245,9 @@ def _roll_forward(layout: Layout, journal: _Journal, stop_containers: Callable[[
         _stop_pods(layout, journal, stop_containers, is_supervised=is_supervised)
         marker.unlink()
     exchange.carry_out(layout.root, journal.places)
+    for volume in journal.refills:
+        _volumes.refill(layout, Layout(catalog.existing(layout, journal.snapshot)), volume)
+    record_restored(layout, catalog.paths_of(layout, journal.manifest))
     history.record_restore(layout, journal.manifest.created)
     if journal.manifest.origin not in ("", str(layout.root)):
         relocate_telemetry(Layout(Path(journal.manifest.origin)), layout)

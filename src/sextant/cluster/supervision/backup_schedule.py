@@ -14,6 +14,7 @@ from typing import Annotated, Literal, NamedTuple
 import msgspec
 
 from sextant.cluster.layout import Layout
+from sextant.cluster.offsite._retention import expired, offer_of_adoption
 from sextant.cluster.offsite.encryption import require_public_keys
 from sextant.cluster.offsite.locations import (
     ENCRYPTED_SUFFIX,
@@ -62,7 +63,7 @@ class Schedule(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The backup schedule in ``backup.yaml``.
 
     ``directory`` is an ``s3://`` URL, or a path that is resolved against the data directory. With ``recipients``,
-    archives are encrypted for those public keys.
+    archives are encrypted for those public keys. The archives of the series in ``adopt`` count as this cluster's.
     """
 
     directory: str = "backups"
@@ -71,6 +72,7 @@ class Schedule(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     timeout: str = "6h"
     recipients: tuple[str, ...] = ()
     s3: S3Settings | None = None
+    adopt: tuple[Annotated[str, msgspec.Meta(pattern="^sextant-[0-9a-f]{8}$")], ...] = ()
 
     def __post_init__(self) -> None:
         if parse_seconds(self.interval) < CHECK_SECONDS:
@@ -81,6 +83,8 @@ class Schedule(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             raise ValueError(f"{folder} names an archive, not a directory")
         if self.s3 and not folder:
             raise ValueError("the section s3 needs a directory such as s3://BUCKET/PREFIX")
+        if os.path.expanduser(self.directory).startswith(("~", "$")):  # noqa: PTH111 - leaves an unknown user as it is
+            raise ValueError(f"the directory {self.directory} begins with a variable or an unknown user: write it out")
         require_public_keys(self.recipients)
 
     @property
@@ -176,7 +180,7 @@ def _failure_file(layout: Layout) -> Path:
 
 
 async def back_up_if_due(layout: Layout, schedule: Schedule, clock: Clock) -> None:
-    """Take a backup if one is due. This cluster's newest ``keep`` archives stay until the new one is complete.
+    """Take a backup if one is due. This cluster's newest ``keep`` archives stay until the new one is verified.
 
     Raises:
         SextantError: the backup failed, took longer than the schedule's timeout, or would cause disk pressure.
@@ -199,8 +203,10 @@ async def _upload_if_due(layout: Layout, schedule: Schedule, now: float) -> None
 
 
 async def _write_if_due(layout: Layout, schedule: Schedule, now: float) -> None:
-    directory, series = layout.root / schedule.directory, own_series(layout)
+    directory = layout.root / await asyncio.to_thread(Path(schedule.directory).expanduser)
+    series = own_series(layout)
     # in threads, since the directory may be on a file server that hangs
+    await asyncio.to_thread(_require_mounted, layout, schedule, directory)
     found = await asyncio.to_thread(_archives, directory, series)
     if warning := leave_shared_series(layout, (NumberedName(series, one.number, one.time) for one in found), now):
         logger.warning("%s", warning)
@@ -208,17 +214,46 @@ async def _write_if_due(layout: Layout, schedule: Schedule, now: float) -> None:
     if found and abs(now - found[-1].time) < parse_seconds(schedule.interval):
         _note_success(layout, schedule, found[-1].time)
         return
-    for surplus in found[: -schedule.keep]:  # ``keep`` was lowered, perhaps because the disk is full
-        await asyncio.to_thread(surplus.path.unlink)
-    found = found[-schedule.keep :]
+    surplus = found[: -schedule.keep]  # ``keep`` was lowered, perhaps because the disk is full
+    if surplus and await _is_sound(layout, found[-1].path):
+        for archive in surplus:
+            await asyncio.to_thread(archive.path.unlink)
     floor = await asyncio.to_thread(least_free_bytes, layout, directory)
     await asyncio.to_thread(_require_room, directory, floor + (found[-1].size if found else 0))
     name = NumberedName(series, found[-1].number + 1 if found else 1, now)
     note_archive(layout, name)
     await _back_up(layout, directory / name.text(is_encrypted=bool(schedule.recipients)), floor)
-    for old in found[: max(0, len(found) + 1 - schedule.keep)]:
-        await asyncio.to_thread(old.path.unlink)
+    await asyncio.to_thread(_delete_expired, directory, series, schedule)
     _note_success(layout, schedule, now)
+
+
+def _require_mounted(layout: Layout, schedule: Schedule, directory: Path) -> None:
+    """Refuse to make a directory anew that has held backups outside the data directory."""
+    last = _last_success(layout)
+    was_used = last is not None and last.directory == schedule.directory
+    is_inside = directory.resolve().is_relative_to(layout.root.resolve())
+    # an earlier release took a leading ~ for the name of a folder
+    if was_used and not (is_inside or directory.exists() or (layout.root / schedule.directory).exists()):
+        raise SextantError(f"{directory} has held backups, and is missing: mount its disk, or create it again")
+
+
+async def _is_sound(layout: Layout, archive: Path) -> bool:
+    """Whether an archive can stand for the older ones. An encrypted one can be verified only while it is written."""
+    try:
+        if archive.suffix != ENCRYPTED_SUFFIX:
+            await _run_backup(layout, ("--verify", str(archive)), {})
+    except SextantError as error:
+        logger.warning("the older archives stay until there is a new one: %s", error)
+        return False
+    return True
+
+
+def _delete_expired(directory: Path, series: str, schedule: Schedule) -> None:
+    archives = {path: name for path in directory.iterdir() if (name := NumberedName.parse(path.name))}
+    for path in expired(archives, series, schedule.adopt, schedule.keep):
+        path.unlink()
+    if offer := offer_of_adoption(archives.values(), series, schedule.adopt):
+        logger.warning("%s", offer)
 
 
 def _archives(directory: Path, series: str) -> list[_Archive]:
@@ -239,7 +274,7 @@ def _require_room(directory: Path, needed: int) -> None:
 
 
 async def _staging_floor(layout: Layout) -> dict[Path, int]:
-    """Return the space to leave free where an archive waits to be encrypted or uploaded. It must be free now."""
+    """Return the space to leave free where the store is copied and checked. It must be free now."""
     floor = await asyncio.to_thread(least_free_bytes, layout, layout.run)
     _require_room(layout.run, floor)
     return {layout.run: floor}
@@ -247,7 +282,7 @@ async def _staging_floor(layout: Layout) -> dict[Path, int]:
 
 async def _back_up(layout: Layout, archive: Path, floor: int) -> None:
     staging = await _staging_floor(layout) if archive.suffix == ENCRYPTED_SUFFIX else {}
-    await _run_backup(layout, (str(archive),), {archive.parent: floor, **staging})
+    await _run_backup(layout, (str(archive), "--read-back"), {archive.parent: floor, **staging})
 
 
 async def _run_backup(layout: Layout, arguments: tuple[str, ...], floors: dict[Path, int]) -> None:
@@ -271,4 +306,4 @@ async def _run_backup(layout: Layout, arguments: tuple[str, ...], floors: dict[P
         raise SextantError(
             said.rpartition("\nerror: ")[2].removeprefix("error: ") or f"it ended with code {process.returncode}"
         )
-    logger.info("%s", said)
+    logger.log(logging.WARNING if "warning: " in said else logging.INFO, "%s", said)

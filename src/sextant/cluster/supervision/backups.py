@@ -24,18 +24,21 @@ from sextant.cluster._capture.copying import SPARE_BYTES
 from sextant.cluster._capture.extracting import drop_linked_volumes, require_room_for
 from sextant.cluster._capture.index import Index
 from sextant.cluster._capture.manifest import WITHDRAWING_VERSION
-from sextant.cluster._capture.procedure import STAGING, Request, capture, require_present
+from sextant.cluster._capture.named_files import named_files
+from sextant.cluster._capture.procedure import STAGING, Request, capture, require_present, volume_places
 from sextant.cluster._capture.sinks import ArchiveSink
-from sextant.cluster._stores import record_restored, volume_places
+from sextant.cluster._stores import record_restored
 from sextant.cluster.defaults.config_files import relocate_telemetry
 from sextant.cluster.ha.founding import REVISION_BUMP, export_running, export_stopped
 from sextant.cluster.ha.member import member_file
 from sextant.cluster.invocation import forget_advice, to_type
 from sextant.cluster.layout import RESTORE_SCRATCH, Layout
 from sextant.cluster.nodes.members import stored_nodes
+from sextant.cluster.offsite.locations import staging_directory
 from sextant.cluster.settings import ClusterSettings, load_settings, require_restore_finished, supervisor_pid
 from sextant.cluster.supervision import archives
 from sextant.cluster.supervision._forgetting import delete_cluster
+from sextant.cluster.supervision._read_back import verify_written
 from sextant.cluster.supervision.archives import BackupError as BackupError  # noqa: PLC0414 - callers catch it here
 from sextant.cluster.supervision.disk_floor import least_free_bytes
 from sextant.cluster.supervision.node_resources import has_running_pods
@@ -81,6 +84,8 @@ _ALERT_RULES = "metrics/cluster-alerts.yaml"
 """The one file in ``metrics`` that users edit."""
 _WORKER_KUBECONFIG = "node/kubeconfig"
 """The node's credentials. A control plane issues its own again; a machine that has joined cannot."""
+_SHARED_WITH_THE_USER = ("metrics", "alertmanager")
+"""The folders that may hold rules, templates and passwords, beside data that a backup leaves out."""
 _STAGING_MARGIN_BYTES = 128 << 20
 """Keeps staged copies away from the floor at which a scheduled backup is interrupted."""
 KNOWN = (
@@ -139,15 +144,29 @@ def require_stopped(layout: Layout) -> None:
         raise BackupError(f"the cluster in {layout.root} runs: stop it with '{to_type('down', layout=layout)}' first")
 
 
-def save(layout: Layout, archive: Path) -> None:
+def save(layout: Layout, archive: Path, *, read_back: bool = False) -> None:
     """Back up the cluster's state (the ``KEPT`` paths) to a tar archive.
 
-    It is written atomically, and only its owner can read it.
+    It is written atomically, and only its owner can read it. With ``read_back``, it gets its name only once verified.
     """
     require_cluster(layout)
+    is_running = supervisor_pid(layout) is not None
     # a running cluster's backup has a lock of its own, which does not hold up snapshots
-    with locked(layout) if supervisor_pid(layout) is None else nullcontext(), archives.replacing(archive) as file:
+    lock = nullcontext() if is_running else locked(layout)
+    with lock, _opened(layout, archive) as file:
         write_archive(layout, file, compress=archives.is_compressed(archive))
+        if read_back:
+            with _scratch(layout, is_running=is_running) as scratch:
+                verify_written(file, archive, scratch)
+
+
+def _opened(layout: Layout, archive: Path) -> AbstractContextManager[IO[bytes]]:
+    """Open a new archive, or the FIFO of a transfer."""
+    if not (archive.parent == staging_directory(layout) and archive.is_fifo()):
+        return archives.replacing(archive)
+    descriptor = os.open(archive, os.O_WRONLY | os.O_NONBLOCK)  # it does not wait for a reader that has failed
+    os.set_blocking(descriptor, True)
+    return os.fdopen(descriptor, "wb")
 
 
 def write_archive(layout: Layout, file: IO[bytes], *, compress: bool) -> None:
@@ -178,7 +197,23 @@ def _backed_up_paths(layout: Layout, *, is_running: bool) -> list[str]:
         paths[paths.index("metrics")] = _ALERT_RULES
     if (load_settings(layout) or ClusterSettings()).joined:
         paths.append(_WORKER_KUBECONFIG)
-    return paths
+    return [*paths, *_named_by_settings(layout, paths)]
+
+
+def _named_by_settings(layout: Layout, paths: list[str]) -> list[str]:
+    """Return the user's further files in the data directory that its settings name, and warn of those elsewhere."""
+    settings = [*map(layout.root.joinpath, (*paths, "mesh/config.yaml")), *layout.root.glob("certs.d/*/hosts.toml")]
+    own = [layout.root / name for name in (*paths, *KNOWN) if name in paths or name not in _SHARED_WITH_THE_USER]
+    included = []
+    for file in sorted(named_files(settings)):
+        name = os.path.relpath(file, layout.root)
+        if any(map(file.is_relative_to, own)):
+            continue
+        if file.resolve() == layout.root.resolve() / name:
+            included.append(name)
+        else:
+            report_warning(f"the settings name {file}, which is not in the backup: move it into the data directory")
+    return included
 
 
 def kept_paths(layout: Layout) -> list[str]:
@@ -379,6 +414,7 @@ def _make_durable(layout: Layout, members: list[tarfile.TarInfo]) -> None:
     written = [layout.root / member.name for member in members if member.isfile() or member.isdir()]
     implied = [layout.root / name for name in _of_further_nodes(layout, "node", "run", ".", "..")]
     implied += [layout.root / name for name in (*Path(archives.IMAGE_BLOBS).parents, Path(_ALERT_RULES).parent)]
+    implied += {path.parent for path in written} - set(written)
     for path in (*written, *filter(Path.exists, implied), layout.node, layout.run, layout.root):
         try:
             descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)

@@ -1,0 +1,98 @@
+"""Restoring a snapshot's volumes in place, one by one, so that a disk may hold other things too.
+
+Most are prepared beside the old ones and exchanged. A volume that is itself a link or a mount point cannot be renamed,
+and nothing can be prepared inside it while its pod runs. It is *refilled* from the snapshot once the pod has stopped.
+"""
+
+import os
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+
+import msgspec
+
+from sextant.apiserver.persistence.keys import resource_prefix
+from sextant.cluster._capture.copying import copy_tree, make_durable, require_room
+from sextant.cluster._capture.procedure import NO_VOLUMES
+from sextant.cluster._stores import volume_inventories
+from sextant.cluster.layout import Layout
+from sextant.cluster.snapshots.catalog import SnapshotError
+from sextant.cluster.snapshots.exchange import Exchange
+from sextant.foundation._inventory import Inventory
+from sextant.foundation._reporting import report_warning
+from sextant.foundation.trees import remove_path, tree_usage
+from sextant.store.recovery import Booted
+
+_REFILLING = ".sextant-refilling"
+
+
+class Refill(msgspec.Struct):
+    """A volume to refill. Its directory's inode tells it from the mount point of an absent disk."""
+
+    name: str
+    inode: int
+
+
+def prepare(
+    plan: Exchange, layout: Layout, source: Layout, folder: str, copy: Callable[[Path, Path], None]
+) -> list[Refill]:
+    """Plan the exchange of the volumes in ``folder``, and return those that must be refilled instead."""
+    refills = []
+    for name in _replaced_names(plan, layout, source, folder):
+        present = layout.root / name
+        saved = source.root / name
+        if saved.is_symlink():
+            report_warning(f"{present} was saved as a link, so its data stays as it is")
+            if not os.path.lexists(present):
+                plan.add_entry(name).symlink_to(saved.readlink())
+        elif not saved.exists():
+            plan.add_entry(name)
+        elif saved.is_dir() and plan.is_elsewhere(name):
+            plan.require_replaceable(name)
+            require_room(present, tree_usage(saved)[0] - tree_usage(present.resolve())[0], 0)
+            refills.append(Refill(name, present.stat().st_ino))
+        else:
+            copy(saved, plan.add_entry(name))
+    return refills
+
+
+def _replaced_names(plan: Exchange, layout: Layout, source: Layout, folder: str) -> list[str]:
+    """Return the saved and present entries, without those that the user keeps on a linked or mounted disk."""
+    directory = layout.root / folder
+    plan.require_reachable(folder)
+    present = {path.name for path in directory.glob("*")}
+    names = present | {path.name for path in (source.root / folder).glob("*")}
+    if plan.is_elsewhere(folder):
+        made = Inventory(directory.parent).entries()
+        names -= {name for name in present if not name.startswith("pvc-") and f"volumes/{name}" not in made}
+    return [f"{folder}/{name}" for name in sorted(names) if name not in NO_VOLUMES]
+
+
+def refill(layout: Layout, source: Layout, volume: Refill) -> None:
+    """Replace a volume's contents with the snapshot's. It can be repeated after a kill."""
+    saved = source.root / volume.name
+    target = (layout.root / volume.name).resolve()
+    if not (target.is_dir() and target.stat().st_ino == volume.inode):
+        raise SnapshotError(f"the restore cannot finish until the disk of {target} is mounted again")
+    status = saved.stat()
+    for path in target.iterdir():
+        if path.name != "lost+found":
+            remove_path(path)
+    scratch = target / _REFILLING
+    copy_tree(saved, scratch, is_volume=True)
+    for path in scratch.iterdir():
+        if not os.path.lexists(target / path.name):
+            path.rename(target / path.name)
+    remove_path(scratch)
+    os.chown(target, status.st_uid, status.st_gid)
+    shutil.copystat(saved, target)
+    make_durable(target)
+
+
+def warn_of_unclaimed(layout: Layout, store: Booted) -> None:
+    """Name the volumes on this machine for which a restored store has no PersistentVolume."""
+    prefix = resource_prefix("", "persistentvolumes", built_in=True)
+    for inventory in volume_inventories(layout):
+        for volume in sorted(inventory.root.glob("volumes/pvc-*")):
+            if prefix + os.fsencode(volume.name) not in store[0].current:
+                report_warning(f"the snapshot has no PersistentVolume for {volume}: its data stays there, unused")
