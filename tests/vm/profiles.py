@@ -79,6 +79,8 @@ UFW = Profile("ufw", "bookworm", ("workstation", "ufw"))
 WITHOUT_AVX2 = Profile("nehalem", "trixie", data=("metrics", "builder"), cpu="Nehalem")
 ARM64 = Profile("arm64", "trixie", architecture="arm64", cpu="cortex-a72")
 PROFILES = (DEBIAN_13, FIREWALLD, WITHOUT_AVX2, UFW, ARM64)
+NFS_SERVER = Profile("nfs", "bookworm", ("nfs",))
+"""It runs only its own tests."""
 
 
 def _script(name: str) -> str:

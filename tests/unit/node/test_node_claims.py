@@ -85,7 +85,7 @@ async def test_a_deleted_claim_is_mounted_while_it_is_protected(tmp_path: Path) 
             persistent(csi={"driver": "d.example"}),
             "driver name d.example not found in the list of registered CSI drivers",
         ),
-        (persistent(nfs={"server": "s"}), "type 'nfs' is not supported by this node, only csi, hostPath and local are"),
+        (persistent(fc={"lun": 1}), "type 'fc' is not supported by this node, only csi, hostPath, local and nfs are"),
         (persistent("other", local={"path": "/"}), 'NodeAffinity check failed for volume "pv" : no matching'),
         (persistent(local={"path": "/"}, volumeMode="Block"), 'volume "pv" has volumeMode Block'),
         (persistent(local={"path": "/no/where"}), 'path "/no/where" does not exist'),

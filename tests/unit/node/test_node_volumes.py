@@ -162,7 +162,7 @@ async def test_config_maps_and_secrets(tmp_path: Path) -> None:
             'for volume "v" : references non-existent configmap key: no',
         ),
         ({"configMap": {"name": "c", "items": [{"key": "a", "path": "../p"}]}}, "must be relative"),
-        ({"nfs": {"server": "s", "path": "/"}}, "type 'nfs' is not supported"),
+        ({"fc": {"lun": 1}}, "type 'fc' is not supported"),
     ],
 )
 async def test_what_is_missing_is_named(tmp_path: Path, volume: dict[str, Any], text: str) -> None:

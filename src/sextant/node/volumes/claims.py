@@ -30,7 +30,7 @@ def read_only_claims(pod: JSONMapping) -> set[str]:
     return {
         volume["name"]
         for volume in volumes
-        if (volume.get("persistentVolumeClaim") or volume.get("csi") or {}).get("readOnly")
+        if (volume.get("persistentVolumeClaim") or volume.get("csi") or volume.get("nfs") or {}).get("readOnly")
     }
 
 
@@ -85,7 +85,7 @@ def _check_type(volume: JSONMapping) -> None:
     name, spec = volume["metadata"]["name"], volume["spec"]
     if spec.get("volumeMode") == "Block" and "csi" not in spec:
         raise VolumeSourceError(f'volume "{name}" has volumeMode Block, which this node supports only with CSI')
-    if not spec.keys() & {"local", "hostPath", "csi"}:
+    if not spec.keys() & {"local", "hostPath", "csi", "nfs"}:
         raise VolumeSourceError(_unsupported(spec))
 
 
@@ -156,7 +156,7 @@ def make_shared_directory(place: Path, mode: int = 0o777, group: int | None = No
 
 def _unsupported(spec: JSONMapping) -> str:
     kinds = [key for key, value in spec.items() if isinstance(value, dict) and key not in _NO_SOURCES]
-    return f"type {', '.join(kinds)!r} is not supported by this node, only csi, hostPath and local are"
+    return f"type {', '.join(kinds)!r} is not supported by this node, only csi, hostPath, local and nfs are"
 
 
 _NO_SOURCES = ("capacity", "claimRef", "nodeAffinity")

@@ -14,6 +14,7 @@ VERSION = 2
 EMPTY_DIR = "kubernetes.io~empty-dir"
 LOCAL = "kubernetes.io~local-volume"
 CSI = "kubernetes.io~csi"
+NFS = "kubernetes.io~nfs"
 API_PLUGINS = {
     "configMap": "kubernetes.io~configmap",
     "secret": "kubernetes.io~secret",
@@ -63,7 +64,7 @@ class PodLayout:
     def plugin_directory(self, plugin: str) -> Path:
         """Return the directory that holds the volumes of a plug-in."""
         volumes = self.root / "volumes"
-        return volumes / plugin if self.version > 1 or plugin in (CSI, LOCAL) else volumes
+        return volumes / plugin if self.version > 1 or plugin in (CSI, LOCAL, NFS) else volumes
 
     def ownership_marker(self, volume: str) -> Path:
         """Return the file that says that ``fsGroup`` has been applied to a volume."""
@@ -71,5 +72,5 @@ class PodLayout:
 
     def ephemeral_directories(self) -> list[Path]:
         """Return the directories whose content counts as the pod's ephemeral storage."""
-        directories = (path for path in self.root.glob("volumes/*") if path.name not in (CSI, LOCAL))
+        directories = (path for path in self.root.glob("volumes/*") if path.name not in (CSI, LOCAL, NFS))
         return [path for path in directories if not path.is_mount()]

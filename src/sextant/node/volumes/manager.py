@@ -21,6 +21,7 @@ from sextant.node.plugins.drivers import Driver
 from sextant.node.pod.criconfig import mount
 from sextant.node.pod.environment import EnvironmentSourceError, expand
 from sextant.node.pod.resources import pod_amounts
+from sextant.node.volumes import _nfs
 from sextant.node.volumes._earlier_policy import with_earlier_default
 from sextant.node.volumes._provisioned import ProvisionedVolumes
 from sextant.node.volumes._secret_storage import can_use_tmpfs, holds_secrets, mount_tmpfs, secret_directories
@@ -39,7 +40,7 @@ from sextant.node.volumes.daemon_state import DaemonState
 from sextant.node.volumes.expansion import NodeExpander
 from sextant.node.volumes.hostpaths import HostPaths
 from sextant.node.volumes.in_use import VolumesInUse
-from sextant.node.volumes.layout import API_PLUGINS, CSI, EMPTY_DIR, LOCAL, PodLayout, api_plugin
+from sextant.node.volumes.layout import API_PLUGINS, CSI, EMPTY_DIR, LOCAL, NFS, PodLayout, api_plugin
 from sextant.node.volumes.mounter import MountError, make_shared, run_mount, run_umount
 from sextant.node.volumes.nested import make_nested_mount_points
 from sextant.node.volumes.ownership import apply_fs_group, fs_group, skip_fs_group
@@ -163,6 +164,8 @@ class VolumeManager:
         layout = await asyncio.to_thread(PodLayout.create, self.pod_dir(uid))
         if claim_name(volume, context.pod):
             return await self._persistent(volume, context, layout)
+        if "nfs" in volume:
+            return PodVolume(await self._mount_nfs(volume["nfs"], layout, volume["name"]), NFS)
         plugin, group = api_plugin(volume) or EMPTY_DIR, fs_group(context.pod)
         directory = layout.plugin_directory(plugin) / volume["name"]
         if files is not None:
@@ -190,6 +193,14 @@ class VolumeManager:
         if self._has_real_pods:
             for directory in secret_directories(pod, self.layout(pod["metadata"]["uid"])):
                 await asyncio.to_thread(_unmount_and_remove, directory)
+
+    async def _mount_nfs(self, source: JSONMapping, layout: PodLayout, name: str, options: Sequence[str] = ()) -> Path:
+        directory = layout.plugin_directory(NFS) / name
+        if self._has_real_pods:
+            await _nfs.mount(source, directory, options)
+        else:
+            await asyncio.to_thread(directory.mkdir, parents=True, exist_ok=True)
+        return directory
 
     def _translate(self, path: Path) -> Path:
         return self.host_paths.translate(path) if self.host_paths else path
@@ -219,7 +230,12 @@ class VolumeManager:
         read_only = users <= read_only_claims(pod)  # a claim that a pod names twice is mounted once
         if "hostPath" in spec:
             return PodVolume(await asyncio.to_thread(self._host_path, spec), claim=key)
+        if "nfs" in spec:
+            options = _nfs.mount_options(persistent) + (["ro"] if read_only else [])
+            return PodVolume(await self._mount_nfs(spec["nfs"], layout, context.volume, options), NFS, key)
         if "csi" not in spec:
+            if spec.get("mountOptions") and context.volume not in self._volumes.get(pod["metadata"]["uid"], {}):
+                self._warn(pod, "UnsupportedField", f"This node ignores the mountOptions of the local claim {name}")
             return PodVolume(await self._local(persistent, key, context, layout, read_only=read_only), LOCAL, key)
         target = await self._csi.publish(spec, context, read_only=read_only, name=persistent["metadata"]["name"])
         earlier = self._volumes.get(pod["metadata"]["uid"], {}).get(context.volume)
@@ -324,6 +340,8 @@ class VolumeManager:
         for directory in (self.pod_dir(uid) / "volume-subpaths", self.pod_dir(uid) / "volumes" / LOCAL):
             if directory.exists():
                 await asyncio.to_thread(unmount_below, directory)
+        if self._has_real_pods:
+            await _nfs.unmount_all(self.pod_dir(uid) / "volumes" / NFS)
         await self._csi.unpublish(uid)
 
     async def remove(self, uid: str) -> None:
@@ -360,6 +378,8 @@ class VolumeManager:
     async def _usage(self, volume: PodVolume) -> JSONObject:
         if volume.plugin == CSI:
             return await self._csi.usage(volume.path)
+        if volume.plugin == NFS:
+            return await _nfs.usage(volume.path)
         measure = file_system_usage if volume.plugin == LOCAL else directory_usage
         return await asyncio.to_thread(measure, volume.path) if volume.plugin else {}
 
@@ -548,7 +568,7 @@ def unmount_below(root: Path) -> None:
     """Unmount everything below a directory, without deleting files."""
     for mount_point in mounts_below(root):
         with contextlib.suppress(MountError):  # it went with a peer; whoever deletes checks what is left
-            run_umount(mount_point)
+            run_umount("--no-canonicalize", "--internal-only", mount_point)  # without asking an NFS server
 
 
 def _unmount_and_remove(root: Path) -> None:
