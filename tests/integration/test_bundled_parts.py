@@ -275,7 +275,8 @@ async def test_disabling_the_kinds_leaves_stored_policies_in_force(up, tmp_path)
 
 
 @pytest.mark.parametrize(
-    ("release", "served", "holder"), [("0.1.0", {"site"}, "istio-system"), ("0.2.0", {"site", "chart"}, "default")]
+    ("release", "served", "holder"),
+    [("0.1.0", {"site"}, "istio-system"), ("0.2.0", {"site", "chart", "later"}, "default")],
 )
 async def test_ingresses_are_served_as_by_the_release_that_stored_them(up, release, served, holder):
     secrets = certificate("cert"), certificate("istio-system/cert")
@@ -286,10 +287,10 @@ async def test_ingresses_are_served_as_by_the_release_that_stored_them(up, relea
         for site in (ingress(tls="cert"), ingress("chart", by="nginx")):
             await cluster.admin.create(resources.INGRESSES, site, "default")
         if release == "0.1.0":
-            await store_like_the_third_release(cluster, "ServiceEntry")
             await cluster.admin.delete(resources.CONFIGMAPS, bundled.CONFIG_MAP, bundled.NAMESPACE)
-    async with up() as cluster:
+    async with up(defaults=release) as cluster:
         stored = [await cluster.admin.get(resources.INGRESSES, name, "default") for name in ("site", "chart")]
+        stored.append(await cluster.admin.create(resources.INGRESSES, ingress("later", by="nginx"), "default"))
     world = world_of(ingress_class(), *secrets, *stored)
     assert {config.name for config in served_ingresses(world, "")} == served
     assert certificates(world) == {(holder, "cert"): ["a.test"]}

@@ -1,4 +1,4 @@
-"""What the API server does at its start so that the mesh's stored objects keep their effect."""
+"""What the API server does so that the mesh's stored objects keep their effect."""
 
 import logging
 from typing import Final
@@ -6,6 +6,7 @@ from typing import Final
 from sextant.api._ingress_annotations import SHARED_SECRET_FIRST, STAND_IN
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import suppress_status
+from sextant.apiserver.admission.chain import CREATE, AdmissionRequest, BasePlugin, only_for
 from sextant.apiserver.admission.listers import ObjectLister
 from sextant.apiserver.objects.resources import ResourceRegistry
 from sextant.apiserver.persistence.keys import resource_prefix
@@ -55,8 +56,23 @@ async def annotate_early_ingresses(registry: ResourceRegistry) -> None:
                 await store.update(meta.namespace(ingress), meta.name(ingress), transform)
 
 
+class EarlyIngressDefaults(BasePlugin):
+    """Annotates new Ingresses like ``annotate_early_ingresses``, in a cluster with the defaults of 0.1.0."""
+
+    name = "EarlyIngressDefaults"
+
+    def __init__(self, registry: ResourceRegistry) -> None:
+        self._objects = ObjectLister(registry)
+
+    @only_for("ingresses.networking.k8s.io", on=[CREATE])
+    async def mutate(self, request: AdmissionRequest) -> None:
+        ingress = request.subject
+        if added := await _early_annotations(self._objects, ingress):
+            ingress["metadata"]["annotations"] = {**added, **meta.annotations(ingress)}
+
+
 async def _early_annotations(objects: ObjectLister, ingress: JSONObject) -> dict[str, str]:
-    spec = ingress["spec"]
+    spec = ingress.get("spec") or {}
     if meta.annotations(ingress).get("kubernetes.io/ingress.class", spec.get("ingressClassName")) == "nginx":
         return {STAND_IN: "false"}
     for entry in spec.get("tls") or ():

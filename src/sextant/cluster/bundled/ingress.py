@@ -15,6 +15,11 @@ from sextant.client.controller.runner import Result, Runner
 from sextant.client.events import EventRecorder
 from sextant.client.rest import RestClient
 from sextant.cluster import ports
+from sextant.cluster.bundled._gateway_additions import (
+    ensure_default_certificate,
+    ensure_local_ports,
+    pin_to_control_plane,
+)
 from sextant.cluster.bundled.node_role import CONTROL_PLANE_LABEL
 from sextant.cluster.bundled.objects import ensure_bundled, is_bundled
 from sextant.foundation.jsonio import JSONObject
@@ -31,9 +36,14 @@ _CLASS_GRACE_SECONDS = 5.0  # a chart may create an Ingress just before its clas
 
 
 class IngressInstaller:
-    """Watches Ingresses and creates the IngressClass and the gateway that they need."""
+    """Watches Ingresses and creates the IngressClass and the gateway that they need.
 
-    def __init__(self, client: RestClient, *, has_mesh: bool, has_node: bool = True) -> None:
+    ``is_entrance`` says that outside clients enter by this control plane's node, one of several. Only a gateway there
+    sees their addresses.
+    """
+
+    def __init__(self, client: RestClient, *, has_mesh: bool, has_node: bool = True, is_entrance: bool = False) -> None:
+        self._is_entrance = is_entrance
         self._client = client
         self._has_mesh = has_mesh
         self._has_node = has_node
@@ -100,7 +110,10 @@ class IngressInstaller:
             manifest["kind"]: await ensure_bundled(self._client, _RESOURCES[manifest["kind"]], manifest)
             for manifest in _gateway_manifests()
         }
-        if PORTS_ANNOTATION in meta.annotations(stored["Service"]):
+        await ensure_default_certificate(self._client)
+        if self._is_entrance and any(key.endswith("-source-range") for key in meta.annotations(ingress)):
+            await pin_to_control_plane(self._client, stored["Deployment"])
+        if await ensure_local_ports(self._client, stored["Service"]):
             note = f" by the bundled gateway, until there is an IngressClass {NGINX_CLASS!r}" if is_standing_in else ""
             self._events.normal(ingress, "Sync", f"served at http://{meta.name(ingress)}.localhost:{HTTP_PORT}{note}")
 

@@ -13,7 +13,7 @@ from sextant.apiserver.crd.unstoring import unstore_definition
 from sextant.apiserver.endpoint_reconciler import has_server_without_fallbacks
 from sextant.apiserver.server import ApiServer
 from sextant.cluster.bundled import removal
-from sextant.cluster.bundled._mesh_objects import annotate_early_ingresses, protecting_definitions
+from sextant.cluster.bundled._mesh_objects import EarlyIngressDefaults, annotate_early_ingresses, protecting_definitions
 from sextant.cluster.bundled._stored_kinds import register_metrics_api, store_definition, unregister_metrics_api
 from sextant.cluster.bundled.kinds import SYSTEM_KINDS
 from sextant.cluster.bundled.objects import MANAGED_BY
@@ -46,9 +46,11 @@ async def switch_parts(
     """Serve the systems' kinds, remove what ``disabled`` parts had made, and record the state for other machines.
 
     ``running`` are this machine's systems. If the store rejects writes, the server starts anyway and tries again.
-    With ``stores_kinds``, the kinds that 0.1.0 had also get their CRDs and APIService.
+    With ``stores_kinds``, the kinds that 0.1.0 had also get their CRDs and APIService, and Ingresses its defaults.
     """
     server.admission.add(OTLPHostPorts(server))
+    if stores_kinds:
+        server.admission.add(EarlyIngressDefaults(server.registry))
     switches = _Switches(disabled, running, server, definitions, stores_kinds=stores_kinds)
     await switches.find_stored_definitions()
     if MESH_CRDS in disabled and ("mesh" in running or server.config.shared_store):
@@ -78,6 +80,7 @@ class _Switches:
         self._stored: list[JSONObject] = []
         """The CRDs that the systems have stored and nobody else has changed."""
         self._is_recorded = False
+        self._has_old_defaults = stores_kinds
         self._has_metrics_api = stores_kinds and METRICS_SERVER not in disabled
         self._with_crds = [
             kinds for kinds in SYSTEM_KINDS if stores_kinds and kinds.part not in (*disabled, MONITORING_CRDS)
@@ -144,7 +147,7 @@ class _Switches:
             if part in self._disabled:
                 await remove(registry)
         # What follows happens once per change, since a user may have deleted or made these objects on purpose.
-        if not record and self._stored:  # 0.1.0 kept no record, and stored its CRDs
+        if not record and self._has_old_defaults:  # 0.1.0 kept no record
             await annotate_early_ingresses(registry)
         if LOCAL_STORAGE in self._disabled - before:
             await removal.remove_storage_class(registry)

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 
 from sextant.apimachinery import meta
-from sextant.client.resources import DEPLOYMENTS
+from sextant.client.resources import DEPLOYMENTS, INGRESSCLASSES, INGRESSES
 from sextant.client.rest import RestClient
 from sextant.cluster._old_defaults import is_of_old_release
 from sextant.cluster.layout import Layout
@@ -52,4 +52,25 @@ async def _dev_projects(client: RestClient) -> list[str]:
     return [f"projects {', '.join(sorted(projects))}: {change}"]
 
 
-CHECKS: dict[str, Check] = {"projects of 'sextant dev'": _dev_projects}
+async def _annotated_ingresses(client: RestClient) -> list[str]:
+    from sextant.mesh.model.config import config_of
+    from sextant.mesh.model.ingress import is_nginx_class, served_ingresses
+    from sextant.mesh.model.ingress_annotations import PREFIX, annotations_of
+    from sextant.mesh.model.push_context import World
+
+    world = World()
+    for resource in (INGRESSCLASSES, INGRESSES):
+        for stored in (await client.list(resource, ""))["items"]:
+            world.put(config_of(resource.kind, stored))
+    lines = []
+    for ingress in served_ingresses(world, ""):
+        if is_nginx_class(ingress):
+            continue  # it stays unserved
+        if reasons := annotations_of(world, ingress).unenforced:
+            lines.append(f"{ingress.origin} will answer 503 until you remove a restriction: {'; '.join(reasons)}")
+        elif any(key.startswith(PREFIX) for key in ingress.annotations):
+            lines.append(f"{ingress.origin}: its annotations {PREFIX}* will take effect; remove those that should not")
+    return lines
+
+
+CHECKS: dict[str, Check] = {"Ingresses": _annotated_ingresses, "projects of 'sextant dev'": _dev_projects}

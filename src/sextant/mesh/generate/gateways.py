@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import Final
 
+from sextant.api._ingress_annotations import LOCALHOST_SERVICE
 from sextant.foundation.jsonio import JSONMapping
 from sextant.mesh.gatewayapi.attachment import hostnames, listener_routes
 from sextant.mesh.gatewayapi.listeners import Listener, gateways_of, listeners_of
@@ -56,7 +57,8 @@ class _Layout:
         self.world = world
         self.proxy = proxy
         self.datagram_listeners: list[EnvoyListener] = []
-        self.has_localhost_names = proxy.labels.get(LOCALHOST_NAMES_LABEL) == "true"
+        has_companion = world.get("Service", proxy.namespace, LOCALHOST_SERVICE) is not None
+        self.has_localhost_names = has_companion or proxy.labels.get(LOCALHOST_NAMES_LABEL) == "true"
         ingresses = ingresses_of(world, proxy) if self.has_localhost_names else ()
         self._host_owners = {qualified_host(ingress): ingress.namespace for ingress in ingresses}
         self._targets = target_ports(world, proxy)

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
-from sextant.api._ingress_annotations import STAND_IN
+from sextant.api._ingress_annotations import LOCALHOST_SERVICE, STAND_IN
 from sextant.api.hostports import PORTS_ANNOTATION, local_ports
 from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject
@@ -113,7 +113,8 @@ def gateway_services(world: World) -> Sequence[Service]:
 
 def localhost_ports(world: World) -> dict[int, int]:
     """Map the bundled gateway's ports to those at which its machine has them on 127.0.0.1."""
-    for service in gateway_services(world):
+    root = world.settings.root_namespace
+    for service in (*gateway_services(world), *services_named(world, world.hostname(LOCALHOST_SERVICE, root), root)):
         if PORTS_ANNOTATION in service.source.annotations:
             with suppress(ValueError):  # the node publishes none then, and says why
                 return local_ports(

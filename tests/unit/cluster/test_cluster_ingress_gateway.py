@@ -1,0 +1,74 @@
+"""What the ingress gateway gets beside its manifests, and what an upgrade says about Ingresses."""
+
+import pytest
+
+from sextant.api._ingress_annotations import DEFAULT_CERTIFICATE, LOCALHOST_SERVICE
+from sextant.api.hostports import local_ports
+from sextant.client import resources as r
+from sextant.cluster.bundled.ingress import IngressInstaller
+from sextant.cluster.upgrade._affected import find_affected
+from sextant.foundation.lifecycle import StandaloneHost
+from sextant.mesh.generate.gateways import gateway_resources
+from sextant.mesh.inject.gateways import classic_gateway
+from sextant.mesh.model.ingress_tls import certificates
+from sextant.mesh.model.workloads import Workload
+from sextant.testing.cluster import Cluster, ClusterOptions
+from tests.support.ingresses import ingress, ingress_class
+from tests.support.meshes import needs_envoy, world_of
+from tests.support.waits import becomes
+
+pytestmark = needs_envoy
+ROOT = "istio-system"
+GATEWAY = "istio-ingressgateway"
+
+
+@pytest.fixture
+async def client():
+    async with Cluster(ClusterOptions(controllers=(), scheduler=False)) as cluster:
+        yield cluster.client()
+
+
+async def install(client, site, **options):
+    async def events():
+        return [event["message"] for event in (await client.list(r.CORE_EVENTS, "default"))["items"]]
+
+    await client.create(r.INGRESSES, site, "default")
+    async with StandaloneHost("test") as host:
+        host.spawn(IngressInstaller(client, has_mesh=True, **options).run(), name="installer")
+        await becomes(events, ["served at http://site.localhost:8880"])
+
+
+async def test_a_gateway_that_was_there_first_gets_the_local_ports_and_names(client):
+    await client.create(r.NAMESPACES, {"metadata": {"name": ROOT}})
+    *_, service, _ = classic_gateway(GATEWAY, ROOT, "LoadBalancer")
+    stored = await client.create(r.SERVICES, service, ROOT)
+    await install(client, ingress())
+    assert await client.get(r.SERVICES, GATEWAY, ROOT) == stored
+    companion = await client.get(r.SERVICES, LOCALHOST_SERVICE, ROOT)
+    assert local_ports(companion) == {80: 8880, 443: 8843}
+    proxy = Workload("router", ROOT, frozenset(service["spec"]["selector"].items()))
+    generated = gateway_resources(world_of(ingress_class(), ingress(), stored, companion), proxy)
+    assert any(b"site.localhost" in resource.body for resource in generated)
+
+
+async def test_the_default_certificate_is_served_once_an_ingress_wants_tls(client):
+    await install(client, ingress())
+    default = await client.get(r.SECRETS, DEFAULT_CERTIFICATE, ROOT)
+    assert certificates(world_of(ingress_class(), default, ingress())) == {}
+    assert certificates(world_of(ingress_class(), default, ingress(tls="late"))) == {(ROOT, DEFAULT_CERTIFICATE): ["*"]}
+
+
+@pytest.mark.parametrize("annotations", [{}, {"denylist_source_range": "192.0.2.0/24"}])
+async def test_address_lists_keep_the_gateway_where_it_sees_addresses(client, annotations):
+    await install(client, ingress(**annotations), is_entrance=True)
+    pod = (await client.get(r.DEPLOYMENTS, GATEWAY, ROOT))["spec"]["template"]["spec"]
+    assert ("requiredDuringSchedulingIgnoredDuringExecution" in pod["affinity"]["nodeAffinity"]) == bool(annotations)
+
+
+async def test_an_upgrade_names_the_ingresses_whose_annotations_will_count(client):
+    await client.create(r.INGRESSCLASSES, ingress_class())
+    for site in (ingress("a", auth_tls_secret="ca"), ingress("b", app_root="/x"), ingress("c")):
+        await client.create(r.INGRESSES, site, "default")
+    closed, changed = await find_affected(client)
+    assert closed.startswith("Ingress default/a will answer 503")
+    assert changed.startswith("Ingress default/b: its annotations")
