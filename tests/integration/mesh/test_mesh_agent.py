@@ -295,3 +295,14 @@ async def test_the_authorization_of_tcp_connections_is_counted_under_istios_name
     writer.close()
     assert (await one(mesh, "queue-v1", "envoy_tcp_rbac", authz_dry_run_result="denied"))["value"] == 1
     await mesh.apply()
+
+
+async def test_envoys_metrics_have_istios_labels_beside_their_own(mesh):
+    await mesh.apply()
+    await mesh.get("http://plain/", {"x-status": "418"})
+    cluster = "outbound|80||plain.default.svc.cluster.local"
+    istios = await one(mesh, "client", "envoy_cluster_upstream_rq", cluster_name=cluster, response_code="418")
+    own = await one(mesh, "client", "envoy_cluster_default_svc_cluster_local_upstream_rq", envoy_response_code="418")
+    assert (istios["value"], own["value"], own["envoy_cluster_name"]) == (1, 1, "outbound|80||plain")
+    control_plane = await one(mesh, "client", "envoy_cluster_upstream_cx_active", cluster_name="xds-grpc")
+    assert control_plane["envoy_cluster_name"] == "xds-grpc"

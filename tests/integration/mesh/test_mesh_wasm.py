@@ -25,6 +25,7 @@ from sextant.mesh.generate.config_generator import snapshot_for
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.wasm_modules import WASM_MODULE, Module, module_of, module_request
 from sextant.mesh.model.workloads import Workload
+from sextant.mesh.sources._module_cache import ModuleCache
 from sextant.mesh.sources.files import apply, configs_of
 from sextant.mesh.sources.wasm import FETCH_SECONDS, MAX_MODULE_BYTES, WasmFetcher, unpack
 from sextant.mesh.validation.analyzers import analyze
@@ -304,3 +305,32 @@ async def test_damaged_and_oversized_archives_are_refused():
         damaged[chance.randrange(len(damaged))] ^= 0xFF
         with contextlib.suppress(ImageError):
             assert unpack(bytes(damaged)).startswith(b"\0asm")
+
+
+async def test_a_restart_uses_the_kept_module_until_its_source_fails_verification(tmp_path):
+    answers = [Response(200, [], STAMP), Response(404), Response(200, [], STAMP + b"other"), Response(404)]
+
+    async def serve(_request):
+        return answers[0]
+
+    async def kept():
+        return len(list(tmp_path.glob("*/*.gz")))
+
+    async def restart(copies):
+        url = f"http://127.0.0.1:{server.addresses[0][1]}/"
+        world = world_of(plugin(url, f"sha256: '{SHA256}'"))
+        changed = asyncio.Event()
+        async with StandaloneHost("mesh") as host:
+            WasmFetcher(world, lambda _: changed.set(), host, cache=ModuleCache(tmp_path, lambda: True)).review()
+            await changed.wait()
+            await becomes(kept, copies)
+        answers.append(answers.pop(0))
+        return base64.b64decode(module_of(world, world.all("WasmPlugin")[0]).code)
+
+    server = HttpServer(serve, [TCPListener("127.0.0.1", 0)])
+    async with running({"site": server}):
+        assert [await restart(copies) for copies in (1, 1, 0, 0, 1)] == [STAMP, STAMP, b"", b"", STAMP]
+    ModuleCache(tmp_path, lambda: False).prune([])
+    assert await kept() == 1
+    ModuleCache(tmp_path, lambda: True).prune([])
+    assert await kept() == 0

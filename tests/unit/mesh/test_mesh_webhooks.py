@@ -11,6 +11,7 @@ from sextant.mesh.inject.pods import InjectionConfig
 from sextant.mesh.kubernetes.webhooks import review
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.server import HttpServer, TCPListener
+from tests.support.ingresses import ingress, ingress_class
 from tests.support.meshes import obj, world_of
 
 
@@ -42,3 +43,10 @@ async def test_the_image_that_the_nodes_have_is_injected(loaded, injected):
     response = await verdict(world_of(*nodes), "/inject", obj("Pod", "containers: [{name: web, image: web}]"))
     _, spec = json.loads(base64.b64decode(response["patch"]))
     assert {one["image"] for one in spec["value"]["initContainers"]} == {f"sextant.local/proxy:{injected}"}
+
+
+async def test_an_invalid_protected_path_is_admitted_if_it_is_stored_or_another_controllers():
+    site = ingress(path="/(?!public)", by="nginx", use_regex="true", denylist_source_range="192.0.2.7")
+    assert not (await verdict(world_of(ingress_class()), "/validate", site))["allowed"]
+    assert (await verdict(world_of(ingress_class()), "/validate", site, site))["allowed"]
+    assert (await verdict(world_of(ingress_class("nginx", "k8s.io/ingress-nginx")), "/validate", site))["allowed"]

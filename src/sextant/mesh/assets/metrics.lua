@@ -63,10 +63,51 @@ local function authorization(line)
   if labels then return "envoy_" .. name .. "_rbac", labels, value end
 end
 
+-- Istio's labels for Envoy's own metrics. Envoy has each with the prefix envoy_.
+local ISTIO_LABELS = {cluster_name = true, http_conn_manager_prefix = true, listener_address = true, tcp_prefix = true,
+  response_code = true, response_code_class = true}
+local COPIED = {upstream = true, outlier = true, circuit = true, membership = true}
+-- Envoy cuts a cluster's name at its first dot, and puts the rest into the metric's name. These are the rests by start.
+local cluster_rests = {}
+
+function envoy_on_request(handle)
+  local request = {[":method"] = "GET", [":authority"] = "admin", [":path"] = "/stats?filter=membership_total"}
+  local _, body = handle:httpCall("admin", request, nil, 5000)
+  cluster_rests = {}
+  for start, rest in ("\n" .. (body or "")):gmatch("\ncluster%.([^.]+)(%.%S+)%.membership_total:") do
+    cluster_rests[start] = cluster_rests[start] or {}
+    cluster_rests[start][rest] = "envoy_cluster" .. rest:gsub("%W", "_") .. "_"
+  end
+end
+
+local function istio_label(name, value)
+  return name .. '="' .. value .. (name == "response_code_class" and 'xx"' or '"')
+end
+
+local function with_istio_labels(line)
+  return (line:gsub('envoy_([%w_]+)="([^"]*)"', function(name, value)
+    if ISTIO_LABELS[name] then return "envoy_" .. name .. '="' .. value .. '",' .. istio_label(name, value) end
+  end))
+end
+
+-- Returns a series of a cluster with dots in its name as Istio has it, with the whole name in the label.
+local function with_whole_name(line)
+  local start = line:match('envoy_cluster_name="([^"]*)"')
+  for rest, prefix in pairs(cluster_rests[start] or {}) do
+    if line:sub(1, #prefix) == prefix and COPIED[line:match("^%a+", #prefix + 1)] then
+      local series = line:sub(#prefix + 1):gsub("^upstream_rq_xx", "upstream_rq")
+      return "envoy_cluster_" .. series:gsub('envoy_([%w_]+)="([^"]*)"', function(name, value)
+        return istio_label(name, name == "cluster_name" and value .. rest or value)
+      end)
+    end
+  end
+end
+
 function envoy_on_response(handle)
   local body = handle:body()
   if not body then return end
   local lines, totals, expanded, decisions = {}, {}, {}, {}
+  local copies = {}
   for line in body:getBytes(0, body:length()):gmatch("[^\n]+") do
     local name, tags, value = line:match("^envoy_(istio_[%w_]+){(.*)} (%S+)")
     local family, labels, count = authorization(line)
@@ -84,13 +125,15 @@ function envoy_on_response(handle)
       if not totals[line] then lines[#lines + 1] = line end
       totals[line] = (totals[line] or 0) + tonumber(value)
     else
-      lines[#lines + 1] = line:gsub("^# TYPE envoy_istio_", "# TYPE istio_")
+      copies[#copies + 1] = with_whole_name(line)
+      lines[#lines + 1] = with_istio_labels(line):gsub("^# TYPE envoy_istio_", "# TYPE istio_")
     end
   end
   for index, line in ipairs(lines) do
     if totals[line] then lines[index] = string.format("%s %.17g", line, totals[line]) end
   end
   for family, series in pairs(decisions) do lines[#lines + 1] = "# TYPE " .. family .. " counter" .. series end
+  for _, line in ipairs(copies) do lines[#lines + 1] = line end
   body:setBytes(table.concat(lines, "\n") .. "\n")
   handle:headers():remove("content-length")
 end

@@ -24,12 +24,13 @@ async def register(client: RestClient, namespace: str, url: str, roots: str) -> 
     bundle = base64.b64encode(roots.encode()).decode()
     for resource, name, path, hooks in (
         (_MUTATING, "istio-sidecar-injector", "inject", _injectors()),
-        (_VALIDATING, f"istio-validator-{namespace}", "validate", [_validator()]),
+        (_VALIDATING, f"istio-validator-{namespace}", "validate", [_validator(), _ingress_validator()]),
     ):
         if url:
             common = {
                 "admissionReviewVersions": ["v1"],
                 "sideEffects": "None",
+                "timeoutSeconds": 30,  # the most; the first call may have to wait until the mesh is loaded
                 "clientConfig": {"url": f"{url}/{path}", "caBundle": bundle},
             }
             document = manifest(resource, {"metadata": {"name": name}, "webhooks": [hook | common for hook in hooks]})
@@ -70,3 +71,18 @@ def _validator() -> JSONObject:
     groups = sorted({istio_kind.group for istio_kind in ISTIO_KINDS.values()})
     rules = [{"apiGroups": groups, "apiVersions": ["*"], "operations": ["CREATE", "UPDATE"], "resources": ["*"]}]
     return {"name": "validation.istio.io", "rules": rules, "failurePolicy": "Ignore"}
+
+
+def _ingress_validator() -> JSONObject:
+    """Return the webhook for Ingresses with ingress-nginx's restrictions. Others do not wait for the mesh."""
+    rule = {"apiGroups": ["networking.k8s.io"], "apiVersions": ["v1"], "resources": ["ingresses"]}
+    is_restricted = (
+        "has(object.metadata.annotations) && object.metadata.annotations.exists(key,"
+        " key.matches('^nginx.ingress.kubernetes.io/(auth-|.*-source-range)'))"
+    )
+    return {
+        "name": "ingress.validation.sextant.dev",
+        "rules": [rule | {"operations": ["CREATE", "UPDATE"]}],
+        "matchConditions": [{"name": "is-restricted", "expression": is_restricted}],
+        "failurePolicy": "Ignore",
+    }

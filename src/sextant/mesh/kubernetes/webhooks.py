@@ -1,4 +1,4 @@
-"""The mesh's admission webhooks: sidecar injection for pods that opt in, and validation of Istio resources."""
+"""The mesh's admission webhooks: sidecar injection for pods that opt in, and validation of what the mesh reads."""
 
 import asyncio
 import base64
@@ -10,6 +10,10 @@ from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.mesh.inject._loaded_image import with_loaded_image
 from sextant.mesh.inject.pods import InjectionConfig, idle_annotations, inject, injection_inputs
+from sextant.mesh.model.config import config_of
+from sextant.mesh.model.ingress import is_served
+from sextant.mesh.model.ingress_annotations import annotations_of
+from sextant.mesh.model.ingress_paths import paths_of, pattern_problem
 from sextant.mesh.model.kinds import ISTIO_KINDS
 from sextant.mesh.model.push_context import World
 from sextant.mesh.sources.files import configs_of
@@ -31,14 +35,15 @@ async def review(world: World, installation: InjectionConfig, request: Request) 
     if hook not in ("inject", "validate"):
         return not_found()
     body = await request.body(MAX_REVIEW_BYTES)
-    return await asyncio.to_thread(_answer, injection_inputs(world), with_loaded_image(world, installation), hook, body)
+    inputs = injection_inputs(world) if hook == "inject" else world.copy("Ingress", "IngressClass")
+    return await asyncio.to_thread(_answer, inputs, with_loaded_image(world, installation), hook, body)
 
 
 def _answer(world: World, installation: InjectionConfig, hook: str, body: bytes) -> Response:
     try:
         document = orjson.loads(body)
         asked = document["request"]
-        verdict = _injection(world, installation, asked) if hook == "inject" else _validation(asked)
+        verdict = _injection(world, installation, asked) if hook == "inject" else _validation(world, asked)
     except SextantError as error:
         verdict = _denial(str(error))
     except (ValueError, KeyError, TypeError, AttributeError) as error:
@@ -70,11 +75,28 @@ def _injection(world: World, installation: InjectionConfig, asked: JSONMapping) 
     }
 
 
-def _validation(asked: JSONMapping) -> JSONObject:
+def _validation(world: World, asked: JSONMapping) -> JSONObject:
     """Validate an admission request. An object that is already invalid may still have its finalizers removed."""
     new, old = asked.get("object") or {}, asked.get("oldObject")
+    if new.get("kind") == "Ingress":
+        added = _invalid_protected_paths(world, new) - (_invalid_protected_paths(world, old) if old else set())
+        return _denial("; ".join(sorted(added)[:20])) if added else {"allowed": True}
     configs = [] if old and old.get("spec") == new.get("spec") else list(configs_of([new]))
     if found := [reason for config in configs for reason in problems(config)]:
         return _denial(f"configuration is invalid: {'; '.join(found[:20])}")
     idle = [warning for config in configs if config.kind in ISTIO_KINDS for warning in warnings(config)]
     return {"allowed": True, "warnings": idle[:20]} if idle else {"allowed": True}
+
+
+def _invalid_protected_paths(world: World, document: JSONMapping) -> set[str]:
+    """Return why protected paths of an Ingress are invalid. Each would close other Ingresses' paths on its host."""
+    ingress = config_of("Ingress", document)
+    world.put(ingress)
+    may_be_served = is_served(world, ingress) or not world.all("IngressClass")  # the first Ingress brings the class
+    if not (may_be_served and annotations_of(world, ingress).is_restricted):
+        return set()
+    return {
+        f"the protected path {path.path[:80]!r} is not a regular expression of RE2, which has no lookahead: {problem}"
+        for path in paths_of(world, ingress)
+        if path.kind == "Regex" and (problem := pattern_problem(path.path))
+    }

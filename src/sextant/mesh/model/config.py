@@ -17,7 +17,7 @@ _MAX_HASH_CHARACTERS: Final = 256
 TLS_HOSTS_KEY: Final = "tls-hosts.v1"
 """The key of the ConfigMap that records which namespace owns each TLS host of the Ingresses."""
 _CONFIG_MAP_KEYS: Final = frozenset(
-    {"ca.crt", "mesh", "root-cert.pem", "sds-roots.json", "sds-token.json", TLS_HOSTS_KEY}
+    {"ca.crt", "mesh", "root-cert.pem", "sds-roots.json", "sds-token.json", "rejections.v1", TLS_HOSTS_KEY}
 )
 
 

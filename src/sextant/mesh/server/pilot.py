@@ -30,6 +30,7 @@ from sextant.mesh.ca.issuer import CREATE_CERTIFICATE, Issuer
 from sextant.mesh.inject.image import REPOSITORY, ImageRegistry, proxy_tag
 from sextant.mesh.inject.pods import DEFAULT_IMAGE, InjectionConfig
 from sextant.mesh.kubernetes import webhooks
+from sextant.mesh.kubernetes._rejections import SharedRejections
 from sextant.mesh.kubernetes.definitions import define, follow_definitions
 from sextant.mesh.kubernetes.reconciler import Reconciler
 from sextant.mesh.kubernetes.registration import register
@@ -53,6 +54,7 @@ from sextant.mesh.server.startup import (
     persistently,
     webhook_url,
 )
+from sextant.mesh.sources._module_cache import ModuleCache
 from sextant.mesh.sources.cluster import ClusterSource, follow_settings
 from sextant.mesh.sources.files import DirectorySource
 from sextant.mesh.sources.jwks import JwksResolver
@@ -66,7 +68,7 @@ from sextant.wire.limits import raise_open_files
 from sextant.wire.tls import ServerTLS
 
 HOLD_SECONDS: Final = 5.0
-"""How long the stand-by's connections wait for the objects to be read: half of a webhook's timeout."""
+"""How long the stand-by's connections wait for the objects to be read, before ``/ready`` says that they are not."""
 
 logger = logging.getLogger("sextant.mesh")
 
@@ -119,7 +121,9 @@ class Pilot:
         issuer = Issuer(self._world, authority, Authenticator(self._client), self._config.certificate_seconds)
         self.control = PushController(self._world, issuer, self._patches)
         self.control.observers.append(JwksResolver(self._world, self.control.changed, host, self._client).review)
-        self.control.observers.append(WasmFetcher(self._world, self.control.changed, host, self._client).review)
+        modules = ModuleCache(self._config.directory, self._synced.is_set) if self._config.directory else None
+        fetcher = WasmFetcher(self._world, self.control.changed, host, self._client, modules)
+        self.control.observers.append(fetcher.review)
         self._scratch = Path(self._stack.enter_context(tempfile.TemporaryDirectory(prefix="sextant-mesh-")))
         if self._config.bridge_address:
             host.spawn(self._read_objects(), name="objects")
@@ -147,7 +151,10 @@ class Pilot:
         https = [replace(listener, tls=replace(tls, client_ca_file=None)) for listener in listeners.https]
         registry = ImageRegistry(self._stack.enter_context(tempfile.TemporaryFile()))  # noqa: SIM115 - closed by the stack
         monitoring = Monitoring(self.control, traffic, self._installation, registry)
-        review = partial(webhooks.review, self._world, self._installation)
+
+        async def review(request: Request) -> Reply:
+            await self._synced.wait()  # or a pod would be injected without the mesh's settings
+            return await webhooks.review(self._world, self._installation, request)
 
         async def plain(request: Request) -> Reply:
             """Handle the plain HTTP port. As in istiod, it also serves the webhooks if there is no HTTPS port."""
@@ -209,13 +216,21 @@ class Pilot:
             await watch_kinds(installs=not self._config.existing_crds_only)
             follow = partial(follow_definitions, client, watch_kinds)
             host.spawn(guard("definitions", follow, host.clock, Backoff(maximum=30.0), logger), name="definitions")
+            refusals = control.refusals
+            if self._config.leader_elect:
+                shared = SharedRejections(client, self._world, control.refusals)
+                control.observers.append(shared.changed)
+                host.spawn(
+                    guard("rejections", shared.run, host.clock, Backoff(maximum=30.0), logger), name="rejections"
+                )
+                refusals = shared.of_all_replicas
             reconciler = Reconciler(
                 client,
                 self._world,
                 source.stored,
                 self._installation,
                 self._roots,
-                control.refusals,
+                refusals,
                 trusts_everywhere=not self._config.bridge_address,
             )
             control.observers.append(reconciler.changed)

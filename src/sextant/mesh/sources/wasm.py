@@ -34,6 +34,7 @@ from sextant.images.remote.auth import Credentials
 from sextant.mesh.model.config import Config
 from sextant.mesh.model.push_context import Key, World
 from sextant.mesh.model.wasm_modules import FETCHER, WASM_MODULE, Module, ModuleRequest, module_request
+from sextant.mesh.sources._module_cache import ModuleCache
 from sextant.wire.egress import EgressPolicy
 
 MAX_MODULE_BYTES: Final = 32 << 20
@@ -51,12 +52,19 @@ _MAGIC: Final = b"\0asm"
 class WasmFetcher:
     """Keeps the model supplied with each plugin's module. One that cannot be had is reported, and tried again.
 
-    Modules are verified like images: by their digest, the ClusterImagePolicies and the egress policy.
+    Modules are verified like images: by their digest, the ClusterImagePolicies and the egress policy. While a fetch
+    fails for another reason than its verification, the copy in ``cache`` is used.
     """
 
     def __init__(
-        self, world: World, changed: Callable[[str], None], host: Host, client: RestClient | None = None
+        self,
+        world: World,
+        changed: Callable[[str], None],
+        host: Host,
+        client: RestClient | None = None,
+        cache: ModuleCache | None = None,
     ) -> None:
+        self._cache = cache
         self._client = client
         self._world = world
         self._changed = changed
@@ -77,6 +85,8 @@ class WasmFetcher:
         for key in wanted.keys() - self._followed.keys():
             self._followed[key] = wanted[key]
             self._host.spawn(self._follow(key, wanted[key]), name="wasm module")
+        if self._cache:
+            self._cache.prune(wanted.values())
 
     async def _follow(self, key: Key, request: ModuleRequest) -> None:
         backoff = Backoff(initial=1, maximum=60)
@@ -87,15 +97,26 @@ class WasmFetcher:
             if task := asyncio.current_task():
                 self._tasks[key] = task
             # proxies wait for a first outcome, so one is due in time however long the queue is
-            overdue = call_later(self._host.clock, FETCH_SECONDS, partial(self._give_up_waiting, plugin, request))
+            interim = await self._kept(request) or _NO_ANSWER
+            give_up = partial(self._give_up_waiting, plugin, request, interim)
+            overdue = call_later(self._host.clock, FETCH_SECONDS, give_up)
             try:
                 module = await self._attempt(plugin, request)
             finally:
                 overdue.cancel()
-            self._publish(plugin, request, module)
+            kept = await self._kept(request) if module.error else None
+            if kept:
+                self._host.logger.warning("%s: using the kept copy of %s: %s", plugin.origin, request.url, module.error)
+            self._publish(plugin, request, kept or module)
             if not module.error:
+                if self._cache and module.code:
+                    await asyncio.to_thread(self._cache.write, request, base64.b64decode(module.code))
                 return
             await self._host.clock.sleep(backoff.next())
+
+    async def _kept(self, request: ModuleRequest) -> Module | None:
+        code = await asyncio.to_thread(self._cache.read, request) if self._cache else None
+        return Module(base64.b64encode(code).decode()) if code else None
 
     async def _attempt(self, plugin: Config, request: ModuleRequest) -> Module:
         turn = nullcontext() if request.url.startswith("file://") else self._limiter.hold(plugin.namespace)
@@ -105,11 +126,13 @@ class WasmFetcher:
         except TimeoutError:
             return _NO_ANSWER
         except Exception as error:  # noqa: BLE001 - a tenant's URL and bytes must not end the control plane
+            if self._cache and isinstance(error, VerificationError):
+                self._cache.discard(request)
             return Module(error=str(error) or repr(error))
 
-    def _give_up_waiting(self, plugin: Config, request: ModuleRequest) -> None:
+    def _give_up_waiting(self, plugin: Config, request: ModuleRequest, interim: Module) -> None:
         if self._world.peek(WASM_MODULE, plugin.namespace, plugin.name) is None:
-            self._publish(plugin, request, _NO_ANSWER)
+            self._publish(plugin, request, interim)
 
     def _publish(self, plugin: Config, request: ModuleRequest, module: Module) -> None:
         """Put an outcome into the model, unless it is there already or the plugin now asks for something else."""
