@@ -9,7 +9,6 @@ import contextlib
 import logging
 import os
 import re
-import shutil
 import tempfile
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -20,6 +19,7 @@ import orjson
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.privileges import current_capabilities, is_in_user_namespace
 from sextant.foundation.programs import ProgramError, find_program, run_program
+from sextant.foundation.trees import remove_tree
 from sextant.runtime.spec import apparmor
 from sextant.runtime.spec.capabilities import SYS_RESOURCE, from_mask
 from sextant.runtime.spec.mounts import PodFiles
@@ -192,7 +192,7 @@ async def _smoke(runc: Runc, root: Path, clamps: HostLimits) -> str:
         return outcome.err.decode(errors="replace").strip() or "it failed" if outcome.code else ""
     finally:
         with contextlib.suppress(FileNotFoundError):
-            shutil.rmtree(bundle)
+            remove_tree(bundle)
 
 
 def _smoke_input(bundle: Path, clamps: HostLimits) -> SpecInput:

@@ -5,7 +5,6 @@ simulated nodes, pods run without processes. Upstream counterparts: envtest, and
 """
 
 import logging
-import shutil
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
@@ -34,6 +33,7 @@ from sextant.foundation.config import ConfigError
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.lifecycle import running
 from sextant.foundation.registry import Factory, Registry
+from sextant.foundation.trees import remove_tree
 from sextant.scheduler.config.settings import SchedulerConfig
 from sextant.simulation._builder import Blueprint, build_cluster
 from sextant.simulation.clock import SimulationClock
@@ -104,7 +104,7 @@ class Cluster:
     async def __aenter__(self) -> Self:
         if self._owns_directory:
             self._directory = Path(tempfile.mkdtemp(prefix="sextant-cluster-"))
-            self._stack.callback(shutil.rmtree, self._directory, ignore_errors=True)
+            self._stack.callback(remove_tree, self._directory, ignore_errors=True)
         try:
             await self._start()
         except BaseException:

@@ -15,7 +15,7 @@ from sextant.runtime.system import mounts
 _MADE_INSIDE = {
     "manifests": (),
     "images": (),
-    "snapshots": (f"*/{archives.MANIFEST}", ".scratch-*"),
+    "snapshots": (f"*/{archives.MANIFEST}", ".scratch-*", ".revision"),
     "history": ("history.db", "history.db-*", "history.damaged"),
     "approvals": ("v1",),
     "alertmanager": ("silences", "nflog", "silences.????????????*", "nflog.????????????*"),
