@@ -44,6 +44,7 @@ TEXTS = [
     "mysql -u root -p%s shop",
     "redis-cli -h cache -a %s ping",
     "CREATE USER app IDENTIFIED BY '%s'",
+    "curl -H x-api-key:%s",
     "requirepass %s",
     "using ghp_%sabcdefghijklmnop",
     "eyJhbGciOiJub25lIn0.%s.c",
@@ -60,6 +61,8 @@ HARMLESS = [
     "ghcr.io/acme/external-secrets:v1.2 http://token:8080/ http://npm:4873/@acme/ui",
     "serve --password=$(DB_PASSWORD) --token-file /etc/token --no-password --verbose",
     "sh: DB_PASSWORD: parameter not set",
+    "system:serviceaccount:external-secrets:default runs token-api:main",
+    "Add the key password: kubectl edit secret/db",
     "mkdir -p data",
     "Http2ConnectionHandlerBuilder web-7d4b9c8f6d-x2x7q 4bf92f3577b34da6a3ce929d0e0e4736",
 ]

@@ -49,12 +49,14 @@ _REST_OF_LINE: Final = re.compile(r"(?P<secret>\S.*)")
 # $(DB_PASSWORD), ..., (using password: YES), "DB_PASSWORD: unbound variable"
 _NO_VALUE: Final = re.compile(
     r"(?:\$[({]\w+[)}]|\$[A-Z_]+|\.\.\.|…|\*\*\*|VALUE|\(redacted\)"
-    r"|(?i:yes|no|not|true|false|null|none|is|must|required|parameter|unbound))[\"')},.;]*|"
+    r"|(?i:yes|no|not|true|false|null|none|is|must|required|parameter|unbound|kubectl))[\"')},.;]*|"
 )
 # What follows a colon in a sentence, an address or an image: "cannot get token: connection refused", "token:8080"
 _PROSE: Final = re.compile(
     r" (?!Basic|Bearer|Token)(?:[A-Za-z][a-z]*|\d{3})[ :,]| (?:expired|missing|invalid|EOF)\b|v?\d[\d.]*+\b|latest\b"
 )
+# An object's name before a colon: "system:serviceaccount:external-secrets:default", but not "x-api-key:x"
+_OBJECT_NAME: Final = re.compile(r"[a-z\d]++-[a-z\d-]++(?<!key)(?<!token):\S")
 
 _SHORT_OPTIONS: Final = dict.fromkeys(("mysql", "mysqladmin", "mysqldump", "mariadb", "mongosh", "sshpass"), "-p")
 _SHORT_OPTIONS.update({"redis-cli": "-a", "valkey-cli": "-a", "curl": "-u", "sqlcmd": "-P"})
@@ -135,7 +137,8 @@ def _is_prose(assignment: re.Match[str], *, is_file: bool) -> bool:
     text = assignment.string
     if text.endswith("/", 0, assignment.start()):
         return True
-    return not _ENDS_WITH_PASSWORD.search(assignment["name"]) and bool(_PROSE.match(text, assignment.end("name") + 1))
+    is_other = _OBJECT_NAME.match(text, assignment.start()) or _PROSE.match(text, assignment.end("name") + 1)
+    return bool(is_other) and not _ENDS_WITH_PASSWORD.search(assignment["name"])
 
 
 def _masked_token(match: re.Match[str]) -> str:
