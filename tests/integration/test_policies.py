@@ -7,6 +7,7 @@ import struct
 
 import pytest
 
+from sextant.addons.admissionpolicy import controller
 from sextant.addons.admissionpolicy.capabilities import Capabilities
 from sextant.addons.admissionpolicy.factory import PoliciesConfig, PolicyServer
 from sextant.addons.admissionpolicy.kinds import AdmissionPolicy, ClusterAdmissionPolicy, Readable
@@ -17,6 +18,7 @@ from sextant.client.rest import WriteOptions
 from sextant.foundation.lifecycle import running
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.wasm.errors import WasmError
+from tests.support.apiservers import eventually
 from tests.support.egress import allow
 from tests.support.waits import becomes
 from tests.support.wasmmodules import ENDLESS, GREEDY, call, data, made_by_others
@@ -99,6 +101,18 @@ async def test_a_policy_refuses_watches_mutates_and_goes(tmp_path):
             return set(await outcome(client))
 
         await becomes(fields, set(MAP))
+
+
+async def test_a_deleted_webhook_is_restored(tmp_path, monkeypatch):
+    async def is_enforced():
+        return "not today" in await outcome(client)
+
+    monkeypatch.setattr(controller, "_RESYNC_SECONDS", 0.2)
+    async with policed() as client:
+        await enact(client, module(tmp_path / "no", NO))
+        await client.delete(controller._CONFIGURATIONS[False], "clusterwide-p")
+        await eventually(client.get, controller._CONFIGURATIONS[False], "clusterwide-p")
+        await becomes(is_enforced, True)
 
 
 async def test_a_policy_on_everything_does_not_block_the_election_of_its_server(tmp_path):

@@ -297,3 +297,18 @@ def test_http_lifecycle_hooks_go_through_the_proxy():
         "postStart": {"exec": {"command": ["true"]}},
     }
     assert "/drain" in str(pod["spec"]["initContainers"])
+
+
+def test_a_directory_that_is_gone_keeps_its_policies(tmp_path):
+    directory = tmp_path / "mounted"
+    directory.mkdir()
+    (directory / "deny.yaml").write_text(repr(obj("AuthorizationPolicy")))
+    world = world_of()
+    source = DirectorySource(directory, world, lambda _kind: None)
+    source.read()
+    directory.rename(tmp_path / "away")
+    source.read()
+    assert len(world.all("AuthorizationPolicy")) == 1
+    directory.mkdir()
+    source.read()
+    assert not world.all("AuthorizationPolicy")

@@ -16,7 +16,7 @@ _ERROR_DOMAIN = "sextant.dev/"
 _STEPS = {
     "AccessClosed": "Correct the annotation or its Secret, or remove it to serve the Ingress without that protection.",
     "BadTLSSecret": "Recreate the Secret with: kubectl create secret tls",
-    "CanaryNotServed": "Split the traffic with an HTTPRoute or a VirtualService.",
+    "CanaryNotServed": "Make it the only canary of an Ingress with the same namespace, host and path.",
     "InvalidPath": "Write the path in RE2's syntax, which has no lookahead and no back references.",
     "TLSHostTaken": "Use another host, or share this one through a TLS Secret in istio-system.",
 }

@@ -24,6 +24,8 @@ from sextant.client.rest import RestClient
 from sextant.foundation.errors import SextantError
 from sextant.wasm.loading import load_module
 
+_RESYNC_SECONDS = 60.0
+"""How soon an active policy's webhook is restored after it was changed or deleted."""
 _CONFIGURATIONS = {
     is_mutating: ResourceType(
         group="admissionregistration.k8s.io", version="v1", plural=f"{kind.lower()}s", kind=kind, namespaced=False
@@ -46,7 +48,7 @@ class PolicyController:
         kinds: tuple[type[Any], ...] = (AdmissionPolicy, ClusterAdmissionPolicy)
         for kind in kinds:
             register = self.operator.reconciler(
-                kind, concurrency=2, finalizer="kubewarden.io/finalizer", cleanup=self._remove
+                kind, concurrency=2, finalizer="kubewarden.io/finalizer", cleanup=self._remove, every=_RESYNC_SECONDS
             )
             register(self._reconcile)
 

@@ -2,6 +2,7 @@
 
 import copy
 import logging
+import os
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -78,7 +79,7 @@ def withdraw(world: World, key: Key) -> None:
 
 
 class DirectorySource:
-    """Watches a directory of manifests. An unreadable file keeps its previous objects.
+    """Watches a directory of manifests. An unreadable file or directory keeps its previous objects.
 
     On the first read it is an error instead, because the file may contain security policies.
     """
@@ -90,9 +91,10 @@ class DirectorySource:
         self._stamps: dict[Path, tuple[int, int]] = {}
         self._configs: dict[Path, list[Config]] = {}
         self._has_started = False
+        self._unlisted: set[str] = set()
 
     def read(self) -> None:
-        paths = [path for path in sorted(self._directory.rglob("*")) if path.suffix in (".yaml", ".yml", ".json")]
+        paths = self._list()
         earlier, self._configs = self._configs, {path: self._read_file(path) for path in paths}
         self._has_started = True
         if earlier == self._configs:
@@ -111,7 +113,23 @@ class DirectorySource:
             await clock.sleep(POLL_SECONDS)
             self.read()
 
+    def _list(self) -> list[Path]:
+        """Return the manifests, and those last seen in the directories that cannot be listed."""
+        errors: list[OSError] = []
+        walk = os.walk(self._directory, onerror=errors.append)
+        paths = {Path(folder, name) for folder, _, names in walk for name in names}
+        for error in errors:
+            if not self._has_started and Path(error.filename).name != "lost+found":
+                raise ManifestError(f"cannot read {error.filename}: {error}") from error
+            if error.filename not in self._unlisted:
+                logger.warning("keeping the objects of %s: %s", error.filename, error)
+            paths.update(path for path in self._configs if path.is_relative_to(error.filename))
+        self._unlisted = {error.filename for error in errors}
+        return sorted(path for path in paths if path.suffix in (".yaml", ".yml", ".json"))
+
     def _read_file(self, path: Path) -> list[Config]:
+        if any(map(path.is_relative_to, self._unlisted)):
+            return self._configs.get(path, [])
         try:
             stat = path.stat()
             if path not in self._configs or self._stamps.get(path) != (stat.st_mtime_ns, stat.st_size):
