@@ -1,5 +1,6 @@
 """Backups to a bucket and their encryption, through the commands, against a mock of S3."""
 
+import contextlib
 import os
 import random
 import shutil
@@ -78,6 +79,26 @@ def test_an_encrypted_backup_is_uploaded_in_parts_and_the_newest_restored_over_a
     assert ((tmp_path / "b/store/log").read_bytes(), s3.cuts) == (ROWS, 0)
     with pytest.raises(SextantError, match="there is a cluster in"):
         run(restore, tmp_path / "b", FOLDER)
+
+
+@pytest.mark.parametrize("is_encrypted", [False, True])
+def test_an_upload_needs_no_local_room_and_is_aborted_if_the_backup_fails_late(s3, key, tmp_path, is_encrypted):
+    def measure(_method, _query):
+        with contextlib.suppress(FileNotFoundError):
+            staged.extend(path.stat().st_size for path in layout.run.glob("transfer/backup*"))
+
+    staged = []
+    layout = site(tmp_path / "a", ROWS)
+    s3.refused = measure
+    words = (FOLDER, "--keep", "1", *("-r", key) * is_encrypted)
+    run(backup, layout.root, *words)
+    assert set(staged) == {0}
+    (layout.store / "00000001.log").write_text("garbage")
+    with pytest.raises(SextantError, match=r"the store in .* is damaged"):
+        run(backup, layout.root, *words)
+    assert (numbers(s3), s3.uploads) == ([1], {})
+    assert "verified: " in run(backup, tmp_path / "elsewhere", "--verify", FOLDER, "-i", "key.txt")
+    assert not (tmp_path / "elsewhere").exists()
 
 
 def test_a_download_that_a_server_begins_anew_is_not_taken_for_resumed(s3, tmp_path):

@@ -98,7 +98,7 @@ def _save(layout: Layout, target: Path) -> None:
 
 
 def _expected_bytes(layout: Layout) -> int:
-    from sextant.cluster._capture.procedure import volume_places
+    from sextant.cluster._capture.disks import volume_places
     from sextant.cluster.supervision.backups import kept_paths
     from sextant.foundation.trees import tree_usage
 

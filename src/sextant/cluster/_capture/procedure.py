@@ -7,21 +7,18 @@
 5. The sink gets the staged copies, the store, and the other files. Nothing may have gone missing meanwhile.
 """
 
-import os
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from sextant.cluster import _stores
 from sextant.cluster._capture import pods, stores
 from sextant.cluster._capture.copying import copy_tree
-from sextant.cluster._capture.errors import BackupError
+from sextant.cluster._capture.disks import DiskWatch, require_present
 from sextant.cluster._capture.ledger import Ledger, Volume, fingerprint, open_ledger
 from sextant.cluster._capture.sinks import Sink
 from sextant.cluster._capture.tar_trees import IN_VOLUMES
 from sextant.cluster.layout import RESTORE_SCRATCH, Layout
-from sextant.foundation._inventory import is_broken_link
 from sextant.foundation._reporting import report_warning
 from sextant.foundation.trees import remove_path
 from sextant.store.disk.wal import holds_store
@@ -67,27 +64,12 @@ class Outcome:
 
 def capture(request: Request, sink: Sink) -> Outcome:
     """Copy a cluster to ``sink``. Raises ``BackupError`` if a part of it is missing or its store is damaged."""
+    disks = DiskWatch(request.layout, request.paths)
     require_present(request.layout, request.paths)
     outcome = _Capture(request, sink).run()
+    disks.require_same()
     require_present(request.layout, request.paths)
     return outcome
-
-
-def require_present(layout: Layout, paths: Sequence[str]) -> None:
-    """Raise if the store or any of the relative ``paths`` was made and is missing, or is a link that leads nowhere."""
-    places = [layout.root / name for name in ("store", *paths)]
-    for missing in (*_stores.missing_stores(layout), *_stores.missing_volumes(layout)):
-        if any(missing.path.is_relative_to(place) or place.is_relative_to(missing.path) for place in places):
-            raise BackupError(_stores.describe(layout, missing))
-    volumes = [volume for name in paths if IN_VOLUMES.match(name) for volume in (layout.root / name).glob("*")]
-    for link in filter(is_broken_link, (layout.further_nodes, *places, *volumes)):
-        raise BackupError(f"{link} is a link to {os.path.realpath(link)}, which is missing: mount its disk")
-
-
-def volume_places(layout: Layout) -> list[Path]:
-    """Return the nodes' directories of volumes, and the entries of those."""
-    folders = [inventory.root / "volumes" for inventory in _stores.volume_inventories(layout)]
-    return [*folders, *(volume for folder in folders for volume in folder.glob("*"))]
 
 
 class _Capture:

@@ -15,6 +15,7 @@ from typing import Literal
 import msgspec
 
 from sextant.cluster._capture.copying import copy_tree
+from sextant.cluster._capture.disks import DiskWatch, require_mounted
 from sextant.cluster._capture.revocations import carry_removals
 from sextant.cluster._stores import record_restored
 from sextant.cluster.defaults.config_files import relocate_telemetry
@@ -75,6 +76,8 @@ def restore_snapshot(layout: Layout, name: str, stop_containers: Callable[[Layou
         manifest = catalog.read_manifest(source.root)
         settings = _restored_settings(layout, source, manifest)
         pausing.require_pausable(layout)
+        disks = DiskWatch(layout, catalog.paths_of(layout, manifest))
+        require_mounted(layout, catalog.paths_of(layout, manifest))
         outcome = f"{name!r} is not restored, and the cluster is as it was"
         remedy = f"'{to_type('down', layout=layout)}' lifts that threshold"
         try:
@@ -86,6 +89,7 @@ def restore_snapshot(layout: Layout, name: str, stop_containers: Callable[[Layou
                 with pausing.paused(layout), _without_backup(layout):
                     _keep_removals(layout, source, saved)
                     _renumber(layout, saved, store)
+                    disks.require_same()
                     write_atomic(layout.restore_journal, msgspec.json.encode(journal))
         finally:  # a paused supervisor waits for the lock
             _finish(layout, stop_containers)
@@ -244,10 +248,13 @@ def _roll_forward(layout: Layout, journal: _Journal, stop_containers: Callable[[
     if (marker := layout.restore_scratch / _PODS_RUN).exists():
         _stop_pods(layout, journal, stop_containers, is_supervised=is_supervised)
         marker.unlink()
+    paths = catalog.paths_of(layout, journal.manifest)
+    disks = DiskWatch(layout, paths)
     exchange.carry_out(layout.root, journal.places)
     for volume in journal.refills:
         _volumes.refill(layout, Layout(catalog.existing(layout, journal.snapshot)), volume)
-    record_restored(layout, catalog.paths_of(layout, journal.manifest))
+    record_restored(layout, paths)
+    disks.require_same()
     history.record_restore(layout, journal.manifest.created)
     if journal.manifest.origin not in ("", str(layout.root)):
         relocate_telemetry(Layout(Path(journal.manifest.origin)), layout)

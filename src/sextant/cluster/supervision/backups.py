@@ -21,11 +21,12 @@ import msgspec
 from sextant.cluster import live_backup
 from sextant.cluster._capture.consistency import note_inconsistent, warn_of_inconsistent
 from sextant.cluster._capture.copying import SPARE_BYTES
+from sextant.cluster._capture.disks import DiskWatch, require_present, require_targets, volume_places
 from sextant.cluster._capture.extracting import drop_linked_volumes, require_room_for
 from sextant.cluster._capture.index import Index
 from sextant.cluster._capture.manifest import WITHDRAWING_VERSION
 from sextant.cluster._capture.named_files import named_files
-from sextant.cluster._capture.procedure import STAGING, Request, capture, require_present, volume_places
+from sextant.cluster._capture.procedure import STAGING, Request, capture
 from sextant.cluster._capture.sinks import ArchiveSink
 from sextant.cluster._stores import record_restored
 from sextant.cluster.defaults.config_files import relocate_telemetry
@@ -45,7 +46,7 @@ from sextant.cluster.supervision.node_resources import has_running_pods
 from sextant.cluster.supervision.orphans import leftovers
 from sextant.cluster.supervision.snapshot_lock import locked
 from sextant.cluster.systems import systems
-from sextant.foundation._inventory import Inventory, is_broken_link
+from sextant.foundation._inventory import Inventory
 from sextant.foundation._reporting import report_progress, report_warning
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.files import LockFile, fsync_dir, write_atomic
@@ -290,6 +291,7 @@ def restore(layout: Layout, archive: Path) -> None:
         BackupError: a cluster exists there, or the archive is not a backup.
 
     """
+    watch = DiskWatch(layout, KEPT)
     require_vacant(layout)
     with archives.reading(archive) as (tar, manifest), LockFile(layout.create().run / "restore.lock"):
         require_vacant(layout)  # reading the archive may have taken minutes
@@ -308,6 +310,7 @@ def restore(layout: Layout, archive: Path) -> None:
         _bump_revision(layout)
         record_restored(layout)
         _expect_volumes(layout, absent)
+        watch.require_same()
         layout.restore_journal.unlink()
         fsync_dir(layout.root)
     if not manifest.has_volumes:
@@ -359,8 +362,7 @@ def _linked_disks(layout: Layout) -> dict[Path, Path]:
     """Return the ``KEPT`` directories and the volumes that are links out of the data directory, with their targets."""
     root = layout.root.resolve()
     places = [*map(root.joinpath, KEPT), *volume_places(Layout(root))]
-    for link in filter(is_broken_link, places):
-        raise BackupError(f"{link} is a link to {os.path.realpath(link)}, which is missing: mount its disk")
+    require_targets(places)
     links = {path: path.resolve() for path in places if path.is_symlink() and path.is_dir()}
     return {link: target for link, target in links.items() if not target.is_relative_to(root)}
 

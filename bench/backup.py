@@ -1,0 +1,114 @@
+"""Backing up 2 GiB of volumes while a PostgreSQL of 200 MB among them is being written.
+
+Needs root, zstd, and Debian's postgresql and python3, whose programs are mounted into the pod. The other files are half
+log lines and half random bytes, as of photos. ``SEXTANT_BENCH_BACKUP_MIB`` sets another total.
+"""
+
+import os
+import random
+import shutil
+import statistics
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from bench import Peer, Result, Scenario
+from bench._machine import scratch
+from sextant.cluster._capture.ledger import QUIET_SECONDS
+from sextant.foundation.trees import tree_usage
+from tests.support import written_databases as databases
+from tests.support.clusters import Cluster, network_namespace
+
+TOTAL_MIB = int(os.environ.get("SEXTANT_BENCH_BACKUP_MIB") or 2048)
+ROUNDS = 3
+_SCALE = max(1, TOTAL_MIB // 150)
+"""Each unit of pgbench's scale is 15 MB."""
+_WATCH = """
+import time
+while True:
+    before = time.monotonic()
+    time.sleep(0.005)
+    if (gap := time.monotonic() - before) > 0.015:
+        with open("/postgres/pauses", "a") as file:
+            print(gap, file=file)
+"""
+# A small parent, since a process inherits the peak memory of the one that starts it.
+_MEASURE = """
+import os, sys
+_, status, usage = os.wait4(os.posix_spawnp(sys.argv[1], sys.argv[1:], os.environ), 0)
+print(usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1024)
+sys.exit(os.waitstatus_to_exitcode(status))
+"""
+
+
+class _Cost(NamedTuple):
+    cpu_seconds: float
+    peak_mib: float
+
+
+def scenarios() -> list[Scenario]:
+    peer = Peer("tar and zstd", lambda: shutil.which("zstd") and subprocess.getoutput("zstd -qV"))
+    return [Scenario("live", "the pause, CPU time and memory of a backup under writes", live, (peer,))]
+
+
+def _measure(*command: object) -> _Cost:
+    printed = subprocess.check_output([sys.executable, "-S", "-c", _MEASURE, *map(str, command)])
+    return _Cost(*map(float, printed.split()))
+
+
+def _fill(directory: Path, mebibytes: int) -> None:
+    dice = random.Random(1)
+    lines = (f"{at} GET /items/{dice.randrange(10**6)} 200 {dice.random():.4f} s\n" for at in range(1_000_000))
+    log = "".join(lines).encode()
+    for number in range(mebibytes):
+        start = (number // 2 % 32) << 20
+        data = log[start : start + (1 << 20)] if number % 2 else os.urandom(1 << 20)
+        (directory / f"{number:05}").write_bytes(data)
+
+
+def live() -> Iterator[Result]:
+    if not (databases.POSTGRES and databases.PYTHON.exists() and shutil.which("zstd")):
+        sys.exit("error: this scenario needs: apt-get install postgresql python3 zstd")
+    with scratch() as directory, network_namespace() as prefix:
+        cluster = Cluster(directory, prefix)
+        try:
+            cluster.start("--only", "node")
+            commands = [databases.postgres_command(_SCALE, 64), [str(databases.PYTHON), "-c", _WATCH]]
+            databases.deploy(cluster, databases.pod_with_claims("postgres", commands, "postgres", "files"))
+            yield from _back_up(cluster)
+        finally:
+            cluster.stop()
+
+
+def _back_up(cluster: Cluster) -> Iterator[Result]:
+    volumes = cluster.data_dir / "node/volumes"
+    database = databases.in_volumes(cluster.data_dir, "db")[0].parent
+    (files,) = set(volumes.iterdir()) - {database}
+    archive = cluster.root / "backup.tar.gz"
+    theirs = cluster.root / "volumes.tar.zst"
+    backup = (sys.executable, "-m", "sextant", "backup", archive, "--data-dir", cluster.data_dir)
+    small = _measure(*backup)
+    small_mib = tree_usage(volumes)[0] >> 20
+    _fill(files, TOTAL_MIB - small_mib)
+    time.sleep(QUIET_SECONDS)
+    pauses = []
+    ours = []
+    peers = []
+    for _ in range(ROUNDS):
+        archive.unlink()
+        theirs.unlink(missing_ok=True)
+        (database / "pauses").unlink(missing_ok=True)
+        ours.append(_measure(*backup))
+        pauses.append(max(map(float, (database / "pauses").read_text().split())))
+        peers.append(_measure("sh", "-c", 'tar -C "$0" --warning=none -c . | zstd -q >"$1"', volumes, theirs))
+    how = f"the longest of {ROUNDS} backups of {TOTAL_MIB} MiB, as a process in the database's pod saw it"
+    yield Result("backup.pause", max(pauses), "s", how, label="The longest pause of a pod")
+    cpu, peer_cpu = (statistics.median(cost.cpu_seconds for cost in costs) for costs in (ours, peers))
+    yield Result("backup.cpu", cpu, "CPU s", f"median of {ROUNDS}", peer_cpu, label="Writing the archive")
+    yield Result("backup.size", archive.stat().st_size / 1e6, "MB", "the last archive", theirs.stat().st_size / 1e6)
+    yield Result("backup.verify", _measure(*backup, "--verify").cpu_seconds, "CPU s", "once", label="Verifying it")
+    yield Result("backup.memory", max(cost.peak_mib for cost in ours), "MiB", "peak RSS", label="Memory")
+    yield Result("backup.memory-small", small.peak_mib, "MiB", f"peak RSS with {small_mib} MiB of volumes")
