@@ -113,7 +113,6 @@ class Machine:
 def machine(tmp_path, monkeypatch, fault, stride):
     monkeypatch.setattr(copying, "SPARE_BYTES", 0)
     monkeypatch.setattr(backups, "SPARE_BYTES", 0)
-    monkeypatch.setattr(backups, "_STAGING_MARGIN_BYTES", 0)
     for module in ("supervision.backups", "supervision.backup_schedule", "snapshots.catalog"):
         monkeypatch.setattr(f"sextant.cluster.{module}.least_free_bytes", lambda *_: 0)
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))

@@ -2,8 +2,8 @@
 
 1. Everything that the data directory has made must be there.
 2. The volumes are copied while their pods run, twice, since the first pass may take hours.
-3. The nodes start no container. Each group of pods that share volumes is frozen in turn, while the changes are copied.
-4. The store is copied. No volume can have been made since step 3, so it knows of none with data that the capture lacks.
+3. The nodes start no more containers, and the store is copied. So it calls no Job done whose output the capture lacks.
+4. Each group of pods that share volumes is frozen in turn, while the changes are copied.
 5. The sink gets the staged copies, the store, and the other files. Nothing may have gone missing meanwhile.
 """
 
@@ -115,8 +115,10 @@ class _Capture:
             for volume in self._volumes():
                 ledger.copy_ahead(volume)
         with pods.holding(self._request.layout) as machine:
+            if not self._request.is_one_moment:
+                self._take_store()
             volumes = self._take_volumes(ledger, machine)
-            if not (self._request.is_one_moment and volumes):
+            if self._request.is_one_moment and not volumes:
                 self._take_store()
         if ledger.lacked_room:
             disk = self._request.staging.parent

@@ -32,8 +32,9 @@ from sextant.foundation.config import ConfigError, read_mapping
 from sextant.foundation.errors import SextantError
 from sextant.foundation.exposition import family
 from sextant.foundation.extras import missing_extra
-from sextant.foundation.files import make_dir, write_atomic, write_if_changed
+from sextant.foundation.files import LockFile, LockHeldError, make_dir, write_atomic, write_if_changed
 from sextant.foundation.go.durations import parse_seconds
+from sextant.foundation.trees import remove_path
 
 FILE_NAME = "backup.yaml"
 CHECK_SECONDS, RETRY_SECONDS = 60.0, 900.0
@@ -188,9 +189,17 @@ async def back_up_if_due(layout: Layout, schedule: Schedule, clock: Clock) -> No
     """
     try:
         async with timeout(clock, parse_seconds(schedule.timeout)):
+            await asyncio.to_thread(_remove_abandoned_copies, layout)
             await (_upload_if_due if schedule.s3_folder else _write_if_due)(layout, schedule, clock.now())
     except TimeoutError:
         raise SextantError(f"it took longer than {schedule.timeout}, the timeout in {FILE_NAME}") from None
+
+
+def _remove_abandoned_copies(layout: Layout) -> None:
+    """Delete the scratch directory of a killed backup, which may take the room that the next one needs to start."""
+    for scratch in layout.run.glob("backup-*"):
+        with contextlib.suppress(LockHeldError), LockFile(layout.run / "backup.lock"):
+            remove_path(scratch)
 
 
 async def _upload_if_due(layout: Layout, schedule: Schedule, now: float) -> None:

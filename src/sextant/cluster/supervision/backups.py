@@ -87,8 +87,6 @@ _WORKER_KUBECONFIG = "node/kubeconfig"
 """The node's credentials. A control plane issues its own again; a machine that has joined cannot."""
 _SHARED_WITH_THE_USER = ("metrics", "alertmanager")
 """The folders that may hold rules, templates and passwords, beside data that a backup leaves out."""
-_STAGING_MARGIN_BYTES = 128 << 20
-"""Keeps staged copies away from the floor at which a scheduled backup is interrupted."""
 KNOWN = (
     "etcd",
     "runtime",
@@ -185,7 +183,7 @@ def write_archive(layout: Layout, file: IO[bytes], *, compress: bool) -> None:
         archives.writing(file, manifest, compress=compress) as tar,
     ):
         store = partial(steady_store, layout, is_running=is_running)
-        floor = least_free_bytes(layout, staging) + _STAGING_MARGIN_BYTES if is_running else 0
+        floor = _staging_floor(layout, staging) if is_running else 0
         outcome = capture(Request(layout, paths, is_running, store, scratch, staging, floor), ArchiveSink(tar))
         tar.index = Index(outcome.has_objects, outcome.volumes, outcome.inconsistent, outcome.withdrawn)
     warn_of_inconsistent(outcome.inconsistent)
@@ -270,9 +268,14 @@ def _staging(layout: Layout, scratch: Path) -> AbstractContextManager[Path]:
     volumes = layout.root / archives.VOLUMES
     if os.access(volumes, os.W_OK) and volumes.stat().st_dev != scratch.stat().st_dev:
         remove_path(volumes / STAGING)
-        if shutil.disk_usage(volumes).free > _STAGING_MARGIN_BYTES:
+        if shutil.disk_usage(volumes).free > SPARE_BYTES:
             return _emptied(volumes / STAGING)
     return nullcontext(scratch)
+
+
+def _staging_floor(layout: Layout, staging: Path) -> int:
+    """Let staged copies take half of the room above the eviction threshold: the pods and the archive need some too."""
+    return (least_free_bytes(layout, staging) + shutil.disk_usage(staging).free) // 2
 
 
 @contextmanager
