@@ -86,9 +86,9 @@ def status(data_dir: Path, output: str | None) -> int:
 
 
 def _warn_of_backups(layout: Layout) -> None:
-    from sextant.cluster.supervision.backup_schedule import backup_problem
+    from sextant.cluster.supervision._backup_warnings import backup_warnings
 
-    if problem := backup_problem(layout):
+    for problem in backup_warnings(layout):
         click.echo(f"warning: {problem}", err=True)
 
 
