@@ -6,11 +6,17 @@ import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from sextant.foundation import jsonio, yamlio
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
+
+if TYPE_CHECKING:
+    from sextant.images import locations
+else:
+    locations = DeferredModule("sextant.images.locations")
 
 SUFFIXES = (".json", ".yaml", ".yml")
 MAX_DOWNLOAD_BYTES = 256 << 20
@@ -53,9 +59,7 @@ async def fetch_manifests(names: Sequence[str], *, recursive: bool = False) -> l
     found: list[Manifest] = []
     for name in names:
         if name.startswith(("http://", "https://")):
-            from sextant.images.locations import fetch_file  # noqa: PLC0415 - slow to load, and seldom needed
-
-            found += parse_manifests(name, await fetch_file(name, MAX_DOWNLOAD_BYTES))
+            found += parse_manifests(name, await locations.fetch_file(name, MAX_DOWNLOAD_BYTES))
         else:
             found += _read(name, recursive=recursive)
     return _some(found, names)

@@ -46,8 +46,8 @@ async def _dev_projects(client: RestClient) -> list[str]:
     if not projects:
         return []
     change = (
-        "the next 'sextant dev' may also deploy folders of Node.js, Go, Java or static files, and prefer a Compose "
-        "file to manifests (-f FOLDER chooses them); file sync needs BusyBox and the right to pods/exec"
+        "the next 'sextant dev' follows a Compose file's overrides, volumes and builds, and rebuilds after each edit "
+        "unless it has BusyBox and the right to pods/exec"
     )
     return [f"projects {', '.join(sorted(projects))}: {change}"]
 
