@@ -223,8 +223,8 @@ def control_plane(
     service_cidr: str | None = None,
 ) -> int:
     """Run the API server, controllers, scheduler and, unless the state is in etcd, the store in one process."""
+    from sextant.cluster._node_process import expose_backup_metrics
     from sextant.cluster.serve import serve
-    from sextant.cluster.wiring._node import expose_backup_metrics
     from sextant.cluster.wiring.controlplane import control_plane_chores, control_plane_stages
 
     layout, settings = _cluster(data_dir, listen, names)
@@ -341,7 +341,7 @@ def node(
     separate_listeners: bool = False,
 ) -> int:
     """Run the node agent and its container runtime; rootless for users other than root."""
-    from sextant.cluster.wiring._node import serve_node
+    from sextant.cluster._node_process import serve_node
 
     layout, settings = _cluster(data_dir)
     if os.geteuid() != 0:
@@ -366,8 +366,8 @@ def node(
 @log_level_option
 def node_listeners(data_dir: Path, kubeconfig: Path | None, log_format: str, log_level: str) -> int:
     """Run cluster DNS and the published ports beside 'sextant run node --separate-listeners'."""
+    from sextant.cluster._node_process import listener_components
     from sextant.cluster.serve import serve
-    from sextant.cluster.wiring._node import listener_components
 
     layout, settings = _cluster(data_dir)
     components = listener_components(layout, settings, kubeconfig)
