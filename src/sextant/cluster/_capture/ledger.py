@@ -88,8 +88,7 @@ class Ledger:
         seen = xxhash.xxh3_64()
         for found in walk_changing(volume.source, volume.name):
             seen.update(_trace_of(found))
-            with contextlib.suppress(FileNotFoundError):  # the fingerprint will differ
-                self._record(volume, found)
+            self._record(volume, found)
         return seen.intdigest()
 
     def items(self, volume: Volume) -> Iterator[Item]:
@@ -106,18 +105,19 @@ class Ledger:
         return [member for (member,) in self._database.execute("select * from sent except select member from items")]
 
     def _record(self, volume: Volume, found: Found) -> None:
-        item = describe(found)
-        member = None
-        if stat.S_ISREG(item.mode):
-            item.key = _key_of(volume, found)
-            item.target = self._earlier_name(item.key, found)
-            if not item.target:
-                try:
-                    member = self._copy(item.key, found, is_frozen=True)
-                except FileNotFoundError:
-                    self._database.execute("delete from links where key = ?", (item.key,))
-                    raise
-        row = (os.fsencode(volume.name), member, encode_item(item) if member is None else None)
+        key = _key_of(volume, found) if stat.S_ISREG(found.status.st_mode) else ""
+        earlier = self._earlier_name(key, found) if key else b""
+        try:
+            member = self._copy(key, found, is_frozen=True) if key and not earlier else None
+            item = describe(found) if member is None else None
+        except FileNotFoundError:  # the fingerprint will differ
+            if not earlier:
+                self._database.execute("delete from links where key = ?", (key,))
+            return
+        if item is not None and key:
+            item.key = key
+            item.target = earlier
+        row = (os.fsencode(volume.name), member, encode_item(item))
         self._database.execute("insert into items values (?, ?, ?)", row)
 
     def _earlier_name(self, key: str, found: Found) -> bytes:

@@ -36,7 +36,7 @@ def named_files(configurations: Iterable[Path]) -> set[Path]:
 
 def _strings(file: Path) -> Iterator[str]:
     try:
-        if file.suffix not in _SUFFIXES or file.stat().st_size > _LARGEST_BYTES:
+        if file.suffix not in _SUFFIXES or not file.is_file() or file.stat().st_size > _LARGEST_BYTES:
             return
         pending = [tomllib.loads(file.read_text()) if file.suffix == ".toml" else yamlio.load(file.read_bytes(), [])]
     except (OSError, ValueError, yamlio.YAMLError):
