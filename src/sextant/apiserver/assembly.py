@@ -6,6 +6,7 @@ from pathlib import Path
 
 from sextant.apiserver._dialer import Dialer
 from sextant.apiserver._features import Feature
+from sextant.apiserver._token_revocation import revoke_former_tokens
 from sextant.apiserver.admission.builtin import optional_plugins
 from sextant.apiserver.admission.config import AdmissionConfig
 from sextant.apiserver.admission.config_cache import follow
@@ -144,6 +145,8 @@ class ControlPlaneFeatures:
     async def __call__(self, server: ApiServer) -> None:
         if server.config.shared_store and self.config.pki and not self.config.credentials:
             await require_cluster_keys(server, self._credentials, self.config.pki.ca_file.parent)
+        if self.config.pki:
+            await revoke_former_tokens(server, self.config.pki.ca_file.parent)
         features = self.config.features
         server.dialer = self.config.dialer or server.dialer
         if Feature.BOOTSTRAP in features:

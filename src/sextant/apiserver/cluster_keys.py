@@ -4,16 +4,13 @@ Otherwise one server would reject the tokens and certificates of another. The fi
 public keys; see docs/format/shared-store.md.
 """
 
-import hashlib
 from pathlib import Path
 from typing import Final
 
 import msgspec
-from cryptography import x509
-from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
-from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from sextant.apimachinery.status import StatusError
+from sextant.apiserver.pki._rotation import fingerprint, fingerprints, load_record
 from sextant.apiserver.pki.credentials import Credentials
 from sextant.apiserver.server import ApiServer
 from sextant.foundation.errors import SextantError
@@ -33,6 +30,7 @@ async def require_cluster_keys(server: ApiServer, credentials: Credentials, dire
     """Check that this server's CAs and token signing key are those recorded in the shared store.
 
     The first server records its own. A renewed CA matches, because its bundle still holds the previous one.
+    Keys that a rotation has retired leave the record, so that a server which still has them no longer starts.
     ``directory`` is where the keys came from, and is named in the error.
 
     Raises:
@@ -40,20 +38,23 @@ async def require_cluster_keys(server: ApiServer, credentials: Credentials, dire
 
     """
     own = {
-        "ca.crt": _of_bundle(credentials.client_authority),
-        "front-proxy-ca.crt": _of_bundle(credentials.front_proxy.authority),
-        "sa.key": [_fingerprint(credentials.signing_key.public_key())],
+        "ca.crt": fingerprints(credentials.client_authority),
+        "front-proxy-ca.crt": fingerprints(credentials.front_proxy.authority),
+        "sa.key": [fingerprint(credentials.signing_key.public_key())],
     }
+    retired = set(load_record(directory).retired)
     while True:
         entry = next(iter((await server.engine.range(RangeRequest(KEY))).kvs), None)
-        known = _decoded(entry.value) if entry else await _published(server)
+        recorded = _decoded(entry.value) if entry else await _published(server)
+        known = {name: sorted(set(keys) - retired) for name, keys in recorded.items()}
         if differing := [name for name in own if known.get(name) and set(known[name]).isdisjoint(own[name])]:
             raise ForeignKeysError(
                 f"the cluster in this store has other keys than {directory} ({', '.join(differing)}): replace that "
-                "directory with a copy of the one of the cluster's first control plane, and start again"
+                "directory with a copy of the one of the cluster's first control plane, or after a rotation run "
+                "'sextant certs import', and start again"
             )
         merged = known | {name: sorted({*own[name], *known.get(name, ())}) for name in own}
-        if entry and merged == known:
+        if entry and merged == recorded:
             return
         unchanged = Compare(KEY, CompareTarget.MOD, CompareResult.EQUAL, entry.mod_revision if entry else 0)
         record = TxnRequest((unchanged,), (PutRequest(KEY, msgspec.json.encode(merged)),))
@@ -82,13 +83,4 @@ async def _published(server: ApiServer) -> Fingerprints:
             raise
         return {}
     data = found.get("data") or {}
-    return {name: _of_bundle(data.get(member, "").encode()) for name, member in _PUBLISHED.items()}
-
-
-def _of_bundle(pem: bytes) -> list[str]:
-    certificates = x509.load_pem_x509_certificates(pem) if pem else []
-    return [_fingerprint(certificate.public_key()) for certificate in certificates]
-
-
-def _fingerprint(key: PublicKeyTypes) -> str:
-    return hashlib.sha256(key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)).hexdigest()
+    return {name: fingerprints(data.get(member, "").encode()) for name, member in _PUBLISHED.items()}

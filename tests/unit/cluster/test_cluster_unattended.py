@@ -398,9 +398,6 @@ def test_with_an_external_store_the_authority_is_revoked_by_a_second_rotation(tm
     save_settings(layout, settings)
     pki = ensure_identity(layout, settings, settings.certificate_names)
     before = files_of(layout.pki)
-    refused = sextant("certs", "rotate-ca", "--revoke", "--data-dir", tmp_path)
-    assert (refused.exit_code, files_of(layout.pki)) == (1, before)
-    assert "start the cluster, and rotate again" in refused.stderr
     for is_trusted in (True, False):
-        assert "start the cluster before" in sextant("certs", "rotate-ca", "--data-dir", tmp_path).stderr
+        assert sextant("certs", "rotate-ca", "--data-dir", tmp_path).exit_code == 0
         assert (before["ca.crt"] in pki.ca_file.read_bytes()) == is_trusted

@@ -10,6 +10,7 @@ from pathlib import Path
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from sextant.api.removed_nodes import epoch_groups
+from sextant.apiserver.pki._rotation import chain_of
 from sextant.apiserver.pki.certificates import (
     KeyPair,
     Subject,
@@ -232,7 +233,7 @@ class ClusterPKI:
             issued = min(issued, authority.certificate.not_valid_after_utc.timestamp() - _RENEW_AUTHORITY_SECONDS)
             pair = issue(authority, subject, issued, since=authority.certificate.not_valid_before_utc)
             self._write(files.key, pair.key_pem, 0o600)
-            self._write(files.certificate, pair.certificate_pem, 0o644)
+            self._write(files.certificate, pair.certificate_pem + chain_of(self._directory, authority), 0o644)
         self.next_renewal = min(self.next_renewal, renewal_time(pair.certificate))
         return files
 

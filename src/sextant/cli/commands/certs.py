@@ -1,6 +1,7 @@
 """``sextant certs``: check certificate expiry and rotate the cluster CA."""
 
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
@@ -10,6 +11,9 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import load_settings
 from sextant.foundation import exit_codes
 from sextant.foundation.clock import SystemClock
+
+if TYPE_CHECKING:
+    from sextant.cluster._keys.journal import KeySet
 
 
 @click.group()
@@ -50,48 +54,94 @@ def check_expiration(data_dir: Path) -> int:
 
 @certs.command("rotate-ca")
 @data_dir_option
+@click.option("--revoke", is_flag=True, help="Stop trusting the previous CA. Workers must join again.")
 @click.option(
-    "--revoke",
+    "--all",
+    "everything",
     is_flag=True,
-    help="Stop trusting the previous CA, for example after its key has leaked. It needs the embedded store.",
+    help="After a leak: revoke the CA and all tokens, and replace the keys of service accounts, the front proxy, "
+    "etcd, the mesh and encryption.yaml too.",
 )
-def rotate_ca(data_dir: Path, revoke: bool) -> int:
-    """Replace the CA pki/ca.crt and its certificates, in a stopped cluster with one control plane.
+@click.option(
+    "--export",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help="Also write the private keys to this new file, for 'certs import' on the other control planes.",
+)
+def rotate_ca(data_dir: Path, revoke: bool, everything: bool = False, export: Path | None = None) -> int:
+    """Replace the CA pki/ca.crt and its certificates, on a stopped control plane.
 
-    Copies of the kubeconfig must be made again, and other machines must join again.
+    Workers follow by themselves. Copies of the kubeconfig must be made again.
 
     \b
     Examples:
       sextant down && sextant certs rotate-ca && sextant up --detach
+      sextant certs rotate-ca --all --export keys.json
     """
-    from sextant.apiserver.pki.cluster import ClusterPKI
+    from sextant.cluster._keys.journal import write_keys
+    from sextant.cluster._keys.rotation import next_keys
     from sextant.cluster.ha.member import load_member
+
+    layout = _stopped_control_plane(data_dir)
+    member = load_member(layout)
+    if member and member.peers and export is None:
+        raise click.ClickException(
+            f"the other control planes ({', '.join(member.peers)}) would not trust the new CA: add --export FILE, and "
+            "run 'sextant certs import FILE' on each"
+        )
+    if export is not None and export.exists():
+        raise click.ClickException(f"{export} exists: name a new file, or install it with 'sextant certs import'")
+    keys = next_keys(layout, revoke=revoke, everything=everything)
+    if export is not None:
+        write_keys(export, keys)
+    _install(layout, keys)
+    if export is not None:
+        click.echo(f"run 'sextant certs import' with {export} on each other control plane, then delete it", err=True)
+    if revoke or everything:
+        click.echo("on each worker, run 'sextant down' and a new 'sextant join'", err=True)
+    else:
+        click.echo("workers follow by themselves; then restart those of their pods that call the API", err=True)
+    return exit_codes.OK
+
+
+@certs.command("import")
+@click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
+@data_dir_option
+def import_keys(file: Path, data_dir: Path) -> int:
+    """Install the keys that 'rotate-ca --export' wrote on another control plane. This one must be stopped.
+
+    \b
+    Examples:
+      sextant down && sextant certs import keys.json && sextant up --detach
+    """
+    from sextant.cluster._keys.journal import read_keys
+    from sextant.cluster._keys.rotation import require_successor
+
+    layout = _stopped_control_plane(data_dir)
+    keys = read_keys(file)
+    require_successor(layout, keys)
+    _install(layout, keys)
+    return exit_codes.OK
+
+
+def _stopped_control_plane(data_dir: Path) -> Layout:
     from sextant.cluster.supervision.backups import require_stopped
-    from sextant.cluster.wiring.identity import ensure_identity
 
     layout = Layout(data_dir.absolute())
-    pki, settings = ClusterPKI(layout.pki, SystemClock(), trusts_clock=True), load_settings(layout)
-    if settings is None or not pki.ca_key_file.exists():
+    if not (layout.pki / "ca.key").exists():
         raise click.ClickException(f"there is no control plane in {layout.root}")
-    if (member := load_member(layout)) and member.peers:
-        raise click.ClickException(
-            f"the other control planes ({', '.join(member.peers)}) would not trust the new CA: remove them with "
-            "'sextant member remove', rotate, save their volumes, and let them join again with empty data directories"
-        )
-    if member and revoke:
-        raise click.ClickException(
-            "--revoke is not supported with 'up --ha': etcd's record of the keys would refuse it"
-        )
-    if settings.store and revoke:
-        raise click.ClickException(
-            "--revoke is not supported with 'up --store': etcd's record of the keys would refuse it. To stop trusting "
-            "the present CA, rotate without --revoke, start the cluster, and rotate again"
-        )
     require_stopped(layout)
-    pki.front_proxy_authority()  # it is dated anew as well, if it begins in the future
-    pki.rotate_authority(keeps_former=not revoke)
-    ensure_identity(layout.create(), settings, settings.certificate_names)
-    click.echo(f"{pki.ca_file} is new: copy {layout.kubeconfig} again, and let other machines join again", err=True)
-    if settings.store:
-        click.echo("start the cluster before another rotation, so that etcd records this CA", err=True)
-    return exit_codes.OK
+    return layout
+
+
+def _install(layout: Layout, keys: "KeySet") -> None:
+    from sextant.cluster._keys.journal import install_keys
+    from sextant.cluster.ha.certificates import EtcdPKI
+    from sextant.cluster.ha.member import load_member
+    from sextant.cluster.wiring.identity import ensure_identity
+
+    install_keys(layout, keys)
+    if settings := load_settings(layout):  # 'run control-plane' saves none, and issues certificates at its start
+        ensure_identity(layout.create(), settings, settings.certificate_names)
+    if member := load_member(layout):
+        EtcdPKI(layout).ensure_member(member.address)
+    click.echo(f"{layout.pki / 'ca.crt'} is new: copy {layout.kubeconfig} again", err=True)

@@ -107,6 +107,7 @@ def join(
         kubelet_port=saved.kubelet_port,
         node_ip=saved.node_ip if saved.node_ip in local_addresses() else "",
         mtu=saved.mtu,
+        defaults=saved.defaults,
     )
     preflight.require_node(settings, layout)
     preflight.require_ports(settings, layout)

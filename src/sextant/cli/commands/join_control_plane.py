@@ -84,7 +84,8 @@ def _require_same_cluster(layout: Layout, request: JoinRequest) -> None:
     own = map(pin_of, x509.load_pem_x509_certificates((layout.pki / "ca.crt").read_bytes()))
     if {pin.lower() for pin in request.pins}.isdisjoint(own):
         raise click.ClickException(
-            f"{layout.root} holds a control plane of a cluster with another CA: choose another --data-dir, or run "
+            f"{layout.root} holds a control plane of a cluster with another CA: after a rotation, run "
+            "'sextant certs import' first; else choose another --data-dir, or run "
             f"'{to_type('down', layout=layout)}' and {forget_advice(layout)} first"
         )
 
@@ -112,6 +113,7 @@ def _settings(layout: Layout, request: JoinRequest, bundle: Bundle) -> ClusterSe
         without=tuple(name for name in bundle.without if name != NODE),
         added=tuple(name for name in bundle.added if name not in _LOCAL_SYSTEMS),
         disabled=bundle.disabled,
+        defaults=bundle.defaults,
     )
     last = replace(
         load_settings(layout) or inherited, cluster_cidr=bundle.cluster_cidr, service_cidr=bundle.service_cidr

@@ -76,7 +76,7 @@ async def _compare_configuration(layout: Layout, report: "Report") -> list[str]:
 def remove(name: str, data_dir: Path) -> int:
     """Remove another control plane, running or dead: its etcd member and its Node. NAME may be its address.
 
-    Its node's certificates are revoked. The cluster's keys on its disk stay valid, so erase them.
+    Its node's certificates are revoked. The cluster's keys on its disk stay valid until 'certs rotate-ca --all'.
 
     \b
     Examples:
@@ -88,7 +88,7 @@ def remove(name: str, data_dir: Path) -> int:
     click.echo(f'member "{removed}" removed')
     click.echo("if that machine still exists, run 'sextant down' and 'sextant forget' there", err=True)
     click.echo("'forget' also deletes the machine's volumes and snapshots: copy what you need first", err=True)
-    click.echo("until it is forgotten, its disk holds the cluster's private keys, which cannot be revoked", err=True)
+    click.echo("if its disk is in other hands, replace the cluster's keys: 'sextant certs rotate-ca --all'", err=True)
     return exit_codes.OK
 
 

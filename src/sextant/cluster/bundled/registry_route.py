@@ -5,12 +5,10 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack
 from typing import Final
 
-from sextant.apimachinery.status import failure, suppress_status
+from sextant.apimachinery.status import failure
 from sextant.apiserver.request.context import RequestContext
 from sextant.apiserver.server import ApiServer
-from sextant.client.resources import CLUSTERROLEBINDINGS, CLUSTERROLES
-from sextant.cluster.bundled.objects import MANAGED_BY
-from sextant.foundation.jsonio import JSONObject
+from sextant.cluster.bundled._node_routes import allow_nodes
 from sextant.images.oci.reference import is_digest, is_path, is_tag
 from sextant.images.remote.control_planes import LOGIN_HEADER, ROUTE_PREFIX
 from sextant.wire.http.client import HttpClient
@@ -38,15 +36,7 @@ class RegistryRoute:
     async def install(self, server: ApiServer) -> None:
         """Add the route, and let all nodes use it. A role or binding that exists is left as it is."""
         server.routes.paths[ROUTE_PREFIX] = self._handle
-        role: JSONObject = {"rules": [{"verbs": ["get", "head"], "nonResourceURLs": [f"{ROUTE_PREFIX}*"]}]}
-        binding: JSONObject = {
-            "roleRef": {"apiGroup": CLUSTERROLES.group, "kind": CLUSTERROLES.kind, "name": PULLER_ROLE},
-            "subjects": [{"apiGroup": CLUSTERROLES.group, "kind": "Group", "name": "system:nodes"}],
-        }
-        for resource, fields in ((CLUSTERROLES, role), (CLUSTERROLEBINDINGS, binding)):
-            wanted = {"metadata": {"name": PULLER_ROLE, "labels": dict(MANAGED_BY)}, **fields}
-            with suppress_status("AlreadyExists"):
-                await server.registry.store_of(resource.group, resource.plural).create(wanted)
+        await allow_nodes(server, PULLER_ROLE, f"{ROUTE_PREFIX}*")
 
     async def _handle(self, context: RequestContext) -> Response:
         request = context.request

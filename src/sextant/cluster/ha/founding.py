@@ -14,6 +14,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from sextant.cluster._keys.journal import finish_installation
 from sextant.cluster.ha._metrics_port import choose_metrics_port
 from sextant.cluster.ha.certificates import EtcdPKI
 from sextant.cluster.ha.member import Member, MemberError, data_directory, has_data, member_file, save_member, store_url
@@ -50,6 +51,7 @@ def require_seed(layout: Layout) -> None:
 
 def ensure_member(layout: Layout, name: str, address: str) -> None:
     """Unless this machine has a member, create a cluster of one from the embedded store, which must not be in use."""
+    finish_installation(layout)
     if not member_file(layout).exists():
         require_seed(layout)
         _found(layout, layout.store, Member(1, name, address, "member"))

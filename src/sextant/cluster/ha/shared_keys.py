@@ -18,6 +18,8 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import ROLEBINDINGS, ROLES, SECRETS
 from sextant.client.rest import RestClient
+from sextant.cluster._keys.journal import CROSS_CERTIFICATE, RECORD
+from sextant.cluster._old_defaults import CURRENT_DEFAULTS
 from sextant.cluster.ha.member import MemberError, require_member
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import CLUSTER_CIDR, SERVICE_CIDR, ClusterSettings
@@ -39,6 +41,7 @@ CONFIGURATION = (
     *(f"mesh/{name}" for name in MESH_CA_FILES),
 )
 """The optional files that must be the same on all control planes."""
+_OPTIONAL = (*CONFIGURATION, RECORD, CROSS_CERTIFICATE)
 _TOKEN = re.compile(r"([a-z0-9]{6})\.([a-z0-9]{16})\.([0-9a-f]{64})")
 _NONCE_BYTES = 12
 _RBAC = "rbac.authorization.k8s.io"
@@ -83,22 +86,23 @@ class Bundle(msgspec.Struct, frozen=True):
     cluster_cidr: str = CLUSTER_CIDR
     service_cidr: str = SERVICE_CIDR
     disabled: tuple[str, ...] = ()
+    defaults: str = CURRENT_DEFAULTS
 
 
 async def collect(layout: Layout, settings: ClusterSettings) -> Bundle:
     """Gather the bundle. The mesh's CA is created if there is none yet, or each machine would later make its own."""
     member = require_member(layout)
     await load_authority(Authority.create("cluster.local", SystemClock().now()), layout.root / "mesh", None, "")
-    names = [*KEYS, *(name for name in CONFIGURATION if (layout.root / name).exists())]
+    names = [*KEYS, *(name for name in _OPTIONAL if (layout.root / name).exists())]
     files = {name: (layout.root / name).read_bytes() for name in names}
     members = [member.address, *member.peers.values()]
     ranges = settings.cluster_cidr, settings.service_cidr
-    return Bundle(1, files, members, settings.without, settings.added, *ranges, settings.disabled)
+    return Bundle(1, files, members, settings.without, settings.added, *ranges, settings.disabled, settings.defaults)
 
 
 def install(layout: Layout, bundle: Bundle) -> None:
     """Write the bundle's files into the data directory."""
-    if unknown := bundle.files.keys() - {*KEYS, *CONFIGURATION}:
+    if unknown := bundle.files.keys() - {*KEYS, *_OPTIONAL}:
         raise MemberError(f"the cluster shares {min(unknown)!r}, which this version of Sextant does not know: upgrade")
     for name, content in bundle.files.items():
         make_dir(layout.root / PurePosixPath(name).parent)

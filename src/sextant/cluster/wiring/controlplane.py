@@ -26,6 +26,7 @@ from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
 from sextant.cluster._optional_files import ignored_if_invalid
 from sextant.cluster._stores import record_stores, require_stores
+from sextant.cluster.bundled._node_routes import serve_ca_bundle
 from sextant.cluster.bundled.parts import CLUSTER_DNS, INGRESS, LOCAL_STORAGE, METRICS_SERVER, SERVICE_LB
 from sextant.cluster.bundled.registry_route import RegistryRoute
 from sextant.cluster.bundled.switches import switch_parts
@@ -173,6 +174,7 @@ def _with_bundled_parts(features: FeaturesConfig, layout: Layout, settings: Clus
     async def on_assembled(server: ApiServer, definitions: CRDController) -> None:
         TelemetryRoute(server, explorer_socket(layout)).install()
         if settings.advertise_address:
+            await serve_ca_bundle(server, layout.pki / "ca.crt")
             await RegistryRoute(offered_registries(layout, settings)).install(server)
         await switch_parts(settings.disabled, systems, server, definitions, stores_kinds=settings.has_old_defaults)
 

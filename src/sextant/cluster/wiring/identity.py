@@ -10,6 +10,7 @@ from cryptography import x509
 
 from sextant.apiserver.pki.cluster import ClusterPKI, PairFiles
 from sextant.client.kubeconfig import Kubeconfig, KubeconfigError, single_user, write
+from sextant.cluster._keys.journal import finish_installation
 from sextant.cluster.balancer.kubeconfigs import client_url
 from sextant.cluster.layout import Layout
 from sextant.cluster.nodes.members import further_nodes
@@ -36,6 +37,7 @@ def ensure_identity(layout: Layout, settings: ClusterSettings, host_names: tuple
     The kubeconfigs are those of the administrator, the systems and this machine's nodes. ``host_names`` are the SANs
     of the API server's certificate.
     """
+    finish_installation(layout)
     pki = ClusterPKI(layout.pki, SystemClock())
     pki.ensure(host_names)
     pki.front_proxy_client()

@@ -23,6 +23,7 @@ from sextant.client.kubeconfig import ClientConfig, load_file, single_user, writ
 from sextant.client.resources import CONFIGMAPS, NODES
 from sextant.client.rest import RestClient
 from sextant.client.retries import retrying
+from sextant.cluster._keys.distribution import is_issued_by_newest, newer_bundle
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import CLUSTER_CIDR, SERVICE_CIDR, ClusterSettings
 from sextant.cluster.wiring.identity import node_kubeconfig
@@ -32,7 +33,7 @@ from sextant.foundation.files import make_dir, write_atomic
 from sextant.node.machine.tls_bootstrap import claim_range, discover_authority, renewal_time, request_certificate
 from sextant.wire.http.messages import TransportError
 
-_CHECK_SECONDS = 600.0
+_CHECK_SECONDS = 60.0
 CONTACT_SECONDS = 20.0
 """How long a join waits for a server that has not answered yet, whose address may be wrong."""
 RETRY_SECONDS = 300.0
@@ -78,7 +79,7 @@ async def join_step(what: str, step: Callable[[], Awaitable[T]]) -> T:
 
 
 def keep_certificates(layout: Layout, settings: ClusterSettings) -> None:
-    """Renew the node's certificates when due.
+    """Renew the node's certificates when due, or when the cluster's CA has changed.
 
     A renewal after start-up exits the process, for the supervisor to restart.
     """
@@ -90,7 +91,7 @@ def keep_certificates(layout: Layout, settings: ClusterSettings) -> None:
             # in steps, since the machine may sleep or have its clock set
             left = _seconds_left(layout)
             await clock.sleep(min(left + 1, _CHECK_SECONDS) if left > 0 else _CHECK_SECONDS)
-            if await _renew_if_due(layout, settings):
+            if await _follow_authority(layout, settings) or await _renew_if_due(layout, settings):
                 os.kill(os.getpid(), signal.SIGTERM)
                 return
 
@@ -114,6 +115,22 @@ async def _renew_if_due(layout: Layout, settings: ClusterSettings) -> bool:
     return True
 
 
+async def _follow_authority(layout: Layout, settings: ClusterSettings) -> bool:
+    """Take over a rotated or extended CA, with new certificates. Return whether there was one."""
+    try:
+        config = load_file(node_kubeconfig(layout)).client_config()
+        async with connected(config) as client:
+            bundle = await newer_bundle(client, config.ca_data or b"")
+        if bundle is None:
+            return False
+        await _certify(layout, settings, replace(config, ca_data=bundle, source=None), needs_newest=True)
+    except (SextantError, TransportError, OSError, ValueError) as error:
+        logger.info("the node's CA could not be brought up to date: %s", error)
+        return False
+    logger.info("the cluster's CA has changed, and the node has new certificates")
+    return True
+
+
 def _machine_key(layout: Layout) -> Ed25519PrivateKey:
     file = layout.pki / "machine.key"
     if not file.exists():
@@ -134,11 +151,15 @@ async def _note_machine_key(layout: Layout, settings: ClusterSettings) -> None:
         logger.info("the machine's key could not be compared with its Node's: %s", error)
 
 
-async def _certify(layout: Layout, settings: ClusterSettings, requester: ClientConfig) -> ClusterSettings:
+async def _certify(
+    layout: Layout, settings: ClusterSettings, requester: ClientConfig, *, needs_newest: bool = False
+) -> ClusterSettings:
     name, authority = settings.effective_node_name, requester.ca_data or b""
     machine_key = _machine_key(layout)
     async with connected(requester) as client:
         own = await request_certificate(client, name, machine_key=machine_key)
+    if needs_newest and not is_issued_by_newest(own.certificate, authority):
+        raise SextantError("the control plane that signs certificates does not have the new CA yet")
     async with connected(replace(requester, token="", cert_data=own.certificate, key_data=own.key)) as node:
         pod_cidr = await claim_range(node, name, settings.advertise_address, machine_key=machine_key)
         settings = msgspec.structs.replace(settings, pod_cidr=pod_cidr)
