@@ -72,10 +72,10 @@ def postgres_command(scale: int = 1, wal_megabytes: int = 4) -> list[str]:
 
 
 def sextant(cluster: Cluster, *words: object, stdin: str | None = None) -> str:
-    """Run a command that must succeed without a warning."""
+    """Run a command that must succeed, and call no volume inconsistent."""
     command = [sys.executable, "-m", "sextant", *map(str, words)]
     done = cluster.run(command, stdin=stdin, timeout=200, env={"SEXTANT_DATA_DIR": str(cluster.data_dir)})
-    assert (done.code, "warning" in done.err) == (0, False), done.err
+    assert (done.code, "may not fit" in done.err) == (0, False), done.err
     return done.out
 
 

@@ -15,7 +15,21 @@ from sextant.foundation import yamlio
 
 _SUFFIXES = (".yaml", ".yml", ".json", ".toml")
 _LARGEST_BYTES = 1 << 20
-_OF_THE_SYSTEM = ("/proc", "/sys", "/dev", "/run", "/var/run", "/var/log", "/usr", "/bin", "/sbin", "/etc/resolv.conf")
+_OF_THE_SYSTEM = (
+    "/proc",
+    "/sys",
+    "/dev",
+    "/run",
+    "/var/run",
+    "/var/log",
+    "/usr",
+    "/bin",
+    "/sbin",
+    "/etc/resolv.conf",
+    "/etc/ssl/cert.pem",
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+)
 _SEPARATORS = re.compile(r"://|[:=&}]")
 """What surrounds the path in ``${file:key.txt}``, ``plugin.py:Class`` and ``etcd://host?ca=ca.pem&key=key.pem``."""
 _PATTERN = re.compile(r"[\w/ .-]*\*[\w/*-]*\.\w+")

@@ -123,11 +123,12 @@ class Scan:
 
 @contextmanager
 def _explaining(archive: Path, *malformed: type[Exception]) -> Iterator[None]:
+    refused: tuple[type[Exception], ...] = (tarfile.TarError, *malformed)
     try:
         yield
     except _DAMAGE as error:
         raise BackupError(f"{archive} is no backup of a cluster: it is damaged or incomplete: {error}") from error
-    except (tarfile.TarError, *malformed) as error:
+    except refused as error:
         raise BackupError(f"{archive} is no backup of a cluster: {error}") from error
 
 
