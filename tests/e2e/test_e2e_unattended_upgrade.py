@@ -127,6 +127,28 @@ def test_a_supervisor_whose_new_build_crashes_goes_back_under_its_pid_and_stays_
         cluster.stop()
 
 
+def test_a_stopped_cluster_that_a_new_build_cannot_start_is_rolled_back(tmp_path):
+    installation = Installation(tmp_path)
+    cluster = Cluster(tmp_path, installation.prefix)
+    try:
+        cluster.start("--only", "control-plane", "--port", str(free_port()))
+        cluster.stop()
+        installation.install(*BROKEN_SUPERVISOR)
+        assert cluster.sextant("up --detach", timeout=100).code == 1
+        succeed(cluster, "upgrade --rollback")
+        assert "has gone back" in succeed(cluster, "up --detach")
+    finally:
+        cluster.stop()
+
+
+def kill_command_in(phase, cluster):
+    layout = Layout(cluster.data_dir)
+    with cluster.running([sys.executable, "-m", "sextant", "upgrade", "--data-dir", str(layout.root)]) as command:
+        until(lambda: _worker_process.pid_file(layout).exists() or command.poll() is not None, 200)
+        assert not command.poll(), command.stderr.read()
+        until(lambda: list(Phase).index(phase_of(layout)) >= list(Phase).index(phase), 200)
+
+
 def kill_worker(layout):
     with contextlib.suppress(FileNotFoundError, ProcessLookupError, ValueError):
         pid = int(_worker_process.pid_file(layout).read_text())
@@ -171,9 +193,7 @@ def test_an_upgrade_that_is_interrupted_in_each_phase_ends_on_one_build(fault, t
         for phase in random.Random(fault).sample([Phase.SWITCHING, Phase.CHECKING, Phase.RETURNING], 3):
             installation.install(*(BROKEN_CONTROL_PLANE if phase is Phase.RETURNING else ()))
             _worker_process.pid_file(layout).unlink(missing_ok=True)
-            with cluster.running([sys.executable, "-m", "sextant", "upgrade", "--data-dir", str(layout.root)]):
-                until(_worker_process.pid_file(layout).exists, 200)
-                until(lambda phase=phase: list(Phase).index(phase_of(layout)) >= list(Phase).index(phase), 200)
+            kill_command_in(phase, cluster)
             inject(fault, cluster, disk)
             until(lambda: not _journal.is_under_way(layout), 300)
             until(lambda: cluster.sextant("status").code == 0, 120, what=f"ready after {phase}")

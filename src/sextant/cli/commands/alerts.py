@@ -83,8 +83,7 @@ def _require_alertmanager(layout: Layout) -> None:
         raise click.ClickException(f"{ALERTMANAGER} is missing: another program had its port when the cluster started")
     names, missing = {system.name for system in chosen(settings)}, missing_systems(layout.parts_file)
     if ALERTMANAGER not in names:
-        down = to_type("down", layout=layout)
-        remedy = "run this on a control plane" if settings.joined else f"run '{down}', then '{up}'"
+        remedy = "run this on a control plane" if settings.joined else f"run '{up}'"
         raise click.ClickException(f"this machine runs no Alertmanager: {remedy}")
     if ALERTMANAGER in missing:
         raise click.ClickException(missing[ALERTMANAGER])

@@ -91,13 +91,13 @@ def _proxies(layout: Layout) -> list[Finding]:
     """Check that the proxies which are saved with the cluster take connections."""
     from sextant.cluster.outbound import probe_proxies
 
-    down, up = to_type("down", layout=layout), to_type("up", layout=layout)
+    up = to_type("up", "--restart", layout=layout)
     return [
         Finding(
             f"saved {name}",
             not failure,
             f"{url} cannot be reached: {failure}" if failure else f"{url} takes connections",
-            f"start the proxy, or run '{down}' and '{name}=URL {up}'; an empty URL clears it",
+            f"start the proxy, or run '{name}=URL {up}'; an empty URL clears it",
             is_optional=True,
             failure="warning",
         )

@@ -93,7 +93,8 @@ def run_from_copy(layout: Layout) -> None:
     if copy is None or copy == installed.parent:
         return
     os.environ.update(environment_for(layout, copy.name, os.environ))
-    sys.path.append(str(copy))
+    if str(installed.parent) in sys.path:  # for the compiled modules' library, which lies beside the package
+        sys.path.insert(sys.path.index(str(installed.parent)), str(copy))
     for name, module in list(sys.modules.items()):
         if name.partition(".")[0] == "sextant":
             _relocate(vars(module), str(installed), str(copy / "sextant"))

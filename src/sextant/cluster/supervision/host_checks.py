@@ -26,7 +26,7 @@ def host_conflicts(layout: Layout, settings: ClusterSettings) -> list[HostConfli
     conflicts = _overlaps(settings) if settings.node else []
     if (address := settings.advertise_address) and not _has_address(address):
         again = to_type("up", "--advertise-address", "ADDRESS", layout=layout)
-        move = "" if settings.joined or settings.ha else f", or run '{to_type('down', layout=layout)}' and '{again}'"
+        move = "" if settings.joined or settings.ha else f", or run '{again}'"
         cause = f"this machine does not have its advertised address {address}, so other machines cannot reach it"
         conflicts.append(HostConflict("advertised address", cause, f"give it that address again{move}"))
     return conflicts + _unpublished(layout, settings)

@@ -5,7 +5,6 @@ systemd, a terminal or a container's entrypoint, notices nothing.
 """
 
 import asyncio
-import contextlib
 import logging
 import os
 import sys
@@ -38,11 +37,8 @@ logger = logging.getLogger("sextant.supervisor")
 def running_build(layout: Layout) -> Build:
     """Return the supervisor's build. Only a supervisor that can replace itself tells its ``python``."""
     fingerprint = running_fingerprint(layout)
-    with contextlib.suppress(FileNotFoundError, msgspec.DecodeError):
-        build = msgspec.json.decode(_build_file(layout).read_bytes(), type=Build)
-        if build.fingerprint == fingerprint:
-            return build
-    return Build(fingerprint)
+    build = _last_build(layout)
+    return build if build.fingerprint == fingerprint else Build(fingerprint)
 
 
 def can_start(layout: Layout, build: Build) -> bool:
@@ -71,12 +67,10 @@ class Handover:
         self._environment = dict(os.environ)
 
     def take_office(self) -> None:
-        """Record this build, forget an upgrade that an installation has overtaken, and delete unused copies."""
+        """Record this build, and delete the copies to which no way leads back."""
         try:
+            _record_installation(self._layout)
             journal = _journal.read_if_valid(self._layout)
-            if journal and _is_overtaken(journal):
-                _journal.discard(self._layout)
-                journal = None
             needed = journal.plan.fingerprints if journal else set()
             _code_copies.remove_copies(self._layout, keep={code_fingerprint(), *needed})
             write_if_changed(_build_file(self._layout), msgspec.json.encode(_journal.own_build()))
@@ -147,6 +141,25 @@ def upgrade_notice(layout: Layout) -> str:
         return f"{change} has not finished ({journal.phase}): see {_worker_process.log_file(layout)}"
     outcome = "was taken back" if journal.phase is Phase.RETURNED else "has failed"
     return f"{change} {outcome}: {_journal.reason(layout)}"
+
+
+def _record_installation(layout: Layout) -> None:
+    """Treat a start on a build that the journal does not want as an upgrade, which can be rolled back too."""
+    journal = _journal.read_if_valid(layout)
+    if journal and not _is_overtaken(journal):
+        return
+    last = _last_build(layout)
+    if last.fingerprint != code_fingerprint() and can_start(layout, last):
+        _journal.record_done(layout, _journal.Plan(last, _journal.own_build(), code_fingerprint()))
+    elif journal:
+        _journal.discard(layout)
+
+
+def _last_build(layout: Layout) -> Build:
+    try:
+        return msgspec.json.decode(_build_file(layout).read_bytes(), type=Build)
+    except (FileNotFoundError, msgspec.DecodeError):
+        return Build()
 
 
 def _is_overtaken(journal: _journal.Journal) -> bool:

@@ -140,6 +140,14 @@ def begin(layout: Layout, plan: Plan) -> None:
     write_atomic(_file(layout, Phase.SWITCHING), msgspec.json.encode(plan))
 
 
+def record_done(layout: Layout, plan: Plan) -> None:
+    """Record a change of the build that needs no steps, since no system runs."""
+    make_dir(directory(layout))
+    write_atomic(_file(layout, Phase.DONE), msgspec.json.encode(plan))
+    for phase in set(Phase) - {Phase.DONE}:
+        _file(layout, phase).unlink(missing_ok=True)
+
+
 def advance(layout: Layout, present: Phase, following: Phase) -> None:
     for phase in _FINAL:
         _file(layout, phase).unlink(missing_ok=True)

@@ -79,17 +79,23 @@ def prepare_rollback(layout: Layout, settings: ClusterSettings, *, force: bool) 
     """Go back to the build before the last upgrade. If it has no copy, stop the systems for the earlier package."""
     pid = supervisor_pid(layout)
     journal = _journal.read(layout)
-    earlier = journal.predecessor if journal else None
-    if pid is not None and journal is not None:
+    if pid is not None:
         _require_none_under_way(layout)
-        running = running_build(layout)
-        if running.fingerprint != journal.wanted.fingerprint:
-            earlier = None
-        elif journal.plan.installed == own_build().fingerprint != running.fingerprint:
-            report_progress(f"the cluster has gone back to {running} already")
-            return
-    if pid is None or earlier is None or not can_start(layout, earlier):
+        if journal and journal.wanted.fingerprint != running_build(layout).fingerprint:
+            journal = None  # an earlier release has started the cluster since
+    own = own_build().fingerprint
+    if journal and journal.plan.installed == own and journal.wanted.fingerprint != own:
+        report_progress(f"the cluster has gone back to {journal.wanted} already")
+        return
+    earlier = journal.predecessor if journal else None
+    if journal is None or earlier is None or not can_start(layout, earlier):
         _stop_for_earlier_package(layout, settings, earlier, force=force)
+        return
+    if pid is None:
+        sync_copies(layout)
+        with _worker_process.without_worker(layout):
+            _journal.record_done(layout, Plan(journal.wanted, earlier, own, earlier))
+        report_progress(f"the cluster is stopped: '{Detached(layout).start_command}' starts it on {earlier}")
         return
     checks.require_same_place(pid)
     _adopt_variables(layout, pid)
