@@ -164,6 +164,14 @@ tests:
       - eval_time: 20m
         expr: count by (alertname) (ALERTS{alertstate="firing"})
         exp_samples: []
+  - interval: 1m
+    input_series:
+      - series: 'sextant_feature_disabled{job="apiserver", feature="kubelet.yaml"}'
+        values: 1x2
+    promql_expr_test:
+      - eval_time: 1m
+        expr: count by (alertname, feature) (ALERTS{alertstate="firing"})
+        exp_samples: [{labels: '{alertname="FeatureDisabled", feature="kubelet.yaml"}', value: 1}]
   # Backups every ten minutes, the last one at minute 10.
   - interval: 1m
     input_series:
