@@ -47,6 +47,8 @@ class BundledConfig:
     """Whether pods can reach this machine's systems. If not, the Services that lead to systems are left alone."""
     has_inference: bool = False
     """Whether an inference server runs, though it may have no ``inference_address``."""
+    is_entrance: bool = False
+    """Whether this machine has several nodes, and publishes Services on the first."""
 
 
 class BundledObjects:
@@ -103,7 +105,11 @@ class BundledObjects:
         await candidacy.start(host)
 
     async def _install_ingress(self) -> None:
-        await IngressInstaller(self._client, has_mesh=self._config.has_mesh, has_node=self._config.has_node).run()
+        config = self._config
+        installer = IngressInstaller(
+            self._client, has_mesh=config.has_mesh, has_node=config.has_node, is_entrance=config.is_entrance
+        )
+        await installer.run()
 
     async def _lead(self, service: SystemService) -> None:
         """Point the Service at this machine until cancelled. Repeating that undoes a former leader's late write."""

@@ -102,7 +102,8 @@ def _bundled(layout: Layout, settings: ClusterSettings) -> dict[str, Any]:
     shared = settings.gateway if settings.is_shared else ""
     inference = settings.gateway if "inference" in running else ""
     config = BundledConfig(collector, "mesh" in running, shared, has_metrics, inference, has_ingress)
-    return {"bundled-objects": replace(config, node_name=settings.effective_node_name)}
+    is_entrance = bool(settings.publish) and settings.nodes > 1
+    return {"bundled-objects": replace(config, is_entrance=is_entrance, node_name=settings.effective_node_name)}
 
 
 def _scheduler(layout: Layout, *, is_shared: bool) -> dict[str, Any]:
