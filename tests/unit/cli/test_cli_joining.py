@@ -7,7 +7,6 @@ from msgspec.structs import replace
 
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings, save_settings
-from sextant.cluster.snapshots import restoring
 from sextant.cluster.supervision.backups import require_vacant
 from sextant.foundation.errors import SextantError
 
@@ -54,8 +53,3 @@ def test_advice_to_forget_names_the_volumes(cli, layout, monkeypatch):
     (layout.store / "1.log").touch()
     with pytest.raises(SextantError, match="deletes the machine's volumes"):
         require_vacant(layout)
-
-
-def test_the_steps_to_restore_several_control_planes_move_the_volumes(layout):
-    with pytest.raises(SextantError, match="move node/volumes and registry"):
-        restoring._require_single(layout, ClusterSettings(ha=True), "before")

@@ -174,10 +174,14 @@ def store(
 @data_dir_option
 def etcd_member(data_dir: Path) -> int:
     """Run the etcd member of a control plane that was set up with 'up --ha' or 'join --control-plane'."""
+    import asyncio
+
+    from sextant.cluster.ha._following import follow_invitation
     from sextant.cluster.ha.member import require_member
     from sextant.cluster.ha.programs import exec_server
 
     layout = Layout(data_dir.absolute())
+    asyncio.run(follow_invitation(layout))
     exec_server(layout, require_member(layout))
 
 

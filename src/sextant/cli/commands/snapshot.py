@@ -67,7 +67,7 @@ def restore(name: str, no_wait: bool, data_dir: Path) -> int:
     """Return the running or stopped cluster to NAME. Later changes to what it holds are lost.
 
     The ports and systems stay. Watches end, and pods restart if they differ or their volume is replaced.
-    It needs the embedded store.
+    With --ha it restores the objects, on all control planes.
 
     \b
     Examples:

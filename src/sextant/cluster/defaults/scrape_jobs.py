@@ -3,8 +3,8 @@
 from pathlib import Path
 from typing import Final
 
+from sextant.cluster._etcd_metrics_port import metrics_port
 from sextant.cluster.defaults import alertmanager
-from sextant.cluster.ha._metrics_port import metrics_port
 from sextant.cluster.layout import Layout
 from sextant.cluster.roles import credentials_directory
 from sextant.cluster.settings import ClusterSettings, load_settings

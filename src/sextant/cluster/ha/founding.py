@@ -14,8 +14,8 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from sextant.cluster._etcd_metrics_port import choose_metrics_port
 from sextant.cluster._keys.journal import finish_installation
-from sextant.cluster.ha._metrics_port import choose_metrics_port
 from sextant.cluster.ha.certificates import EtcdPKI
 from sextant.cluster.ha.member import Member, MemberError, data_directory, has_data, member_file, save_member, store_url
 from sextant.cluster.ha.membership import connect_etcd
@@ -54,7 +54,7 @@ def ensure_member(layout: Layout, name: str, address: str) -> None:
     finish_installation(layout)
     if not member_file(layout).exists():
         require_seed(layout)
-        _found(layout, layout.store, Member(1, name, address, "member"))
+        found_cluster(layout, layout.store, Member(1, name, address, "member"))
     if migrated_to(layout.store) != store_url(layout):
         mark_migrated(layout.store, store_url(layout))
     choose_metrics_port(layout)
@@ -64,7 +64,9 @@ def reset_cluster(layout: Layout, member: Member) -> None:
     """Replace the stopped member with the only member of a new cluster, which has all that it knew to be committed."""
     make_dir(layout.etcd)
     with tempfile.TemporaryDirectory(dir=layout.etcd, prefix="reset-") as scratch:
-        _found(layout, export_stopped(layout, Path(scratch)), replace(member, phase="member", peers={}, cluster_id=0))
+        found_cluster(
+            layout, export_stopped(layout, Path(scratch)), replace(member, phase="member", peers={}, cluster_id=0)
+        )
 
 
 def retire_data(layout: Layout) -> None:
@@ -75,7 +77,8 @@ def retire_data(layout: Layout) -> None:
         fsync_dir(layout.etcd)
 
 
-def _found(layout: Layout, store: Path, member: Member) -> None:
+def found_cluster(layout: Layout, store: Path, member: Member) -> None:
+    """Make ``member`` the only one of a new cluster with the contents of the embedded ``store``."""
     etcd, data = find_etcd(), data_directory(layout)
     make_dir(layout.etcd)
     EtcdPKI(layout).ensure_member(member.address)
@@ -84,8 +87,9 @@ def _found(layout: Layout, store: Path, member: Member) -> None:
     asyncio.run(_save_snapshot(store, work / "snapshot"))
     restore_snapshot(etcd, work / "snapshot", work / "data", member)
     _make_durable(work / "data")
+    ready = (work / "data").rename(work / "ready")
     retire_data(layout)
-    (work / "data").rename(data)
+    ready.rename(data)
     save_member(layout, member)
     shutil.rmtree(work)
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NoReturn
 
-from sextant.cluster.ha._metrics_port import is_free, metrics_port
+from sextant.cluster._etcd_metrics_port import is_free, metrics_port
 from sextant.cluster.ha.certificates import EtcdPKI
 from sextant.cluster.ha.member import Member, MemberError, client_url, data_directory, has_data, peer_url
 from sextant.cluster.invocation import forget_advice, to_type
@@ -85,6 +85,7 @@ def require_startable(layout: Layout, member: Member) -> None:
     if member.phase == "removed":
         forget = forget_advice(layout)
         raise MemberError(f"{member.name} was removed from its cluster: {again}, or delete its state with {forget}")
+    _finish_exchange(layout, member)
     if has_data(layout):
         return
     if member.phase == "member":
@@ -94,6 +95,14 @@ def require_startable(layout: Layout, member: Member) -> None:
         )
     if not member.peers:
         raise MemberError(f"this machine has not finished joining: {again}, or with the same one")
+
+
+def _finish_exchange(layout: Layout, member: Member) -> None:
+    """Move the new data in, if a reset or restore was killed just after it had moved the old data out."""
+    data = data_directory(layout)
+    ready = data.with_suffix(".new") / "ready"
+    if member.phase == "member" and ready.exists() and not data.exists():
+        ready.rename(data)
 
 
 def server_arguments(etcd: Etcd, layout: Layout, member: Member) -> list[str]:

@@ -74,6 +74,11 @@ def restore_snapshot(layout: Layout, name: str, stop_containers: Callable[[Layou
         _finish(layout, stop_containers)
         source = Layout(catalog.existing(layout, name))
         manifest = catalog.read_manifest(source.root)
+        if member_file(layout).exists():
+            from sextant.cluster.snapshots._on_etcd import restore_objects
+
+            restore_objects(layout, source, manifest, _without_backup(layout))
+            return
         settings = _restored_settings(layout, source, manifest)
         pausing.require_pausable(layout)
         disks = DiskWatch(layout, catalog.paths_of(layout, manifest))
@@ -117,7 +122,7 @@ def finish_restore(layout: Layout, stop_containers: Callable[[Layout], None]) ->
 def _restored_settings(layout: Layout, source: Layout, manifest: Manifest) -> ClusterSettings | None:
     """Return the settings that the cluster will have. Raises if the snapshot cannot be restored into it."""
     present, saved = load_settings(layout), load_settings(source)
-    _require_single(layout, present or ClusterSettings(), source.root.name)
+    _require_single(layout, present or ClusterSettings())
     if not holds_store(source.store) or migrated_to(source.store):
         raise SnapshotError(
             f"the snapshot {source.root.name!r} has no objects: they were in etcd or on another machine"
@@ -135,17 +140,12 @@ def _restored_settings(layout: Layout, source: Layout, manifest: Manifest) -> Cl
     return settings
 
 
-def _require_single(layout: Layout, settings: ClusterSettings, name: str) -> None:
+def _require_single(layout: Layout, settings: ClusterSettings) -> None:
     require_cluster_directory(layout, settings)
     if settings.joined:
         raise SnapshotError("this machine has joined a cluster: restore a snapshot on its control plane")
-    if settings.ha or member_file(layout).exists():
-        export, restore = to_type("snapshot", "export", name, "ARCHIVE", layout=layout), to_type("restore", "ARCHIVE")
-        raise SnapshotError(
-            f"several control planes cannot go back together in place: run '{export}', stop them all, "
-            f"'{restore}' into an empty data directory on one, move node/volumes and registry there from that "
-            "machine's old one, and join the others again"
-        )
+    if settings.ha:
+        raise SnapshotError(f"this machine has no etcd member yet: '{to_type('up', layout=layout)}' makes it")
     if backups.is_on_outside_etcd(layout):
         raise SnapshotError(
             "the objects are in an outside etcd: restore that with "

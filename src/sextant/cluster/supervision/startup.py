@@ -350,6 +350,7 @@ async def _wait_for_etcd(layout: Layout) -> None:
 
 async def _look_after_etcd(layout: Layout, etcd: ProcessSpec, supervisor: Supervisor) -> None:
     """Renew the etcd member's certificates, and stop the supervisor once the cluster has removed the member."""
+    from sextant.cluster.ha._following import await_invitation
     from sextant.cluster.ha.member_lifecycle import renew_certificates, watch_membership
 
     def restart() -> None:
@@ -358,6 +359,7 @@ async def _look_after_etcd(layout: Layout, etcd: ProcessSpec, supervisor: Superv
 
     async with asyncio.TaskGroup() as group:
         group.create_task(renew_certificates(layout, SystemClock(), restart))
+        group.create_task(await_invitation(layout, SystemClock(), supervisor.request_pause))
         group.create_task(watch_membership(layout, SystemClock(), supervisor.request_stop))
 
 

@@ -1,11 +1,11 @@
 """The loopback port of etcd's metrics: 2381, or one after it if another program has that."""
 
+import socket
 from pathlib import Path
 
 from sextant.cluster.layout import Layout
 from sextant.cluster.ports import ETCD_METRICS_PORT
 from sextant.cluster.settings import LOOPBACK
-from sextant.cluster.supervision.ports import PortInUseError, require_free
 from sextant.foundation._reporting import report_progress
 from sextant.foundation.files import write_if_changed
 
@@ -29,8 +29,8 @@ def metrics_port(layout: Layout) -> int:
 
 def is_free(port: int) -> bool:
     try:
-        require_free(LOOPBACK, port, "")
-    except PortInUseError:
+        socket.create_server((LOOPBACK, port)).close()
+    except OSError:
         return False
     return True
 

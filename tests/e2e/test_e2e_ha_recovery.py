@@ -1,0 +1,92 @@
+"""Three control planes without nodes go back to a snapshot together, and replace all their keys."""
+
+import os
+import shutil
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tests.support.clusters import until
+from tests.support.etcd_servers import needs_etcd, needs_etcdctl
+from tests.support.ha_cluster import SEXTANT, machines
+from tests.support.peers import needs_peer
+
+pytestmark = [
+    pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
+    *(needs_etcd, needs_etcdctl, needs_peer("kubectl")),
+    *(pytest.mark.long, pytest.mark.timeout(900)),
+]
+HOLD_2381 = """
+import os, signal, socket
+server = socket.create_server(("127.0.0.1", 2381))
+if not os.fork():
+    os.closerange(0, 3)
+    signal.pause()
+"""
+
+
+@pytest.fixture(scope="module")
+def hosts(tmp_path_factory):
+    with machines(tmp_path_factory.mktemp("ha")) as cluster:
+        first, *others = cluster.control_planes
+        first.succeed(sys.executable, "-c", HOLD_2381)
+        first.sextant("up", "--ha", "--detach", "--advertise-address", first.address, "--only", "control-plane")
+        command = first.sextant("token", "create", "--control-plane", "--print-join-command").split()
+        for host in others:
+            host.sextant(*command[1:], "--no-node")
+        first.succeed("kubectl", "create", "secret", "generic", "before")
+        yield cluster.control_planes
+
+
+def wait_until_whole(hosts):
+    def is_whole():
+        if not all(host.is_ready() for host in hosts):
+            return False
+        listing = hosts[0].run(*SEXTANT, "member", "list").out
+        return "3 of 3 voting members" in listing and "the same files on all" in listing
+
+    until(is_whole, 240, what="all three are members")
+
+
+def secrets_at(host, *flags):
+    return host.run("kubectl", "get", "secrets", "-o", "name", "--server", f"https://{host.address}:6443", *flags)
+
+
+def test_one_command_takes_all_control_planes_back_to_a_snapshot(hosts):
+    first = hosts[0]
+    wait_until_whole(hosts)
+    first.sextant("snapshot", "save", "earlier", "--state-only")
+    first.succeed("kubectl", "create", "secret", "generic", "after")
+    first.sextant("node", "remove", "stolen")
+    first.sextant("snapshot", "restore", "earlier")
+    wait_until_whole(hosts)
+    assert [secrets_at(host).out for host in hosts] == ["secret/before\n"] * 3
+    assert "stolen" in first.succeed("kubectl", "-n", "kube-system", "describe", "cm", "sextant-removed-nodes.v1")
+
+
+def test_all_keys_are_replaced_in_place(hosts, tmp_path):
+    first, *others = hosts
+    old = shutil.copytree(first.layout.pki, tmp_path / "old")
+
+    def accepted(pki):
+        admin = (f"--client-certificate={pki}/admin.crt", f"--client-key={pki}/admin.key", "--kubeconfig=/dev/null")
+        api = secrets_at(first, *admin, f"--certificate-authority={first.layout.pki}/ca.crt")
+        client = (
+            f"--cert={pki}/etcd/client.crt",
+            f"--key={pki}/etcd/client.key",
+            f"--cacert={first.layout.etcd_pki}/ca.crt",
+        )
+        etcd = first.run("etcdctl", "--endpoints=https://127.0.0.1:2379", *client, "get", "health")
+        return [api.code == 0, etcd.code == 0]
+
+    assert accepted(old) == [True, True]
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda host: host.sextant("down"), hosts))
+        first.sextant("certs", "rotate-ca", "--all", "--export", str(tmp_path / "keys"))
+        list(pool.map(lambda host: host.sextant("certs", "import", str(tmp_path / "keys")), others))
+        list(pool.map(lambda host: host.sextant("up", "--detach"), hosts))
+    wait_until_whole(hosts)
+    assert all("secret/before" in secrets_at(host).out for host in hosts)
+    assert accepted(first.layout.pki) == [True, True]
+    assert accepted(old) == [False, False]

@@ -1,0 +1,88 @@
+"""Restoring a snapshot on a stopped control plane with a managed etcd."""
+
+import asyncio
+import shutil
+from unittest.mock import AsyncMock, MagicMock
+
+import pytest
+
+from sextant.cluster.ha import founding
+from sextant.cluster.ha._following import INVITATIONS
+from sextant.cluster.ha.member import Member, require_member, save_member
+from sextant.cluster.ha.programs import require_startable
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import ClusterSettings, save_settings
+from sextant.cluster.snapshots import _on_etcd, catalog, revisions
+from sextant.cluster.snapshots.restoring import restore_snapshot
+from sextant.cluster.supervision.archives import Manifest
+from sextant.cluster.wiring.identity import ensure_identity
+from sextant.foundation.clock import SystemClock
+from sextant.foundation.lifecycle import running
+from sextant.store.engine import PutRequest
+from sextant.store.local import local_engine
+from tests.support.etcd_servers import needs_etcd, needs_etcdctl
+
+pytestmark = [needs_etcd, needs_etcdctl]
+REMOVED = b"/registry/configmaps/kube-system/sextant-removed-nodes.v1"
+RESTORED = {b"object": b"then", REMOVED: b"now", INVITATIONS + b"192.0.2.2": b"cp2"}
+
+
+async def fill(directory, value):
+    engine = local_engine(directory, SystemClock())
+    async with running({"store": engine}):
+        for key in (b"object", REMOVED):
+            await engine.put(PutRequest(key, value))
+
+
+@pytest.fixture
+def layout(tmp_path, monkeypatch):
+    monkeypatch.setattr("sextant.cluster.ha.membership.status_of", AsyncMock(return_value=None))
+    monkeypatch.setattr(founding, "choose_metrics_port", lambda _: None)
+    made = Layout(tmp_path / "data").create()
+    save_settings(made, ClusterSettings(ha=True, node=False))
+    ensure_identity(made, ClusterSettings())
+    asyncio.run(fill(made.store, b"now"))
+    founding.ensure_member(made, "cp1", "192.0.2.1")
+    save_member(made, Member(1, "cp1", "192.0.2.1", "member", {"cp2": "192.0.2.2"}, 7))
+    saved = Layout(made.snapshots / "earlier")
+    shutil.copytree(made.pki, saved.pki)
+    asyncio.run(fill(saved.store, b"then"))
+    catalog.write_manifest(saved.root, Manifest(has_volumes=False))
+    return made
+
+
+def state_of(layout, scratch):
+    state = revisions.read_store(founding.export_stopped(layout, scratch))[0]
+    return {key: entry.value for key, entry in state.current.items()}, state.revision
+
+
+def test_objects_go_back_while_revisions_revocations_and_invitations_do_not(layout, tmp_path):
+    last = 0
+    for turn in "ab":
+        restore_snapshot(layout, "earlier", print)
+        entries, revision = state_of(layout, tmp_path / turn)
+        assert entries == RESTORED
+        assert revision > last + founding.REVISION_BUMP
+        last = revision
+
+
+def test_a_start_finishes_a_restore_that_was_killed_between_its_renames(layout, tmp_path, monkeypatch):
+    def retire_and_die(layout, retire=founding.retire_data):
+        retire(layout)
+        raise SystemExit
+
+    monkeypatch.setattr(founding, "retire_data", retire_and_die)
+    with pytest.raises(SystemExit):
+        restore_snapshot(layout, "earlier", print)
+    require_startable(layout, require_member(layout))
+    assert state_of(layout, tmp_path)[0] == RESTORED
+
+
+@pytest.mark.parametrize(("pid", "reason"), [(None, "would go on without this one"), (5, "cp2 .* earlier release")])
+def test_it_is_refused_if_the_others_would_not_follow(layout, monkeypatch, pid, reason):
+    monkeypatch.setattr(_on_etcd, "supervisor_pid", lambda _: pid)
+    monkeypatch.setattr(_on_etcd, "connect_etcd", MagicMock())
+    for name, result in {"voter_among": "192.0.2.2", "status_of": True, "published": {}}.items():
+        monkeypatch.setattr(_on_etcd, name, AsyncMock(return_value=result))
+    with pytest.raises(catalog.SnapshotError, match=reason):
+        restore_snapshot(layout, "earlier", print)
