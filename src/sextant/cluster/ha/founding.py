@@ -8,7 +8,6 @@ be repeated, and afterwards the embedded store is refused.
 import asyncio
 import contextlib
 import os
-import shutil
 import tempfile
 from pathlib import Path
 
@@ -26,6 +25,7 @@ from sextant.cluster.settings import LOOPBACK
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.files import fsync_dir, make_dir
 from sextant.foundation.lifecycle import StandaloneHost
+from sextant.foundation.trees import remove_tree
 from sextant.store import snapshot
 from sextant.store.engine import StoreError
 from sextant.store.etcd_directory import export_member
@@ -91,7 +91,7 @@ def found_cluster(layout: Layout, store: Path, member: Member) -> None:
     retire_data(layout)
     ready.rename(data)
     save_member(layout, member)
-    shutil.rmtree(work)
+    remove_tree(work)
 
 
 async def _save_snapshot(store: Path, file: Path) -> None:
@@ -143,7 +143,7 @@ def _bump(store: Path) -> None:
 
 def _delete(directory: Path) -> None:
     if directory.exists():
-        shutil.rmtree(directory)
+        remove_tree(directory)
 
 
 def _make_durable(directory: Path) -> None:

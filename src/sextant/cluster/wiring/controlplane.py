@@ -24,6 +24,7 @@ from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.server import ApiServer, ApiServerConfig
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
+from sextant.cluster._images_in_use import answer_registry
 from sextant.cluster._optional_files import ignored_if_invalid
 from sextant.cluster._stores import record_stores, require_stores
 from sextant.cluster.bundled._node_routes import serve_ca_bundle
@@ -78,6 +79,7 @@ def control_plane_chores(layout: Layout, settings: ClusterSettings) -> list[Chor
     return [
         lambda _components: keep_identity(layout, settings, SystemClock()),
         lambda _components: asyncio.to_thread(record_stores, layout),
+        partial(answer_registry, layout),
         partial(serve_snapshots, layout),
         partial(apply_manifests, layout, settings.effective_node_name),
     ]
