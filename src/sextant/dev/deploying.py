@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from http import HTTPStatus
 
 from sextant.api._workloads.rollout import condition, is_rolled_out
+from sextant.api._workloads.templates import pod_template
 from sextant.apimachinery.status import StatusError, suppress_status
 from sextant.client._apply.applier import FIRST_KINDS, Applier
 from sextant.client._apply.journal import REQUEST_ERRORS, RUNS_ONCE, Change, undo
@@ -23,7 +24,6 @@ from sextant.dev.workloads import (
     REVISION_ANNOTATION,
     SERVERS,
     describe,
-    pod_template,
     section,
 )
 from sextant.foundation.errors import SextantError, one_sentence
