@@ -13,6 +13,7 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.files import write_atomic
 from sextant.foundation.lifecycle import running
 from sextant.images import _cache_limits
+from sextant.images.building import _size_limit
 from sextant.images.building.cache import BuildCache
 from sextant.images.registry import server as registry
 from sextant.images.remote.access import Access
@@ -61,7 +62,7 @@ def test_the_least_recently_used_dependencies_go(tmp_path, limit, left):
 
 
 async def test_a_build_cache_over_its_limit_is_emptied_after_a_pause(tmp_path, monkeypatch):
-    monkeypatch.setattr(_cache_limits, "_build_limit", lambda _: 50_000)
+    monkeypatch.setattr(_size_limit, "_build_limit", lambda _: 50_000)
     cache = BuildCache(tmp_path, tmp_path / "runtime", Access(), lambda _: None)
     async with cache.locked(is_shared=True):
         (cache.root / "blob").write_bytes(os.urandom(100_000))

@@ -31,7 +31,7 @@ async def free_caches(layout: Layout, now: float) -> None:
     builds = layout.build_cache / "v1"
     dependencies = layout.root / "registry" / "dependencies"
     if _shortage(layout, builds):
-        from sextant.images._cache_limits import free_build_cache
+        from sextant.images.building._size_limit import free_build_cache
 
         if await free_build_cache(builds, now):
             logger.warning("the disk of %s is nearly full: the build cache is deleted", layout.root)

@@ -16,7 +16,8 @@ from pathlib import Path
 import orjson
 
 from sextant.foundation.files import write_atomic
-from sextant.images._cache_limits import bound_build_cache, mark_used
+from sextant.images._cache_limits import mark_used
+from sextant.images.building._size_limit import bound_build_cache
 from sextant.images.building.leftovers import remove_leftovers
 from sextant.images.building.steps import Progress
 from sextant.images.content import ContentStore

@@ -20,7 +20,7 @@ from sextant.foundation._children.blocking import run_blocking
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.programs import find_program, run_program
 from sextant.foundation.trees import remove_tree
-from sextant.images._cache_limits import remove_build_cache
+from sextant.images.building._size_limit import remove_build_cache
 from sextant.images.building.buildah_dialect import BuildahDialect
 from sextant.images.building.cache import BuildCache, link_or_copy
 from sextant.images.building.dockerfile import Dockerfile
