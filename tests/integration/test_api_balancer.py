@@ -4,6 +4,7 @@ import asyncio
 from contextlib import AsyncExitStack
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 
 from sextant.apiserver import store_health
@@ -23,6 +24,7 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, SupervisorLock
 from sextant.cluster.systems import chosen
 from sextant.cluster.wiring.identity import write_kubeconfig
+from sextant.cluster.wiring.join import connected
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.config import ConfigError
 from sextant.foundation.lifecycle import running
@@ -187,3 +189,13 @@ def test_a_worker_uses_the_balancer_only_under_its_supervisor(tmp_path):
     assert load_file(layout.kubeconfig).client_config().server == "https://127.0.0.1:6444"
     assert [system.name for system in chosen(settings)] == ["api-balancer", "node-listeners", "node"]
     assert "api-balancer" not in [system.name for system in chosen(ClusterSettings())]
+
+
+async def test_a_clusters_own_servers_are_reached_without_the_proxy(cluster, tmp_path, monkeypatch):
+    monkeypatch.setenv("HTTPS_PROXY", f"http://127.0.0.1:{free_port()}")
+    for name in ("NO_PROXY", "no_proxy"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setattr("sextant.wire.http.proxies.is_loopback", lambda _: False)
+    balancer = component.ApiBalancer(msgspec.structs.replace(cluster.config, direct=True))
+    async with running({"balancer": balancer}), connected(load_file(tmp_path / "admin").client_config()) as client:
+        assert (await client.request("GET", "/version")).status == 200

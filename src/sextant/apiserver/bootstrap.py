@@ -89,7 +89,7 @@ class Bootstrap:
                 self._ensure("", "services", [self._service()], _repair_ports),
                 self._ensure_service_network(),
                 self._ensure_endpoints(),
-                self._ensure_node_objects(),
+                self.ensure_node_objects(),
             ):
                 group.create_task(work)
         self.is_done = True
@@ -128,7 +128,8 @@ class Bootstrap:
             group.create_task(self._ensure("", "endpoints", [api_endpoints({port: [host]})], _repair_subsets))
             group.create_task(self._ensure("discovery.k8s.io", "endpointslices", [endpoint_slice], _repair_slice))
 
-    async def _ensure_node_objects(self) -> None:
+    async def ensure_node_objects(self) -> None:
+        """Create the Service of cluster DNS, the default StorageClass and the RuntimeClasses."""
         if self._config.advertise is None or not self._config.has_own_nodes:
             return
         service, runtime_classes = _dns_service(self._config.dns_address), policy.runtime_classes()

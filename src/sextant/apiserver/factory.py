@@ -46,11 +46,9 @@ class CompleteApiServer:
         self._history: History | None = None
         extensions: list[Extension] = [self._edges]
         if Feature.BOOTSTRAP in self._edges.config.features:
-            extensions += [
-                record_exemptions,
-                record_port_exemptions,
-                partial(publish_local_registry, config.local_registry),
-            ]
+            extensions += [record_exemptions, record_port_exemptions]
+            if config.local_registry or not config.core.shared_store:  # else another control plane may have one
+                extensions.append(partial(publish_local_registry, config.local_registry))
         if Feature.HISTORY in self._edges.config.features:
             extensions.append(partial(self._add_history, config.history))
         self.server = ApiServer(engine, config.core, self.clock, extensions=extensions)

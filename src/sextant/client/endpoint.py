@@ -83,16 +83,22 @@ def client_for(endpoint: ApiEndpoint, user: str, groups: tuple[str, ...] = (), *
 
 
 def connect(
-    config: ClientConfig, *, user_agent: str = "sextant", clock: Clock | None = None, multiplexes: bool = False
+    config: ClientConfig,
+    *,
+    user_agent: str = "sextant",
+    clock: Clock | None = None,
+    multiplexes: bool = False,
+    is_direct: bool = False,
 ) -> RestClient:
     """Return a client for a kubeconfig context. Without ``proxy-url``, the environment's proxy settings apply.
 
     A client that ``multiplexes`` uses HTTP/2 where the server offers it, so that its watches share one TLS handshake.
+    One that ``is_direct`` ignores the environment's proxy.
     """
     is_tls = config.server.startswith("https://")
     has_token = bool(config.token or config.token_file)
     used_clock = clock or SystemClock()
-    proxy = config.proxy_url or proxy_for(Origin.parse(config.server), os.environ)
+    proxy = config.proxy_url or proxy_for(Origin.parse(config.server), {} if is_direct else os.environ)
 
     def open_transport(identity: ClientConfig) -> Transport:
         tls = _following(identity) if is_tls else None

@@ -18,6 +18,7 @@ from sextant.images.building.steps import Progress
 from sextant.images.content import ContentStore
 from sextant.images.errors import with_login_source
 from sextant.images.local import LocalImage
+from sextant.images.remote._cluster_route import ALL_PORTS
 from sextant.images.remote.access import Access
 from sextant.images.remote.auth import Credentials
 from sextant.node.cri import IMAGES, PULL_SECONDS, RUNTIME, CRIClient, CRIError
@@ -130,4 +131,12 @@ def open_build_cache(layout: Layout, access: Access, progress: Progress) -> Buil
     """
     outbound.export_for_builds(layout, load_settings(layout) or ClusterSettings())
     access = replace(access, hosts_directories=[layout.root / "certs.d", *access.hosts_directories])
+    settings = load_settings(layout)
+    if settings is not None and settings.has_balancer and layout.kubeconfig.exists():
+        from sextant.cluster.balancer._registries import control_planes_of
+
+        own_ports = ALL_PORTS if "registry" in settings.added else ()
+        access = replace(
+            access, cluster_route=lambda: asyncio.to_thread(control_planes_of, layout, layout.kubeconfig, own_ports)
+        )
     return BuildCache(layout.build_cache, layout.runtime, access, progress)

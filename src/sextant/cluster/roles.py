@@ -97,6 +97,8 @@ PIPELINES: Final = (
     "get | core | pods/log serviceaccounts",
     "get create | core | persistentvolumeclaims secrets",
     "get | core | configmaps | sextant-ports",
+    "get | core | endpoints | kubernetes",
+    "get head | /registry/*",
     _EVENTS,
     _EGRESS_POLICY,
 )

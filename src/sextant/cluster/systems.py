@@ -184,7 +184,7 @@ def _mesh(layout: Layout) -> list[str]:
 def _api_balancer(layout: Layout) -> list[str]:
     settings = load_settings(layout) or ClusterSettings()
     files = [f"--kubeconfig={layout.kubeconfig}", f"--state-file={layout.api_servers_file}"]
-    return ["run", API_BALANCER, f"--server={settings.server_url}", *files]
+    return ["run", API_BALANCER, f"--server={settings.server_url}", "--direct", *files]
 
 
 def console_directory(layout: Layout) -> Path:

@@ -10,18 +10,23 @@ from dataclasses import dataclass
 import bcrypt
 import pytest
 
+from sextant.addons.pipelines._control_planes import control_planes
 from sextant.api import removed_nodes
 from sextant.apiserver.pki.cluster import ClusterPKI
+from sextant.client.kubeconfig import load_file
 from sextant.client.resources import CONFIGMAPS
 from sextant.cluster.bundled.registry_route import RegistryRoute
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
 from sextant.cluster.wiring.registries import offered_registries
 from sextant.foundation.clock import SystemClock
+from sextant.foundation.errors import SextantError
 from sextant.foundation.lifecycle import running
 from sextant.images.content import ContentStore
 from sextant.images.errors import NotFoundError, UnavailableError
 from sextant.images.oci.platform import host_platform
+from sextant.images.oci.reference import parse_reference
+from sextant.images.remote.access import Access
 from sextant.images.remote.control_planes import ControlPlanes
 from sextant.mesh.inject import image as proxy_image
 from sextant.runtime.image.snapshots import Snapshotter
@@ -29,6 +34,7 @@ from sextant.runtime.image.store import ImageStore
 from sextant.runtime.image.transfer import Transfer
 from sextant.runtime.system.records import RecordStore
 from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant.wire.egress import EgressPolicy
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import NO_BODY, Headers, Peer, Request, Response
 from sextant.wire.http.server import HttpServer, TCPListener
@@ -214,3 +220,22 @@ def test_the_offered_ports_follow_the_configuration(tmp_path, config, expected):
     layout = Layout(tmp_path)
     assert offered_registries(layout, ClusterSettings(added=("registry",), without=("mesh",))) == expected
     assert offered_registries(layout, ClusterSettings()) == {15014: "http://127.0.0.1:15014"}
+
+
+async def test_builds_policies_and_pipelines_read_through_the_route_without_a_proxy(site, tmp_path, monkeypatch):
+    async def resolve(egress):
+        access = Access(egress=egress, cluster_route=lambda: control_planes(site.cluster.client(), config))
+        async with access.open(parse_reference(f"127.0.0.1:{site.port}/app:1")) as repository:
+            digest = (await repository.resolve()).digest
+            assert await repository.referrers(digest) == []
+            return digest
+
+    config = load_file(site.cluster.kubeconfig).client_config()
+    async with serving(tmp_path / "other") as other:
+        site.offered[site.port] = f"http://{other.address}"
+        pushed = await other.push(text="one")
+        with pytest.raises(SextantError, match="loopback"):
+            await resolve(EgressPolicy())
+        monkeypatch.setattr("sextant.images.remote.http.proxy_for", lambda *_: f"http://127.0.0.1:{site.port}")
+        assert await resolve(None) == pushed.digest
+        assert await resolve(EgressPolicy().trusting(f"127.0.0.1:{site.port}")) == pushed.digest

@@ -1,6 +1,7 @@
 """Webhooks and pollers create runs: authentication, filters, templates and the service account's rights."""
 
 import asyncio
+import contextlib
 import hashlib
 import hmac
 import json
@@ -19,11 +20,12 @@ from sextant.addons.pipelines.triggers import expressions, templates
 from sextant.addons.pipelines.triggers.event import Event, TriggerError
 from sextant.addons.pipelines.triggers.kinds import BINDINGS, EVENTLISTENERS, GITPOLLERS, TEMPLATES, TRIGGERS
 from sextant.apimachinery.status import StatusError
-from sextant.client.resources import CONFIGMAPS, EVENTS, SECRETS, SERVICEACCOUNTS, ResourceType
+from sextant.client.resources import CONFIGMAPS, EVENTS, LEASES, SECRETS, SERVICEACCOUNTS, ResourceType
 from sextant.foundation.config import ConfigError
 from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant.testing.ports import free_port
 from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import Headers
+from sextant.wire.http.messages import Headers, TransportError
 from tests.support.egress import allow
 from tests.support.git_servers import git, serving_git
 from tests.support.pipelines import TASK, controller, create
@@ -320,3 +322,21 @@ async def test_a_login_for_a_host_without_a_scheme_is_for_https_alone(cluster):
     remote_of = PipelinesCluster(cluster.client(), {}, Mock()).remote_of
     urls = ("https://git.example/a", "http://git.example/a", "https://git.example.other/a")
     assert [(await remote_of(poller, url)).login for url in urls] == ["ci:sesame", "", ""]
+
+
+async def test_a_controller_that_does_not_lead_takes_deliveries(cluster):
+    async def is_delivered():
+        with contextlib.suppress(TransportError):
+            return (await client.request("POST", "/default/l", body=b'{"after": "abc"}')).status == 202
+        return False
+
+    spec = {"holderIdentity": "another", "leaseDurationSeconds": 3600}
+    await cluster.client().create(LEASES, {"metadata": {"name": "sextant-pipelines"}, "spec": spec}, "kube-system")
+    await grant(cluster)
+    port = free_port()
+    client = HttpClient(f"http://127.0.0.1:{port}")
+    async with controller(cluster, webhook_port=port, leader_elect=True):
+        await listen(cluster, triggers=[TARGET])
+        await becomes(is_delivered)
+        await client.close()
+    assert await commits(cluster) == ["abc"]

@@ -14,6 +14,7 @@ from sextant.images.errors import CodedError
 from sextant.images.oci.reference import Reference, parse_reference
 from sextant.images.policy.model import Policy, parse_policy
 from sextant.images.policy.verifier import verify_image
+from sextant.images.remote._cluster_route import offered_route
 from sextant.images.remote.access import Access, secret_credentials
 from sextant.wire.egress import EgressPolicy
 
@@ -175,7 +176,7 @@ async def _access(review: Review[object], image: Reference, policies: list[Polic
     names = spec.get("imagePullSecrets") or (account or {}).get("imagePullSecrets") or ()
     secrets = [await find("", "secrets", review.namespace, name.get("name", "")) for name in names]
     egress = None if any(policy.names_registry(image) for policy in policies) else await _egress_policy(review)
-    return Access(secret_credentials(secrets), clock=review.clock, egress=egress)
+    return Access(secret_credentials(secrets), clock=review.clock, egress=egress, cluster_route=offered_route())
 
 
 async def _egress_policy(review: Review[object]) -> EgressPolicy:

@@ -28,6 +28,7 @@ from sextant.client.response_status import is_already_exists
 from sextant.client.rest import RestClient
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.errors import CodedError
+from sextant.images.remote._cluster_route import ClusterRoute
 from sextant.images.remote.access import Access, parse_docker_config
 from sextant.wire.egress import EgressPolicy
 
@@ -63,6 +64,7 @@ class Cluster:
         resolver_namespaces: ResolverNamespaces | None = None,
     ) -> None:
         self.resolver_namespaces = resolver_namespaces or ResolverNamespaces()
+        self.registry_route: ClusterRoute | None = None
         self.client = client
         self.caches = caches
         self.events = events
@@ -127,7 +129,9 @@ class Cluster:
         """Return registry access with the same credentials as the run's steps."""
         files = credential_files(await self.secrets_of(run, "secrets", "imagePullSecrets"))
         credentials = parse_docker_config(files.get(DOCKER_CONFIG, "{}").encode(), "secrets")
-        return Access(credentials, clock=self.client.clock, egress=self.egress_of(run))
+        return Access(
+            credentials, clock=self.client.clock, egress=self.egress_of(run), cluster_route=self.registry_route
+        )
 
     async def remote_of(self, source: JSONObject, url: str) -> GitRemote:
         """Return the repository ``url`` with the login in the basic-auth Secrets of ``source``'s service account.

@@ -11,6 +11,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
+from sextant.addons.pipelines._control_planes import control_planes
 from sextant.addons.pipelines.chains.signer import Signer
 from sextant.addons.pipelines.cluster import BY_OWNER, Cluster, ResolverNamespaces
 from sextant.addons.pipelines.model.kinds import KINDS, MANAGER, PIPELINERUNS, TASKRUNS, definition, is_own_definition
@@ -30,7 +31,7 @@ from sextant.client.cache.informer import SharedInformer
 from sextant.client.controller.bundled import offer_definitions
 from sextant.client.controller.predicates import generation_changed
 from sextant.client.controller.runner import Reconcile, Runner, controller_key
-from sextant.client.endpoint import client_for
+from sextant.client.endpoint import RemoteEndpoint, client_for
 from sextant.client.events import EventRecorder
 from sextant.client.leaderelection import Candidacy
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, PODS, ResourceType
@@ -40,6 +41,7 @@ from sextant.foundation.config import ConfigError
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.path_access import ReadPath
 from sextant.foundation.registry import Deps, Factory
+from sextant.images.remote._cluster_route import ClusterRoute
 from sextant.wire.http.messages import TransportError
 from sextant.wire.http.proxies import is_loopback
 from sextant.wire.http.server import TCPListener
@@ -106,7 +108,14 @@ class PipelinesConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Pipelines:
-    def __init__(self, client: RestClient, config: PipelinesConfig, outbound: StepOutbound | None = None) -> None:
+    def __init__(
+        self,
+        client: RestClient,
+        config: PipelinesConfig,
+        outbound: StepOutbound | None = None,
+        *,
+        registry_route: ClusterRoute | None = None,
+    ) -> None:
         self._outbound = outbound
         self._config = config
         self._webhook_listener = config.webhook_listener()
@@ -119,6 +128,8 @@ class Pipelines:
         caches[PODS] = SharedInformer(client, PODS, selection=Selection(labels=RUN_LABEL))
         lists = (text.replace(",", " ").split() for text in (config.allowed_namespaces, config.blocked_namespaces))
         self._cluster = Cluster(client, caches, EventRecorder(client, MANAGER), ResolverNamespaces(*lists))
+        self._cluster.registry_route = registry_route
+        self._listeners: Listeners | None = None
         self._candidacy = Candidacy(client, "sextant-pipelines", self._lead)
 
     async def start(self, host: Host) -> None:
@@ -134,6 +145,11 @@ class Pipelines:
                 cluster.caches[resource] = SharedInformer(cluster.client, resource)
         await offer_definitions(cluster.client, definitions, MANAGER)
         host.spawn(self._give_way(host.logger), name="pipelines.definition")
+        host.spawn(cluster.events.run(), name="pipelines.events")
+        if triggers.EVENTLISTENERS in cluster.caches:  # a delivery only creates objects, so it needs no leader
+            self._listeners = Listeners(cluster, Sink(cluster), self._webhook_listener)
+            host.spawn(cluster.caches[triggers.EVENTLISTENERS].run(), name="pipelines.eventlisteners")
+            host.spawn(self._listeners.serve(), name="pipelines.webhooks")
         if self._config.leader_elect:
             await self._candidacy.start(host)
         else:
@@ -165,24 +181,22 @@ class Pipelines:
     async def _start_work(self, spawn: Callable[..., object]) -> None:
         cluster = self._cluster
         for resource, cache in cluster.caches.items():
-            spawn(cache.run(), name=f"pipelines.{resource.plural}")
+            if resource != triggers.EVENTLISTENERS:
+                spawn(cache.run(), name=f"pipelines.{resource.plural}")
         await asyncio.gather(*(cache.wait_synced() for cache in cluster.caches.values()))
-        spawn(cluster.events.run(), name="pipelines.events")
         spawn(cluster.fetches.run(), name="pipelines.fetches")
         max_age = self._config.keep_days * _DAY_SECONDS or math.inf
         spawn(prune(cluster, self._config.keep_runs, max_age), name="pipelines.pruner")
         for runner in self._runners():
             spawn(runner.run(), name=f"pipelines.{runner.name}")
-        if triggers.EVENTLISTENERS in cluster.caches:
-            self._start_triggers(spawn)
+        if self._listeners is not None:
+            self._start_triggers(spawn, self._listeners)
 
-    def _start_triggers(self, spawn: Callable[..., object]) -> None:
-        cluster, sink = self._cluster, Sink(self._cluster)
-        listeners = Listeners(cluster, sink, self._webhook_listener)
-        spawn(listeners.serve(), name="pipelines.webhooks")
+    def _start_triggers(self, spawn: Callable[..., object], listeners: Listeners) -> None:
+        cluster = self._cluster
         for resource, reconciler in (
             (triggers.EVENTLISTENERS, listeners),
-            (triggers.GITPOLLERS, Poller(cluster, sink)),
+            (triggers.GITPOLLERS, Poller(cluster, Sink(cluster))),
         ):
             runner = Runner(resource.kind.lower(), reconciler.reconcile, cluster.client.clock, concurrency=_WORKERS)
             runner.watch(cluster.caches[resource], when=generation_changed)
@@ -225,7 +239,12 @@ class Pipelines:
 def create(config: PipelinesConfig, requires: Deps) -> Pipelines:
     """Run Tekton's tasks, pipelines and triggers, and sign the provenance of the images that they build."""
     outbound = None if config.withhold_proxy else StepOutbound.of(os.environ, shares_login=config.share_proxy_login)
-    return Pipelines(client_for(requires["apiserver"], MANAGER, ("system:masters",)), config, outbound)
+    api = requires["apiserver"]
+    client = client_for(api, MANAGER, ("system:masters",))
+    route = None
+    if config.leader_elect and isinstance(api, RemoteEndpoint) and api.config.cert_data:
+        route = partial(control_planes, client, api.config)
+    return Pipelines(client, config, outbound, registry_route=route)
 
 
 FACTORY = Factory("system", "pipelines", PipelinesConfig, create, ("apiserver",))

@@ -51,6 +51,7 @@ class BalancerConfig(msgspec.Struct, frozen=True):
         tuple[str, ...], Meta(description="HOST:PORT of an API server, preferred to those it learns; repeatable.")
     ] = ()
     state_file: Annotated[str, Meta(description="The file that keeps the learned servers across restarts.")] = ""
+    direct: Annotated[bool, Meta(description="Reach the servers directly, whatever HTTPS_PROXY says.")] = False
 
 
 class SavedServers(msgspec.Struct, frozen=True):
@@ -140,7 +141,7 @@ class ApiBalancer:
                     return
                 try:
                     async with timeout(self._host.clock, DIAL_SECONDS):
-                        server = await _route(address).dial(None, None, Relay)
+                        server = await _route(address, is_direct=self._config.direct).dial(None, None, Relay)
                 except (OSError, TimeoutError) as error:
                     self._record(address, one_sentence(error))
                 else:
@@ -187,7 +188,7 @@ class ApiBalancer:
         """Repeat the check on one connection. It verifies the certificate for the name that the clients will use."""
         access, clock = self._access(), self._host.clock  # read anew, for renewed certificates
         direct = replace(access, server=f"https://{address}", server_name=access.server_name or self._listen.host)
-        client = connect(direct, user_agent=_USER_AGENT, clock=clock)
+        client = connect(direct, user_agent=_USER_AGENT, clock=clock, is_direct=self._config.direct)
         try:
             while address in self._to_check():
                 await client.request("GET", "/readyz", timeout_seconds=CHECK_TIMEOUT_SECONDS)
@@ -208,9 +209,9 @@ class ApiBalancer:
                 connection.abort()
 
 
-def _route(address: str) -> Route:
+def _route(address: str, *, is_direct: bool) -> Route:
     origin = Origin.parse(f"https://{address}")
-    proxy = proxy_for(origin, os.environ)
+    proxy = "" if is_direct else proxy_for(origin, os.environ)
     return Route.through(proxy, origin) if proxy else Route(origin)
 
 

@@ -27,9 +27,7 @@ from sextant.client.kubeconfig import load_file
 from sextant.cluster._images_in_use import answer_registry
 from sextant.cluster._optional_files import ignored_if_invalid
 from sextant.cluster._stores import record_stores, require_stores
-from sextant.cluster.bundled._node_routes import serve_ca_bundle
 from sextant.cluster.bundled.parts import CLUSTER_DNS, INGRESS, LOCAL_STORAGE, METRICS_SERVER, SERVICE_LB
-from sextant.cluster.bundled.registry_route import RegistryRoute
 from sextant.cluster.bundled.switches import switch_parts
 from sextant.cluster.bundled.telemetry_route import TelemetryRoute
 from sextant.cluster.installed import installed
@@ -43,7 +41,6 @@ from sextant.cluster.site_folder.chores import apply_manifests
 from sextant.cluster.store_choice import require_current_store
 from sextant.cluster.systems import SYSTEMS, chosen
 from sextant.cluster.wiring.identity import ensure_identity, keep_identity
-from sextant.cluster.wiring.registries import offered_registries
 from sextant.cluster.wiring.remote import remote_endpoint
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.config import ConfigError, read_mapping
@@ -176,9 +173,10 @@ def _with_bundled_parts(features: FeaturesConfig, layout: Layout, settings: Clus
 
     async def on_assembled(server: ApiServer, definitions: CRDController) -> None:
         TelemetryRoute(server, explorer_socket(layout)).install()
-        if settings.advertise_address:
-            await serve_ca_bundle(server, layout.pki / "ca.crt")
-            await RegistryRoute(offered_registries(layout, settings)).install(server)
+        if settings.advertise_address or server.config.shared_store:
+            from sextant.cluster.wiring._other_machines import serve_other_machines
+
+            await serve_other_machines(server, layout, settings, systems)
         await switch_parts(settings.disabled, systems, server, definitions, stores_kinds=settings.has_old_defaults)
 
     return replace(

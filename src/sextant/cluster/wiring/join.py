@@ -177,8 +177,8 @@ async def _certify(
 
 @asynccontextmanager
 async def connected(config: ClientConfig) -> AsyncIterator[RestClient]:
-    """Yield an API client, and close it afterwards."""
-    client = connect(config, user_agent="sextant-join")
+    """Yield a client of one of the cluster's own API servers, which no proxy stands before, and close it afterwards."""
+    client = connect(config, user_agent="sextant-join", is_direct=True)
     try:
         yield client
     finally:

@@ -2,17 +2,14 @@
 
 import logging
 from pathlib import Path
-from urllib.parse import urlsplit
 
-from sextant.client.kubeconfig import load_file
-from sextant.cluster.balancer.component import load_servers
+from sextant.cluster.balancer._registries import control_planes_of
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ANY, LOOPBACK, ClusterSettings, load_settings
 from sextant.cluster.systems import chosen
 from sextant.cluster.wiring.identity import node_kubeconfig
 from sextant.foundation.config import ConfigError, read_mapping
 from sextant.images.remote.control_planes import ControlPlanes
-from sextant.wire.tls import ClientTLS
 
 logger = logging.getLogger("sextant.cluster")
 
@@ -43,14 +40,7 @@ def _listener(system: str, file: Path) -> tuple[str, str, int]:
 
 
 def known_control_planes(layout: Layout) -> ControlPlanes:
-    """Read the node's current certificate and API servers: its kubeconfig's, then all that the balancer has learned.
-
-    As behind the balancer, each server's certificate is verified for the host that the kubeconfig names.
-    """
-    api = load_file(node_kubeconfig(layout)).client_config()
-    own = urlsplit(api.server)
-    tls = ClientTLS(ca_data=api.ca_data, cert_data=api.cert_data, key_data=api.key_data, server_name=own.hostname)
-    addresses = list(dict.fromkeys([own.netloc, *load_servers(str(layout.api_servers_file)).listed]))
+    """Read the node's certificate and API servers: its kubeconfig's, then all that the balancer has learned."""
     settings = load_settings(layout)
     own_ports = offered_registries(layout, settings) if settings and not settings.joined else ()
-    return ControlPlanes(addresses, tls, own_ports=own_ports)
+    return control_planes_of(layout, node_kubeconfig(layout), own_ports)

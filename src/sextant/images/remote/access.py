@@ -13,12 +13,14 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.images.errors import InvalidArgumentError
 from sextant.images.oci.documents import decode, from_base64
 from sextant.images.oci.reference import DEFAULT_HOST, Reference
+from sextant.images.remote._cluster_route import ClusterRoute
 from sextant.images.remote.auth import Credentials
+from sextant.images.remote.control_planes import loopback_port
 from sextant.images.remote.credential_helpers import ask_helper
-from sextant.images.remote.hosts import canonical_host, hosts_of, is_configured
+from sextant.images.remote.hosts import PUSH, RegistryHost, canonical_host, hosts_of, is_configured
 from sextant.images.remote.repository import Repository
 from sextant.images.remote.resolver import Registry
-from sextant.wire.egress import EgressPolicy, entry_for
+from sextant.wire.egress import EgressDeniedError, EgressPolicy, entry_for
 from sextant.wire.http.proxies import is_loopback
 
 HOSTS_DIRECTORIES = (Path("/etc/containerd/certs.d"), Path("/etc/docker/certs.d"))
@@ -42,6 +44,8 @@ class Access:
     """The egress policy for an image named by a tenant. It covers the registry, its token server and its redirects."""
     helpers: Mapping[str, str] = field(default_factory=dict)
     """The credential helper of each host; that of "" serves all others. Only a user's own commands have any."""
+    cluster_route: ClusterRoute | None = None
+    """Lets an image with a loopback name be read from whichever control plane has it, as nodes do."""
 
     async def login(self, host: str, path: str) -> Credentials:
         """Return the credentials for the repository ``path`` on ``host``: its helper's, else the closest entry's."""
@@ -55,6 +59,20 @@ class Access:
         fitting = [key for key in entries if f"{canonical_host(host)}/{path}/".startswith(f"{key}/")]
         return entries[max(fitting, key=len)] if fitting else Credentials()
 
+    async def _holders(self, reference: Reference, directories: Sequence[Path]) -> list[RegistryHost]:
+        """Return the control planes that have the image, the one with the latest push first."""
+        port = loopback_port(reference)
+        if self.cluster_route is None or not port or is_configured(reference.host, directories):
+            return []
+        if self.egress is not None:
+            try:
+                await self.egress.resolve(reference.host.partition(":")[0], int(port))
+            except EgressDeniedError:  # the request to this machine's registry reports it
+                return []
+        control_planes = await self.cluster_route()
+        login = await self.login(reference.host, reference.path)
+        return (await control_planes.locate(reference, login, self.clock)).hosts
+
     @asynccontextmanager
     async def open(self, reference: Reference) -> AsyncIterator[Repository]:
         """Yield the repository of ``reference``. Each host, mirror or redirect target gets only its own login."""
@@ -63,8 +81,17 @@ class Access:
         directories = [directory for directory in self.hosts_directories if os.access(directory, os.X_OK)]
         servers = hosts_of(host, directories, plain_http=plain)
         logins = partial(self.login, path=reference.path)
+        holders = await self._holders(reference, directories)
+        if holders:
+            servers = [replace(server, capabilities=frozenset({PUSH})) for server in servers]
         async with AsyncExitStack() as stack:
             registries = []
+            for holder in holders:
+                is_last = holder is holders[-1]
+                registries.append(
+                    Registry(host, Credentials(), self.clock, plain_http=False, server=holder, is_last=is_last)
+                )
+                stack.push_async_callback(registries[-1].close)
             for server in servers:
                 entry, egress = self._entry(server.host, reference.path), self.egress
                 if egress is not None and (not server.serves(host) or is_configured(host, directories)):

@@ -90,6 +90,7 @@ class ControlPlanes:
             header=((LOGIN_HEADER, login.basic),) if login.basic else (),
             dial_seconds=_DIAL_SECONDS,
             tls=self.tls,
+            is_direct=True,
         )
 
 

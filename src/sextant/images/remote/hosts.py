@@ -45,6 +45,8 @@ class RegistryHost:
     dial_seconds: float = 30.0
     may_use_tls: bool = False
     tls: ClientTLS | None = field(default=None, repr=False)
+    is_direct: bool = False
+    """Whether the environment's proxy is ignored."""
 
     @property
     def origin(self) -> str:

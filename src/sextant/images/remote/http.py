@@ -107,6 +107,7 @@ class RegistryHttp:
 
     def __init__(self, host: RegistryHost, clock: Clock, *, silence: float, egress: EgressPolicy | None = None) -> None:
         self._egress = egress
+        self._is_direct = host.is_direct
         self._host = Origin.parse(host.origin)
         self.clock = clock
         self._silence = silence
@@ -147,7 +148,7 @@ class RegistryHttp:
             raise TransportError(f"{method} {address}: {problem}", sent=True) from problem
 
     def _route(self, origin: Origin) -> Route:
-        url = proxy_for(origin, os.environ)
+        url = "" if self._is_direct else proxy_for(origin, os.environ)
         return replace(Route.through(url, origin) if url else Route(origin), egress=self._egress)
 
     async def _exchange(

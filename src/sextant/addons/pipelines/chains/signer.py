@@ -4,6 +4,7 @@ import asyncio
 import base64
 import copy
 import functools
+from dataclasses import replace
 
 from sextant.addons.pipelines.chains.provenance import built_images, provenance
 from sextant.addons.pipelines.cluster import Cluster
@@ -80,7 +81,8 @@ class Signer:
             for child in self._members(whole)
             if has_succeeded(child) and child["status"]["completionTime"] <= ended
         ]
-        statement, access = provenance(run, whole, parts), await self._cluster.access_of(run)
+        statement = provenance(run, whole, parts)
+        access = replace(await self._cluster.access_of(run), cluster_route=None)  # it must read where it writes
         for image in built_images(run):
             async with self._attaching, access.open(image) as repository:
                 top = await repository.resolve()

@@ -13,6 +13,7 @@ from sextant.addons.pipelines.triggers.sink import Outcome, Sink, ready_conditio
 from sextant.api.hostports import POLICY_NAME, POLICY_NAMESPACE, PortPolicy
 from sextant.apimachinery.meta import key_of
 from sextant.apimachinery.status import StatusError
+from sextant.client.cache.informer import EventHandler
 from sextant.client.controller.runner import Result
 from sextant.client.resources import CONFIGMAPS
 from sextant.foundation.errors import SextantError, one_sentence
@@ -53,6 +54,10 @@ class Listeners:
         self._pending: dict[asyncio.Task[Response], int] = {}
 
     async def serve(self) -> None:
+        def changed(*_: object) -> None:
+            self._changed.set()
+
+        self._cache.add_handler(EventHandler(changed, changed, changed))
         async with self._deliveries:
             await self._listen()
 
@@ -79,7 +84,6 @@ class Listeners:
 
     async def reconcile(self, key: str) -> Result | None:
         """Give the EventListener ``key`` its address and its ``Ready`` condition."""
-        self._changed.set()
         if (listener := self._cache.store.get(key)) is None:
             return None
         binding = await asyncio.shield(self._binding)

@@ -1,0 +1,114 @@
+"""What the API server of a control plane without a node does for the nodes of other machines."""
+
+import asyncio
+import logging
+from dataclasses import replace
+from functools import partial
+from typing import Final
+from urllib.parse import quote
+
+import orjson
+
+from sextant.apimachinery import meta
+from sextant.apiserver import endpoint_reconciler
+from sextant.apiserver.bootstrap import Bootstrap, BootstrapConfig
+from sextant.apiserver.objects.contract import WatchEvent
+from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.proxy.kubelets import Kubelet
+from sextant.apiserver.proxy.passthrough import forward, forward_upgrade
+from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.routes import SubresourceHandler
+from sextant.apiserver.request.user import UserInfo
+from sextant.apiserver.server import ApiServer
+from sextant.foundation.backoff import Backoff
+from sextant.foundation.tasks import guard
+from sextant.node.net.tunnel import ADDRESS_ANNOTATION
+from sextant.store.engine import RangeRequest, prefix_end
+from sextant.wire.http.client import HttpClient
+from sextant.wire.http.messages import Reply
+from sextant.wire.tls import ClientTLS
+from sextant.wire.urls import join_host_port
+
+_ON_POD_NETWORK: Final = ("log", "exec", "attach", "portforward", "proxy")
+_FORWARDED: Final = "x-sextant-forwarded"
+
+logger = logging.getLogger("sextant.cluster")
+
+
+class NodelessServer:
+    """Creates the nodes' objects when the first one joins, and passes on the requests that need the pod network.
+
+    They go to a control plane that has a node, with this server's certificate ``tls`` and in their user's name. That
+    server authorizes and admits them.
+    """
+
+    def __init__(self, server: ApiServer, bootstrap: BootstrapConfig, tls: ClientTLS) -> None:
+        self._server = server
+        self._bootstrap = Bootstrap(server.registry, bootstrap, server.clock)
+        self._tls = replace(tls, server_name="kubernetes.default.svc")
+        self._machines: dict[str, str] = {}
+        """The address of each node's machine."""
+        self._has_node = asyncio.Event()
+        self._clients: dict[str, HttpClient] = {}
+
+    async def install(self) -> None:
+        await self._server.registry.store_of("", "nodes").observe(self._observe, with_old=False)
+        handlers = self._server.routes.subresources
+        for (group, plural, name), handler in list(handlers.items()):
+            if not group and name in _ON_POD_NETWORK:
+                handlers[group, plural, name] = partial(self._handle, handler)
+        self._server.spawn(self._run(), "other machines' nodes")
+
+    def _observe(self, event: WatchEvent) -> None:
+        address = meta.annotations(event.object).get(ADDRESS_ANNOTATION)
+        if address and event.type != "DELETED":
+            self._machines[meta.name(event.object)] = address
+            self._has_node.set()
+        else:
+            self._machines.pop(meta.name(event.object), None)
+
+    async def _run(self) -> None:
+        try:
+            await self._has_node.wait()
+            await guard(
+                "node objects", self._bootstrap.ensure_node_objects, self._server.clock, Backoff(0.5, 30.0), logger
+            )
+            await asyncio.Event().wait()
+        finally:
+            for client in self._clients.values():
+                await client.close()
+
+    async def _handle(
+        self, local: SubresourceHandler, context: RequestContext, registered: RegisteredResource
+    ) -> Reply:
+        request = context.request
+        peers = [] if _FORWARDED in request.headers else await self._peers()
+        if not peers:
+            return await local(context, registered)
+        return await self._forward(context, peers[0])
+
+    async def _peers(self) -> list[str]:
+        """Return the URLs of the live API servers on machines with a node, the one that was last seen alive first."""
+        prefix = endpoint_reconciler.PREFIX
+        entries = (await self._server.engine.range(RangeRequest(prefix, prefix_end(prefix)))).kvs
+        servers = [orjson.loads(entry.value) for entry in sorted(entries, key=lambda entry: -entry.mod_revision)]
+        addresses = set(self._machines.values())
+        return [f"https://{join_host_port(one['ip'], one['port'])}" for one in servers if one["ip"] in addresses]
+
+    async def _forward(self, context: RequestContext, url: str) -> Reply:
+        if url not in self._clients:
+            self._clients[url] = HttpClient(url, self._tls, clock=self._server.clock)
+        request = context.request
+        target = request.path + (f"?{request.raw_query}" if request.raw_query else "")
+        send = forward_upgrade if request.headers.get("upgrade") else forward
+        headers = [(_FORWARDED, "1"), *_impersonation(context.user)]
+        return await send(context, Kubelet(url, self._clients[url]), target, added=headers)
+
+
+def _impersonation(user: UserInfo) -> list[tuple[str, str]]:
+    headers = [("impersonate-user", user.name), *(("impersonate-group", group) for group in user.groups)]
+    if user.uid:
+        headers.append(("impersonate-uid", user.uid))
+    for key, values in user.extra.items():
+        headers += [(f"impersonate-extra-{quote(key, safe='')}", value) for value in values]
+    return headers
