@@ -1,16 +1,17 @@
 """A cluster that 0.1.0 made keeps that release's defaults, and a later one keeps its own."""
 
+import asyncio
 import os
 import subprocess
 import sys
 
 import pytest
 
-from sextant.client.resources import DEPLOYMENTS
+from sextant.client.resources import DEPLOYMENTS, INGRESSES
 from sextant.cluster.defaults.scrape_jobs import cluster_jobs
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings, save_settings
-from sextant.cluster.upgrade._affected import find_affected
+from sextant.cluster.upgrade._affected import find_affected, report_affected
 from sextant.cluster.wiring import nodeconfig
 from sextant.node.volumes import hostpaths
 from sextant.testing.cluster import Cluster, ClusterOptions
@@ -70,3 +71,15 @@ async def test_an_upgrade_names_the_projects_of_dev_or_says_that_it_could_not_lo
         (line,) = await find_affected(cluster.client())
         assert line.startswith("projects shop: the next 'sextant dev'")
         assert (await find_affected(cluster.client("nobody", ())))[0].startswith("not checked whether")
+
+
+async def test_an_upgrade_from_a_later_release_names_the_ingresses_that_will_close(layout, capsys):
+    annotations = {"traefik.ingress.kubernetes.io/router.middlewares": "login", "kubernetes.io/ingress.class": "istio"}
+    metadata = {"name": "door", "namespace": "default", "annotations": annotations}
+    spec = {"defaultBackend": {"service": {"name": "web", "port": {"number": 80}}}}
+    save_settings(layout, ClusterSettings())
+    async with Cluster(ClusterOptions((), scheduler=False, listen=True)) as cluster:
+        await cluster.client().create(INGRESSES, {"metadata": metadata, "spec": spec})
+        layout.kubeconfig.symlink_to(cluster.kubeconfig)
+        await asyncio.to_thread(report_affected, layout, ClusterSettings())
+    assert "default/door will answer 503" in capsys.readouterr().err

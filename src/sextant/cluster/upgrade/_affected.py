@@ -1,7 +1,8 @@
-"""Names, before an upgrade from 0.1.0 starts, what will behave differently although the cluster keeps its defaults."""
+"""Names, before an upgrade starts, what will behave differently although the cluster keeps its defaults."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 
 from sextant.apimachinery import meta
 from sextant.client.resources import DEPLOYMENTS, INGRESSCLASSES, INGRESSES
@@ -19,20 +20,25 @@ Check = Callable[[RestClient], Awaitable[list[str]]]
 
 def report_affected(layout: Layout, settings: ClusterSettings) -> None:
     """Warn of each object of the running cluster that the upgrade affects. A worker leaves that to its cluster."""
-    if settings.joined or not layout.cluster_file.exists() or not is_of_old_release(layout.cluster_file.read_bytes()):
+    if settings.joined or not layout.cluster_file.exists():
         return
-    for line in asyncio.run(_ask_cluster(layout)):
+    checks = _FROM_0_1 if is_of_old_release(layout.cluster_file.read_bytes()) else _FROM_LATER
+    for line in asyncio.run(_ask_cluster(layout, checks)):
         report_warning(line)
 
 
-async def _ask_cluster(layout: Layout) -> list[str]:
-    async with remote_endpoint(layout.kubeconfig).client("sextant") as client:
-        return await find_affected(client)
+async def _ask_cluster(layout: Layout, checks: Mapping[str, Check]) -> list[str]:
+    client = remote_endpoint(layout.kubeconfig).client("sextant")
+    try:
+        return await find_affected(client, checks)
+    finally:
+        await client.close()
 
 
-async def find_affected(client: RestClient) -> list[str]:
+async def find_affected(client: RestClient, checks: Mapping[str, Check] | None = None) -> list[str]:
+    """Run the checks, by default those for an upgrade from 0.1.0."""
     lines = []
-    for subject, check in CHECKS.items():
+    for subject, check in (checks or _FROM_0_1).items():
         try:
             lines += await check(client)
         except (SextantError, OSError) as error:
@@ -52,7 +58,7 @@ async def _dev_projects(client: RestClient) -> list[str]:
     return [f"projects {', '.join(sorted(projects))}: {change}"]
 
 
-async def _annotated_ingresses(client: RestClient) -> list[str]:
+async def _annotated_ingresses(client: RestClient, *, is_from_0_1: bool = True) -> list[str]:
     from sextant.mesh.model.config import config_of
     from sextant.mesh.model.ingress import is_nginx_class, served_ingresses
     from sextant.mesh.model.ingress_annotations import PREFIX, annotations_of
@@ -64,13 +70,14 @@ async def _annotated_ingresses(client: RestClient) -> list[str]:
             world.put(config_of(resource.kind, stored))
     lines = []
     for ingress in served_ingresses(world, ""):
-        if is_nginx_class(ingress):
+        if is_from_0_1 and is_nginx_class(ingress):
             continue  # it stays unserved
         if reasons := annotations_of(world, ingress).unenforced:
             lines.append(f"{ingress.origin} will answer 503 until you remove a restriction: {'; '.join(reasons)}")
-        elif any(key.startswith(PREFIX) for key in ingress.annotations):
+        elif is_from_0_1 and any(key.startswith(PREFIX) for key in ingress.annotations):
             lines.append(f"{ingress.origin}: its annotations {PREFIX}* will take effect; remove those that should not")
     return lines
 
 
-CHECKS: dict[str, Check] = {"Ingresses": _annotated_ingresses, "projects of 'sextant dev'": _dev_projects}
+_FROM_0_1: dict[str, Check] = {"Ingresses": _annotated_ingresses, "projects of 'sextant dev'": _dev_projects}
+_FROM_LATER: dict[str, Check] = {"Ingresses": partial(_annotated_ingresses, is_from_0_1=False)}
