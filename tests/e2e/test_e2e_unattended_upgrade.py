@@ -15,10 +15,10 @@ import sextant
 from sextant.cluster.defaults import alertmanager
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import load_settings, supervisor_pid
+from sextant.cluster.supervision import _upgrade_journal, _upgrade_worker
+from sextant.cluster.supervision._upgrade_journal import Phase
 from sextant.cluster.supervision.process_status import load_states
 from sextant.cluster.supervision.running_code import running_fingerprint
-from sextant.cluster.upgrade import _journal, _worker_process
-from sextant.cluster.upgrade._journal import Phase
 from sextant.foundation.processes import descendants
 from sextant.testing.ports import free_port
 from tests.e2e.test_e2e_upgrade import start_workload
@@ -62,7 +62,7 @@ class Installation:
 
 
 def phase_of(layout):
-    journal = _journal.read(layout)
+    journal = _upgrade_journal.read(layout)
     return journal and journal.phase
 
 
@@ -144,14 +144,14 @@ def test_a_stopped_cluster_that_a_new_build_cannot_start_is_rolled_back(tmp_path
 def kill_command_in(phase, cluster):
     layout = Layout(cluster.data_dir)
     with cluster.running([sys.executable, "-m", "sextant", "upgrade", "--data-dir", str(layout.root)]) as command:
-        until(lambda: _worker_process.pid_file(layout).exists() or command.poll() is not None, 200)
+        until(lambda: _upgrade_worker.pid_file(layout).exists() or command.poll() is not None, 200)
         assert not command.poll(), command.stderr.read()
         until(lambda: list(Phase).index(phase_of(layout)) >= list(Phase).index(phase), 200)
 
 
 def kill_worker(layout):
     with contextlib.suppress(FileNotFoundError, ProcessLookupError, ValueError):
-        pid = int(_worker_process.pid_file(layout).read_text())
+        pid = int(_upgrade_worker.pid_file(layout).read_text())
         if bytes(layout.root) in Path(f"/proc/{pid}/cmdline").read_bytes():
             os.kill(pid, signal.SIGKILL)
 
@@ -163,12 +163,12 @@ def inject(fault, cluster, disk):
     elif fault == "full":
         subprocess.run(["dd", "if=/dev/zero", f"of={disk}/filler", "bs=4M"], capture_output=True, check=False)
         phase = phase_of(layout)
-        until(lambda: phase_of(layout) is not phase or not _worker_process.has_worker(layout), 300)
+        until(lambda: phase_of(layout) is not phase or not _upgrade_worker.has_worker(layout), 300)
         (disk / "filler").unlink()
     else:
         supervisor = supervisor_pid(layout)
         subprocess.run(["umount", "--lazy", layout.root], check=True)
-        until(lambda: not _worker_process.has_worker(Layout(disk)), 300)
+        until(lambda: not _upgrade_worker.has_worker(Layout(disk)), 300)
         written = [path for path in layout.root.rglob("*") if path.is_file() and path.stat().st_size]
         subprocess.run(["mount", "--bind", disk, layout.root], check=True)
         assert [path for path in written if path.parent.name in ("pki", "store")] == []
@@ -192,12 +192,12 @@ def test_an_upgrade_that_is_interrupted_in_each_phase_ends_on_one_build(fault, t
         Kubectl(cluster, "default").ok("create configmap precious")
         for phase in random.Random(fault).sample([Phase.SWITCHING, Phase.CHECKING, Phase.RETURNING], 3):
             installation.install(*(BROKEN_CONTROL_PLANE if phase is Phase.RETURNING else ()))
-            _worker_process.pid_file(layout).unlink(missing_ok=True)
+            _upgrade_worker.pid_file(layout).unlink(missing_ok=True)
             kill_command_in(phase, cluster)
             inject(fault, cluster, disk)
-            until(lambda: not _journal.is_under_way(layout), 300)
+            until(lambda: not _upgrade_journal.is_under_way(layout), 300)
             until(lambda: cluster.sextant("status").code == 0, 120, what=f"ready after {phase}")
-            assert running_fingerprint(layout) == _journal.read(layout).wanted.fingerprint
+            assert running_fingerprint(layout) == _upgrade_journal.read(layout).wanted.fingerprint
             Kubectl(cluster, "default").ok("get configmap precious")
 
 
@@ -238,12 +238,15 @@ def test_a_hung_etcd_and_alertmanager_are_restarted_and_alerting_starts_without_
         stack.callback(cluster.stop)
         assert cluster.run(["ip", "address", "add", "192.0.2.1/32", "dev", "lo"]).code == 0
         cluster.start("--ha", "--advertise-address", "192.0.2.1", "--only", "metrics,alertmanager")
-        succeed(cluster, "up --restart")
+        (layout.root / "metrics.yaml").write_text("[")
+        assert "metrics is missing" in succeed(cluster, "up --restart")
         before = pids(layout)
         for pid in (before["etcd"], *descendants([before["alertmanager"]])):
             os.kill(pid, signal.SIGSTOP)
         until(lambda: not {before["etcd"], before["alertmanager"]} & set(pids(layout).values()), 150)
         until(lambda: cluster.sextant("status", timeout=60).code == 0, 120)
+        until(lambda: "FeatureDisabled" in cluster.run(["curl", "-s", "http://127.0.0.1:9093/api/v2/alerts"]).out)
+        (layout.root / "metrics.yaml").unlink()
 
         def add_absent_member():
             return cluster.run([sys.executable, "-c", ADD_MEMBER, str(layout.root)]).code == 0

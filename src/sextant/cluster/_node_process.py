@@ -70,7 +70,7 @@ def listener_components(
 
 async def expose_backup_metrics(layout: Layout, _components: object) -> None:
     """Add the metrics of the supervisor's backups and systems to this process's, since it has no endpoint."""
-    from sextant.cluster._optional_files import disabled_feature_metrics
+    from sextant.cluster.supervision._disabled_features import disabled_feature_metrics
     from sextant.cluster.supervision.backup_schedule import backup_metrics
     from sextant.foundation.instruments import PROCESS
 

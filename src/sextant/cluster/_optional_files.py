@@ -10,10 +10,8 @@ import logging
 from collections.abc import Iterator
 
 from sextant.cluster.layout import Layout
-from sextant.cluster.supervision.process_status import missing_systems
 from sextant.foundation.config import ConfigError
 from sextant.foundation.errors import one_sentence
-from sextant.foundation.exposition import family
 from sextant.foundation.files import write_if_changed
 
 _NOTES = "ignored"
@@ -51,10 +49,3 @@ def ignored_files(layout: Layout) -> dict[str, str]:
 def forget_ignored_files(layout: Layout) -> None:
     for name in ignored_files(layout):
         (layout.run / _NOTES / name).unlink(missing_ok=True)
-
-
-def disabled_feature_metrics(layout: Layout) -> list[str]:
-    names = (*ignored_files(layout), *missing_systems(layout.parts_file))
-    samples = [f'{{feature="{name}"}} 1' for name in names]
-    text = "An ignored file of the data directory, or a missing system."
-    return family("sextant_feature_disabled", "gauge", text, *samples) if samples else []

@@ -8,11 +8,11 @@ from concurrent.futures import ThreadPoolExecutor
 from sextant.cluster.layout import SYSTEM_DATA_DIR, Layout
 from sextant.cluster.nodes.members import further_nodes, require_cluster_directory
 from sextant.cluster.settings import POD_BRIDGE, ClusterSettings, supervisor_pid
+from sextant.cluster.supervision._upgrade_worker import without_worker
 from sextant.cluster.supervision.node_resources import has_left_bridge, has_running_pods, other_node
 from sextant.cluster.supervision.node_setup import take_down
 from sextant.cluster.supervision.orphans import leftovers, stop_leftovers, stop_process
 from sextant.cluster.supervision.reserve import make_room
-from sextant.cluster.upgrade._worker_process import without_worker
 from sextant.foundation import exit_codes
 from sextant.foundation._reporting import CommandError, report_progress, report_warning
 from sextant.foundation.cgroups import UNLIMITED, CgroupTree, Limits

@@ -9,9 +9,10 @@ import sys
 import pytest
 
 from sextant.cluster.layout import Layout
-from sextant.cluster.upgrade import _journal, _worker
-from sextant.cluster.upgrade._handover import upgrade_notice
-from sextant.cluster.upgrade._journal import Build, Journal, Phase, Plan
+from sextant.cluster.supervision import _upgrade_journal
+from sextant.cluster.supervision._handover import upgrade_notice
+from sextant.cluster.supervision._upgrade_journal import Build, Journal, Phase, Plan
+from sextant.cluster.upgrade import _worker
 from sextant.foundation.errors import SextantError
 
 FIRST, OLD, NEW = (Build(name, "1", sys.executable) for name in ("first", "old", "new"))
@@ -33,8 +34,8 @@ class Machine:
         self.working = working
         self.running = OLD
         (self.layout.run / "code/old/sextant").mkdir(parents=True)
-        _journal.begin(self.layout, Plan(FIRST, OLD, "old"))
-        _journal.advance(self.layout, Phase.SWITCHING, Phase.DONE)
+        _upgrade_journal.begin(self.layout, Plan(FIRST, OLD, "old"))
+        _upgrade_journal.advance(self.layout, Phase.SWITCHING, Phase.DONE)
         self.faults = faults
 
     def effect(self):
@@ -81,10 +82,10 @@ def upgrade(root, faults, working):
         patch.setattr(os, "fsync", lambda _descriptor: machine.effect())
         for name in ("unlink", "replace"):
             patch.setattr(os, name, interruptible(getattr(os, name)))
-        machine.attempt(lambda: _journal.begin(machine.layout, PLAN))
+        machine.attempt(lambda: _upgrade_journal.begin(machine.layout, PLAN))
         while not machine.attempt(lambda: _worker.carry_out(machine.layout, machine)):
-            assert _journal.read(machine.layout).wanted in (OLD, NEW)
-    journal = _journal.read(machine.layout)
+            assert _upgrade_journal.read(machine.layout).wanted in (OLD, NEW)
+    journal = _upgrade_journal.read(machine.layout)
     assert journal.is_finished
     assert machine.running == journal.wanted
     assert machine.running in working
@@ -110,7 +111,7 @@ def test_one_build_runs_after_several_faults(tmp_path, seed):
 
 def test_without_a_copy_the_new_build_stays_and_status_says_why(tmp_path):
     machine = Machine(tmp_path, {}, working=())
-    _journal.begin(machine.layout, Plan(Build(), NEW, "new"))
+    _upgrade_journal.begin(machine.layout, Plan(Build(), NEW, "new"))
     _worker.carry_out(machine.layout, machine)
     assert machine.running == NEW
     assert upgrade_notice(machine.layout) == "the change to 1 (build new) has failed: not ready"
@@ -123,6 +124,6 @@ def test_a_forced_restart_keeps_the_way_back_and_a_rollback_uses_it_up():
 
 def test_a_journal_of_a_later_version_is_reported_and_not_carried_out(tmp_path):
     layout = Layout(tmp_path).create()
-    _journal.begin(layout, Plan(OLD, NEW, "new", version=2))
-    assert not _journal.is_under_way(layout)
+    _upgrade_journal.begin(layout, Plan(OLD, NEW, "new", version=2))
+    assert not _upgrade_journal.is_under_way(layout)
     assert "switching.json" in upgrade_notice(layout)

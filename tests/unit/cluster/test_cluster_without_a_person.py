@@ -1,5 +1,6 @@
 """What a cluster keeps, renews or does without by itself."""
 
+import json
 import os
 from unittest.mock import AsyncMock, patch
 
@@ -10,18 +11,18 @@ from sextant.cluster import outbound
 from sextant.cluster._merged_kubeconfigs import renew_merged
 from sextant.cluster._optional_files import ignored_files
 from sextant.cluster.alertmanager import runner
-from sextant.cluster.alertmanager._missing_metrics import alert_of_missing_metrics
-from sextant.cluster.alertmanager.api import AlertmanagerClient
 from sextant.cluster.ha.programs import TUNABLE
 from sextant.cluster.kubeconfig_merge import merge_cluster
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
-from sextant.cluster.supervision._restart import change_that_ends_pods
+from sextant.cluster.supervision._disabled_features import alert_of_missing_metrics
 from sextant.cluster.supervision.process_status import ProcessState, save_states
+from sextant.cluster.upgrade._restart import change_that_ends_pods
 from sextant.cluster.wiring import controlplane
 from sextant.cluster.wiring.identity import ensure_identity
 from sextant.cluster.wiring.nodeconfig import node_config
 from sextant.foundation.clock import SystemClock
+from sextant.wire.http.client import HttpClient
 
 
 @pytest.fixture
@@ -98,7 +99,9 @@ def test_only_a_change_that_would_end_pods_needs_a_stop(change, flag):
 @pytest.mark.parametrize("is_missing", [True, False])
 async def test_the_supervisor_itself_alerts_of_a_missing_metrics_system(layout, monkeypatch, is_missing):
     save_states(layout.parts_file, [ProcessState("metrics", is_missing=is_missing)])
-    monkeypatch.setattr(AlertmanagerClient, "post_alert", post := AsyncMock())
+    monkeypatch.setattr(HttpClient, "request", post := AsyncMock())
     with pytest.raises(TimeoutError):
         await alert_of_missing_metrics(layout, "n", AsyncMock(sleep=AsyncMock(side_effect=[None, TimeoutError])))
-    assert [call.args[0]["labels"]["feature"] for call in post.await_args_list] == ["metrics"] * is_missing
+    assert [json.loads(call.kwargs["body"])[0]["labels"]["feature"] for call in post.await_args_list] == [
+        "metrics"
+    ] * is_missing

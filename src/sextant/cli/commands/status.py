@@ -13,6 +13,7 @@ from sextant.cluster._optional_files import ignored_files
 from sextant.cluster.invocation import forget_advice, to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings, supervisor_pid
+from sextant.cluster.supervision._handover import upgrade_notice
 from sextant.cluster.supervision.health import ANSWER_SECONDS, STALE_SECONDS, examine
 from sextant.cluster.supervision.host_checks import warn_of_host_conflicts
 from sextant.cluster.supervision.node_resources import has_running_pods
@@ -20,7 +21,6 @@ from sextant.cluster.supervision.orphans import leftovers
 from sextant.cluster.supervision.process_status import load_states, missing_systems
 from sextant.cluster.supervision.reserve import FULL_BYTES
 from sextant.cluster.supervision.running_code import warn_of_other_code
-from sextant.cluster.upgrade._handover import upgrade_notice
 from sextant.foundation import exit_codes
 
 __all__ = ["ANSWER_SECONDS", "FULL_BYTES", "STALE_SECONDS", "status"]

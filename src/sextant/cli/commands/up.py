@@ -169,10 +169,10 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, ha: bool = 
     from sextant.cluster._shutdown import stop_supervisor
     from sextant.cluster.defaults.config_files import write_default_retention
     from sextant.cluster.supervision import preflight, startup
-    from sextant.cluster.supervision._restart import adopt_settings
+    from sextant.cluster.supervision._handover import follow_journal
     from sextant.cluster.supervision.host_checks import warn_of_host_conflicts
     from sextant.cluster.supervision.orphans import stop_leftovers
-    from sextant.cluster.upgrade._handover import follow_journal
+    from sextant.cluster.upgrade._restart import adopt_settings
 
     layout = Layout(data_dir.absolute())
     is_restart = choices.pop("restart", False)
@@ -280,8 +280,8 @@ def _without_ranges(choices: dict[str, Any]) -> dict[str, Any]:
 def _change_running(layout: Layout, choices: dict[str, Any], *, has_etcd: bool, is_restart: bool) -> int:
     """Apply the flags to a running cluster, wait until it is ready, and return the exit code."""
     from sextant.cluster.supervision import preflight, startup
-    from sextant.cluster.supervision._restart import change_that_ends_pods, restart_systems
     from sextant.cluster.supervision.running_code import runs_other_code, warn_of_other_code
+    from sextant.cluster.upgrade._restart import change_that_ends_pods, restart_systems
     from sextant.cluster.wiring.ranges import with_ranges
 
     warn_of_other_code(layout)

@@ -28,6 +28,7 @@ from sextant.cluster.settings import LOOPBACK, ClusterSettings, SupervisorLock, 
 from sextant.cluster.supervision import maintenance
 from sextant.cluster.supervision._caches import free_caches_when_short
 from sextant.cluster.supervision._code_copies import run_from_copy
+from sextant.cluster.supervision._handover import Handover, resume_upgrades, sync_copies_later
 from sextant.cluster.supervision.backup_schedule import back_up_on_schedule, backup_problem
 from sextant.cluster.supervision.forking import ForkedProcess, become, can_fork, fork, own_command
 from sextant.cluster.supervision.further_nodes import further_parts, look_after_nodes
@@ -59,7 +60,6 @@ from sextant.cluster.systems import (
     essential,
     web_pages,
 )
-from sextant.cluster.upgrade._handover import Handover, resume_upgrades, sync_copies_later
 from sextant.foundation import exit_codes, logs
 from sextant.foundation._reporting import CommandError, report_progress, report_result, report_warning
 from sextant.foundation.clock import SystemClock
@@ -220,7 +220,7 @@ async def _run_parts(
     layout: Layout, settings: ClusterSettings, notifier: Notifier, pauses: PauseRequests, spares: dict[str, Spare]
 ) -> bool:
     """Run the cluster's processes and the supervisor's chores. Return whether a pause ended that, and not a stop."""
-    from sextant.cluster.alertmanager._missing_metrics import alert_of_missing_metrics
+    from sextant.cluster.supervision._disabled_features import alert_of_missing_metrics
     from sextant.cluster.supervision.health import report_to_service_manager
 
     has_started, clock = asyncio.Event(), SystemClock()

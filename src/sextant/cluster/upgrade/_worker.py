@@ -10,16 +10,17 @@ from pathlib import Path
 from sextant.cluster import outbound
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import load_settings, supervisor_pid
+from sextant.cluster.supervision import _upgrade_journal
 from sextant.cluster.supervision._code_copies import environment_for
-from sextant.cluster.supervision._restart import adopt_settings, stop_systems
+from sextant.cluster.supervision._handover import can_start
+from sextant.cluster.supervision._upgrade_journal import Build, Journal, Phase, Plan
+from sextant.cluster.supervision._upgrade_worker import POLL_SECONDS, pid_file
 from sextant.cluster.supervision.pausing import paused
 from sextant.cluster.supervision.reserve import make_room
 from sextant.cluster.supervision.running_code import running_fingerprint
 from sextant.cluster.supervision.snapshot_lock import locked
-from sextant.cluster.upgrade import _journal, checks
-from sextant.cluster.upgrade._handover import can_start
-from sextant.cluster.upgrade._journal import Build, Journal, Phase, Plan
-from sextant.cluster.upgrade._worker_process import POLL_SECONDS, pid_file
+from sextant.cluster.upgrade import checks
+from sextant.cluster.upgrade._restart import adopt_settings, stop_systems
 from sextant.cluster.upgrade.launchers import Detached, Launcher, SystemdUnit
 from sextant.foundation._reporting import Reporter, report_progress, reporting_to
 from sextant.foundation.errors import SextantError, one_sentence
@@ -95,7 +96,7 @@ def carry_out(layout: Layout, machine: Machine) -> None:
             if journal.phase is Phase.RETURNING and isinstance(error, OSError):
                 raise  # the next worker tries again: there is nowhere else to go
             following = _after_failure(layout, journal, one_sentence(error))
-        _journal.advance(layout, journal.phase, following)
+        _upgrade_journal.advance(layout, journal.phase, following)
         journal = _require_journal(layout)
 
 
@@ -116,9 +117,9 @@ def _step(journal: Journal, machine: Machine) -> Phase:
 
 def _after_failure(layout: Layout, journal: Journal, reason: str) -> Phase:
     if journal.phase is Phase.RETURNING:
-        _journal.add_reason(layout, f"after going back: {reason}")
+        _upgrade_journal.add_reason(layout, f"after going back: {reason}")
         return Phase.RETURNED
-    _journal.add_reason(layout, reason)
+    _upgrade_journal.add_reason(layout, reason)
     if can_start(layout, journal.plan.old):
         return Phase.RETURNING
     # Without a way back, a new build that runs is better than stopped systems.
@@ -126,9 +127,9 @@ def _after_failure(layout: Layout, journal: Journal, reason: str) -> Phase:
 
 
 def _require_journal(layout: Layout) -> Journal:
-    journal = _journal.read(layout)
+    journal = _upgrade_journal.read(layout)
     if journal is None:
-        raise FileNotFoundError(f"the journal in {_journal.directory(layout)} has gone")
+        raise FileNotFoundError(f"the journal in {_upgrade_journal.directory(layout)} has gone")
     return journal
 
 

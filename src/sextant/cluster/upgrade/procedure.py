@@ -19,16 +19,16 @@ from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, supervisor_pid
 from sextant.cluster.snapshots.saving import Contents, save_snapshot
-from sextant.cluster.supervision import backups
+from sextant.cluster.supervision import _upgrade_journal, _upgrade_worker, backups
 from sextant.cluster.supervision._code_copies import ensure_copy, sync_copies
-from sextant.cluster.supervision._restart import stop_systems
+from sextant.cluster.supervision._handover import can_start, running_build
+from sextant.cluster.supervision._upgrade_journal import Build, Journal, Phase, Plan, own_build
 from sextant.cluster.supervision.process_status import missing_systems
 from sextant.cluster.supervision.running_code import runs_other_code
-from sextant.cluster.upgrade import _journal, _worker_process, checks
+from sextant.cluster.upgrade import checks
 from sextant.cluster.upgrade._affected import report_affected
-from sextant.cluster.upgrade._handover import can_start, running_build
-from sextant.cluster.upgrade._journal import Build, Journal, Phase, Plan, own_build
 from sextant.cluster.upgrade._lost_protections import lost_protections
+from sextant.cluster.upgrade._restart import stop_systems
 from sextant.cluster.upgrade.containers import ends_container
 from sextant.cluster.upgrade.launchers import Detached, Launcher, SystemdUnit, adopt_environment, launcher_of
 from sextant.cluster.upgrade.standby_dns import standby_dns
@@ -47,7 +47,7 @@ def upgrade_machine(layout: Layout, settings: ClusterSettings, *, force: bool) -
         SextantError: a check or a safeguard has failed, and nothing was stopped.
 
     """
-    if _journal.is_under_way(layout) and _is_for_this_package(layout):
+    if _upgrade_journal.is_under_way(layout) and _is_for_this_package(layout):
         return _resume(layout, settings)
     pid = supervisor_pid(layout)
     if pid is None:
@@ -56,8 +56,8 @@ def upgrade_machine(layout: Layout, settings: ClusterSettings, *, force: bool) -
     launcher = _launcher(layout, pid, force=force)
     if not force and not runs_other_code(layout):
         asyncio.run(checks.require_upgraded(layout, missing_systems(layout.parts_file)))
-        if (journal := _journal.read(layout)) and journal.phase is Phase.FAILED:  # the cause has been mended
-            _journal.advance(layout, Phase.FAILED, Phase.DONE)
+        if (journal := _upgrade_journal.read(layout)) and journal.phase is Phase.FAILED:  # the cause has been mended
+            _upgrade_journal.advance(layout, Phase.FAILED, Phase.DONE)
         report_progress("the cluster runs this version already; --force restarts its systems all the same")
         return exit_codes.OK
     checks.require_same_place(pid)
@@ -78,7 +78,7 @@ def upgrade_machine(layout: Layout, settings: ClusterSettings, *, force: bool) -
 def prepare_rollback(layout: Layout, settings: ClusterSettings, *, force: bool) -> None:
     """Go back to the build before the last upgrade. If it has no copy, stop the systems for the earlier package."""
     pid = supervisor_pid(layout)
-    journal = _journal.read(layout)
+    journal = _upgrade_journal.read(layout)
     if pid is not None:
         _require_none_under_way(layout)
         if journal and journal.wanted.fingerprint != running_build(layout).fingerprint:
@@ -93,15 +93,15 @@ def prepare_rollback(layout: Layout, settings: ClusterSettings, *, force: bool) 
         return
     if pid is None:
         sync_copies(layout)
-        with _worker_process.without_worker(layout):
-            _journal.record_done(layout, Plan(journal.wanted, earlier, own, earlier))
+        with _upgrade_worker.without_worker(layout):
+            _upgrade_journal.record_done(layout, Plan(journal.wanted, earlier, own, earlier))
         report_progress(f"the cluster is stopped: '{Detached(layout).start_command}' starts it on {earlier}")
         return
     checks.require_same_place(pid)
     _adopt_variables(layout, pid)
     plan = _plan(layout, _launcher(layout, pid, force=force), earlier)
     if _carry_out(layout, settings, plan, force=force).phase is not Phase.DONE:
-        raise SextantError(f"the rollback has failed: {_journal.reason(layout)}")
+        raise SextantError(f"the rollback has failed: {_upgrade_journal.reason(layout)}")
     report_progress(f"the cluster runs {earlier} again, until the next '{to_type('upgrade', layout=layout)}'")
 
 
@@ -109,9 +109,9 @@ def _upgrade_stopped(layout: Layout) -> None:
     launcher = Detached(layout)
     _require_shut_down(layout, launcher)
     _save_state(layout)
-    journal = _journal.read(layout)
+    journal = _upgrade_journal.read(layout)
     if journal and journal.wanted.fingerprint != own_build().fingerprint:
-        _journal.discard(layout)
+        _upgrade_journal.discard(layout)
     report_progress(
         f"the cluster is stopped: '{launcher.start_command}', or its systemd unit, starts it on this version"
     )
@@ -129,13 +129,13 @@ def _stop_for_earlier_package(layout: Layout, settings: ClusterSettings, earlier
         is_after_first_release = bool(earlier and earlier.fingerprint)
         with _safeguard(force=force or is_after_first_release):
             raise SextantError("\n  - ".join(("going back to 0.1.0 would open", *lost)))
-    with _worker_process.without_worker(layout), contextlib.ExitStack() as stack:
+    with _upgrade_worker.without_worker(layout), contextlib.ExitStack() as stack:
         with _safeguard(force=True):  # it needs the API, whose failure may be the reason to go back
             if pid is not None:
                 stack.enter_context(standby_dns(layout, settings))
         stop_systems(layout)
-        if _journal.is_under_way(layout):
-            _journal.discard(layout)
+        if _upgrade_journal.is_under_way(layout):
+            _upgrade_journal.discard(layout)
     for line in put_back_previous(layout):
         report_progress(line)
     if "alertmanager" in settings.added:
@@ -166,7 +166,7 @@ def _adopt_variables(layout: Layout, pid: int) -> None:
 
 def _plan(layout: Layout, launcher: Launcher, new: Build) -> Plan:
     old = running_build(layout)
-    last = _journal.read(layout)
+    last = _upgrade_journal.read(layout)
     plan = Plan(
         old,
         new,
@@ -190,20 +190,20 @@ def _carry_out(layout: Layout, settings: ClusterSettings, plan: Plan, *, force: 
         if not force:  # another machine's upgrade may have begun since the first check
             checks.require_other_members(layout, settings)
         outbound.save(layout)
-        _worker_process.log_file(layout).write_bytes(b"")
+        _upgrade_worker.log_file(layout).write_bytes(b"")
         for number in (signal.SIGHUP, signal.SIGTERM):  # an earlier release's supervisor would start no worker
             stack.enter_context(_ignoring(number))
-        _journal.begin(layout, plan)
+        _upgrade_journal.begin(layout, plan)
         return _watch(layout)
 
 
 def _is_for_this_package(layout: Layout) -> bool:
-    journal = _journal.read(layout)
+    journal = _upgrade_journal.read(layout)
     return journal is not None and journal.plan.new.fingerprint == own_build().fingerprint
 
 
 def _require_none_under_way(layout: Layout) -> None:
-    if _journal.is_under_way(layout):
+    if _upgrade_journal.is_under_way(layout):
         report_progress("the last upgrade has not finished, and comes first")
         _watch(layout)
         raise SextantError("the last upgrade has only just ended: run this command again")
@@ -220,11 +220,11 @@ def _resume(layout: Layout, settings: ClusterSettings) -> int:
 def _watch(layout: Layout) -> Journal:
     """Show the worker's log until the journal is finished, and replace a worker that has ended early."""
     workers = 0
-    with _worker_process.log_file(layout).open("a+", errors="replace") as log:
+    with _upgrade_worker.log_file(layout).open("a+", errors="replace") as log:
         while workers <= _MOST_WORKERS:
-            workers += _worker_process.ensure_worker(layout)
-            is_idle = not _worker_process.has_worker(layout)
-            journal = _journal.read(layout)
+            workers += _upgrade_worker.ensure_worker(layout)
+            is_idle = not _upgrade_worker.has_worker(layout)
+            journal = _upgrade_journal.read(layout)
             with contextlib.suppress(OSError):  # the terminal has hung up
                 for line in log.read().splitlines():
                     report_progress(line)
@@ -233,18 +233,18 @@ def _watch(layout: Layout) -> Journal:
             if journal.is_finished and is_idle:
                 return journal
             try:
-                time.sleep(_worker_process.POLL_SECONDS)
+                time.sleep(_upgrade_worker.POLL_SECONDS)
             except KeyboardInterrupt:
                 report_progress(f"\nthe upgrade goes on: '{to_type('status', layout=layout)}' shows its outcome")
                 raise
-    raise SextantError(f"the upgrade keeps being interrupted: see {_worker_process.log_file(layout)}")
+    raise SextantError(f"the upgrade keeps being interrupted: see {_upgrade_worker.log_file(layout)}")
 
 
 def _report(layout: Layout, settings: ClusterSettings, journal: Journal) -> int:
     if journal.phase is Phase.DONE:
         report_progress(f"upgraded; the way back begins with '{to_type('upgrade', '--rollback', layout=layout)}'")
         return exit_codes.OK
-    report_progress(f"error: the upgrade has failed: {_journal.reason(layout)}")
+    report_progress(f"error: the upgrade has failed: {_upgrade_journal.reason(layout)}")
     if journal.phase is Phase.RETURNED:
         report_progress(f"The cluster has gone back to {journal.plan.old}. No pod was stopped.")
     else:

@@ -33,10 +33,10 @@ from sextant.cluster.rootless.node import ensure_keeper, sockets_inside
 from sextant.cluster.serve import run_loop
 from sextant.cluster.settings import ClusterSettings, SupervisorLock, load_settings, lock_holder, supervisor_pid
 from sextant.cluster.supervision._code_copies import environment_for
+from sextant.cluster.supervision._upgrade_journal import is_under_way
 from sextant.cluster.supervision.node_resources import has_running_pods
 from sextant.cluster.supervision.process_status import Phase, load_states
 from sextant.cluster.systems import NODE, NODE_LISTENERS
-from sextant.cluster.upgrade._journal import is_under_way
 from sextant.cluster.wiring.listeners import network_config
 from sextant.foundation import exit_codes, logs
 from sextant.foundation.conntrack import forget_flows

@@ -14,13 +14,13 @@ from sextant.cluster.bundled.parts import POD_NETWORK
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, save_settings, supervisor_pid
 from sextant.cluster.supervision import preflight
+from sextant.cluster.supervision._upgrade_worker import without_worker
 from sextant.cluster.supervision.node_setup import set_up
 from sextant.cluster.supervision.orphans import STOP_SECONDS, stop_leftovers, stop_process
 from sextant.cluster.supervision.pausing import paused
 from sextant.cluster.supervision.process_status import load_states
 from sextant.cluster.supervision.snapshot_lock import locked
 from sextant.cluster.supervision.startup import wait_for_running
-from sextant.cluster.upgrade._worker_process import without_worker
 from sextant.foundation import exit_codes
 from sextant.foundation._reporting import CommandError, report_progress, report_warning
 from sextant.foundation.errors import SextantError

@@ -17,10 +17,9 @@ from sextant.cluster import outbound
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import SupervisorLock, supervisor_pid
-from sextant.cluster.supervision import _code_copies
+from sextant.cluster.supervision import _code_copies, _upgrade_journal, _upgrade_worker
+from sextant.cluster.supervision._upgrade_journal import Build, Phase
 from sextant.cluster.supervision.running_code import running_fingerprint
-from sextant.cluster.upgrade import _journal, _worker_process
-from sextant.cluster.upgrade._journal import Build, Phase
 from sextant.foundation._reporting import report_warning
 from sextant.foundation.clock import Clock
 from sextant.foundation.files import write_if_changed
@@ -48,7 +47,7 @@ def can_start(layout: Layout, build: Build) -> bool:
 
 def follow_journal(layout: Layout) -> None:
     """Hand this ``up`` to the earlier build if the machine has gone back from the installed one."""
-    journal = _journal.read_if_valid(layout)
+    journal = _upgrade_journal.read_if_valid(layout)
     if journal is None or journal.plan.installed != code_fingerprint():
         return
     build = journal.wanted
@@ -70,28 +69,28 @@ class Handover:
         """Record this build, and delete the copies to which no way leads back."""
         try:
             _record_installation(self._layout)
-            journal = _journal.read_if_valid(self._layout)
+            journal = _upgrade_journal.read_if_valid(self._layout)
             needed = journal.plan.fingerprints if journal else set()
             _code_copies.remove_copies(self._layout, keep={code_fingerprint(), *needed})
-            write_if_changed(_build_file(self._layout), msgspec.json.encode(_journal.own_build()))
+            write_if_changed(_build_file(self._layout), msgspec.json.encode(_upgrade_journal.own_build()))
         except OSError as error:
             logger.warning("the running build is not recorded: %s", error)
 
     def after_pause(self) -> None:
         """Become the wanted build if an upgrade is under way."""
-        journal = _journal.read_if_valid(self._layout)
+        journal = _upgrade_journal.read_if_valid(self._layout)
         if journal is not None and not journal.is_finished:
             self._become(journal.wanted)
 
     def after_crash(self, error: Exception) -> None:
         """Become the old build if this one is on trial, since a container would end with this process."""
-        journal = _journal.read_if_valid(self._layout)
+        journal = _upgrade_journal.read_if_valid(self._layout)
         if journal is None or journal.is_finished or supervisor_pid(self._layout) != os.getpid():
             return
         old = journal.plan.old
         if old.fingerprint != code_fingerprint() and can_start(self._layout, old):
             logger.error("the new supervisor has failed", exc_info=error)
-            _journal.add_reason(self._layout, f"the supervisor has failed: {error!r}")
+            _upgrade_journal.add_reason(self._layout, f"the supervisor has failed: {error!r}")
             self._become(old)
 
     def _become(self, build: Build) -> None:
@@ -106,7 +105,7 @@ class Handover:
                 _execute(self._layout, build, arguments, environment | variables)
         except OSError as error:
             logger.exception("the supervisor stays as it is")
-            _journal.add_reason(self._layout, f"{build.python} cannot be run: {error}")
+            _upgrade_journal.add_reason(self._layout, f"{build.python} cannot be run: {error}")
 
 
 async def resume_upgrades(layout: Layout, clock: Clock) -> None:
@@ -114,8 +113,8 @@ async def resume_upgrades(layout: Layout, clock: Clock) -> None:
     while True:
         await clock.sleep(RESUME_SECONDS)
         try:
-            if await asyncio.to_thread(_worker_process.ensure_worker, layout):
-                logger.warning("an interrupted upgrade is resumed: see %s", _worker_process.log_file(layout))
+            if await asyncio.to_thread(_upgrade_worker.ensure_worker, layout):
+                logger.warning("an interrupted upgrade is resumed: see %s", _upgrade_worker.log_file(layout))
         except OSError as error:
             logger.warning("an interrupted upgrade is not resumed yet: %s", error)
 
@@ -131,28 +130,30 @@ async def sync_copies_later(layout: Layout, clock: Clock) -> None:
 def upgrade_notice(layout: Layout) -> str:
     """Return what ``sextant status`` says of an upgrade that is under way or has failed, or ""."""
     try:
-        journal = _journal.read(layout)
-    except _journal.JournalError as error:
+        journal = _upgrade_journal.read(layout)
+    except _upgrade_journal.JournalError as error:
         return str(error)
     if journal is None or journal.phase is Phase.DONE:
         return ""
     change = f"the change to {journal.plan.new}"
     if not journal.is_finished:
-        return f"{change} has not finished ({journal.phase}): see {_worker_process.log_file(layout)}"
+        return f"{change} has not finished ({journal.phase}): see {_upgrade_worker.log_file(layout)}"
     outcome = "was taken back" if journal.phase is Phase.RETURNED else "has failed"
-    return f"{change} {outcome}: {_journal.reason(layout)}"
+    return f"{change} {outcome}: {_upgrade_journal.reason(layout)}"
 
 
 def _record_installation(layout: Layout) -> None:
     """Treat a start on a build that the journal does not want as an upgrade, which can be rolled back too."""
-    journal = _journal.read_if_valid(layout)
+    journal = _upgrade_journal.read_if_valid(layout)
     if journal and not _is_overtaken(journal):
         return
     last = _last_build(layout)
     if last.fingerprint != code_fingerprint() and can_start(layout, last):
-        _journal.record_done(layout, _journal.Plan(last, _journal.own_build(), code_fingerprint()))
+        _upgrade_journal.record_done(
+            layout, _upgrade_journal.Plan(last, _upgrade_journal.own_build(), code_fingerprint())
+        )
     elif journal:
-        _journal.discard(layout)
+        _upgrade_journal.discard(layout)
 
 
 def _last_build(layout: Layout) -> Build:
@@ -162,7 +163,7 @@ def _last_build(layout: Layout) -> Build:
         return Build()
 
 
-def _is_overtaken(journal: _journal.Journal) -> bool:
+def _is_overtaken(journal: _upgrade_journal.Journal) -> bool:
     builds = (journal.wanted,) if journal.is_finished else (journal.plan.old, journal.plan.new)
     return all(build.fingerprint != code_fingerprint() for build in builds)
 
@@ -174,9 +175,9 @@ def _build_file(layout: Layout) -> Path:
 def _environment_of_worker(layout: Layout) -> dict[str, str]:
     """Return the variables of the upgrade's command, or none. They may hold secrets, so the journal has none."""
     try:
-        process = Path("/proc", str(int(_worker_process.pid_file(layout).read_text())))
+        process = Path("/proc", str(int(_upgrade_worker.pid_file(layout).read_text())))
         is_worker = b"upgrade._worker" in (process / "cmdline").read_bytes()
-        if not is_worker or process.stat().st_uid != os.geteuid() or not _worker_process.has_worker(layout):
+        if not is_worker or process.stat().st_uid != os.geteuid() or not _upgrade_worker.has_worker(layout):
             return {}
         entries = os.fsdecode((process / "environ").read_bytes()).split("\0")
     except (OSError, ValueError):  # it was killed, or the disk had no room for its number

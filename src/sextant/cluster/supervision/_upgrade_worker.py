@@ -14,8 +14,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from sextant.cluster.layout import Layout
+from sextant.cluster.supervision import _upgrade_journal
 from sextant.cluster.supervision._code_copies import environment_for
-from sextant.cluster.upgrade import _journal
 from sextant.foundation._reporting import report_progress
 from sextant.foundation.fingerprints import code_fingerprint
 
@@ -28,12 +28,12 @@ def log_file(layout: Layout) -> Path:
 
 
 def pid_file(layout: Layout) -> Path:
-    return _journal.directory(layout) / "worker.pid"
+    return _upgrade_journal.directory(layout) / "worker.pid"
 
 
 def ensure_worker(layout: Layout) -> bool:
     """Start a worker with this process's code if an upgrade needs one. Return whether one was started."""
-    if not _journal.is_under_way(layout):
+    if not _upgrade_journal.is_under_way(layout):
         return False
     with _lock(layout) as descriptor:
         if descriptor is None:
@@ -53,7 +53,7 @@ def ensure_worker(layout: Layout) -> bool:
 
 
 def has_worker(layout: Layout) -> bool:
-    if not _journal.directory(layout).is_dir():
+    if not _upgrade_journal.directory(layout).is_dir():
         return False
     with _lock(layout) as descriptor:
         return descriptor is None
@@ -64,7 +64,7 @@ def without_worker(layout: Layout) -> Iterator[None]:
     """Wait for the worker to end, and let none start during the block: it would start a stopped cluster again."""
     if has_worker(layout):
         report_progress("waiting for the upgrade to end")
-    while _journal.is_under_way(layout):
+    while _upgrade_journal.is_under_way(layout):
         with _lock(layout) as descriptor:
             if descriptor is not None:
                 yield
@@ -76,7 +76,7 @@ def without_worker(layout: Layout) -> Iterator[None]:
 @contextlib.contextmanager
 def _lock(layout: Layout) -> Iterator[int | None]:
     """Yield the descriptor that holds the worker's lock, or None if another process has it."""
-    descriptor = os.open(_journal.directory(layout), os.O_RDONLY | os.O_DIRECTORY)
+    descriptor = os.open(_upgrade_journal.directory(layout), os.O_RDONLY | os.O_DIRECTORY)
     try:
         held = None
         with contextlib.suppress(BlockingIOError):
