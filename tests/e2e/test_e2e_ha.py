@@ -233,6 +233,34 @@ def test_pods_outlive_the_conversion_and_every_server_reaches_them(machines: lis
     assert Kubectl(first, "default").path("nodes", "{.items[*].metadata.name}") == "cp1"
 
 
+@long_test
+def test_a_workers_pod_is_reached_without_a_node_and_outlives_a_rotation(
+    machines: list[Cluster], tmp_path: Path
+) -> None:
+    first, second, worker = machines
+    subprocess.run([sys.executable, CHECKOUT / "examples/01-hello/build", tmp_path / "hello.tar"], check=True)
+    succeed(first, "up", *FIRST, "--only", "node")
+    succeed(second, "join", *join_words(first), "--no-node", "--node-name", "cp2")
+    words = succeed(first, "token create", "--print-join-command").split()[2:]
+    assert "Denied: another machine is the node" in refusal(worker, "join", *words, "--node-name", "cp1")
+    succeed(worker, "join", *words, "--node-name", "far")
+    succeed(worker, "image load", str(tmp_path / "hello.tar"))
+    pod = run_pod(first, "far", tmp_path / "hello.tar")
+    kubectl = Kubectl(second, "default")
+    until(lambda: kubectl("exec far --server https://192.0.2.2:6443 -- hostname").lines == ["far"])
+    kubectl.ok("logs far --server https://192.0.2.2:6443")
+
+    for machine, *command in ((first, "certs rotate-ca", "--export"), (second, "certs import")):
+        succeed(machine, "down")
+        succeed(machine, *command, str(tmp_path / "keys"))
+        succeed(machine, "up", "--detach")
+        until(lambda: kubectl("exec far -- hostname").lines == ["far"], 120)
+    until(lambda: len({(machine.data_dir / "pki/ca.crt").read_bytes() for machine in machines}) == 1, 200)
+    until(lambda: "ready:" in (worker.data_dir / "logs/node.log").read_text().partition("CA has changed")[2], 120)
+    until(lambda: kubectl("exec far -- hostname").lines == ["far"], 120)
+    assert kubectl.get("pod far")["status"]["containerStatuses"] == pod["status"]["containerStatuses"]
+
+
 def run_pod(machine: Cluster, node: str, image: Path) -> dict:
     succeed(machine, "image load", str(image))
     kubectl, spec = Kubectl(machine, "default"), {"nodeName": node, "terminationGracePeriodSeconds": 1}

@@ -25,6 +25,9 @@ from sextant.cluster.ha.certificates import EtcdPKI
 from sextant.cluster.ha.member import Member, save_member
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, save_settings
+from sextant.cluster.snapshots import catalog
+from sextant.cluster.snapshots.restoring import restore_snapshot
+from sextant.cluster.supervision.archives import Manifest
 from sextant.cluster.wiring.identity import ensure_identity
 from sextant.cluster.wiring.join import _follow_authority, connected, enrol
 from sextant.foundation.clock import SystemClock
@@ -94,6 +97,16 @@ def test_a_start_completes_an_interrupted_rotation(member, tmp_path, monkeypatch
         assert run(member, "rotate-ca", "--all", "--export", tmp_path / "keys").exit_code == 1
     ensure_identity(member, ClusterSettings())
     assert keys_of(member) == journal.read_keys(tmp_path / "keys").files
+
+
+def test_a_snapshot_does_not_bring_revoked_keys_back(tmp_path):
+    layout = Layout(tmp_path).create()
+    ensure_identity(layout, ClusterSettings())
+    shutil.copytree(layout.pki, layout.snapshots / "earlier/pki")
+    catalog.write_manifest(layout.snapshots / "earlier", Manifest())
+    assert run(layout, "rotate-ca", "--all").exit_code == 0
+    with pytest.raises(catalog.SnapshotError, match="revoked"):
+        restore_snapshot(layout, "earlier", print)
 
 
 async def is_accepted(config):

@@ -14,6 +14,7 @@ from typing import Literal
 
 import msgspec
 
+from sextant.apiserver.pki._rotation import fingerprints, load_record
 from sextant.cluster._capture.copying import copy_tree
 from sextant.cluster._capture.disks import DiskWatch, require_mounted
 from sextant.cluster._capture.revocations import carry_removals
@@ -79,6 +80,7 @@ def restore_snapshot(layout: Layout, name: str, stop_containers: Callable[[Layou
 
             restore_objects(layout, source, manifest, _without_backup(layout))
             return
+        _require_unrevoked_keys(layout, source)
         settings = _restored_settings(layout, source, manifest)
         pausing.require_pausable(layout)
         disks = DiskWatch(layout, catalog.paths_of(layout, manifest))
@@ -138,6 +140,19 @@ def _restored_settings(layout: Layout, source: Layout, manifest: Manifest) -> Cl
     for node in surplus_nodes(layout, settings):  # no snapshot holds this data
         node_setup.require_no_host_path_data(node)
     return settings
+
+
+def _require_unrevoked_keys(layout: Layout, source: Layout) -> None:
+    """Raise if the snapshot would bring back keys that were replaced after a leak."""
+    record = load_record(layout.pki)
+    authority = source.pki / "ca.crt"
+    if record.token_generation == load_record(source.pki).token_generation or not authority.exists():
+        return
+    if not set(record.retired).isdisjoint(fingerprints(authority.read_bytes())):
+        raise SnapshotError(
+            f"the snapshot {source.root.name!r} has the keys that 'certs rotate-ca --all' revoked: export it, restore "
+            "the archive into an empty data directory, and rotate there before the first start"
+        )
 
 
 def _require_single(layout: Layout, settings: ClusterSettings) -> None:
