@@ -45,7 +45,7 @@ STORES = {
     "store": Store("control-plane", ("[0-9]*.log", "state.db", "migrated.json")),
     "etcd": Store("etcd", ("member.json",)),
     "pki": Store("control-plane", ("*.crt", "*.key"), may_be_deleted=True),
-    "history": Store("control-plane", ("history.*",), may_be_deleted=True),
+    "history": Store("control-plane", ("history.db", "history.damaged"), may_be_deleted=True),
     "node": Store("node", (FILE_NAME, "volumes")),
     "mesh": Store("mesh", ("*.pem",), may_be_deleted=True),
     "metrics": Store("metrics", ("log", "blocks", "wal")),

@@ -10,6 +10,7 @@ from sextant.client.kubeconfig import load_file
 from sextant.cluster import outbound
 from sextant.cluster._merged_kubeconfigs import renew_merged
 from sextant.cluster._optional_files import ignored_files
+from sextant.cluster._stores import missing_stores, record_stores
 from sextant.cluster.alertmanager import runner
 from sextant.cluster.ha.programs import TUNABLE
 from sextant.cluster.kubeconfig_merge import merge_cluster
@@ -50,6 +51,20 @@ def test_an_invalid_history_file_deletes_no_record(layout):
     assert controlplane._history(layout) is None
     assert (layout.root / "history/history.db").exists()
     assert list(ignored_files(layout)) == ["history.yaml"]
+
+
+def test_a_history_that_was_never_written_or_is_disabled_is_not_missed(layout):
+    (layout.root / "history").mkdir()
+    marker = layout.root / "history/history.running"
+    marker.touch()
+    record_stores(layout)
+    marker.unlink()
+    assert missing_stores(layout) == []
+    (layout.root / "history/history.db").touch()
+    record_stores(layout)
+    (layout.root / "history.yaml").write_text("enabled: false")
+    controlplane._history(layout)
+    assert missing_stores(layout) == []
 
 
 @pytest.mark.parametrize("name", ["SEXTANT_ALLOWED_HOSTS", *TUNABLE])

@@ -26,7 +26,7 @@ from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
 from sextant.cluster._images_in_use import answer_registry
 from sextant.cluster._optional_files import ignored_if_invalid
-from sextant.cluster._stores import record_stores, require_stores
+from sextant.cluster._stores import record_stores, require_stores, store_inventory
 from sextant.cluster.bundled.parts import CLUSTER_DNS, INGRESS, LOCAL_STORAGE, METRICS_SERVER, SERVICE_LB
 from sextant.cluster.bundled.switches import switch_parts
 from sextant.cluster.bundled.telemetry_route import TelemetryRoute
@@ -164,6 +164,7 @@ def _history(layout: Layout) -> HistoryConfig | None:
     with ignored_if_invalid(layout, file.name, "no changes are recorded"):
         history = read_history_config(file)
         if history is None:
+            store_inventory(layout).discard("history")
             discard_archive(file)
     return history
 
