@@ -152,9 +152,11 @@ def _show(link: str, *, print_url: bool) -> None:
         import threading
         import webbrowser
 
+        from sextant.cli._sign_in_page import write_sign_in_page
+
         if has_browser:  # in a thread, because some browsers do not return until they are closed
-            threading.Thread(target=webbrowser.open, args=[link]).start()
-        advice = "if no browser opens, use" if has_browser else "open"
+            threading.Thread(target=webbrowser.open, args=[write_sign_in_page(link).as_uri()]).start()
+        advice = "if the console does not open, use" if has_browser else "open"
         click.echo(f"{advice} this link, which works once and for five minutes:", err=True)
     click.echo(link)
 
