@@ -7,6 +7,8 @@ import os
 
 import pytest
 
+from sextant.addons.instrumentation.distributions import JAVA
+from sextant.addons.instrumentation.injection import instrument
 from sextant.client import resources as r
 from sextant.cluster.defaults.config_files import telemetry_configuration
 from sextant.cluster.defaults.scrape_jobs import cluster_jobs
@@ -136,3 +138,24 @@ async def test_a_pod_writes_no_series_of_the_cluster_or_of_another_team(cluster,
             "exported_k8s_namespace__name": "blue",
         }
         assert (await labels("127.0.0.1", {"service.name": "apiserver"}))["job"] == "apiserver"
+
+
+@pytest.mark.parametrize("is_on_host", [False, True])
+async def test_an_injected_java_agent_is_marked_whatever_its_attributes(cluster, tmp_path, is_on_host):
+    async def mark(address, attributes):
+        (resource,) = resources(await send(address, [{"body": "x"}], attributes))
+        return resource.get("sextant.injected")
+
+    await add_pod(cluster, "blue", "own-agent", BLUE)
+    container = {"name": "c", "image": "i"}
+    pod = {"metadata": {"name": "java"}, "spec": {"containers": [container], "hostNetwork": is_on_host}}
+    instrument(pod, container, JAVA)
+    address = SETTINGS.gateway if is_on_host else RED
+    pod = await cluster.client().create(r.PODS, pod, "blue")
+    await cluster.client().update_status(r.PODS, pod | {"status": {"phase": "Running", "podIP": address}})
+    agent = {"telemetry.sdk.language": "java", "telemetry.distro.name": "opentelemetry-java-instrumentation"}
+    async with collector(cluster, tmp_path, Signal.LOGS) as send:
+        assert await mark(address, agent) == "true"
+        assert await mark(address, agent | {"sextant.injected": "false"}) == "true"
+        assert await mark(address, {"telemetry.sdk.language": "cpp"}) is None
+        assert await mark(BLUE, agent) is None

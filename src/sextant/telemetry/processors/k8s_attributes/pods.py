@@ -26,6 +26,7 @@ from sextant.telemetry.cluster import (
     Selection,
     last_state,
 )
+from sextant.telemetry.processors.k8s_attributes._injected import has_injected_agent
 from sextant.telemetry.processors.k8s_attributes.config import K8sAttributesConfig
 from sextant.telemetry.processors.k8s_attributes.owners import (
     FieldRules,
@@ -68,6 +69,8 @@ class PodCache:
         self._pods: dict[Identifier, Object] = {}
         self._leaving: deque[tuple[float, Identifier, Object]] = deque()
         self._running: set[str] = set()
+        self.host_network_agents: set[str] = set()
+        """The UIDs of the pods with an injected Java agent that no address identifies."""
         self._by_uid: dict[str, dict[str, Object]] = {}
         self._registrations = list(self._follow(factory))
 
@@ -131,6 +134,8 @@ class PodCache:
     def _add(self, pod: Object) -> None:
         if (pod.get("status") or {}).get("phase") not in ("Succeeded", "Failed"):
             self._running.add(pod["metadata"]["uid"])
+        if pod["spec"].get("hostNetwork") and has_injected_agent(pod):
+            self.host_network_agents.add(pod["metadata"]["uid"])
         started = (pod.get("status") or {}).get("startTime") or ""
         for identifier in self._identifiers(pod):
             known = self._pods.get(identifier)
@@ -146,6 +151,7 @@ class PodCache:
         """Expire a pod's association identifiers, except those in ``kept``, after a grace period for late telemetry."""
         self._expire()
         self._running.discard(pod["metadata"]["uid"])
+        self.host_network_agents.discard(pod["metadata"]["uid"])
         at = self._clock.monotonic() + self._config.pod_delete_grace_period
         for identifier in set(self._identifiers(pod)) - kept:
             known = self._pods.get(identifier)

@@ -7,6 +7,7 @@ from sextant.telemetry.cluster import InformerFactory, RestClient
 from sextant.telemetry.component import Consumer, Level, Payload, Settings, Signal
 from sextant.telemetry.isolation import StatelessProcessor
 from sextant.telemetry.ottl.values import Map
+from sextant.telemetry.processors.k8s_attributes._injected import mark_injected
 from sextant.telemetry.processors.k8s_attributes.config import K8sAttributesConfig
 from sextant.telemetry.processors.k8s_attributes.containers import add_container, add_missing
 from sextant.telemetry.processors.k8s_attributes.owners import Object
@@ -72,6 +73,7 @@ class K8sAttributes(StatelessProcessor):
             attributes = Map(holder.resource.attributes)
             verifier.replace_identity(attributes, sender)
             self._complete(attributes, (("", sender.address),))
+            mark_injected(attributes, sender.pod, suspects_unknown=True)
             if is_metrics:
                 verifier.leave_reserved_jobs(attributes, sender)
         if is_metrics and any(b"k8s" in scope for holder in message.resources for scope in holder.scopes):
@@ -91,6 +93,7 @@ class K8sAttributes(StatelessProcessor):
             for key, value in view.attributes(pod).items():
                 add_missing(attributes, key, value)
             add_container(attributes, pod, view.wanted)
+        mark_injected(attributes, pod, suspects_unknown=bool(view.host_network_agents))
         self._count(identifier, is_found=pod is not None)
         self._relate(attributes, pod, view)
 
