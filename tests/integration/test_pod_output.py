@@ -11,6 +11,7 @@ from urllib.parse import urlencode
 import orjson
 import pytest
 
+from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
 from sextant.cli.kubectl.log_request import LogRequest
 from sextant.cli.kubectl.podlogs import print_logs
@@ -185,10 +186,12 @@ async def test_the_console_limits_logs_and_metrics_to_those_namespaces(site):
             answer = await get("prometheus/api/v1/query_range?query=up&other=1", "POST", form.encode())
             scoped = 'rate(a{namespace="bank",namespace=~"shop"}[1m]) or '
             scoped += 'b{k8s_namespace_name="x",k8s_namespace_name=~"shop"}'
+            shop = await site.admin.call("GET", NAMESPACES.path("", "shop"))
+            since = f"shop:{meta.parse_rfc3339(shop['metadata']['creationTimestamp']):.0f}"
             assert answer["data"]["got"] == urlencode(
-                [("step", 5), ("query", 'up{namespace=~"shop"}'), ("query", scoped)]
+                [("step", 5), ("query", 'up{namespace=~"shop"}'), ("query", scoped), ("namespace_since", since)]
             )
-            assert (await get("prometheus/api/v1/labels"))["data"]["got"].count("shop") == 3
+            assert (await get("prometheus/api/v1/labels"))["data"]["got"].count("shop") == 4
             assert (await get("prometheus/api/v1/alerts"))["data"]["alerts"] == [{"labels": {"namespace": "shop"}}]
             assert await get("prometheus/api/v1/rules") == 403
             await client.close()

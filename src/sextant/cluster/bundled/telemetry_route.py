@@ -48,7 +48,10 @@ class TelemetryRoute:
         scope, is_stored = await self._readable(context), self._socket.is_socket()
         if name == "access":
             namespaces = None if scope is None else list(scope)
-            return Response(200, [_JSON], orjson.dumps({"namespaces": namespaces, "stored": is_stored}))
+            access: dict[str, object] = {"namespaces": namespaces, "stored": is_stored}
+            if scope is not None:
+                access["created"] = {namespace: time // 10**9 for namespace, time in scope.items()}
+            return Response(200, [_JSON], orjson.dumps(access))
         if not is_stored:
             raise failure(404, "NotFound", "this cluster stores no logs or traces: no explorer is running")
         target = f"/api/v1/{name}?{urlencode({key: values[0] for key, values in context.query.items()})}"

@@ -18,6 +18,7 @@ from sextant.console.web.metrics_scope import scoped_alerts, scoped_parameters, 
 from sextant.console.web.replies import data
 from sextant.console.web.sessions import Session
 from sextant.foundation.clock import Clock
+from sextant.metrics.model._namespace_labels import SINCE_PARAMETER
 from sextant.wire.http.messages import Request, Response
 
 _MAX_FORM_BYTES: Final = 1 << 20
@@ -109,7 +110,9 @@ class Backends:
         if name != "prometheus" or access is None:
             raise failure(403, "Forbidden", f"the right to read from {name} has ended")
         given = parse_qsl(f"{request.raw_query}&{form.decode(errors='replace')}")
-        scoped = urlencode(await asyncio.to_thread(scoped_parameters, path, given, access.namespaces))
+        parameters = await asyncio.to_thread(scoped_parameters, path, given, access.namespaces)
+        parameters += [(SINCE_PARAMETER, f"{namespace}:{time}") for namespace, time in access.created.items()]
+        scoped = urlencode(parameters)
         if takes_query(path):
             return await self._send(name, "POST", path, "", scoped.encode())
         response = await self._send(name, "GET", path, scoped, b"")

@@ -7,14 +7,13 @@ from typing import Final
 import orjson
 
 from sextant.apimachinery.status import failure
+from sextant.metrics.model._namespace_labels import NAMESPACE_LABELS, namespace_label
 from sextant.metrics.promql.syntax.ast import Call, VectorSelector, walk
 from sextant.metrics.promql.syntax.errors import ParseError
 from sextant.metrics.promql.syntax.parser import parse
 from sextant.metrics.promql.syntax.rewriting import each_selector
 from sextant.prometheus.model.labels import Matcher, MatchOp
 
-_LABELS: Final = ("namespace", "k8s_namespace_name", "destination_workload_namespace")
-"""The labels that name a series' namespace: when it is scraped, sent by OTLP, or reported by Istio."""
 _PASSED: Final = frozenset({"time", "start", "end", "step", "timeout", "limit"})
 _MAX_CHARACTERS: Final = 1 << 16
 
@@ -40,7 +39,7 @@ def scoped_parameters(
     name = "query" if takes_query(path) else "match[]"
     expressions = [value for key, value in parameters if key == name]
     if not expressions and name == "match[]":
-        expressions = [f'{{{label}!=""}}' for label in _LABELS]
+        expressions = [f'{{{label}!=""}}' for label in NAMESPACE_LABELS]
     allowed = ".+" if namespaces is None else "|".join(namespaces)  # a namespace's name has no special characters
     passed = [(key, value) for key, value in parameters if key in _PASSED]
     return passed + [(name, _scoped(expression, allowed)) for expression in expressions]
@@ -56,8 +55,7 @@ def scoped_alerts(body: bytes, namespaces: Collection[str] | None) -> bytes:
 
 def _scoped(query: str, allowed: str) -> str:
     def limited(selector: VectorSelector) -> VectorSelector:
-        named = {matcher.name for matcher in selector.matchers}
-        label = next((label for label in _LABELS if label in named), _LABELS[0])
+        label = namespace_label(selector.matchers)
         return replace(selector, matchers=(*selector.matchers, Matcher(label, MatchOp.REGEX, allowed)))
 
     try:

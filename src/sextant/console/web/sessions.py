@@ -33,6 +33,8 @@ class LogAccess:
 
     namespaces: list[str] | None
     stored: bool
+    created: dict[str, int] = field(default_factory=dict, hash=False)
+    """When each of the namespaces was created, in Unix seconds."""
 
 
 @dataclass(slots=True)
@@ -61,7 +63,8 @@ class Session:
             access = None
             with suppress_status(403, 404):
                 answer = await search(self.client, "access")
-                access = LogAccess(answer["namespaces"], answer["stored"]) if "stored" in answer else None
+                if "stored" in answer:
+                    access = LogAccess(answer["namespaces"], answer["stored"], answer.get("created", {}))
             self._log_access = (now + _REVIEW_SECONDS, access)
         return self._log_access[1]
 

@@ -1,7 +1,8 @@
 """The PromQL endpoints: ``query``, ``query_range``, ``query_exemplars``, and query formatting and parsing."""
 
 import asyncio
-from collections.abc import Callable, Hashable
+from collections import defaultdict
+from collections.abc import Callable, Hashable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
 from dataclasses import replace
@@ -36,6 +37,7 @@ from sextant.metrics.promql.values.source import Guard
 from sextant.metrics.querycost import Budget, CostEstimator
 from sextant.metrics.querylog import QueryLog
 from sextant.metrics.tsdb.storage import Storage
+from sextant.metrics.web._namespace_since import namespace_starts, split_selector, visible_part
 from sextant.metrics.web.explain import MAX_NODES, explain
 from sextant.metrics.web.forking import QueryForker
 from sextant.metrics.web.form import FIRST, LAST, Form
@@ -140,6 +142,7 @@ class QueryEndpoints:
 
     def _evaluate(self, form: Form, times: Times, source: Queryable, limits: Limits) -> Result:
         text, engine = form.text("query"), self._engine_for(form)
+        source = visible_part(source, form)
         if times.step:
             return engine.range(text, source, times.start, times.end, times.step, limits)
         return engine.instant(text, source, times.start, limits)
@@ -163,9 +166,10 @@ class QueryEndpoints:
         )
         if sum(1 for _ in walk(expr)) > MAX_NODES:
             raise invalid("query", f"cannot explain more than {MAX_NODES} nodes")
+        source = visible_part(self._source, form)
 
         def work(limits: Limits) -> Answer:
-            return Answer(explain(expr, lambda node: engine.instant(node, self._source, time, limits), self._clock))
+            return Answer(explain(expr, lambda node: engine.instant(node, source, time, limits), self._clock))
 
         return await self._run(form, work)
 
@@ -324,7 +328,12 @@ class Exemplars:
             raise ApiError(ErrorType.BAD_DATA, str(error)) from error
         if not selectors:
             return Answer(None)
-        found = self._storage.select_exemplars(selectors, start, end)
+        starts = namespace_starts(form)
+        by_start: defaultdict[int, list[Sequence[Matcher]]] = defaultdict(list)
+        for selector in selectors:
+            for part, since in split_selector(selector, starts):
+                by_start[max(start, since)].append(part)
+        found = [one for first, parts in by_start.items() for one in self._storage.select_exemplars(parts, first, end)]
         return Answer(
             [
                 {

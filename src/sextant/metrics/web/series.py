@@ -3,9 +3,11 @@
 import asyncio
 import re
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 from sextant.metrics.model.storage import Queryable
+from sextant.metrics.web._namespace_since import visible_part
 from sextant.metrics.web.form import FIRST, LAST, Form
 from sextant.metrics.web.responses import TRUNCATED, Answer, ApiError, ErrorType
 from sextant.prometheus.model.names import is_text
@@ -21,17 +23,17 @@ class Series:
 
     async def series(self, form: Form) -> Answer:
         form.matchers(must_have_any=True, names_parameter=True)
-        answer = await self._listed(form, self._source.series)
+        answer = await self._listed(form, visible_part(self._source, form).series)
         return Answer([dict(labels) for labels in answer.data], answer.warnings)
 
     async def names(self, form: Form) -> Answer:
-        return await self._listed(form, self._source.label_names)
+        return await self._listed(form, visible_part(self._source, form).label_names)
 
     async def values(self, form: Form, name: str) -> Answer:
         name = unescaped(name)
         if not name or not is_text(name):
             raise ApiError(ErrorType.BAD_DATA, f'invalid label name: "{name}"')
-        return await self._listed(form, lambda *range_: self._source.label_values(name, *range_))
+        return await self._listed(form, partial(visible_part(self._source, form).label_values, name))
 
     async def _listed(self, form: Form, find: Callable[..., list[Any]]) -> Answer:
         limit, start, end = form.limit(), form.time("start", FIRST), form.time("end", LAST)
