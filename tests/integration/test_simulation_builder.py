@@ -1,4 +1,4 @@
-"""An API server alone, with the features and the dialer that its blueprint gives it."""
+"""Clusters from blueprints: an API server alone with its features and its dialer, and envtest's."""
 
 import socket
 from contextlib import AsyncExitStack
@@ -9,10 +9,14 @@ from sextant.apimachinery.status import StatusError
 from sextant.apiserver._dialer import Dialer
 from sextant.apiserver.assembly import FeaturesConfig
 from sextant.apiserver.factory import ServerConfig
+from sextant.apiserver.server import ApiServerConfig
 from sextant.client import resources
 from sextant.client.endpoint import client_for
 from sextant.simulation._builder import Blueprint, build_cluster
 from sextant.simulation.clock import SimulationClock
+from sextant.testing.envtest import control_plane
+from sextant.testing.options import SessionOptions
+from sextant.wire.http.server import TCPListener
 
 WEBHOOKS = resources.ResourceType(
     "admissionregistration.k8s.io",
@@ -55,3 +59,14 @@ async def test_a_dialer_that_refuses_holds_back_a_feature_that_is_on(tmp_path):
             await client.create(resources.SECRETS, {"metadata": {"name": "a"}}, "default")
         with pytest.raises(BlockingIOError):
             listener.accept()
+
+
+async def test_the_cluster_of_an_envtest_suite_starts_again_on_its_store(tmp_path):
+    config = ServerConfig(ApiServerConfig([TCPListener("127.0.0.1", 0)]))
+    (tmp_path / "control").mkdir(mode=0o700)
+    uids = set()
+    for _ in range(2):
+        async with control_plane._cluster(tmp_path, config, "http://127.0.0.1:1", SessionOptions()) as client:
+            assert b"simulation ok" in (await client.request("GET", "/healthz", [("verbose", "1")])).body
+            uids.add((await client.get(resources.NAMESPACES, "default"))["metadata"]["uid"])
+    assert len(uids) == 1
