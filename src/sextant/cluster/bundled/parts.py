@@ -7,6 +7,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
+from sextant.cluster.layout import POD_LOGS_FILE as POD_LOGS_FILE  # noqa: PLC0414 - a released name
+
 CLUSTER_DNS: Final = "cluster-dns"
 INGRESS: Final = "ingress"
 KUBE_STATE_METRICS: Final = "kube-state-metrics"
@@ -16,8 +18,6 @@ METRICS_SERVER: Final = "metrics-server"
 MONITORING_CRDS: Final = "monitoring-crds"
 NETWORK_POLICY: Final = "network-policy"
 POD_LOGS: Final = "pod-logs"
-POD_LOGS_FILE: Final = "run/telemetry-pod-logs.json"
-"""The collector's generated configuration for that part, below the data directory."""
 POD_NETWORK: Final = "pod-network"
 SERVICE_LB: Final = "servicelb"
 NODE_PARTS: Final = frozenset({CLUSTER_DNS, NETWORK_POLICY, POD_NETWORK, SERVICE_LB})

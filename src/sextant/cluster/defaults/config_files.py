@@ -8,9 +8,8 @@ from pathlib import Path
 
 import orjson
 
-from sextant.cluster.bundled.parts import POD_LOGS_FILE
 from sextant.cluster.defaults.scrape_jobs import JOB_NAMES, cluster_jobs
-from sextant.cluster.layout import Layout
+from sextant.cluster.layout import POD_LOGS_FILE, Layout
 from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.foundation.files import write_atomic, write_if_changed
 from sextant.foundation.fingerprints import code_fingerprint
