@@ -81,9 +81,12 @@ def test_only_what_is_listed_is_allowed(tmp_path):
     assert printed == ["allowed", "refused", "refused", "allowed", "errno=1", "errno=1"]
 
 
-def test_the_profile_for_shared_folders_refuses_only_the_set_user_id_bit(tmp_path):
-    spec = container_spec(tmp_path, "touch file; chmod 755 file; chmod u+s file || stat -c %a file")
-    del spec["linux"]["seccomp"]
+@pytest.mark.parametrize("is_unconfined", [False, True])
+def test_the_profile_for_shared_folders_refuses_the_set_user_id_bit(tmp_path, is_unconfined):
+    create = """perl -e 'sysopen F, "created", 0101, 04755'"""
+    spec = container_spec(tmp_path, f"{create}; touch file; chmod 755 file; chmod u+s file || stat -c %a *")
+    if is_unconfined:
+        del spec["linux"]["seccomp"]
     shared_folders.restrict(spec, has_seccomp=True)
     assert output_of(tmp_path, spec) == ["755"]
 

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -175,3 +175,12 @@ async def test_an_older_status_is_not_written_after_a_newer_one() -> None:
         await clock.advance(5)
     written = [(call.args[1], call.args[2]["status"]["phase"]) for call in client.patch.await_args_list]
     assert written == [("a", "Running"), ("b", "Failed")]
+
+
+def test_no_pod_starts_without_its_limit_on_processes(monkeypatch):
+    monkeypatch.setattr("sextant.node.lifecycle.cgroup.is_in_user_namespace", lambda: False)
+    tree = Mock(set_limits=Mock(side_effect=OSError("rejected")))
+    pod = {"metadata": {"uid": "u"}, "spec": {"containers": []}}
+    PodCgroups(tree).make(pod)
+    with pytest.raises(OSError, match="rejected"):
+        PodCgroups(tree, pids_limit=100).make(pod)

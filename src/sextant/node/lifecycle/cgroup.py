@@ -2,10 +2,10 @@
 
 import logging
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
 from typing import Any
 
 from sextant.foundation.cgroups import UNLIMITED, CgroupTree, Limits
+from sextant.foundation.privileges import is_in_user_namespace
 from sextant.node.pod.criconfig import CPU_PERIOD, PODS_CGROUP, cgroup_parent, quality_of_service
 from sextant.node.pod.resources import pod_amounts
 
@@ -68,9 +68,16 @@ class PodCgroups:
     def make(self, pod: Mapping[str, Any]) -> None:
         """Create the pod's cgroup with its limits.
 
-        A rejected limit is only reported, since containers have their own.
+        A rejected CPU or memory limit is only reported, since containers have their own.
+
+        Raises:
+            OSError: the limit on processes was rejected. A rootless node sets no limits.
+
         """
-        self._limit(cgroup_parent(pod, self._pods_cgroup), replace(pod_limits(pod), pids=self._pids_limit))
+        path = cgroup_parent(pod, self._pods_cgroup)
+        self._limit(path, pod_limits(pod))
+        if self._tree is not None and self._pids_limit is not None and not is_in_user_namespace():
+            self._tree.set_limits(path, Limits(pids=self._pids_limit))
 
     def weigh_classes(self, pods: Iterable[Mapping[str, Any]]) -> None:
         """Set the CPU shares of the QoS classes' cgroups: the sum of the requests for Burstable, least for BestEffort.

@@ -34,16 +34,34 @@ def id_map(owner: int, user: int, mounted_owner: int) -> str:
 def restrict(spec: JSONObject, *, has_seccomp: bool) -> None:
     """Change an OCI spec to keep its container from leaving files that give privileges to whoever opens them."""
     process = spec["process"]
+    default = seccomp.default_profile(process["capabilities"]["bounding"])
     process["capabilities"] = {
         kind: [name for name in names if name not in _DROPPED_CAPABILITIES]
         for kind, names in process["capabilities"].items()
     }
-    if not has_seccomp or "seccomp" in spec["linux"]:  # a profile that the pod has chosen is not changed
+    if spec["linux"].get("seccomp") == default:
+        spec["linux"]["seccomp"]["syscalls"] = _narrowed(default["syscalls"])
+    if not has_seccomp or "seccomp" in spec["linux"]:  # a Localhost profile is the administrator's
         return
     rules = [_refusal(call, {index: stat.S_ISUID}) for call, index in _MODE_ARGUMENT.items()]
     for call, index in _FLAGS_ARGUMENT.items():
         rules += [_refusal(call, {index: flag, index + 1: stat.S_ISUID}) for flag in _CREATING_FLAGS]
-    spec["linux"]["seccomp"] = {**seccomp.default_profile([]), "defaultAction": "SCMP_ACT_ALLOW", "syscalls": rules}
+    spec["linux"]["seccomp"] = {**default, "defaultAction": "SCMP_ACT_ALLOW", "syscalls": rules}
+
+
+def _narrowed(rules: list[JSONObject]) -> list[JSONObject]:
+    """Return the rules of an allow-list, in which a call that sets a mode is allowed only without the bit."""
+    calls = {*_MODE_ARGUMENT, *_FLAGS_ARGUMENT}
+    rules = [{**rule, "names": [name for name in rule["names"] if name not in calls]} for rule in rules]
+    rules += [_allowed_without(call, index, stat.S_ISUID) for call, index in _MODE_ARGUMENT.items()]
+    for call, index in _FLAGS_ARGUMENT.items():
+        rules += [_allowed_without(call, index, sum(_CREATING_FLAGS)), _allowed_without(call, index + 1, stat.S_ISUID)]
+    return rules
+
+
+def _allowed_without(call: str, index: int, bits: int) -> JSONObject:
+    condition = {"index": index, "value": bits, "valueTwo": 0, "op": "SCMP_CMP_MASKED_EQ"}
+    return {"names": [call], "action": "SCMP_ACT_ALLOW", "args": [condition]}
 
 
 def _refusal(call: str, bits: dict[int, int]) -> JSONObject:
