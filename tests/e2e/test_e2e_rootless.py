@@ -132,8 +132,12 @@ def test_the_node_says_that_it_is_rootless(web: Kubectl) -> None:
 
 def test_the_token_is_in_memory(web: Kubectl) -> None:
     token = "/var/run/secrets/kubernetes.io/serviceaccount/token"
-    assert web.ok(f"exec deployment/hello -- busybox stat -f -c %T {token}") == "tmpfs\n"
+    overrides = '{"spec": {"securityContext": {"seccompProfile": {"type": "RuntimeDefault"}}}}'
+    web.ok(f"run holder --image {IMAGE} --overrides '{overrides}' --command -- busybox sleep 999")
+    web.ok("wait --for=condition=Ready pod/holder")
+    assert web.ok(f"exec holder -- busybox stat -f -c %T {token}") == "tmpfs\n"
     assert not list(web.cluster.data_dir.glob("node/pods/*/volumes/*/*/token"))
+    web.ok("delete pod holder --grace-period 1")
 
 
 def test_logs_exec_services_and_port_forward(web: Kubectl) -> None:

@@ -80,3 +80,6 @@ def test_secrets_leave_the_disk_and_no_pod_notices(tmp_path, tmp_path_factory):
             assert file_systems(kubectl, pod) == {"tmpfs"}
     assert [path for path in cluster.data_dir.glob("node/pods/*/volumes/**/*") if not path.is_dir()] == []
     assert str(tmp_path) not in Path("/proc/self/mountinfo").read_text()
+    forgotten = Cluster(tmp_path).sextant("forget", "--yes")
+    assert forgotten.code == 0, forgotten.err
+    assert not (cluster.data_dir / "node").exists()
