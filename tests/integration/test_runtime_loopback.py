@@ -10,6 +10,7 @@ from pathlib import Path
 import orjson
 import pytest
 
+from sextant.foundation._nftables_seal import TableSeal
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.netns import open_socket
 from sextant.foundation.programs import output_of
@@ -46,7 +47,8 @@ def frame(bridge: bytes, source: str, port: int) -> bytes:
     return bridge + b"\x02\0\0\0\0\1" + struct.pack("!H", ANY_IPV4) + head + payload
 
 
-async def test_a_pod_that_makes_its_own_packets_does_not_reach_loopback(tmp_path: Path) -> None:
+async def test_a_pod_that_makes_its_own_packets_does_not_reach_loopback(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(TableSeal, "is_broken", lambda _seal: False)  # the rule that is deleted below stays away
     config = config_for(tmp_path)
     async with runtime(tmp_path, config) as cri:
         sandbox = await cri.sandbox("p")

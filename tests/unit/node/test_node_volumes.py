@@ -7,6 +7,7 @@ import socket
 import threading
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given
@@ -494,3 +495,23 @@ def test_a_sub_path_shows_the_files_of_a_directory_that_holds_a_mount_point(tmp_
         assert Path(mount["hostPath"], "conf").read_text() == "x"
     finally:
         unmount_below(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("kernel", "host_users", "is_in_memory"),
+    [("6.1.0-37-amd64", True, True), ("6.12.9", False, True), ("6.1.0-37-amd64", False, False)],
+)
+async def test_secrets_get_a_tmpfs_wherever_the_pod_can_mount_one(
+    tmp_path, monkeypatch, kernel, host_users, is_in_memory
+):
+    mount = Mock()
+    events = Mock()
+    monkeypatch.setattr("sextant.node.volumes._secret_storage.run_mount", mount)
+    monkeypatch.setattr("platform.release", lambda: kernel)
+    pod = pod_with({"name": "v", "secret": {"secretName": "s"}}, hostUsers=host_users)
+    manager = VolumeManager(tmp_path / "pods", events=events, has_real_pods=True)
+    paths = await manager.make(Context(pod, {}, Objects(Secret_s={"data": {"key": "b3Blbg=="}})))
+    assert mount.called == is_in_memory
+    assert events.warning.called != is_in_memory
+    await manager.release(pod)
+    assert not paths["v"].exists()
