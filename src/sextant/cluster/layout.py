@@ -11,7 +11,7 @@ from sextant.foundation._reporting import CommandError
 SYSTEM_DATA_DIR = Path("/var/lib/sextant")
 RESTORE_SCRATCH = ".restoring"
 POD_LOGS_FILE = "run/telemetry-pod-logs.json"
-"""The collector's generated configuration for that part, below the data directory."""
+"""The collector's generated configuration for pods' output, below the data directory."""
 
 
 def default_data_dir() -> Path:
