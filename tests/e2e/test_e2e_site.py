@@ -73,7 +73,7 @@ def test_a_site_starts_from_its_folders_and_is_rebuilt_from_an_encrypted_backup_
         finally:
             old.stop()
         assert old.sextant("forget", "--yes", timeout=100).code == 0
-        assert not old.data_dir.exists()
+        assert sorted(path.name for path in old.data_dir.iterdir()) == ["images", "manifests"]
         new = Cluster(tmp_path / "new", prefix)
         words = ("restore", FOLDER, "--identity", str(key), "--data-dir", str(new.data_dir))
         refused = sextant(new, *words, env=s3_environment(SEAWEEDFS_URL) | {"AWS_SECRET_ACCESS_KEY": "wrong"})

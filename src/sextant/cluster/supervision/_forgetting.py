@@ -16,7 +16,7 @@ _MADE_INSIDE = {
     "manifests": (),
     "images": (),
     "snapshots": (f"*/{archives.MANIFEST}", ".scratch-*", ".revision"),
-    "history": ("history.db", "history.db-*", "history.damaged"),
+    "history": ("history.db", "history.db-*", "history.damaged", "history.open"),
     "approvals": ("v1",),
     "alertmanager": ("silences", "nflog", "silences.????????????*", "nflog.????????????*"),
     "nodes": ("[0-9]*/runtime", "[0-9]*/node/volumes", "[0-9]*/run/cluster.json"),
