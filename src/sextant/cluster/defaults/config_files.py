@@ -35,6 +35,8 @@ processors:
     limit_mib: 512
   # Joins the cluster's own spans into one trace per change.
   k8s_lineage:
+  # The metrics server stores only cumulative sums and histograms.
+  delta_to_cumulative:
 {pod_processor}\
 exporters:
   debug:
@@ -53,7 +55,7 @@ service:
       exporters: [explorer]
     metrics:
       receivers: [{receivers}]
-      processors: [{processors}]
+      processors: [{processors}, delta_to_cumulative]
       exporters: [{metrics_exporter}]
     logs:
       receivers: [{receivers}]

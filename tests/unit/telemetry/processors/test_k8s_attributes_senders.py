@@ -159,3 +159,16 @@ async def test_an_injected_java_agent_is_marked_whatever_its_attributes(cluster,
         assert await mark(address, agent | {"sextant.injected": "false"}) == "true"
         assert await mark(address, {"telemetry.sdk.language": "cpp"}) is None
         assert await mark(BLUE, agent) is None
+
+
+async def test_the_default_pipeline_adds_up_deltas_once_their_sender_is_known(tmp_path):
+    layout = Layout(tmp_path).create()
+    save_settings(layout, SETTINGS)
+    config = yamlio.load(telemetry_configuration(layout).read_bytes())
+    last = config["service"]["pipelines"]["metrics"]["processors"][-1]
+    sink = Sink()
+    stage = processor(last, json.dumps(config["processors"][last] or {}), Signal.METRICS, sink)
+    for second, orders in ((1, 2), (2, 3)):
+        delta = {"aggregation_temporality": 1, "data_points": [{"time_unix_nano": second * 10**9, "as_int": orders}]}
+        await stage.consume(payload(Signal.METRICS, [{"name": "orders", "sum": delta}]))
+    assert [sample.value for sample in translate(sink.payloads[-1].editable(), Otlp()).samples] == [5]
