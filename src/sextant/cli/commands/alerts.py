@@ -109,6 +109,8 @@ async def _send(layout: Layout, labels: dict[str, str], seconds: float) -> list[
 def _verdict(delivery: "Delivery", seconds: float) -> str:
     if delivery.is_complete:
         return "delivered"
+    if delivery.others and delivery.accepted:
+        return "unsure: other alerts were sent at the same moment, and not all were accepted; try again"
     some = f"delivered to {delivery.accepted} of {delivery.destinations}" if delivery.accepted else "not delivered"
     if delivery.failed:
         return f"{some}: {delivery.reason or 'see logs/alertmanager.log in the data directory'}"

@@ -19,6 +19,8 @@ from sextant.cluster.supervision.process_status import last_lines
 from sextant.foundation import yamlio
 from sextant.foundation.clock import Clock
 
+_BEGUN: Final = "alertmanager_notifications_total"
+"""Counts a notification when it begins, and not its retries."""
 _REQUESTS: Final = "alertmanager_notification_requests_total"
 _FAILURES: Final = "alertmanager_notification_requests_failed_total"
 _IS_LOADED: Final = "alertmanager_config_last_reload_successful"
@@ -37,10 +39,12 @@ class Delivery:
     accepted: int
     failed: int
     reason: str = ""
+    others: int = 0
+    """The notifications of other alerts that began meanwhile. ``accepted`` and ``failed`` include theirs."""
 
     @property
     def is_complete(self) -> bool:
-        return self.accepted >= self.destinations
+        return self.accepted >= self.destinations + self.others
 
 
 async def require_loaded(client: AlertmanagerClient, file: Path, clock: Clock) -> None:
@@ -71,17 +75,18 @@ async def send_test_alert(
         "startsAt": _timestamp(now - _BACKDATE_SECONDS),
     }
     offset = status.st_size if (status := _status(log_file)) else 0
-    before = await client.samples(_REQUESTS, _FAILURES)
+    before = await client.samples(_BEGUN, _REQUESTS, _FAILURES)
     await client.post_alert(alert | {"endsAt": _timestamp(now + seconds + 60)})
     try:
         expected = await _destinations(client, name)
         deadline = clock.monotonic() + seconds
         while clock.monotonic() < deadline:
-            counts = await client.samples(_REQUESTS, _FAILURES) - before
+            counts = await client.samples(_BEGUN, _REQUESTS, _FAILURES) - before
             await clock.sleep(_POLL_SECONDS)  # also after the last request, whose failure is counted a moment later
-            if all(counts[_REQUESTS, integration] >= number for integration, number in expected.items()):
+            if all(counts[_REQUESTS, kind] >= max(number, counts[_BEGUN, kind]) for kind, number in expected.items()):
                 break
-        counts = await client.samples(_REQUESTS, _FAILURES) - before
+        counts = await client.samples(_BEGUN, _REQUESTS, _FAILURES) - before
+        await _destinations(client, name)  # a time interval mutes it only when it is due
     finally:
         await client.post_alert(alert | {"endsAt": _timestamp(clock.now())})
     lines = last_lines(log_file, 100, offset)
@@ -93,7 +98,7 @@ async def _destinations(client: AlertmanagerClient, name: str) -> Counter[str]:
     alerts = await client.get(f"alerts?filter=alertname%3D%22{name}%22")
     if not alerts:
         raise AlertmanagerError("Alertmanager has dropped the test alert")
-    for key, cause in (("silencedBy", "silenced"), ("inhibitedBy", "inhibited")):
+    for key, cause in (("silencedBy", "silenced"), ("inhibitedBy", "inhibited"), ("mutedBy", "muted")):
         if ids := alerts[0]["status"].get(key):
             raise AlertmanagerError(f"the test alert is {cause} by {', '.join(ids)}")
     names = [receiver["name"] for receiver in alerts[0]["receivers"]]
@@ -114,7 +119,9 @@ async def _destinations(client: AlertmanagerClient, name: str) -> Counter[str]:
 def _delivery(integration: str, destinations: int, counts: Samples, log_lines: list[str]) -> Delivery:
     failed = counts[_FAILURES, integration]
     errors = logged_errors(line for line in log_lines if f"{integration}[" in line)
-    return Delivery(integration, destinations, counts[_REQUESTS, integration] - failed, failed, "".join(errors[-1:]))
+    accepted = counts[_REQUESTS, integration] - failed
+    others = max(counts[_BEGUN, integration] - destinations, 0)
+    return Delivery(integration, destinations, accepted, failed, "".join(errors[-1:]), others)
 
 
 def _status(file: Path) -> os.stat_result | None:
