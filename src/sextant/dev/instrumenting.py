@@ -7,6 +7,7 @@ import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from itertools import islice
 
+from sextant.addons.instrumentation._obstacles import has_operator_webhook
 from sextant.addons.instrumentation.admission import (
     COLLECTOR_NAMESPACE,
     COLLECTOR_SERVICE,
@@ -34,6 +35,13 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.cache import BuildCache
 
 _INSTRUMENTATIONS = ResourceType("opentelemetry.io", "v1alpha1", "instrumentations", "Instrumentation")
+_WEBHOOKS = ResourceType(
+    "admissionregistration.k8s.io",
+    "v1",
+    "mutatingwebhookconfigurations",
+    "MutatingWebhookConfiguration",
+    namespaced=False,
+)
 _PROGRAMS = {
     PYTHON: re.compile(r"python[\d.]*|gunicorn|uvicorn|hypercorn|granian|daphne|flask|fastapi|celery|uv|poetry|pipenv"),
     NODEJS: re.compile(r"node|nodejs|npm|npx|yarn|pnpm|nodemon|tsx|ts-node"),
@@ -167,9 +175,10 @@ class Instrumenter:
             self._tell(f"warning: {name} runs without instrumentation, as it did not start with it")
 
     async def _has_operator(self) -> bool:
-        """Whether there is an Instrumentation object, which turns the bundled injection off."""
+        """Whether the real operator has its webhook and an Instrumentation, which turns the bundled injection off."""
         with suppress_status(403, 404):  # the user may have rights only in some namespaces
-            return bool((await self._client.list(_INSTRUMENTATIONS, limit=1))["items"])
+            if (await self._client.list(_INSTRUMENTATIONS, limit=1))["items"]:
+                return has_operator_webhook((await self._client.list(_WEBHOOKS))["items"])
         return False
 
     async def _is_decided(self, users: Sequence[tuple[JSONObject, JSONObject]]) -> bool:

@@ -96,6 +96,10 @@ async def test_a_failed_download_is_told_and_tried_once(dev):
 
 async def test_the_real_operator_is_left_to_decide(dev):
     dev.client.list.return_value = {"items": [{"metadata": {"name": "default"}}]}
+    assert (await dev.prepare()).instrumented == {"web": PYTHON}, "an Instrumentation alone injects nothing"
+    dev.said.clear()
+    rules = [{"apiGroups": ["opentelemetry.io"]}, {"resources": ["pods"]}]
+    dev.client.list.return_value = {"items": [{"webhooks": [{"rules": rules}]}]}
     assert (await dev.prepare()).instrumented == {}
     assert dev.said == ["not instrumenting: the cluster has an Instrumentation, so the OpenTelemetry Operator decides"]
 

@@ -5,11 +5,14 @@ from types import SimpleNamespace
 import pytest
 
 from sextant.addons.instrumentation.distributions import ANNOTATION_PREFIX, JAVA, NODEJS, PYTHON
+from sextant.apimachinery.status import suppress_status
 from sextant.client import resources as r
 from sextant.cluster.bundled.services import COLLECTOR
+from sextant.dev.instrumenting import _WEBHOOKS
 from sextant.node.pod.environment import expand
 from sextant.runtime.spec.oci_spec import environment
 from sextant.testing.cluster import Cluster, ClusterOptions
+from tests.support.waits import becomes
 
 STARTUP = "/otel-auto-instrumentation-python/startup"
 REQUIRE = "--require /otel-auto-instrumentation-nodejs/autoinstrumentation.js"
@@ -127,3 +130,43 @@ async def test_the_service_has_its_images_version_and_an_empty_annotation_is_ign
         variables = in_container((await admit(client, annotations, {"image": image}))["containers"][0])
         attributes = dict(pair.split("=") for pair in variables["OTEL_RESOURCE_ATTRIBUTES"].split(","))
         assert (variables["OTEL_SERVICE_NAME"], attributes.get("service.version")) == ("web", version)
+
+
+async def test_only_the_operators_webhook_turns_the_injection_off(client):
+    async def injected():
+        return images(await admit(client, {PYTHON.annotation: "true"}))
+
+    async def created():
+        with suppress_status(404):  # until the kind is served
+            return bool(await client.create(kind, {"metadata": {"name": "any"}}, "default"))
+
+    kind = r.ResourceType("opentelemetry.io", "v1alpha1", "instrumentations", "Instrumentation")
+    version = {"name": "v1alpha1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}
+    names = {"plural": "instrumentations", "kind": "Instrumentation"}
+    spec = {"group": "opentelemetry.io", "scope": "Namespaced", "names": names, "versions": [version]}
+    await client.create(
+        r.CUSTOMRESOURCEDEFINITIONS, {"metadata": {"name": "instrumentations.opentelemetry.io"}, "spec": spec}
+    )
+    await becomes(created, True)
+    assert await injected() == [[PYTHON.image]]
+
+    common = {"sideEffects": "None", "admissionReviewVersions": ["v1"], "failurePolicy": "Ignore"}
+    common["clientConfig"] = {"service": {"name": "absent", "namespace": "default"}}
+    rule = {"apiVersions": ["*"], "operations": ["CREATE"]}
+    hooks = [
+        common | {"name": f"m{plural}.kb.io", "rules": [rule | {"apiGroups": [group], "resources": [plural]}]}
+        for group, plural in (("opentelemetry.io", "instrumentations"), ("", "pods"))
+    ]
+    await client.create(_WEBHOOKS, {"metadata": {"name": "operator"}, "webhooks": hooks})
+    await becomes(injected, [[]])
+
+
+async def test_a_pod_that_may_land_on_another_runtime_gets_no_image_that_it_cannot_pull(client):
+    for name in ("sextant", "containerd"):
+        status = {"nodeInfo": {"containerRuntimeVersion": f"{name}://2"}}
+        await client.create(r.NODES, {"metadata": {"name": name, "labels": {"runtime": name}}, "status": status})
+    annotations = {PYTHON.annotation: "true"}
+    for place in ({}, {"nodeName": "containerd"}):
+        assert images(await admit(client, annotations, **place)) == [[]]
+    for place in ({"nodeName": "sextant"}, {"nodeSelector": {"runtime": "sextant"}}):
+        assert images(await admit(client, annotations, **place)) == [[PYTHON.image]]

@@ -1,13 +1,14 @@
 """Admission rule for the OpenTelemetry Operator's annotations: ``inject-sdk``, and those of Python, Node.js and Java.
 
 The ``OTEL_*`` variables point at the cluster's bundled collector. Variables that a container sets itself are kept.
-Where the real operator has an Instrumentation object, the rule does nothing.
+Where the real operator has its webhook and an Instrumentation object, the rule does nothing.
 """
 
 from collections.abc import Mapping
 from typing import Any
 from urllib.parse import quote
 
+from sextant.addons.instrumentation._obstacles import foreign_node, has_operator_webhook
 from sextant.addons.instrumentation.distributions import ANNOTATION_PREFIX, DISTRIBUTIONS
 from sextant.addons.instrumentation.injection import RESOURCE_ATTRIBUTES, instrument
 from sextant.apimachinery import meta
@@ -43,10 +44,11 @@ async def inject_sdk(review: Review[Any]) -> None:
     namespace = await review.objects.find("", "namespaces", "", review.namespace)
     annotations = _effective(meta.annotations(namespace or {"metadata": {}}), meta.annotations(review.object))
     requested = [key for key in INJECT_ANNOTATIONS if annotations.get(key, "false").lower() != "false"]
-    if not requested or await review.objects.list("opentelemetry.io", "instrumentations"):
+    if not requested or await _has_operator(review.objects):
         return
     has_collector = await review.objects.find("", "services", COLLECTOR_NAMESPACE, COLLECTOR_SERVICE) is not None
     workloads = await _cron_job(review) | _workloads(review.object)
+    foreign = foreign_node(review.object, await review.objects.list("", "nodes"))
     for key in requested:
         if (choice := annotations[key].lower()) != "true":
             review.warn(f'{key}: there is no Instrumentation {choice!r}; "true" selects the bundled collector')
@@ -54,6 +56,8 @@ async def inject_sdk(review: Review[Any]) -> None:
             review.warn(f"{key} has no effect: the cluster runs without its telemetry system")
         elif key != INJECT_SDK and key not in _DISTRIBUTIONS:
             review.warn(f"{key} has no effect: it needs the OpenTelemetry Operator")
+        elif key != INJECT_SDK and foreign:
+            review.warn(f"{key} has no effect: node {foreign} has another runtime; avoid it with a nodeSelector")
         else:
             for container in _chosen_containers(review, key, annotations):
                 name = container.get("name", "")
@@ -62,6 +66,11 @@ async def inject_sdk(review: Review[Any]) -> None:
                 else:
                     attributes = _resource_attributes(review.object, review.namespace, name, workloads)
                     _configure(container, _service_version(container.get("image", "")) | attributes)
+
+
+async def _has_operator(objects: Objects) -> bool:
+    webhooks = await objects.list("admissionregistration.k8s.io", "mutatingwebhookconfigurations")
+    return has_operator_webhook(webhooks) and bool(await objects.list("opentelemetry.io", "instrumentations"))
 
 
 def _effective(of_namespace: Mapping[str, str], of_pod: Mapping[str, str]) -> dict[str, str]:
