@@ -21,7 +21,7 @@ from sextant.prometheus.config.decode import load
 from sextant.prometheus.discovery.catalog import BUILTIN, sections
 from sextant.prometheus.model.batch import Batch, Metadata
 from sextant.prometheus.model.labels import Labels
-from sextant.prometheus.scrape.config import ScrapeOnlyConfig
+from sextant.prometheus.scrape.config import GlobalConfig, ScrapeConfig, ScrapeOnlyConfig
 from sextant.prometheus.scrape.loop import Options
 from sextant.prometheus.scrape.manager import ScrapeManager
 from sextant.wire.http.messages import Request, Response
@@ -458,3 +458,25 @@ async def test_a_redirecting_target_is_asked_once_in_each_scrape(serve) -> None:
         await until(lambda: len(sink.all()) > 1)
         assert values(sink.all()[0])["x"] == 1
     assert paths[:4] == ["/metrics", "/moved"] * 2
+
+
+async def test_a_written_zero_lifts_the_built_in_limits(serve, monkeypatch) -> None:
+    async def compressed(_request: Request) -> Response:
+        return Response(200, [*TEXT, ("content-encoding", "gzip")], gzip.compress(b"x 1\ny 1\n"))
+
+    monkeypatch.setattr("sextant.prometheus.scrape.scraper.LARGEST_BODY", 4)
+    limits = {"a": ", sample_limit: 0", "b": ", body_size_limit: 0", "c": ", sample_limit: 0, body_size_limit: 0"}
+    texts = [job(await serve(compressed), more, name) for name, more in limits.items()]
+    async with scraping(*texts, options=Options(max_samples=1)) as (manager, sink):
+        await until(lambda: all(sink.all(name) for name in limits))
+        errors = [manager.pools[name].active[0].state.last_error for name in limits]
+    assert errors == ["body size limit exceeded", "sample limit exceeded: more than 1 samples", ""]
+
+
+@pytest.mark.parametrize(
+    ("shared", "own", "limit", "is_lifted"), [(0, None, 0, True), (5, 0, 5, False), (0, 7, 7, False)]
+)
+def test_a_zero_is_inherited_and_yields_to_a_number(shared, own, limit, is_lifted) -> None:
+    config = load("job_name: a" + ("" if own is None else f"\nsample_limit: {own}"), ScrapeConfig)
+    config.inherit(load(f"sample_limit: {shared}", GlobalConfig))
+    assert (config.sample_limit, "sample_limit" in config.lifted_limits) == (limit, is_lifted)

@@ -29,7 +29,6 @@ from sextant.prometheus.textparse.formats import DEFAULT_PROTOCOLS, PROTOBUF_FIR
 _MINUTE: Final = Duration(60)
 _TEN_SECONDS: Final = Duration(10)
 _NONE: Final = Duration(0)
-_UNLIMITED: Final = Size(0)
 EMPTY_JOB: Final = without_empty("empty or null scrape config section")
 _INHERITED_LIMITS: Final = (
     "body_size_limit",
@@ -41,6 +40,22 @@ _INHERITED_LIMITS: Final = (
     "keep_dropped_targets",
     "scrape_failure_log_file",
 )
+
+
+class _UnsetSize(Size):
+    """The 0 of a limit that the file leaves out. Then a built-in limit applies, which a written 0 lifts."""
+
+    __slots__ = ()
+
+
+class _UnsetCount(int):
+    """The same for a number."""
+
+    __slots__ = ()
+
+
+_UNSET_SIZE: Final = _UnsetSize(0)
+_UNSET_COUNT: Final = _UnsetCount(0)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -58,8 +73,8 @@ class GlobalConfig(Settings):
     query_max_duration: Duration = _NONE
     scrape_failure_log_file: OutputFile[FileName] = NO_FILE
     external_labels: dict[str, str] = field(default_factory=dict)
-    body_size_limit: Size = _UNLIMITED
-    sample_limit: Unsigned = 0
+    body_size_limit: Size = _UNSET_SIZE
+    sample_limit: Unsigned = _UNSET_COUNT
     target_limit: Unsigned = 0
     label_limit: Unsigned = 0
     label_name_length_limit: Unsigned = 0
@@ -136,8 +151,8 @@ class ScrapeConfig(Settings):
     metrics_path: NoAccess[str] = "/metrics"
     scheme: str = "http"
     enable_compression: bool = field(default=True, metadata=ALWAYS)
-    body_size_limit: Size = _UNLIMITED
-    sample_limit: Unsigned = 0
+    body_size_limit: Size = _UNSET_SIZE
+    sample_limit: Unsigned = _UNSET_COUNT
     target_limit: Unsigned = 0
     label_limit: Unsigned = 0
     label_name_length_limit: Unsigned = 0
@@ -159,6 +174,8 @@ class ScrapeConfig(Settings):
     protocols: tuple[Protocol, ...] = field(default=(), metadata=HIDDEN)
     """The parsed ``scrape_protocols``."""
     fallback: Protocol | None = field(default=None, metadata=HIDDEN)
+    lifted_limits: frozenset[str] = field(default=frozenset(), metadata=HIDDEN)
+    """Which of ``body_size_limit`` and ``sample_limit`` the job or ``global`` sets to 0, and neither to more."""
     trusts_relabeling: bool = field(default=True, metadata=HIDDEN)
     """Whether an administrator wrote the relabeling rules, so that the egress policy allows the addresses in them."""
     trusts_pod_ip: bool = field(default=True, metadata=HIDDEN)
@@ -202,6 +219,10 @@ class ScrapeConfig(Settings):
         self.scrape_timeout = self.scrape_timeout or min(defaults.scrape_timeout, self.scrape_interval)
 
     def _inherit_rest(self, defaults: GlobalConfig) -> None:
+        for name in ("body_size_limit", "sample_limit"):
+            limits = (getattr(self, name), getattr(defaults, name))
+            if not any(limits) and not all(isinstance(limit, _UnsetSize | _UnsetCount) for limit in limits):
+                self.lifted_limits |= {name}
         for name in _INHERITED_LIMITS:
             if not getattr(self, name):
                 setattr(self, name, getattr(defaults, name))

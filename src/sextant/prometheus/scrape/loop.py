@@ -108,7 +108,7 @@ class ScrapeLoop:
         self._finest = finest_schema(job.native_histogram_min_bucket_factor)
         self._content_type = ""
         self._media_type = ""
-        self._max_samples = options.max_samples
+        self._max_samples = 0 if "sample_limit" in job.lifted_limits else options.max_samples
         self._metrics = options.metrics
         self._reader: Reader | None = None
         self._is_scraping = False

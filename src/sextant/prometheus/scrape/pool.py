@@ -24,6 +24,7 @@ from sextant.prometheus.scrape.targets import Target, TargetError, discovered_la
 from sextant.prometheus.textparse.formats import accept_header
 from sextant.wire.limits import ClientLimits
 
+_ANY_SIZE: Final = 1 << 62
 GATHER_SECONDS: Final = 0.1
 """Target changes within this window are synced together."""
 LARGEST_SHARE: Final = 20
@@ -248,7 +249,7 @@ class ScrapePool:
             target,
             self._accept,
             compresses=self.job.enable_compression,
-            largest_body=self.job.body_size_limit,
+            largest_body=_ANY_SIZE if "body_size_limit" in self.job.lifted_limits else self.job.body_size_limit,
         )
         sink = around.sink.target(target.labels)
         loop = ScrapeLoop(target, self.job, fetcher, sink, around.clock, around.options, around.failed)
