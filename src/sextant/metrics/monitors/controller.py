@@ -173,7 +173,9 @@ class MonitorController:
     async def _translate(self, obj: JSONObject, assets: AssetStore) -> Translation:
         if obj["kind"] != PROMETHEUS_RULES.kind:
             egress = EgressPolicy(partial(read_allow_list, self._client))
-            context = JobContext(self._kubeconfig, self._loaded.config.global_, egress)
+            namespaces = self._privileged_namespaces
+            is_privileged = namespaces is not None and namespaces.store.get(meta.namespace(obj)) is not None
+            context = JobContext(self._kubeconfig, self._loaded.config.global_, egress, is_privileged)
             return await translate_monitor(obj, assets, context)
         translation = await asyncio.to_thread(translate_rules, obj, self._loaded.rule_defaults)
         if meta.key_of(obj) not in self._seen_rules:  # its alerts may have been pending before the server restarted

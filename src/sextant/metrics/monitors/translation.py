@@ -11,9 +11,11 @@ import msgspec
 from sextant.apimachinery import meta
 from sextant.apimachinery.labels import SelectorError, selector_from_label_selector
 from sextant.apimachinery.quantity import Quantity
+from sextant.client.kubeconfig import load_file
 from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject, without_nulls
 from sextant.metrics.monitors import specs
+from sextant.metrics.monitors._service_account import http_config_as, names_service_account
 from sextant.metrics.monitors.credentials import AssetStore, ForbiddenError, http_config
 from sextant.metrics.monitors.relabeling import pod_relabelings, service_relabelings, user_relabelings
 from sextant.metrics.monitors.specs import Endpoint, Monitor, PodEndpoint, PodMonitor, RejectedError, ServiceMonitor
@@ -60,6 +62,8 @@ class JobContext:
     kubeconfig: Path
     defaults: GlobalConfig
     egress: EgressPolicy
+    is_privileged: bool = False
+    """Whether the monitor is an administrator's, and may scrape as the server's own user."""
 
 
 async def translate_monitor(obj: JSONObject, assets: AssetStore, context: JobContext) -> Translation:
@@ -79,7 +83,9 @@ async def translate_monitor(obj: JSONObject, assets: AssetStore, context: JobCon
     jobs = []
     for index, endpoint in enumerate(decoded.endpoints):
         try:
-            document = common | _endpoint(decoded, endpoint, meta.key_of(obj)) | await http_config(endpoint, assets)
+            document = (
+                common | _endpoint(decoded, endpoint, meta.key_of(obj)) | await _access(endpoint, assets, context)
+            )
             document["job_name"] = f"{prefix}/{meta.key_of(obj)}/{index}"
             jobs.append(_job(document, meta.namespace(obj), context))
         except ForbiddenError:
@@ -109,6 +115,13 @@ def translate_rules(obj: JSONObject, defaults: Defaults) -> Translation:
     except RulesError as error:
         raise RejectedError("; ".join(_POSITION.sub("", problem) for problem in error.problems)) from error
     return Translation(groups=groups, ignored=ignored)
+
+
+async def _access(endpoint: Endpoint, assets: AssetStore, context: JobContext) -> JSONObject:
+    if not names_service_account(endpoint):
+        return await http_config(endpoint, assets)
+    identity = load_file(context.kubeconfig).client_config() if context.is_privileged else None
+    return await http_config_as(identity, endpoint, assets)
 
 
 def _job(document: JSONObject, namespace: str, context: JobContext) -> ScrapeConfig:

@@ -347,3 +347,24 @@ async def test_a_users_job_replaces_the_bundled_job_of_its_name(serving, exporte
     own = [{"job_name": "kube-state-metrics", "metrics_path": "/own", "static_configs": [{"targets": ["127.0.0.1:1"]}]}]
     async with serving(*fallback_flags, config=fallback_config(tmp_path, exporter, own)) as client:
         assert client.server.scrapes.pools["kube-state-metrics"].job.metrics_path == "/own"
+
+
+async def test_the_service_accounts_files_serve_administrators_only(cluster, serving, fallback_flags, monkeypatch):
+    monkeypatch.setattr("sextant.metrics.monitors.controller.REREAD_SECONDS", 0.2)
+    api = SimpleNamespace(address="{}:{}".format(*cluster.api.server.addresses[0]))
+    files = "/var/run/secrets/kubernetes.io/serviceaccount"
+    tls = {"caFile": f"{files}/ca.crt", "serverName": "kubernetes"}
+    endpoint = endpoint_at(api, scheme="https", bearerTokenFile=f"{files}/token", tlsConfig=tls)
+    await create_service(cluster)
+    await allow(cluster.admin, api.address)
+    async with serving(cluster.flag, *fallback_flags, config=CONFIG) as client:
+        await create(cluster, SERVICE_MONITORS, "web", spec={"selector": WEB, "endpoints": [endpoint]})
+        assert (await client.found('up{job="web"}'))[0]["value"][1] == "1"
+        shown = await client.data("scrape_pools/config", scrapePool="serviceMonitor/default/web/0")
+        assert "PRIVATE KEY" not in str(shown)
+
+        namespace = await cluster.admin.get(resources.NAMESPACES, "default")
+        namespace["metadata"]["labels"]["pod-security.kubernetes.io/enforce"] = "baseline"
+        await cluster.admin.update(resources.NAMESPACES, namespace)
+        await becomes(lambda: client.server.scrapes.pools, {})
+        assert "does not enforce Pod Security" in await warning(cluster, "web")

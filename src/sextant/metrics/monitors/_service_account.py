@@ -1,0 +1,46 @@
+"""Stands in for the files of a pod's service account, which charts name in their monitors of the cluster's systems.
+
+The server is no pod. It presents its client certificate in place of the token, so a target gets nothing to reuse.
+"""
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from sextant.client.kubeconfig import ClientConfig
+from sextant.foundation.jsonio import JSONObject
+from sextant.metrics.monitors.credentials import AssetStore, http_config
+from sextant.metrics.monitors.specs import Endpoint, RejectedError
+
+_TOKEN_FILE: Final = "/var/run/secrets/kubernetes.io/serviceaccount/token"  # noqa: S105 - a path
+_CA_FILE: Final = "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt"
+
+
+def names_service_account(endpoint: Endpoint) -> bool:
+    tls = endpoint.tls_config
+    return endpoint.bearer_token_file == _TOKEN_FILE or (tls is not None and tls.ca_file == _CA_FILE)
+
+
+async def http_config_as(identity: ClientConfig | None, endpoint: Endpoint, assets: AssetStore) -> JSONObject:
+    """Return an endpoint's ``http_config``, with the server's ``identity`` in place of the service account's files.
+
+    Raises:
+        RejectedError: the monitor may not use the server's identity, or is rejected by ``http_config``.
+
+    """
+    assets.was_used = True  # certificates are renewed, and a namespace can become a tenant's or cease to be one
+    if identity is None or not (identity.cert_data and identity.key_data and identity.ca_data):
+        raise RejectedError(
+            "the service account's files are allowed only under 'sextant up', in a namespace that does not enforce "
+            "Pod Security; use a Secret"
+        )
+    own: JSONObject = {}
+    if endpoint.bearer_token_file == _TOKEN_FILE:
+        endpoint = replace(endpoint, bearer_token_file="")
+        own |= {"cert": identity.cert_data.decode(), "key": identity.key_data.decode()}
+    if endpoint.tls_config is not None and endpoint.tls_config.ca_file == _CA_FILE:
+        endpoint = replace(endpoint, tls_config=replace(endpoint.tls_config, ca_file=""))
+        own["ca"] = identity.ca_data.decode()
+    config = await http_config(endpoint, assets)
+    given = {key: value for key, value in (config["tls_config"] or {}).items() if value is not None}
+    return config | {"tls_config": own | given}
