@@ -10,6 +10,7 @@ import orjson
 
 from sextant.foundation.registry import Registry
 from sextant.metrics.config.document import Config, all_scrape_configs, parse, read
+from sextant.metrics.config.limitations import signing_problem
 from sextant.metrics.flags import Flags
 from sextant.metrics.promql import ParserOptions
 from sextant.metrics.promql.syntax.functions import Function
@@ -18,6 +19,7 @@ from sextant.metrics.rules.evaluation import AlertContext
 from sextant.metrics.rules.groups import Group
 from sextant.metrics.rules.loader import Defaults, load_groups
 from sextant.metrics.tsdb.core.options import DAY, Options
+from sextant.prometheus.config.fields import SettingsError
 from sextant.prometheus.scrape.config import ScrapeConfig
 
 Stamp = Mapping[str, tuple[int, int]]
@@ -61,6 +63,9 @@ def load(flags: Flags, external_url: str, registry: Registry, functions: tuple[F
 
     """
     config = read(Path(flags.text("config.file")), registry, os.environ, is_agent=flags.is_on("agent"))
+    for index, writer in enumerate(config.remote_write):
+        if problem := signing_problem(writer):
+            raise SettingsError(f"remote_write[{index}]: {problem}")
     if addresses := flags.texts("alertmanager.address"):
         section = {"alerting": {"alertmanagers": [{"static_configs": [{"targets": addresses}]}]}}
         config.alerting.alertmanagers += parse(orjson.dumps(section), registry).alerting.alertmanagers

@@ -32,6 +32,7 @@ from sextant.metrics.remote.write_storage import WriteStorage
 from sextant.metrics.rules.manager import ManagerOptions, RuleManager
 from sextant.metrics.rules.restore import Tolerance
 from sextant.metrics.tsdb.storage import Storage
+from sextant.metrics.web._http_metrics import MeasuredRouter
 from sextant.metrics.web.access import Access
 from sextant.metrics.web.builder import WebDependencies, build_site
 from sextant.metrics.web.notifications import Notifications
@@ -173,7 +174,9 @@ class MetricsServer:
         host.report(Status.READY)
 
     def _http_server(self, host: Host) -> HttpServer:
-        site, access = build_site(self._site_parts(host)), self._access
+        parts = self._site_parts(host)
+        site = MeasuredRouter(build_site(parts), parts.meter, host.clock)
+        access = self._access
         limits = Limits(
             connections=self.flags.number("web.max-connections"),
             idle_seconds=self.flags.number("web.read-timeout") / 1000 or float("inf"),

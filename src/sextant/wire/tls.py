@@ -40,6 +40,8 @@ class ServerTLS:
     only_tls12: bool = field(default=False, kw_only=True)
     issues_tickets: bool = field(default=True, kw_only=True)
     """Whether TLS 1.3 clients get session tickets. They cost CPU time, and are useless to clients that stay."""
+    latest: "Callable[[], ServerTLS] | None" = field(default=None, compare=False, repr=False, kw_only=True)
+    """Returns the settings for a new connection, if they can change while the server runs."""
 
     def context(self, *, http2: bool = False) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -70,6 +72,7 @@ class ReloadingContext:
 
     def __init__(self, tls: ServerTLS, on_error: Callable[[Exception], None], *, http2: bool = False) -> None:
         self._tls = tls
+        self._latest = tls.latest
         self._on_error = on_error
         self._http2 = http2
         self._stamp = tls.stamp()
@@ -77,9 +80,11 @@ class ReloadingContext:
 
     def refresh(self) -> None:
         try:
-            stamp = self._tls.stamp()
-            if stamp == self._stamp:
+            tls = self._latest() if self._latest else self._tls
+            stamp = tls.stamp()
+            if stamp == self._stamp and tls == self._tls:
                 return
+            self._tls = tls
             self._stamp = stamp
             self.current = self._tls.context(http2=self._http2)
         except (OSError, ValueError) as error:

@@ -49,7 +49,7 @@ def signing_problem(writer: RemoteWrite) -> str:
     """Return why the requests of a remote-write endpoint cannot be signed as configured, or "" if they can."""
     for name in ("azuread", "google_iam"):
         if getattr(writer, name) is not None:
-            return f"{name} is not supported, so nothing is sent; {_USE_A_PROXY}"
+            return f"{name} is not supported; {_USE_A_PROXY}"
     if writer.sigv4 is not None and (missing := missing_extra("aws")):
         return f"sigv4 {missing}"
     return ""

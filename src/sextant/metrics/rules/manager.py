@@ -9,6 +9,7 @@ from typing import Final
 from sextant.foundation.component import Host, Status
 from sextant.foundation.instruments import Meter
 from sextant.foundation.tasks import TaskSet
+from sextant.metrics._summary import Summary
 from sextant.metrics.model.storage import Appendable, Queryable
 from sextant.metrics.promql import Engine, Expr, Limits, QueryError, ValueType
 from sextant.metrics.promql.evaluation.plan import Times
@@ -79,6 +80,12 @@ class RuleManager:
         self._evaluations = count("prometheus_rule_evaluations_total", "Evaluations of rules.", "rule_group")
         self._failures = count("prometheus_rule_evaluation_failures_total", "Those that failed.", "rule_group")
         self._missed = count("prometheus_rule_group_iterations_missed_total", "Evaluations skipped.", "rule_group")
+        self._iterations = count("prometheus_rule_group_iterations_total", "Evaluations that were due.", "rule_group")
+        self._rule_durations = Summary("prometheus_rule_evaluation_duration_seconds", "Time of a rule.")
+        self._group_durations = Summary(
+            "prometheus_rule_group_duration_seconds", "Time of a group.", (0.01, 0.05, 0.5, 0.9, 0.99)
+        )
+        self.meter.collectors["durations"] = self._duration_lines
         self._query_log = query_log or QueryLog()
         self._engine = engine
         self._source = source
@@ -168,6 +175,7 @@ class RuleManager:
                 self._restore(group)
             missed = max((clock.now() - slot) // group.interval - 1, 0.0)
             self._missed.inc(";".join(group.key), by=missed)
+            self._iterations.inc(";".join(group.key), by=missed)
             if missed:
                 missing = {"group": group.name, "missed": int(missed)}
                 self._logger.warning("rules take longer than their interval", extra=missing)
@@ -190,12 +198,19 @@ class RuleManager:
                 )
             rule.status.evaluated_at = clock.now()
             rule.status.duration = clock.monotonic() - began
+            self._rule_durations.observe(rule.status.duration, clock.monotonic())
             self._evaluations.inc(";".join(group.key))
             self._failures.inc(";".join(group.key), by=rule.status.health == "err")
             at, origin = round(time * 1000), {"ruleGroup": {"file": group.file, "name": group.name}}
             self._query_log.record(clock, rule.expr, Times(at, at, 0), rule.status.duration, origin)
         group.evaluated_at, group.duration = time, clock.monotonic() - started
+        self._group_durations.observe(group.duration, clock.monotonic())
+        self._iterations.inc(";".join(group.key))
         self._end_series(group, time)
+
+    def _duration_lines(self) -> list[str]:
+        now = self._host.clock.monotonic() if self._host else 0.0
+        return [*self._rule_durations.lines(now), *self._group_durations.lines(now)]
 
     def _end_series(self, group: Group, time: float) -> None:
         try:

@@ -36,3 +36,5 @@ class StorageStats:
     """1 if the previous process released the lock file, 0 if it did not, and -1 without a lock file."""
     log_segment: int = 0
     """The number of the WAL file being written."""
+    created_series: int = 0
+    """Series added to a head, without those that a scrape carried over from the previous one."""

@@ -288,6 +288,7 @@ class Storage(Querier):
             is_replaying=not self._replayed.is_set(),
             refused_in_scrapes=dict(self._writer.refused_in_scrapes),
             failed_compactions=self._failed_compactions,
+            created_series=self._writer.created_series,
             clean_start=self._clean_start,
             log_segment=int(self._writer.log.path.stem) if self._writer.log else 0,
         )

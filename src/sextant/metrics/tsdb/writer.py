@@ -49,6 +49,7 @@ class Writer:
         self.newest = NEVER
         """The highest timestamp of all samples, including those in blocks. It follows a clock that is set back."""
         self.refused: dict[Refusal, int] = dict.fromkeys(Refusal, 0)
+        self.created_series = 0
         self.refused_in_scrapes: dict[Refusal, int] = dict.fromkeys(Refusal, 0)
         self.accepted = 0
         self.problem = ""
@@ -101,7 +102,10 @@ class Writer:
             new_count = int((index.find(series) == UNKNOWN).sum())
             if index.count + new_count > self.options.max_series:
                 raise LimitError(f"{new_count} new series exceed the limit of {self.options.max_series} series")
-        return self._log_new_series(*index.resolve(series, keeps_objects=keeps_objects))
+        count_before = index.count
+        refs, addition = index.resolve(series, keeps_objects=keeps_objects)
+        self.created_series += index.count - count_before
+        return self._log_new_series(refs, addition)
 
     def register_keys(
         self, keys: Sequence[bytes], labels_of: Callable[[bytes], Labels], *, keeps_objects: bool = False

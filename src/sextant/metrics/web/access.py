@@ -2,6 +2,8 @@
 
 import logging
 from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from cryptography import x509
@@ -23,14 +25,14 @@ logger = logging.getLogger(__name__)
 class Access:
     """Middleware that applies the web configuration's basic authentication and response headers.
 
-    The file is reloaded when it changes. While it is invalid, all requests fail. The listener keeps the TLS settings
-    that it started with, ``tls``: requests also fail while the file demands client certificates that it does not check.
+    The file is reloaded when it changes. While it is invalid, all requests fail. A listener with the settings
+    ``tls`` follows it with each new connection, but cannot turn TLS on or off.
     """
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self.config, self.tls = read_web_config(path)
-        self._last_tls = self.tls
+        self.config, self._last_tls = read_web_config(path)
+        self.tls = replace(self._last_tls, latest=self._latest_tls) if self._last_tls else None
         self._text = b""
         self._verifier = PasswordVerifier()
         self._bucket: TokenBucket | None = None
@@ -44,6 +46,8 @@ class Access:
         if not self._take_token(clock.monotonic()):
             return plain(429, "Too Many Requests")
         tls = self.config.tls_server_config
+        if self._last_tls and self._last_tls.requires_client_cert and request.peer.identity is None:
+            return plain(403, "a client certificate is now required", [("connection", "close")])
         if tls and tls.client_allowed_sans and not _has_name(request.peer.identity, tls.client_allowed_sans):
             return plain(403, "could not find allowed SANs in client cert")
         if self.config.basic_auth_users and not await self._is_user(request.headers.get("authorization")):
@@ -52,15 +56,21 @@ class Access:
         reply.headers.extend((name.lower(), value) for name, value in self.config.http_server_config.headers.items())
         return reply
 
+    def _latest_tls(self) -> ServerTLS:
+        assert self.tls is not None
+        with suppress(OSError, SettingsError):  # ``guard`` reports it, and fails the connection's requests
+            self._refresh()
+        return self._last_tls or self.tls
+
     def _refresh(self) -> None:
         text = self._path.read_bytes()
         if text == self._text:
             return
         config, tls = read_web_config(self._path)
-        if tls is not None and not _checks_clients(self.tls, tls):
+        if self.tls is None and tls is not None and tls.requires_client_cert:
             raise SettingsError(f"{self._path}: restart the server to check client certificates as the file demands")
-        if tls not in (self.tls, self._last_tls):
-            logger.warning("%s: restart the server to apply the changed tls_server_config", self._path)
+        if (tls is None) != (self.tls is None) and tls != self._last_tls:
+            logger.warning("%s: restart the server to turn TLS on or off", self._path)
         self.config, self._last_tls, self._text, self._bucket = config, tls, text, None
 
     def _take_token(self, now: float) -> bool:
@@ -77,13 +87,6 @@ class Access:
         except ValueError:
             return False
         return await self._verifier.verify(self.config.basic_auth_users, user, password)
-
-
-def _checks_clients(running: ServerTLS | None, wanted: ServerTLS) -> bool:
-    """Whether a listener with the ``running`` settings requires the client certificates that ``wanted`` requires."""
-    if not wanted.requires_client_cert:
-        return True
-    return running is not None and running.requires_client_cert and running.client_ca_file == wanted.client_ca_file
 
 
 def _has_name(identity: TLSIdentity | None, allowed: Sequence[str]) -> bool:

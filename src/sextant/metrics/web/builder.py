@@ -1,7 +1,7 @@
 """Builds the metrics server's HTTP router."""
 
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cache, partial
 from typing import Any, Final, NoReturn
 from urllib.parse import urlsplit
@@ -11,6 +11,7 @@ import orjson
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError
 from sextant.foundation.exposition import family
+from sextant.foundation.instruments import Meter
 from sextant.metrics.config.document import Config
 from sextant.metrics.config.sections import Otlp
 from sextant.metrics.config_loader import query_budget
@@ -85,6 +86,7 @@ class WebDependencies:
     query_log: QueryLog
     notifications: Notifications
     cluster: Handler | None
+    meter: Meter = field(default_factory=Meter, compare=False)
 
     def budget(self) -> Budget:
         return query_budget(self.flags, self.config())
@@ -100,7 +102,8 @@ class WebDependencies:
         lines = own_metrics(self.runtime, self.storage, self.scrapes, self.rules, self.notifier, self.writers)
         limit = self.flags.number("query.max-concurrency")
         lines += family("prometheus_engine_queries_concurrent_max", "gauge", "Queries that may run at once.", limit)
-        return "\n".join([*lines, *self.query_log.lines(self.clock), ""])
+        lines += family("prometheus_ready", "gauge", "Whether queries are served.", self.is_ready())
+        return "\n".join([*lines, *self.meter.lines(), *self.query_log.lines(self.clock), ""])
 
     def is_ready(self) -> bool:
         return self.runtime.configured_at > 0

@@ -63,6 +63,10 @@ def _storage_lines(storage: Storage) -> Iterator[str]:
     yield from _family("remote_storage_samples_in_total", "Samples offered to remote write.", stats.samples)
     for name, text, value in (
         ("head_series", "Series in memory.", stats.series),
+        ("head_series_created_total", "Series created in memory.", stats.created_series),
+        ("head_min_time", "The oldest sample in memory, in milliseconds.", stats.first_time),
+        ("head_max_time", "The newest sample in memory, in milliseconds.", stats.last_time),
+        ("lowest_timestamp", "The oldest sample, in milliseconds.", stats.oldest_time),
         ("head_chunks", "Column blocks and sample runs in memory.", stats.head_chunks),
         ("head_min_time_seconds", "The oldest sample in memory.", stats.first_time / 1000),
         ("head_max_time_seconds", "The newest sample in memory.", stats.last_time / 1000),

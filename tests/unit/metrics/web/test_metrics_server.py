@@ -168,3 +168,32 @@ async def test_odd_queries_are_answered_or_refused(client):
 async def test_an_error_about_invalid_utf8_is_json(client):
     status, body = await client.get("/api/v1/query?query=" + quote(r'label_replace(vector(1), "\xff", "", "x", "")'))
     assert (status, body["errorType"]) == (422, "execution")
+
+
+@pytest.mark.parametrize(
+    "signing", ["google_iam: {}", "azuread: {cloud: AzurePublic, managed_identity: {client_id: ''}}"]
+)
+async def test_a_remote_write_that_could_send_nothing_is_refused(client, tmp_path, signing):
+    (tmp_path / "prometheus.yml").write_text(f"remote_write: [{{url: 'http://127.0.0.1:1', {signing}}}]")
+    status, text = await client.get("/-/reload", "POST")
+    assert status == 500
+    assert f"remote_write[0]: {signing.partition(':')[0]} is not supported" in text
+
+
+async def test_common_self_metrics(serving):
+    async with serving(config="{global: {evaluation_interval: 50ms}, rule_files: [rules.yml]}") as client:
+        await client.found("ALERTS")
+        for path in ("/api/v1/query", "/api/v1/label/a/values", "/api/v1/label/b/values", "/api/unknown"):
+            await client.get(path)
+        _, text = await client.get("/metrics")
+    values = dict(line.removeprefix("prometheus_").rsplit(" ", 1) for line in text.splitlines())
+    assert values["ready"] == "1"
+    assert values['http_requests_total{code="400",handler="/api/v1/query"}'] == "1"
+    assert values['http_requests_total{code="404",handler="/"}'] == "1"
+    assert values['http_request_duration_seconds_count{handler="/api/v1/label/:name/values"}'] == "2"
+    assert values["tsdb_head_series_created_total"] == values["tsdb_head_series"]
+    assert (
+        int(values["rule_evaluation_duration_seconds_count"])
+        >= 2 * int(values["rule_group_duration_seconds_count"])
+        > 0
+    )

@@ -1,4 +1,4 @@
-"""Edits of the web configuration's TLS settings, which a running listener cannot follow."""
+"""Edits of the web configuration's TLS settings."""
 
 from unittest.mock import AsyncMock, Mock
 
@@ -7,7 +7,8 @@ import yaml
 
 from sextant.foundation.clock import SystemClock
 from sextant.metrics.web.access import Access
-from sextant.wire.http.messages import Response
+from sextant.wire.http.client import HttpClient
+from sextant.wire.http.messages import Response, TransportError
 from tests.support.certificates import Authority
 
 SERVER = {"cert_file": "server.pem", "key_file": "server.key"}
@@ -19,17 +20,11 @@ REQUIRED = OPTIONAL | {"client_auth_type": "RequireAndVerifyClientCert"}
     ("first", "second", "status"),
     [
         (None, REQUIRED, 500),
-        (SERVER, REQUIRED, 500),
-        (OPTIONAL, REQUIRED, 500),
-        (REQUIRED, REQUIRED | {"client_ca_file": "server.pem"}, 500),
-        (REQUIRED, REQUIRED | {"min_version": "TLS13"}, 200),
-        (REQUIRED, SERVER, 200),
-        (SERVER, OPTIONAL, 200),
         (None, SERVER, 200),
         (SERVER, None, 200),
     ],
 )
-async def test_a_change_of_tls_fails_requests_or_is_warned_of_once(tmp_path, caplog, first, second, status):
+async def test_turning_tls_on_or_off_fails_requests_or_is_warned_of_once(tmp_path, caplog, first, second, status):
     async def answer(tls, comment=""):
         file.write_text(yaml.dump({"tls_server_config": tls} if tls else {}) + comment)
         return (await access.guard(AsyncMock(return_value=Response(200, [])), SystemClock(), Mock())).status
@@ -43,3 +38,35 @@ async def test_a_change_of_tls_fails_requests_or_is_warned_of_once(tmp_path, cap
     assert await answer(first) == 200
     levels = [record.levelname for record in caplog.records if "restart the server" in record.getMessage()]
     assert levels == (["WARNING"] if status == 200 else ["ERROR"] * 3)
+
+
+async def test_new_connections_follow_the_file(tmp_path, serving):
+    async def status(pair=None):
+        http = HttpClient(url, first.client_tls(pair))
+        try:
+            return (await http.request("GET", "/-/ready")).status
+        except TransportError:
+            return "refused"
+        finally:
+            await http.close()
+
+    def configure(tls):
+        (tmp_path / "web.yml").write_text(yaml.dump({"tls_server_config": tls}))
+
+    (tmp_path / "second").mkdir()
+    first = Authority(tmp_path)
+    second = Authority(tmp_path / "second", "second")
+    clients = [None, first.issue("a"), second.issue("b")]
+    configure(SERVER)
+    async with serving(f"--web.config.file={tmp_path}/web.yml") as client:
+        url = client.url.replace("http", "https")
+        earlier = HttpClient(url, first.client_tls())
+        assert (await earlier.request("GET", "/-/ready")).status == 200
+        configure(REQUIRED)
+        assert [await status(pair) for pair in clients] == ["refused", 200, "refused"]
+        assert (await earlier.request("GET", "/-/ready")).status == 403
+        await earlier.close()
+        configure(REQUIRED | {"client_ca_file": second.ca_file})
+        assert [await status(pair) for pair in clients] == ["refused", "refused", 200]
+        configure(SERVER)
+        assert await status() == 200
