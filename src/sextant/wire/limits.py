@@ -59,6 +59,12 @@ class H2Limits:
     keepalive_timeout_seconds: float = 15.0
     max_age_seconds: float | None = None
     """The age at which a server gracefully closes a connection, so that clients rebalance."""
+    max_age_grace_seconds: float | None = None
+    """How long open streams may then take before the connection is cut."""
+    max_idle_seconds: float | None = None
+    """How long a server keeps a connection without streams. PINGs do not prolong it."""
+    pings_without_streams: bool = False
+    """Whether a client sends keepalive PINGs on an idle connection too."""
 
 
 @dataclass(frozen=True, slots=True)

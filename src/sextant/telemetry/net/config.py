@@ -19,6 +19,8 @@ from sextant.wire.tls import ClientTLS, ServerTLS
 from sextant.wire.trust import trust_system_roots
 
 Compression = Literal["gzip", "zlib", "deflate", "snappy", "x-snappy-framed", "zstd", "lz4", "none", ""]
+_UNPERMITTED_PING_SECONDS = 7200.0
+"""How often gRPC tolerates a ping on a connection without streams, unless ``permit_without_stream`` is set."""
 
 
 class TLSConfig(Config, frozen=True):
@@ -194,7 +196,7 @@ class HTTPServerConfig(ServerConfig, frozen=True):
         usual = Limits()
         return replace(
             usual,
-            header_seconds=self.read_header_timeout or usual.header_seconds,
+            header_seconds=self.read_header_timeout or self.read_timeout or usual.header_seconds,
             idle_seconds=(self.keepalive.idle_timeout if self.keepalive else 0)
             or self.idle_timeout
             or usual.idle_seconds,
@@ -238,13 +240,23 @@ class GRPCServerConfig(ServerConfig, frozen=True):
 
     def limits(self) -> Limits:
         """Return the transport limits with the configured values applied."""
-        given = self.keepalive.server_parameters if self.keepalive is not None else None
-        age = given.max_connection_age if given is not None else 0
+        keepalive = self.keepalive or ServerKeepalive()
+        given = keepalive.server_parameters or KeepaliveParameters()
+        policy = keepalive.enforcement_policy or KeepalivePolicy()
+        usual = GRPC_LIMITS.h2
         h2 = replace(
-            GRPC_LIMITS.h2,
-            max_age_seconds=age or None,
-            concurrent_streams=self.max_concurrent_streams or GRPC_LIMITS.h2.concurrent_streams,
+            usual,
+            concurrent_streams=self.max_concurrent_streams or usual.concurrent_streams,
+            max_idle_seconds=given.max_connection_idle or None,
+            max_age_seconds=given.max_connection_age or None,
+            max_age_grace_seconds=given.max_connection_age_grace or None,
+            keepalive_seconds=given.time or usual.keepalive_seconds,
+            keepalive_timeout_seconds=given.timeout or usual.keepalive_timeout_seconds,
         )
+        if policy != KeepalivePolicy():
+            busy = policy.min_time or usual.busy_ping_seconds
+            idle = busy if policy.permit_without_stream else _UNPERMITTED_PING_SECONDS
+            h2 = replace(h2, busy_ping_seconds=busy, idle_ping_seconds=idle)
         return replace(GRPC_LIMITS, h2=h2)
 
 

@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
+from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Settings
 from sextant.telemetry.interfaces import ServerAuthenticator, UnauthenticatedError
@@ -160,15 +161,23 @@ class HTTPEndpoint(_Endpoint):
         if encoding and encoding not in self._encodings:
             return self._refuse(request, 400, f"unsupported Content-Encoding: {encoding}")
         try:
-            body = await self._body(request)
+            body = await self._body_in_time(request)
             if body is None:
                 return self._refuse(request, 503, "too many requests are unfinished, and this was the oldest")
             if encoding:
                 body = decompress(encoding, body, self._limit)
+        except TimeoutError:
+            return self._refuse(request, 400, "the request body did not arrive within read_timeout")
         except (BodyTooLargeError, ValueError) as error:
             text = "http: request body too large" if isinstance(error, BodyTooLargeError) else str(error)
             return self._refuse(request, 400, text)
         return await self._handler(IncomingRequest(request, body, client))
+
+    async def _body_in_time(self, request: Request) -> bytes | None:
+        if self._config.read_timeout <= 0:
+            return await self._body(request)
+        async with timeout(self._settings.clock, self._config.read_timeout):
+            return await self._body(request)
 
     async def _body(self, request: Request) -> bytes | None:
         """Read the whole body. Return None if the upload was evicted to make room for newer ones.

@@ -166,7 +166,7 @@ class H2ClientConnection(H2Protocol):
             self.close()
             return
         # A request that was given up before anything was heard leaves the connection in doubt.
-        if not self.core.streams and self._heard_at >= self._asked_at:
+        if not self.core.streams and self._heard_at >= self._asked_at and not self.h2_limits.pings_without_streams:
             self._heard_at = now  # an idle connection is not asked: servers mind
             self._pinged_at = None
         if self.check_health(now, STALL_SECONDS):

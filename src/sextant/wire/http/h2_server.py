@@ -40,6 +40,7 @@ class H2ServerConnection(H2Protocol):
         self._drain_by = math.inf
         self._made_at = 0.0
         self._ends_at = math.inf
+        self._cut_at = math.inf
         self._lingers_until = math.inf
         self._is_watched = False
         """Whether timeout checks run at the frequency that open streams need."""
@@ -109,6 +110,7 @@ class H2ServerConnection(H2Protocol):
     def on_request(self, event: RequestReceived) -> None:
         stream, state = event.stream, self.state
         state.stats.requests += 1
+        self._idle_since = self._heard_at
         if not stream.is_local_open:  # reset by what came with it: no handler begins
             stream.sink = NOBODY
             stream.release()
@@ -178,6 +180,9 @@ class H2ServerConnection(H2Protocol):
             if now >= self._lingers_until:
                 self.abort()
             return self._lingers_until
+        if now >= self._cut_at:
+            self.abort()
+            return math.inf
         if self._is_late(now):
             self._time_out("a header block or the preface did not arrive in time")
             return self._lingers_until
@@ -195,9 +200,12 @@ class H2ServerConnection(H2Protocol):
             self.core.settle_end()
         if now >= self._ends_at:
             self._ends_at = math.inf
+            self._cut_at = now + (self.h2_limits.max_age_grace_seconds or math.inf)
             self.drain()
         if self.core.streams:
             self._idle_since = now
+        elif now - self._idle_since >= (self.h2_limits.max_idle_seconds or math.inf):
+            self.drain()
         elif now - max(self._idle_since, self._heard_at) >= self.state.limits.idle_seconds:
             self.core.settle_end()
 
@@ -206,7 +214,7 @@ class H2ServerConnection(H2Protocol):
         self._is_watched = bool(core.streams) or core.header_block_since is not None or not core.is_settled
         when = now + (self._busy_interval() if self._is_watched else self._idle_interval())
         waits = min((exchange.waits_until for exchange in self.waiting), default=math.inf)
-        return min(when, waits, self._drain_by, self._ends_at)
+        return min(when, waits, self._drain_by, self._ends_at, self._cut_at)
 
     def _busy_interval(self) -> float:
         limits = self.state.limits
@@ -214,7 +222,10 @@ class H2ServerConnection(H2Protocol):
 
     def _idle_interval(self) -> float:
         limits = self.state.limits
-        return min((limits.h2.keepalive_seconds or math.inf) / 2, limits.idle_seconds / 2)
+        return (
+            min(limits.h2.keepalive_seconds or math.inf, limits.h2.max_idle_seconds or math.inf, limits.idle_seconds)
+            / 2
+        )
 
     def _is_late(self, now: float) -> bool:
         seconds = self.state.limits.header_seconds

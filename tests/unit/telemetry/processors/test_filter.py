@@ -143,6 +143,15 @@ async def test_an_event_knows_whether_its_span_is_a_root() -> None:
     assert [span.get("events", []) for span in found] == [[], [{"name": "y"}]]
 
 
-async def test_a_condition_on_exemplars_is_warned_of(caplog) -> None:
-    assert len(await left(Signal.METRICS, "metric_conditions: ['exemplar.time_unix_nano == 0']", METRICS)) == 2
-    assert "conditions on exemplars have no effect" in caplog.text
+async def test_a_condition_on_exemplars_drops_them_alone() -> None:
+    point = {"as_int": 1, "exemplars": [{"time_unix_nano": 1}, {"time_unix_nano": 2}]}
+    metrics = [{"name": name, "gauge": {"data_points": [point]}} for name in "ab"]
+    config = """metric_conditions: ['exemplar.time_unix_nano == 1 and metric.name == "a"']"""
+    *gauges, summary = await left(
+        Signal.METRICS, config, [*metrics, {"name": "a", "summary": {"data_points": [{"count": 1}]}}]
+    )
+    assert [gauge["gauge"]["data_points"][0]["exemplars"] for gauge in gauges] == [
+        point["exemplars"][1:],
+        point["exemplars"],
+    ]
+    assert summary["summary"]["data_points"] == [{"count": 1}]

@@ -1,13 +1,16 @@
 """What each detector finds. No detector is used here that would look for a server by itself."""
 
 import json
+import socket
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from sextant.telemetry.component import PROCESSOR, Signal
 from sextant.telemetry.confmap.decoding import InvalidError
+from sextant.telemetry.processors.resource_detection import factory
 from sextant.telemetry.processors.resource_detection.detection import Detection, DetectionFailedError
 from sextant.telemetry.processors.resource_detection.processor import ResourceDetection
 from sextant.testing.cluster import Cluster, ClusterOptions
@@ -85,7 +88,6 @@ async def test_system(tmp_path: Path) -> None:
 
 
 async def test_servers_are_only_asked_where_the_configuration_says() -> None:
-    assert await found("detectors: [ec2, eks, gcp, azure, aks, docker]") == {}
     document = {"region": "eu-1", "instanceId": "i-1", "instanceType": "big"}
     paths = {
         "/latest/api/token": "secret",
@@ -157,10 +159,9 @@ async def test_mistakes(config: str, problem: str) -> None:
 
 
 def test_a_detector_that_will_find_nothing_says_so_before_it_starts(caplog) -> None:
-    config = "{detectors: [env, ec2, gcp, ecs], gcp: {endpoint: 'http://127.0.0.1:0'}, ecs: {resource_attributes: {}}}"
+    config = "{detectors: [env, gcp, ecs], gcp: {endpoint: 'http://127.0.0.1:0'}, ecs: {resource_attributes: {}}}"
     processor("resource_detection", config, Signal.TRACES, Sink())
     assert caplog.messages == [
-        "the detector ec2 finds nothing until 'ec2::endpoint' is set",
         "the detector ecs is not implemented, and finds nothing",
     ]
 
@@ -168,3 +169,34 @@ def test_a_detector_that_will_find_nothing_says_so_before_it_starts(caplog) -> N
 def test_client_settings_without_effect_are_warned_of(caplog) -> None:
     processor("resource_detection", "{headers: {a: b}, proxy_url: 'http://127.0.0.1:1'}", Signal.TRACES, Sink())
     assert caplog.messages == ["these keys have no effect on the detectors: headers, proxy_url"]
+
+
+def test_the_default_endpoints_are_the_collectors(monkeypatch) -> None:
+    """No processor is made: a default address must never be dialled from a test."""
+
+    def endpoints(text, **environ):
+        monkeypatch.setattr(factory, "os", SimpleNamespace(environ=environ))
+        config = factory.build(Signal.TRACES, configured(PROCESSOR, "resource_detection", text)[1], None, None)
+        sections = {name: getattr(config, name) for name in (*clouds, "docker")}
+        return {name: section.endpoint for name, section in sections.items() if section.endpoint}
+
+    monkeypatch.setattr(factory, "ResourceDetection", lambda config, *_: config)
+    clouds = ["ec2", "eks", "gcp", "azure", "aks"]
+    assert endpoints("{}") == endpoints("detectors: [eks, aks]") == {}
+    assert endpoints(f"detectors: {clouds}", KUBERNETES_SERVICE_HOST="k") == dict.fromkeys(
+        clouds, "http://169.254.169.254"
+    )
+    assert endpoints("detectors: [docker]") == {"docker": "unix:///var/run/docker.sock"}
+    assert endpoints("detectors: [ec2, gcp]", AWS_EC2_METADATA_DISABLED="True", GCE_METADATA_HOST="g:1") == {
+        "gcp": "http://g:1"
+    }
+    assert endpoints("{detectors: [ec2], ec2: {endpoint: own}}") == {"ec2": "own"}
+
+
+async def test_a_silent_or_absent_server_means_another_platform(tmp_path) -> None:
+    assert await found(f"{{detectors: [docker], docker: {{endpoint: 'unix://{tmp_path}/none'}}, {QUICK}}}") == {}
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        config = f"detectors: [gcp], timeout: 50ms, gcp: {{endpoint: 'http://127.0.0.1:{silent.getsockname()[1]}'}}"
+        assert await found(f"{{{config}}}") == {}
+        with pytest.raises(ExceptionGroup):
+            await found(f"{{{config}, fail_on_missing_metadata: true}}")

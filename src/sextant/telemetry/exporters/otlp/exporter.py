@@ -91,8 +91,11 @@ class OTLPClient:
         config, url = self._config, urlsplit(target)
         tls = replace(self._tls, server_name=config.tls.server_name_override or url.hostname)
         limits = ClientLimits()
-        if config.keepalive is not None and config.keepalive.timeout > 0:
-            limits = replace(limits, h2=replace(limits.h2, keepalive_timeout_seconds=config.keepalive.timeout))
+        if config.keepalive is not None:
+            h2 = replace(limits.h2, pings_without_streams=config.keepalive.permit_without_stream)
+            if config.keepalive.timeout > 0:
+                h2 = replace(h2, keepalive_timeout_seconds=config.keepalive.timeout)
+            limits = replace(limits, h2=h2)
         return GrpcChannel(
             places,
             tls if url.scheme == "https" else None,

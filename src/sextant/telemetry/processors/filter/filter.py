@@ -1,6 +1,7 @@
 """The ``filter`` processor: drops matching items, and any containers left empty."""
 
 from collections.abc import Mapping
+from functools import partial
 from itertools import count
 from typing import Any, Final
 
@@ -69,8 +70,19 @@ class MessageFilter:
         if "datapoint" in self._tests and item.WhichOneof("data") is not None:
             points = points_of(item)
             remove_if(points, lambda point: self._drops_inner(context, "point", "datapoint", point))
-            return not points
+            if not points:
+                return True
+        if "exemplar" in self._tests and item.WhichOneof("data") not in (None, "summary"):
+            for point in points_of(item):
+                remove_if(point.exemplars, partial(self._drops_exemplar, context, point))
         return False
+
+    def _drops_exemplar(self, outer: Context, point: Any, exemplar: Any) -> bool:
+        context = outer.inner()
+        context.metric = outer.metric
+        context.point = point
+        context.exemplar = exemplar
+        return self._meets("exemplar", context)
 
     def _drops_inner(self, outer: Context, role: str, name: str, inner: Any, index: int = 0) -> bool:
         context = outer.inner()
@@ -95,8 +107,6 @@ class Filter(PlannedProcessor):
         for group in config.groups(signal):
             mode = group.error_mode or config.error_mode
             found = group.read(signal, self._environment)
-            if "exemplar" in found:
-                settings.logger.warning("conditions on exemplars have no effect")
             sequences = {name: ConditionSequence(texts, mode, settings.logger) for name, texts in found.items()}
             self._groups.append(sequences)
             self._sieves.append(MessageFilter(signal, {name: one.matches for name, one in sequences.items()}))

@@ -65,7 +65,7 @@ class Detector(Config, frozen=True):
 
 
 class Remote(Detector, frozen=True):
-    """Settings of a detector that queries a server. Without an ``endpoint``, it sends no request."""
+    """Settings of a detector that queries a server. The factory fills in the default ``endpoint``."""
 
     endpoint: str = ""
 

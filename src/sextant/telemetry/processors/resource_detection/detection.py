@@ -83,6 +83,9 @@ class Detection:
                     return await self._ask(name)
             except (DetectionError, SextantError, OSError) as error:
                 self._settings.logger.warning("failed to detect resource by %s: %s", name, error)
+                is_remote = isinstance(getattr(self._config, name, None), Remote)
+                if is_remote and isinstance(error, TimeoutError) and not self._is_required(name):
+                    return {}  # outside its cloud, nothing answers at a metadata address
                 pause = pauses.next()
                 if not retry.enabled or clock.monotonic() + pause > deadline:
                     raise DetectionFailedError(f"detector {name}: {error}") from error
@@ -105,10 +108,14 @@ class Detection:
                 case _:
                     return await self._server(name)
         except MissingError as error:
-            if config.fail_on_missing_metadata or (name == "ec2" and config.ec2.fail_on_missing_metadata):
+            if self._is_required(name):
                 raise
             self._settings.logger.debug("%s metadata unavailable: %s", name, error)
             return {}
+
+    def _is_required(self, name: str) -> bool:
+        config = self._config
+        return config.fail_on_missing_metadata or (name == "ec2" and config.ec2.fail_on_missing_metadata)
 
     @staticmethod
     def _there(name: str, found: dict[str, Value]) -> dict[str, Value]:
