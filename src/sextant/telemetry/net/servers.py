@@ -54,6 +54,8 @@ class _Endpoint:
             settings.logger.warning("'middlewares' have no effect in this collector")
         if config.tls is not None and config.transport == "unix":
             settings.logger.warning("'tls' has no effect with 'transport: unix': the socket serves plain text")
+        if getattr(config, "auth", None) is not None and not authenticator:
+            raise ValueError("'auth' names no authenticator: set one, or remove 'auth' to admit everybody")
         self._endpoint = config
         self._settings = settings
         self._authenticator = authenticator

@@ -1,4 +1,4 @@
-"""``read_timeout`` and gRPC's ``keepalive``, as a peer sees them on the wire."""
+"""The settings of components' servers: ``read_timeout``, gRPC's ``keepalive`` and ``auth``."""
 
 import asyncio
 import contextlib
@@ -10,7 +10,7 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.telemetry.confmap.decoding import decode
 from sextant.telemetry.net.config import GRPCServerConfig, HTTPServerConfig
-from sextant.telemetry.net.servers import HTTPEndpoint
+from sextant.telemetry.net.servers import GRPCEndpoint, HTTPEndpoint
 from sextant.testing.telemetry import settings_for
 from sextant.wire.http.hpack import encode_plain
 from sextant.wire.http.server import HttpServer, TCPListener
@@ -77,3 +77,10 @@ async def test_keepalive_closes_a_connection(parameters, request_, announcement)
 def test_the_enforcement_policy_sets_the_intervals_of_pings(policy, seconds):
     h2 = decode({"keepalive": {"enforcement_policy": policy}}, GRPCServerConfig).limits().h2
     assert (h2.busy_ping_seconds, h2.idle_ping_seconds) == seconds
+
+
+@pytest.mark.parametrize("auth", [{}, {"authenticator": ""}])
+@pytest.mark.parametrize(("server", "kind"), [(HTTPEndpoint, HTTPServerConfig), (GRPCEndpoint, GRPCServerConfig)])
+def test_auth_without_an_authenticator_is_refused(server, kind, auth):
+    with pytest.raises(ValueError, match="names no authenticator"):
+        server(decode({"endpoint": "127.0.0.1:0", "auth": auth}, kind), settings_for("otlp"), AsyncMock())
