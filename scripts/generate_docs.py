@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Write what the docs take from the code: the command line, the table of systems, the picture of the layers.
+"""Write what the docs take from the code: the command line, the systems, ignored settings, the layers.
 
 Usage: scripts/generate_docs.py [--check]; with --check nothing is written, and an outdated page is an error.
 """
@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import click
+from settings_reference import settings_page
 
 from sextant.cli.main import EPILOG, GROUPS, cli
 from sextant.cluster.systems import BALANCER, ETCD_MEMBER, LISTENERS_OF_NODE, SYSTEMS
@@ -129,6 +130,7 @@ def main() -> None:
     pages = {
         "reference/cli.md": command_line(),
         "reference/systems.md": systems(),
+        "reference/settings-without-effect.md": settings_page(),
         "explanation/layers.svg": layers_picture(),
     }
     for name, text in pages.items():

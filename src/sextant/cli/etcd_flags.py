@@ -16,6 +16,7 @@ import click
 from sextant import __version__
 from sextant.cli.durations import parse_duration
 from sextant.foundation import exit_codes, yamlio
+from sextant.foundation._reasons import by_name
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.config import ConfigError
 from sextant.foundation.go.flags import PFLAG, FlagParser
@@ -41,29 +42,49 @@ watch-progress-notify-interval auth-token auth-token-ttl unsafe-no-fsync log-lev
 config-file listen-client-http-urls
 """)
 
-_MEANINGLESS = _words("""
-advertise-peer-urls auto-compaction-batch-limit backend-batch-interval backend-batch-limit backend-bbolt-freelist-type
-bcrypt-cost bootstrap-defrag-threshold-megabytes compact-hash-check-enabled compact-hash-check-time
-compaction-batch-limit
-compaction-sleep-interval corrupt-check-time debug downgrade-check-time election-timeout enable-grpc-gateway
-enable-lease-checkpoint enable-lease-checkpoint-persist enable-log-rotation enable-pprof enable-v2 feature-gates
-force-new-cluster grpc-keepalive-interval grpc-keepalive-min-time grpc-keepalive-timeout heartbeat-interval
-initial-cluster-state initial-cluster-token initial-corrupt-check initial-election-tick-advance
-listen-peer-urls log-outputs log-package-levels log-rotation-config-json logger max-concurrent-streams max-learners
-max-snapshots max-wals memory-mlock metrics peer-auto-tls peer-cert-allowed-cn peer-cert-allowed-hostname peer-cert-file
-peer-client-cert-auth peer-client-cert-file peer-client-key-file peer-crl-file peer-key-file
-peer-skip-client-san-verification
-peer-trusted-ca-file pre-vote self-signed-cert-validity snapshot-catchup-entries snapshot-count socket-reuse-address
-socket-reuse-port stop-grpc-service-on-defrag strict-reconfig-check txn-mode-write-with-shared-buffer v2-deprecation
-warning-apply-duration warning-unary-request-duration
-enable-v2v3 log-output next-cluster-version-compatible raft-read-timeout raft-write-timeout
-discovery-cacert discovery-cert discovery-dial-timeout discovery-fallback discovery-insecure-skip-tls-verify
-discovery-insecure-transport discovery-keepalive-time discovery-keepalive-timeout discovery-key discovery-password
-discovery-proxy discovery-request-timeout discovery-srv-name discovery-user
-distributed-tracing-address distributed-tracing-instance-id distributed-tracing-sampling-rate
-distributed-tracing-service-name
-proxy-dial-timeout proxy-failure-wait proxy-read-timeout proxy-refresh-interval proxy-write-timeout
-""")
+_MEANINGLESS = by_name(
+    {
+        "there is one member, so no peers, elections or discovery": """
+            advertise-peer-urls compact-hash-check-enabled compact-hash-check-time corrupt-check-time discovery-cacert
+            discovery-cert discovery-dial-timeout discovery-fallback discovery-insecure-skip-tls-verify
+            discovery-insecure-transport discovery-keepalive-time discovery-keepalive-timeout discovery-key
+            discovery-password discovery-proxy discovery-request-timeout discovery-srv-name discovery-user
+            downgrade-check-time election-timeout force-new-cluster heartbeat-interval initial-cluster-state
+            initial-cluster-token initial-corrupt-check initial-election-tick-advance listen-peer-urls max-learners
+            next-cluster-version-compatible peer-auto-tls peer-cert-allowed-cn peer-cert-allowed-hostname
+            peer-cert-file peer-client-cert-auth peer-client-cert-file peer-client-key-file peer-crl-file
+            peer-key-file peer-skip-client-san-verification peer-trusted-ca-file pre-vote raft-read-timeout
+            raft-write-timeout snapshot-catchup-entries strict-reconfig-check
+        """,
+        "the storage is not bbolt, and compacts and checks itself in its own way": """
+            auto-compaction-batch-limit backend-batch-interval backend-batch-limit backend-bbolt-freelist-type
+            bootstrap-defrag-threshold-megabytes compaction-batch-limit compaction-sleep-interval max-snapshots
+            max-wals memory-mlock snapshot-count stop-grpc-service-on-defrag txn-mode-write-with-shared-buffer
+        """,
+        "passwords are hashed at a fixed cost": "bcrypt-cost",
+        "leases get their whole time again at a start": "enable-lease-checkpoint enable-lease-checkpoint-persist",
+        "there is one log, on standard error, set by --log-level and --log-format": """
+            debug enable-log-rotation log-output log-outputs log-package-levels log-rotation-config-json logger
+            warning-apply-duration warning-unary-request-duration
+        """,
+        "the set of endpoints, metrics and features is fixed": """
+            enable-grpc-gateway enable-pprof feature-gates metrics
+        """,
+        "connections have fixed settings": """
+            grpc-keepalive-interval grpc-keepalive-min-time grpc-keepalive-timeout max-concurrent-streams
+            socket-reuse-address socket-reuse-port
+        """,
+        "the certificate of --auto-tls has a fixed lifetime": "self-signed-cert-validity",
+        "there is no v2 API, and no proxy for it": """
+            enable-v2 enable-v2v3 v2-deprecation proxy-dial-timeout proxy-failure-wait proxy-read-timeout
+            proxy-refresh-interval proxy-write-timeout
+        """,
+        "the store sends no traces": """
+            distributed-tracing-address distributed-tracing-instance-id distributed-tracing-sampling-rate
+            distributed-tracing-service-name
+        """,
+    }
+)
 
 # Units that were written for an etcd say these. Each has a substitute that protects as much, so it is told and not
 # refused.
@@ -98,7 +119,7 @@ peer-skip-client-san-verification pre-vote socket-reuse-address socket-reuse-por
 strict-reconfig-check txn-mode-write-with-shared-buffer unsafe-no-fsync
 discovery-insecure-skip-tls-verify discovery-insecure-transport next-cluster-version-compatible
 """)
-KNOWN = _APPLIED | _MEANINGLESS | _REFUSED.keys() | _REPLACED.keys()
+KNOWN = _APPLIED | _MEANINGLESS.keys() | _REFUSED.keys() | _REPLACED.keys()
 
 _logger = logging.getLogger("sextant.run")
 _LEVELS = {"debug": "debug", "info": "info", "warn": "warning", "error": "error", "panic": "error", "fatal": "error"}

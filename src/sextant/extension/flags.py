@@ -7,22 +7,19 @@ from typing import NoReturn
 
 from sextant.client.kubeconfig import ClientConfig, in_cluster, load_file
 from sextant.extension.secure import SecureServingOptions
+from sextant.foundation._reasons import by_name
 from sextant.foundation.config import ConfigError
 
 VERSION = "Kubernetes v1.37.0+sextant"
 DEBUG_FROM = 4
 _ELECTION = ("lease-duration", "renew-deadline", "retry-period", "resource-lock", "resource-name", "resource-namespace")
-_WITHOUT_EFFECT = (
-    "kube-api-qps",
-    "kube-api-burst",
-    "kube-api-content-type",
-    "profiling",
-    "contention-profiling",
-    "vmodule",
-    "log-flush-frequency",
-    "http2-max-streams-per-connection",
+_WITHOUT_EFFECT = by_name(
+    {
+        "the API client's rate and encoding are not tunable": "kube-api-qps kube-api-burst kube-api-content-type",
+        "there is no Go profiler or klog": "profiling contention-profiling vmodule log-flush-frequency",
+        "the secure port has fixed limits": "http2-max-streams-per-connection",
+    }
 )
-"""Flags that are accepted but ignored; they tune the original's performance and logging."""
 
 
 class _Parser(argparse.ArgumentParser):
@@ -60,8 +57,8 @@ def component_parser(name: str, *, secure_port: int) -> argparse.ArgumentParser:
     flag("--feature-gates", action="append", metavar="GATES", help="ignored, with a warning")
     flag("--logging-format", choices=("text", "json"), default="text")
     flag("-v", "--v", type=int, default=0, metavar="LEVEL", help=f"from {DEBUG_FROM}: debug messages")
-    for ignored in _WITHOUT_EFFECT:
-        flag(f"--{ignored}", nargs="?", metavar="VALUE", help="no effect")
+    for ignored, reason in _WITHOUT_EFFECT.items():
+        flag(f"--{ignored}", nargs="?", metavar="VALUE", help=f"no effect: {reason}")
     flag("--version", action="store_true")
     flag("-h", "--help", action="store_true")
     return parser

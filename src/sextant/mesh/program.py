@@ -9,6 +9,7 @@ import click
 
 from sextant import __version__
 from sextant.apimachinery.cel.values import parse_duration
+from sextant.foundation._reasons import by_name
 from sextant.foundation.config import fields_of
 from sextant.foundation.frontend import Program, Serve
 from sextant.foundation.registry import Factory
@@ -39,17 +40,19 @@ _FLAGS: Final = {
     "webhookURL": "webhook_url",
     "proxyImage": "proxy_image",
 }
-_IDLE_FLAGS: Final = (
-    *(
-        "clusterID",
-        "clusterAliases",
-        "clusterRegistriesNamespace",
-        "cniNamespace",
-        "networksConfig",
-        "shutdownDuration",
-    ),
-    *("ctrlz_address", "ctrlz_port", "kubernetesApiQPS", "kubernetesApiBurst", "keepaliveInterval", "keepaliveTimeout"),
-    *("keepaliveMaxServerConnectionAge", "log_caller", "log_stacktrace_level", "log_target", "vklog", "profile"),
+_IDLE_FLAGS: Final = by_name(
+    {
+        "the mesh has one cluster and one network": """
+            clusterID clusterAliases clusterRegistriesNamespace networksConfig
+        """,
+        "Istio's CNI agent is not used": "cniNamespace",
+        "connections and the shutdown have fixed timing": """
+            shutdownDuration keepaliveInterval keepaliveTimeout keepaliveMaxServerConnectionAge
+        """,
+        "the API client's rate is not tunable": "kubernetesApiQPS kubernetesApiBurst",
+        "there is no ControlZ or Go profiler": "ctrlz_address ctrlz_port profile",
+        "there is one log, on standard error": "log_caller log_stacktrace_level log_target vklog",
+    }
 )
 _LEVELS: Final = {
     "debug": "debug",

@@ -27,7 +27,7 @@ class Flag:
     default: str
     text: str
     has_effect: bool = True
-    """False for a flag that is accepted but ignored, as it tunes Prometheus' own runtime or storage."""
+    """False for a flag that is accepted but ignored. Its ``text`` is then the reason."""
 
 
 def _nothing(name: str, kind: str, default: str, text: str) -> Flag:
@@ -61,8 +61,8 @@ FLAGS: Final = (
         "The messages to accept when receiving the remote writes.",
     ),
     Flag("web.enable-otlp-receiver", "bool", "false", "Enable API endpoint accepting OTLP write requests."),
-    _nothing("web.console.templates", "text", "consoles", "Path to the console template directory."),
-    _nothing("web.console.libraries", "text", "console_libraries", "Path to the console library directory."),
+    _nothing("web.console.templates", "text", "consoles", "There are no console templates."),
+    _nothing("web.console.libraries", "text", "console_libraries", "There are no console templates."),
     Flag("web.page-title", "text", "Prometheus Time Series Collection and Processing Server", "Document title."),
     Flag("web.cors.origin", "text", ".*", "Regex for CORS origin. It is fully anchored."),
     Flag("web.search.max-limit", "number", "10000", 'Upper bound of "limit" of the search API.'),
@@ -75,38 +75,44 @@ FLAGS: Final = (
     Flag("storage.tsdb.max-block-duration", "duration", "0s", "Maximum duration compacted blocks may span."),
     Flag("storage.tsdb.no-lockfile", "bool", "false", "Do not create lockfile in data directory."),
     _nothing("storage.tsdb.wal-compression", "bool", "true", "The log is always compressed."),
-    _nothing("storage.tsdb.wal-segment-size", "size", "0B", "Size of the files of the log."),
-    _nothing("storage.tsdb.head-chunks-write-queue-size", "number", "0", "Size of a queue of the original."),
-    _nothing("storage.tsdb.delay-compact-file.path", "text", "", "Path to a JSON file with uploaded TSDB blocks."),
+    _nothing("storage.tsdb.wal-segment-size", "size", "0B", "The log has a form of its own."),
+    _nothing(
+        "storage.tsdb.head-chunks-write-queue-size", "number", "0", "Blocks have a form and a schedule of their own."
+    ),
+    _nothing("storage.tsdb.delay-compact-file.path", "text", "", "Blocks have a form and a schedule of their own."),
     Flag("storage.agent.path", "text", "data-agent/", "Base path for metrics storage in agent mode."),
     _nothing("storage.agent.wal-compression", "bool", "true", "The log is always compressed."),
-    _nothing("storage.agent.retention.min-time", "duration", "5m", "Minimum age of samples that are deleted."),
+    _nothing("storage.agent.retention.min-time", "duration", "5m", "Only the maximum age applies."),
     Flag("storage.agent.retention.max-time", "duration", "4h", "Maximum age of samples in agent mode."),
-    _nothing("storage.agent.checkpoint-from-in-memory-series", "bool", "false", "How the original writes checkpoints."),
-    _nothing("storage.agent.checkpoint-batch-size", "number", "1000", "How the original writes checkpoints."),
+    _nothing("storage.agent.checkpoint-from-in-memory-series", "bool", "false", "The log has a form of its own."),
+    _nothing("storage.agent.checkpoint-batch-size", "number", "1000", "The log has a form of its own."),
     Flag("storage.agent.no-lockfile", "bool", "false", "Do not create lockfile in data directory."),
-    _nothing("storage.tsdb.samples-per-chunk", "number", "120", "How the original cuts its chunks."),
-    _nothing("storage.tsdb.max-block-chunk-segment-size", "size", "0B", "How the original cuts its files."),
+    _nothing("storage.tsdb.samples-per-chunk", "number", "120", "Blocks have a form and a schedule of their own."),
+    _nothing(
+        "storage.tsdb.max-block-chunk-segment-size", "size", "0B", "Blocks have a form and a schedule of their own."
+    ),
     _nothing("storage.tsdb.allow-overlapping-compaction", "bool", "true", "Overlapping blocks are always joined."),
     _nothing("storage.tsdb.wal-compression-type", "text", "snappy", "The log has a form of its own."),
-    _nothing("storage.tsdb.block-reload-interval", "duration", "1m", "How often the original looks for blocks."),
-    _nothing("storage.tsdb.delayed-compaction.max-percent", "number", "10", "How the original spreads its work."),
+    _nothing("storage.tsdb.block-reload-interval", "duration", "1m", "Blocks have a form and a schedule of their own."),
+    _nothing(
+        "storage.tsdb.delayed-compaction.max-percent", "number", "10", "Blocks have a form and a schedule of their own."
+    ),
     _nothing("storage.agent.wal-compression-type", "text", "snappy", "The log has a form of its own."),
-    _nothing("storage.agent.wal-segment-size", "size", "0B", "Size of the files of the log."),
-    _nothing("storage.agent.wal-truncate-frequency", "duration", "0s", "How often the original shortens its log."),
+    _nothing("storage.agent.wal-segment-size", "size", "0B", "The log has a form of its own."),
+    _nothing("storage.agent.wal-truncate-frequency", "duration", "0s", "The log has a form of its own."),
     _nothing("scrape.adjust-timestamps", "bool", "true", "Times of scrapes are always even."),
-    _nothing("scrape.timestamp-tolerance", "duration", "2ms", "By how much they may be moved."),
+    _nothing("scrape.timestamp-tolerance", "duration", "2ms", "Times of scrapes are always even."),
     _nothing("scrape.discovery-reload-interval", "duration", "5s", "Targets are taken up at once."),
     Flag("storage.remote.flush-deadline", "duration", "1m", "How long to wait flushing sample on shutdown."),
     Flag("storage.remote.read-sample-limit", "number", "50000000", "Maximum number of samples of one remote read."),
     Flag("storage.remote.read-concurrent-limit", "number", "10", "Maximum number of concurrent remote read calls."),
-    _nothing("storage.remote.read-max-bytes-in-frame", "number", "1048576", "Maximum number of bytes in a frame."),
+    _nothing("storage.remote.read-max-bytes-in-frame", "number", "1048576", "The size of frames is fixed."),
     Flag("rules.alert.for-outage-tolerance", "duration", "1h", 'Max outage after which "for" state is restored.'),
     Flag("rules.alert.for-grace-period", "duration", "10m", 'Minimum duration between alert and restored "for" state.'),
     Flag("rules.alert.resend-delay", "duration", "1m", "Minimum time to wait before resending an alert."),
-    _nothing("rules.max-concurrent-evals", "number", "4", "Limit for rules that can run concurrently."),
+    _nothing("rules.max-concurrent-evals", "number", "4", "A group's rules run one after another."),
     Flag("alertmanager.notification-queue-capacity", "number", "10000", "The capacity of the queue for notifications."),
-    _nothing("alertmanager.notification-batch-size", "number", "256", "The maximum number of notifications per batch."),
+    _nothing("alertmanager.notification-batch-size", "number", "256", "The size of batches is fixed."),
     Flag(
         "alertmanager.drain-notification-queue-on-shutdown", "bool", "true", "Send what is queued when shutting down."
     ),

@@ -13,6 +13,7 @@ import msgspec
 from sextant.foundation.component import Host, Status
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.registry import Deps, Factory, Registry
+from sextant.telemetry._without_effect import ignored_keys
 from sextant.telemetry.catalog import Catalog
 from sextant.telemetry.collector import VERSION, Collector
 from sextant.telemetry.component import ComponentID
@@ -131,12 +132,22 @@ class TelemetryService:
                 raise
             text = "the new pipelines run, but service::telemetry::metrics cannot be applied: %s"
             self._host.logger.error(text, one_sentence(error))  # noqa: TRY400
+        self._warn_of_ignored_keys(config)
         for key in own.without_effect:
             self._host.logger.warning("service::telemetry::%s has no effect in this collector", key)
         for key, value in (("level", own.logs.level.lower()), ("encoding", own.logs.encoding)):
             if self._first_log_settings.setdefault(key, value) != value:
                 level = max(logging.WARNING, self._host.logger.getEffectiveLevel())  # the old level must not hide it
                 self._host.logger.log(level, "a reload does not change service::telemetry::logs::%s on stderr", key)
+
+    def _warn_of_ignored_keys(self, config: CollectorConfig) -> None:
+        assert self._host is not None
+        ignored = list(ignored_keys(config.service, "service"))
+        for section, components in config.components.items():
+            for id_, component in components.items():
+                ignored += ignored_keys(component.config, f"{section}::{id_}")
+        for path, reason in ignored:
+            self._host.logger.warning("%s has no effect: %s", path, reason)
 
     def _on_crash(self, error: BaseException) -> None:
         self._crash = self._crash or error

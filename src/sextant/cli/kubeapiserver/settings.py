@@ -19,6 +19,7 @@ from sextant.apiserver.persistence.ciphers import read_encryption_config
 from sextant.apiserver.request.chain import REQUEST_TIMEOUT_SECONDS
 from sextant.apiserver.server import ApiServerConfig
 from sextant.cli.durations import parse_duration
+from sextant.cli.kubeapiserver._reasons import REASONS
 from sextant.cli.kubeapiserver.flags import WITHOUT_EFFECT, Flags
 from sextant.cli.kubeapiserver.keys import contents, credentials, serving_tls
 from sextant.cluster.installed import installed
@@ -37,7 +38,7 @@ def systems(flags: Flags) -> dict[str, Any]:
     )
     flags.together("etcd-certfile", "etcd-keyfile")
     for name in sorted(flags.given.keys() & WITHOUT_EFFECT.keys()):
-        _log.warning("--%s=%s has no effect on this server", name, flags.text(name))
+        _log.warning("--%s=%s has no effect on this server (%s)", name, flags.text(name), REASONS[name])
     store = StoreConfig(
         endpoints=flags.listed("etcd-servers"),
         ca_file=flags.text("etcd-cafile"),

@@ -1,0 +1,153 @@
+"""The page of the settings that drop-in servers accept without effect, made from the servers' own tables.
+
+The tables here hold the keys that no server looks up. tests/docs/test_docs_settings.py finds those that are missing.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+
+from sextant.cli import etcd_flags
+from sextant.cli.kubeapiserver._reasons import REASONS
+from sextant.cli.kubeapiserver.flags import FIXED
+from sextant.controllers.program import flags as controller_flags
+from sextant.extension import flags as component_flags
+from sextant.foundation._reasons import by_name
+from sextant.mesh import program as istiod
+from sextant.mesh.model import settings as mesh_config
+from sextant.metrics.flags import FLAGS
+from sextant.node import kubeletconfig
+from sextant.runtime import configfile
+from sextant.telemetry._without_effect import KEYS
+from sextant.telemetry.processors.resource_detection.config import NOT_IMPLEMENTED
+
+# ruff: noqa: SLF001 - the tables are private to keep them out of the public interface
+
+HEAD = """# Settings without effect
+
+<!-- Made by scripts/generate_docs.py from the servers' own tables; `make docs` regenerates it. -->
+
+A server that stands in for an original applies each flag and configuration key, refuses it, or has it on this page.
+"""
+COMPONENT_FLAGS = component_flags._WITHOUT_EFFECT | {"feature-gates": "the features are fixed"}
+ADMISSION_KEYS = by_name(
+    {
+        "not implemented in the admission configuration": "limitedResources kubeConfigFile",
+    }
+)
+SCHEDULER_KEYS = by_name(
+    {
+        "all nodes are scored in one pass": "parallelism percentageOfNodesToScore",
+        "the start of the caches is not tunable": "delayCacheUntilActive",
+        "there is no Go profiler or klog": "enableProfiling enableContentionProfiling",
+        "the API client's rate and encoding are not tunable": "acceptContentTypes contentType qps burst",
+    }
+)
+PROMETHEUS_KEYS = by_name(
+    {
+        "a setting of Go's runtime": "gogc",
+        "--log.level decides": "runtime.log_level",
+        "the server sends no traces": "tracing",
+        "there is no secret manager": "*_ref",
+        "targets and receivers are asked over HTTP/1.1": "enable_http2",
+        "OpenSSL chooses the cipher": "prefer_server_cipher_suites",
+        "blocks have a form and a schedule of their own": "stale_series_compaction_threshold chunk_encoding",
+        "not implemented for remote write": "round_robin_dns failed_request_logging convert_nhcb_to_classic",
+        "alerts are not signed; use a proxy": "alertmanagers.sigv4",
+        "the API client's TLS versions are fixed": """
+            kubernetes_sd_configs.tls_config.min_version kubernetes_sd_configs.tls_config.max_version
+        """,
+    }
+)
+COLLECTOR_KEYS = by_name(
+    {
+        "the configuration is always validated": "--validate",
+        "not implemented in `service::telemetry`": """
+            traces metrics::views logs::initial_fields logs::error_output_paths
+        """,
+        "these exporters write at once": "debug::sending_queue file::sending_queue",
+        "there are no middleware extensions": "health_check::middlewares zpages::middlewares explorer::middlewares",
+        "detectors use a plain HTTP client": """
+            resource_detection::auth resource_detection::cookies resource_detection::headers
+            resource_detection::proxy_url resource_detection::tls
+        """,
+        "the metadata server names the node": "resource_detection::eks::node_from_env_var",
+        "not implemented for the target allocator": """
+            target_allocator::auth target_allocator::cookies target_allocator::proxy_url
+        """,
+        "`max_log_size` limits a message": "syslog::max_octets",
+    }
+)
+SHARED_PARTS = {
+    "net": "any server or client",
+    "config": "`service::telemetry`",
+    "kafka": "any Kafka client",
+    "processors.matching": "`regexp` of `include` and `exclude`",
+}
+
+
+def settings_page() -> str:
+    prometheus = {flag.name: flag.text[0].lower() + flag.text[1:-1] for flag in FLAGS if not flag.has_effect}
+    sections = {
+        "etcd": [
+            _table(_flags(etcd_flags._MEANINGLESS | etcd_flags._REPLACED)),
+            f"Refused where they would change something: {_names(_flags(etcd_flags._REFUSED))}.",
+        ],
+        "kube-apiserver": [
+            _table(_flags(REASONS) | ADMISSION_KEYS),
+            f"Only the default is accepted for {_names(_flags(FIXED))}. See the [known issues](../known-issues.md).",
+        ],
+        "kube-controller-manager": [_table(_flags(COMPONENT_FLAGS | controller_flags._WITHOUT_EFFECT))],
+        "kube-scheduler": [_table(_flags(COMPONENT_FLAGS) | SCHEDULER_KEYS)],
+        "kubelet.yaml": [
+            f"None. It applies {_names(kubeletconfig._Document.__struct_encode_fields__)}, and refuses other keys."
+        ],
+        "containerd": [
+            f"Refused, since they affect isolation or the sources of images: {_names(sorted(configfile._REFUSED))}.",
+            "Any other key that [the runtime](runtime.md) does not implement is named in a warning, if it is set.",
+        ],
+        "Prometheus": [
+            _table(_flags(prometheus) | PROMETHEUS_KEYS),
+            "A warning names each [feature](metrics.md) and [discovery mechanism](scrape.md) that is not implemented.",
+        ],
+        "otelcol": [
+            _table(COLLECTOR_KEYS | dict.fromkeys(NOT_IMPLEMENTED, "these detectors are not implemented")),
+            _components(),
+        ],
+        "istiod": [
+            _table(
+                _flags(istiod._IDLE_FLAGS)
+                | dict.fromkeys(mesh_config._IDLE_IN_PROVIDERS, "not implemented in `extensionProviders`")
+            ),
+            f"Of MeshConfig, it applies {_names(mesh_config.MeshSettings.__struct_encode_fields__)}.",
+            f"Of `defaultConfig`, it applies {_names(mesh_config._OF_DEFAULT_CONFIG)}.",
+            "Their other fields are not implemented, and a warning names them.",
+        ],
+    }
+    return HEAD + "".join("\n\n".join([f"\n## {title}", *parts]) + "\n" for title, parts in sections.items())
+
+
+def _components() -> str:
+    lines = ["| In | Keys | Why they have no effect |", "| --- | --- | --- |"]
+    for part, reasons in KEYS.items():
+        place = SHARED_PARTS.get(part, f"`{part.replace('.', '::')}`")
+        lines += [f"| {place} {row}" for row in _rows(reasons)]
+    return "\n".join(lines)
+
+
+def _table(reasons: Mapping[str, str]) -> str:
+    return "\n".join(["| Settings | Why they have no effect |", "| --- | --- |", *_rows(reasons)])
+
+
+def _rows(reasons: Mapping[str, str]) -> list[str]:
+    groups = defaultdict(list)
+    for name, reason in reasons.items():
+        groups[reason].append(name)
+    return [f"| {_names(names)} | {reason} |" for reason, names in groups.items()]
+
+
+def _flags(table: Mapping[str, str]) -> dict[str, str]:
+    return {f"--{name}": value for name, value in table.items()}
+
+
+def _names(names: Iterable[str]) -> str:
+    return ", ".join(f"`{name}`" for name in names)
