@@ -10,6 +10,9 @@ from sextant.telemetry.component import Payload, Signal
 from sextant.telemetry.confmap.decoding import decode
 from sextant.telemetry.exporters.otlp.exporter import OTLPClient, OTLPExporterConfig
 from sextant.testing.telemetry import settings_for
+from sextant.wire.http.messages import Response
+from sextant.wire.http.server import HttpServer, TCPListener
+from tests.support.waits import until
 
 EMPTY_SETTINGS = b"\0\0\0\x04\0\0\0\0\0"
 
@@ -29,3 +32,18 @@ async def test_a_server_that_answers_no_ping_is_left_after_the_keepalive_timeout
         async with running({"client": client}):
             with pytest.raises(SextantError, match=r"(?i)unavailable"):
                 await asyncio.wait_for(client.push(Payload(Signal.LOGS, b"")), 10)
+
+
+async def test_with_permit_without_stream_an_idle_connection_is_pinged() -> None:
+    async def refuse(_request) -> Response:
+        return Response(404)
+
+    server = HttpServer(refuse, [TCPListener()])
+    async with running({"server": server}):
+        keepalive = {"time": "20ms", "permit_without_stream": True}
+        raw = {"endpoint": f"http://127.0.0.1:{server.addresses[0][1]}", "keepalive": keepalive}
+        client = OTLPClient(decode(raw, OTLPExporterConfig), settings_for("otlp"))
+        async with running({"client": client}):
+            with pytest.raises(SextantError):
+                await client.push(Payload(Signal.LOGS, b""))
+            await until(lambda: server.stats.protocol_errors)  # it finds so many pings too many
