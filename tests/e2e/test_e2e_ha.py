@@ -239,7 +239,7 @@ def test_a_workers_pod_is_reached_without_a_node_and_outlives_a_rotation(
 ) -> None:
     first, second, worker = machines
     subprocess.run([sys.executable, CHECKOUT / "examples/01-hello/build", tmp_path / "hello.tar"], check=True)
-    succeed(first, "up", *FIRST, "--only", "node")
+    succeed(first, "up", *FIRST, "--only", "node", "--node-name", "cp1")
     succeed(second, "join", *join_words(first), "--no-node", "--node-name", "cp2")
     words = succeed(first, "token create", "--print-join-command").split()[2:]
     assert "Denied: another machine is the node" in refusal(worker, "join", *words, "--node-name", "cp1")
