@@ -351,7 +351,7 @@ def test_snapshots_are_listed_never_overwritten_and_deleted(tmp_path):
 @pytest.mark.parametrize(
     ("settings", "for_saving", "for_restoring"),
     [
-        ({"ha": True, "store": "etcd://localhost"}, "add --state-only", "snapshot export good ARCHIVE"),
+        ({"ha": True, "store": "etcd://localhost"}, "add --state-only", "has no etcd member yet"),
         ({"store": "etcd://localhost"}, "sextant store snapshot save", "etcdutl snapshot restore"),
         ({"joined": "https://localhost"}, "save a snapshot there", "on its control plane"),
     ],
