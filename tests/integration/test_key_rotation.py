@@ -7,6 +7,7 @@ import shutil
 import subprocess
 import sys
 from dataclasses import replace
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from cryptography import x509
@@ -28,6 +29,7 @@ from sextant.cluster.settings import ClusterSettings, save_settings
 from sextant.cluster.snapshots import catalog
 from sextant.cluster.snapshots.restoring import restore_snapshot
 from sextant.cluster.supervision.archives import Manifest
+from sextant.cluster.wiring import join as joining
 from sextant.cluster.wiring.identity import ensure_identity
 from sextant.cluster.wiring.join import _follow_authority, connected, enrol
 from sextant.foundation.clock import SystemClock
@@ -99,12 +101,14 @@ def test_a_start_completes_an_interrupted_rotation(member, tmp_path, monkeypatch
     assert keys_of(member) == journal.read_keys(tmp_path / "keys").files
 
 
-def test_a_snapshot_does_not_bring_revoked_keys_back(tmp_path):
+@pytest.mark.parametrize("rotations", [["--all"], ["--revoke"], ["", "", "--revoke", ""]])
+def test_a_snapshot_does_not_bring_revoked_keys_back(tmp_path, rotations):
     layout = Layout(tmp_path).create()
     ensure_identity(layout, ClusterSettings())
     shutil.copytree(layout.pki, layout.snapshots / "earlier/pki")
     catalog.write_manifest(layout.snapshots / "earlier", Manifest())
-    assert run(layout, "rotate-ca", "--all").exit_code == 0
+    for flags in rotations:
+        assert run(layout, "rotate-ca", *flags.split()).exit_code == 0
     with pytest.raises(catalog.SnapshotError, match="revoked"):
         restore_snapshot(layout, "earlier", print)
 
@@ -212,3 +216,18 @@ async def test_a_worker_takes_an_extended_authority_and_never_an_earlier_one(tmp
             assert await newer_bundle(cluster.client(), first.certificate_pem) == later
             file.write_bytes(first.certificate_pem)
             assert await newer_bundle(cluster.client(), later) is None
+
+
+def test_a_worker_that_was_killed_while_it_took_a_new_ca_finishes_before_it_serves(tmp_path, monkeypatch):
+    """Its serving key may not fit its certificate, so it would not live until the next regular check."""
+    layout = Layout(tmp_path).create()
+    settings = ClusterSettings(node_name="worker")
+    pki = ensure_identity(layout, settings)
+    follow = AsyncMock()
+    monkeypatch.setattr(joining, "_follow_authority", follow)
+    monkeypatch.setattr(joining, "threading", Mock())
+    joining.keep_certificates(layout, settings)
+    follow.assert_not_awaited()
+    pki.ca_file.write_bytes(new_authority("kubernetes", SystemClock().now()).certificate_pem)
+    joining.keep_certificates(layout, settings)
+    follow.assert_awaited_once()

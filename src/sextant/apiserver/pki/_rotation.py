@@ -25,6 +25,8 @@ class RotationRecord(msgspec.Struct, frozen=True):
     """The fingerprints of the keys that the cluster once had, and no longer trusts."""
     token_generation: str = ""
     """A random name that changes when all tokens are to be revoked."""
+    revoked: list[str] = []
+    """What ``retired`` held after the last revocation. No snapshot may bring these keys back."""
 
 
 def load_record(directory: Path) -> RotationRecord:

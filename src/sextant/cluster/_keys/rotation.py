@@ -51,7 +51,8 @@ def next_keys(layout: Layout, *, revoke: bool, everything: bool) -> KeySet:
     record = load_record(layout.pki)
     retired = {*record.retired, *_trusted(present)} - _trusted(files)
     generation = secrets.token_hex(8) if everything else record.token_generation
-    files[RECORD] = msgspec.json.encode(RotationRecord(1, sorted(retired), generation))
+    revoked = sorted(retired) if revoke or everything else record.revoked
+    files[RECORD] = msgspec.json.encode(RotationRecord(1, sorted(retired), generation, revoked))
     return KeySet(1, files)
 
 

@@ -146,11 +146,11 @@ def _require_unrevoked_keys(layout: Layout, source: Layout) -> None:
     """Raise if the snapshot would bring back keys that were replaced after a leak."""
     record = load_record(layout.pki)
     authority = source.pki / "ca.crt"
-    if record.token_generation == load_record(source.pki).token_generation or not authority.exists():
+    if not record.revoked or not authority.exists():
         return
-    if not set(record.retired).isdisjoint(fingerprints(authority.read_bytes())):
+    if not set(record.revoked).isdisjoint(fingerprints(authority.read_bytes())):
         raise SnapshotError(
-            f"the snapshot {source.root.name!r} has the keys that 'certs rotate-ca --all' revoked: export it, restore "
+            f"the snapshot {source.root.name!r} has the keys that 'certs rotate-ca' revoked: export it, restore "
             "the archive into an empty data directory, and rotate there before the first start"
         )
 

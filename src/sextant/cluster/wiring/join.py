@@ -95,8 +95,16 @@ def keep_certificates(layout: Layout, settings: ClusterSettings) -> None:
                 os.kill(os.getpid(), signal.SIGTERM)
                 return
 
+    if _is_between_authorities(layout):
+        asyncio.run(_follow_authority(layout, settings))
     asyncio.run(_renew_if_due(layout, settings))
     threading.Thread(target=lambda: asyncio.run(renew_later()), name="certificates", daemon=True).start()
+
+
+def _is_between_authorities(layout: Layout) -> bool:
+    """Whether ``_certify`` was interrupted after its first file and before its last, with a new CA."""
+    file = layout.pki / "ca.crt"
+    return file.exists() and file.read_bytes() != load_file(node_kubeconfig(layout)).client_config().ca_data
 
 
 def _seconds_left(layout: Layout) -> float:
