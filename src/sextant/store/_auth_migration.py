@@ -11,10 +11,12 @@ from pathlib import Path
 from sextant.store.auth.access import DOCUMENT
 from sextant.store.auth.directory import UsersAndRoles
 from sextant.store.embedded import EmbeddedEngine
+from sextant.store.engine import RangeRequest
 from sextant.store.errors import Code, CodedError
 from sextant.store.etcd_backup import read_backup
 from sextant.store.etcd_client import EtcdClient
-from sextant.store.migration import MigrationError, MigrationResult, migrate
+from sextant.store.migration import FIRST_KEY, MigrationError, MigrationResult, migrate
+from sextant.store.ranges import TO_THE_END
 
 Store = EmbeddedEngine | EtcdClient
 
@@ -35,9 +37,10 @@ async def migrate_with_users(
         present = await _read(target)
         if present.users or present.roles:
             raise MigrationError("the target store is not empty: it has users or roles")
-        result = await migrate(source, target)
-        await target.put_document(DOCUMENT, access.dump())
-        return result, access
+        if (await target.range(RangeRequest(FIRST_KEY, TO_THE_END, count_only=True))).count:
+            raise MigrationError("the target store is not empty")
+        await target.put_document(DOCUMENT, access.dump())  # first, so that an interrupted copy is protected too
+        return await migrate(source, target), access
     known = set(await target.users())
     missing = sorted(name for name, user in access.users.items() if user.password and name not in known)
     if missing and access.is_enabled:

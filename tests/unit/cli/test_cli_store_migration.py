@@ -2,14 +2,20 @@
 
 import asyncio
 import sys
+from unittest.mock import AsyncMock
 
 import pytest
 
 from sextant.apiserver.pki.cluster import ClusterPKI
+from sextant.cli.commands.store.locations import engine_of
 from sextant.cluster.snapshots.revisions import read_store
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
+from sextant.store import migration
+from sextant.store._auth_migration import migrate_with_users
+from sextant.store.auth.access import DOCUMENT
 from sextant.store.auth.directory import UsersAndRoles, is_password
+from sextant.store.engine import PutRequest, TxnRequest
 from sextant.store.factory import StoreServerConfig, create_server
 from sextant.store.local import FileLog
 from sextant.testing.ports import free_port
@@ -83,3 +89,20 @@ async def test_the_tls_options_are_used(source, tmp_path):
         command = [sys.executable, "-m", "sextant", "store", "migrate", *flags, source, f"etcd://{address}"]
         process = await asyncio.create_subprocess_exec(*command)
         assert await process.wait() == 0
+
+
+@pytest.mark.parametrize("is_empty", [True, False])
+async def test_a_failed_migration_leaves_no_open_copy_and_locks_no_other_store(tmp_path, monkeypatch, is_empty):
+    access = UsersAndRoles()
+    access.roles["root"] = []
+    access.is_enabled = True
+    monkeypatch.setattr(migration, "digest", AsyncMock(return_value="another"))
+    write = TxnRequest(success=(PutRequest(b"secret", b"1"),))
+    async with engine_of(str(tmp_path / "old")) as old, engine_of(str(tmp_path / "new")) as new:
+        await old.txn(write)
+        await old.put_document(DOCUMENT, access.dump())
+        if not is_empty:
+            await new.txn(write)
+        with pytest.raises(migration.MigrationError):
+            await migrate_with_users(old, new, print)
+        assert new.documents.get(DOCUMENT) == (access.dump() if is_empty else None)
