@@ -1,11 +1,14 @@
 """What a cluster keeps, renews or does without by itself."""
 
+import contextlib
 import json
 import os
 from unittest.mock import AsyncMock, patch
 
 import pytest
 
+from sextant.apiserver.history._interruptions import mark_open
+from sextant.apiserver.history.archive import Archive
 from sextant.client.kubeconfig import load_file
 from sextant.cluster import outbound
 from sextant.cluster._merged_kubeconfigs import renew_merged
@@ -120,3 +123,13 @@ async def test_the_supervisor_itself_alerts_of_a_missing_metrics_system(layout, 
     assert [json.loads(call.kwargs["body"])[0]["labels"]["feature"] for call in post.await_args_list] == [
         "metrics"
     ] * is_missing
+
+
+def test_the_time_with_an_invalid_history_file_becomes_a_gap(layout):
+    (layout.root / "history.yaml").write_text("retension: 9000h")
+    controlplane._history(layout)
+    (layout.root / "history.yaml").unlink()
+    clock = SystemClock()
+    with contextlib.closing(Archive(controlplane._history(layout), clock.now)) as archive:
+        assert mark_open(archive, clock.now()).reason == "history.yaml was invalid"
+        assert "ended before" in mark_open(archive, clock.now()).reason, "a later kill has its own reason"

@@ -5,6 +5,8 @@ knows that records may be missing since shortly before the newest one, but not s
 """
 
 import logging
+import os
+from pathlib import Path
 from typing import Final
 
 from sextant.api.changes import Gap
@@ -24,14 +26,29 @@ def mark_open(archive: Archive, now: float) -> Gap | None:
     marker = archive.path.with_suffix(_SUFFIX)
     try:
         if marker.exists():
-            start = max(marker.stat().st_mtime, _newest_time(archive) - _OVERTAKING_SECONDS)
+            made = marker.stat().st_mtime
+            start = max(made, _newest_time(archive) - _OVERTAKING_SECONDS)
             period = (meta.rfc3339_micro(min(start, now)), meta.rfc3339_micro(now))
-            return Gap(*period, "the API server ended before it could archive its last changes")
+            reason = marker.read_text(errors="replace")
+            os.truncate(marker, 0)
+            os.utime(marker, (made, made))
+            return Gap(*period, reason or "the API server ended before it could archive its last changes")
         make_dir(marker.parent)
         write_atomic(marker, b"")
     except OSError as error:
         _log.warning("if this server is killed, the history will not show a gap: %s", error)
     return None
+
+
+def mark_suspended(directory: Path, reason: str) -> None:
+    """Make the marker for a server that runs without its history, so that the next one adds a gap."""
+    marker = directory / f"history{_SUFFIX}"
+    try:
+        if not marker.exists():
+            make_dir(directory)
+            write_atomic(marker, reason)
+    except OSError as error:
+        _log.warning("the history will not show a gap for this run: %s", error)
 
 
 def mark_closed(archive: Archive) -> None:

@@ -17,6 +17,7 @@ from sextant.apiserver.audit.policy import read_audit_policy
 from sextant.apiserver.authn.config import AuthenticationConfig, read_authentication_config
 from sextant.apiserver.crd.controller import CRDController
 from sextant.apiserver.factory import ServerConfig
+from sextant.apiserver.history._interruptions import mark_suspended
 from sextant.apiserver.history.config import HistoryConfig, discard_archive, read_history_config
 from sextant.apiserver.objects.allocators import ServiceRanges
 from sextant.apiserver.persistence.ciphers import read_encryption_config
@@ -160,12 +161,16 @@ def api_configs(layout: Layout, settings: ClusterSettings, pki: ClusterPKI, stor
 def _history(layout: Layout) -> HistoryConfig | None:
     """Return the history's settings. The defaults are no substitute for invalid ones: they might delete records."""
     file = layout.root / "history.yaml"
+    is_valid = False
     history = None
     with ignored_if_invalid(layout, file.name, "no changes are recorded"):
         history = read_history_config(file)
+        is_valid = True
         if history is None:
             store_inventory(layout).discard("history")
             discard_archive(file)
+    if not is_valid:
+        mark_suspended(layout.root / "history", f"{file.name} was invalid")
     return history
 
 
