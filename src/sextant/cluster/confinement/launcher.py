@@ -22,7 +22,11 @@ PASSED_VARIABLES = re.compile(
 )
 """The environment variables that a tool gets: those of pip, compilers, proxies and certificate authorities."""
 _SANDBOX_FAILED = 125
-_BOOTSTRAP = f"import sys; sys.path.append(sys.argv.pop(1)); from {__name__} import main; main()"
+_BOOTSTRAP = (
+    "import sys; root = sys.argv.pop(1); root in sys.path or sys.path.insert(0, root); "
+    f"from {__name__} import main; main()"
+)
+"""The caller's package comes first, since the installed one may be another version."""
 
 
 def launch_command(

@@ -15,6 +15,7 @@ import stat
 import sys
 import tempfile
 from collections.abc import Collection, Mapping
+from importlib.machinery import ExtensionFileLoader, ModuleSpec, SourceFileLoader
 from pathlib import Path
 
 import sextant
@@ -112,6 +113,10 @@ def _relocate(variables: dict[str, object], old: str, new: str) -> None:
             value[:] = map(moved, value)
         elif name == "__file__" and value:
             variables[name] = moved(value)
+        elif name == "__spec__" and isinstance(value, ModuleSpec) and value.origin:
+            value.origin = moved(value.origin)
+            if isinstance(value.loader, SourceFileLoader | ExtensionFileLoader):  # importlib.resources asks it
+                value.loader.path = value.origin
         elif isinstance(value, Path):
             variables[name] = Path(moved(value))
 
