@@ -1,6 +1,7 @@
 """What an upgrade rests on: fingerprints, kept configuration, and the quorum check."""
 
 import contextlib
+import socket
 import sqlite3
 import subprocess
 import sys
@@ -17,9 +18,11 @@ from sextant.cluster.ha.report import Report
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, save_settings
 from sextant.cluster.supervision import _code_copies, backups
-from sextant.cluster.upgrade import _lost_protections, checks, containers, launchers, procedure
+from sextant.cluster.supervision._upgrade_journal import Build, Journal, Phase, Plan
+from sextant.cluster.upgrade import _affected, _lost_protections, checks, containers, launchers, procedure
 from sextant.cluster.upgrade.checks import endangers_quorum
 from sextant.cluster.upgrade.launchers import Detached
+from sextant.cluster.wiring.identity import ensure_identity
 from sextant.foundation.errors import SextantError
 from sextant.foundation.fingerprints import package_fingerprint
 from sextant.mesh.server.config import MeshConfig
@@ -175,3 +178,28 @@ def test_force_overrides_only_the_guess_that_the_container_ends(tmp_path, monkey
     monkeypatch.setattr(checks, "require_same_place", Mock(side_effect=SextantError("next check")))
     with pytest.raises(SextantError, match=outcome):
         command(Layout(tmp_path).create(), ClusterSettings(), force=force)
+
+
+@pytest.mark.parametrize("hangs", [False, True])
+def test_an_api_server_that_is_down_does_not_keep_an_upgrade_from_mending_it(tmp_path, monkeypatch, hangs):
+    layout = Layout(tmp_path).create()
+    warnings = []
+    monkeypatch.setattr(_affected, "report_warning", warnings.append)
+    monkeypatch.setattr(_affected, "_ANSWER_SECONDS", 0.2 if hangs else 60)
+    with socket.socket() as server:
+        server.bind(("127.0.0.1", 0))
+        if hangs:
+            server.listen()
+        settings = ClusterSettings(port=server.getsockname()[1], node=False)
+        save_settings(layout, settings)
+        ensure_identity(layout, settings)
+        _affected.report_affected(layout, settings)
+    assert "not checked whether the upgrade affects Ingresses" in warnings[0]
+
+
+def test_a_way_back_that_has_failed_too_is_not_reported_as_done(tmp_path, monkeypatch):
+    lines = []
+    monkeypatch.setattr(procedure, "report_progress", lines.append)
+    journal = Journal(Phase.RETURNED, Plan(Build("old"), Build("new"), "new", expected=("control-plane",)))
+    procedure._report(Layout(tmp_path).create(), ClusterSettings(), journal)
+    assert "is not ready on" in lines[-1]

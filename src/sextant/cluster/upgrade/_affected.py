@@ -13,6 +13,9 @@ from sextant.cluster.settings import ClusterSettings
 from sextant.cluster.wiring.remote import remote_endpoint
 from sextant.foundation._reporting import report_warning
 from sextant.foundation.errors import SextantError, one_sentence
+from sextant.wire.http.messages import TransportError
+
+_ANSWER_SECONDS = 20.0
 
 Check = Callable[[RestClient], Awaitable[list[str]]]
 """Returns a sentence for each change: the objects, what will differ, and the remedy."""
@@ -40,8 +43,9 @@ async def find_affected(client: RestClient, checks: Mapping[str, Check] | None =
     lines = []
     for subject, check in (checks or _FROM_0_1).items():
         try:
-            lines += await check(client)
-        except (SextantError, OSError) as error:
+            async with asyncio.timeout(_ANSWER_SECONDS):
+                lines += await check(client)
+        except (SextantError, TransportError, OSError) as error:
             lines.append(f"not checked whether the upgrade affects {subject}: {one_sentence(error)}")
     return lines
 

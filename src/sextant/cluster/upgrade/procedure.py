@@ -245,10 +245,14 @@ def _report(layout: Layout, settings: ClusterSettings, journal: Journal) -> int:
         report_progress(f"upgraded; the way back begins with '{to_type('upgrade', '--rollback', layout=layout)}'")
         return exit_codes.OK
     report_progress(f"error: the upgrade has failed: {_upgrade_journal.reason(layout)}")
-    if journal.phase is Phase.RETURNED:
-        report_progress(f"The cluster has gone back to {journal.plan.old}. No pod was stopped.")
+    plan = journal.plan
+    if journal.phase is not Phase.RETURNED:
+        report_progress(_way_back(layout, settings, plan))
+    elif running_build(layout).fingerprint == plan.old.fingerprint and checks.ready_systems(layout) >= {*plan.expected}:
+        report_progress(f"The cluster has gone back to {plan.old}. No pod was stopped.")
     else:
-        report_progress(_way_back(layout, settings, journal.plan))
+        status = to_type("status", layout=layout)
+        report_progress(f"The cluster is not ready on {plan.old} either: see '{status}'. No pod was stopped.")
     return exit_codes.FAILURE
 
 
