@@ -224,7 +224,7 @@ def test_invalid_optional_files_are_reported_and_an_invalid_protection_is_refuse
         succeed(cluster, "up --restart")
         assert "sextant_feature_disabled" not in Kubectl(cluster, "default").ok("get --raw /metrics")
 
-        failed = cluster.sextant("up --port 10250", timeout=300)  # the kubelet's
+        failed = cluster.sextant("up --restart --port 10250", timeout=300)  # the kubelet's
         assert (failed.code, load_settings(layout).port) == (1, 6443), failed.err
         succeed(cluster, "status")
 

@@ -147,13 +147,13 @@ def _part_names(_context: click.Context, _option: click.Parameter, given: tuple[
     "[default: the last ones]",
 )
 @click.option("--detach", is_flag=True, help="Return when the cluster is ready and leave it running.")
-@click.option("--restart", is_flag=True, help="Restart running systems, to read their files again. Pods keep running.")
+@click.option("--restart", is_flag=True, help="Apply flags and edited files to a running cluster. Pods keep running.")
 @click.option("--install", is_flag=True, help="Install missing system programs first (Debian-like systems, as root).")
 @click.option("--supervise", is_flag=True, hidden=True, help="Internal: run the supervisor for 'up --detach'.")
 def up(data_dir: Path, detach: bool, install: bool, supervise: bool, ha: bool = False, **choices: Any) -> int:
     """Start the cluster on this machine. Settings default to those of the previous start.
 
-    If it runs with other settings, its systems are restarted with the new ones, and pods keep running.
+    A running cluster takes other settings with --restart, which adding a system or a node implies.
 
     \b
     Examples:
@@ -296,6 +296,8 @@ def _change_running(layout: Layout, choices: dict[str, Any], *, has_etcd: bool, 
         remedy = f"this change of {flag} needs '{to_type('down', layout=layout)}', then this command again"
     elif runs_other_code(layout):
         remedy = f"run '{to_type('upgrade', layout=layout)}', then this command again"
+    elif not (is_restart or _implies_restart(running, wanted)):
+        remedy = "add --restart to apply the flags; pods keep running"
     else:
         preflight.require_valid_files(layout, wanted)
         return restart_systems(layout, running, _checked_settings(layout, running, choices, has_etcd=has_etcd))
@@ -303,6 +305,12 @@ def _change_running(layout: Layout, choices: dict[str, Any], *, has_etcd: bool, 
         raise click.ClickException(f"nothing is restarted: {remedy}")
     _tell_unmet_choices(running, wanted, remedy)
     return startup.join_running(layout)
+
+
+def _implies_restart(running: ClusterSettings, wanted: ClusterSettings) -> bool:
+    """Whether the change needs no --restart. Scripts give the other flags just to make sure that a cluster runs."""
+    adds_system = not set(wanted.added) <= set(running.added)
+    return adds_system or wanted.nodes > running.nodes or wanted.defaults != running.defaults
 
 
 def _tell_unmet_choices(running: ClusterSettings, wanted: ClusterSettings, remedy: str) -> None:

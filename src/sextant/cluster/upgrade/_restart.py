@@ -24,6 +24,7 @@ from sextant.cluster.supervision.startup import wait_for_running
 from sextant.foundation import exit_codes
 from sextant.foundation._reporting import CommandError, report_progress, report_warning
 from sextant.foundation.errors import SextantError
+from sextant.foundation.files import write_if_changed
 
 
 def adopt_settings(layout: Layout, settings: ClusterSettings) -> ClusterSettings:
@@ -61,13 +62,28 @@ def restart_systems(layout: Layout, running: ClusterSettings, wanted: ClusterSet
         except SextantError as error:  # a restart may be what mends the cluster
             report_warning(str(error))
         report_progress("restarting the systems; pods keep running")
+        variables = _saved_variables(layout)
         outbound.save(layout)
         if _start_with(layout, wanted):
             return exit_codes.OK
-        if replace(wanted, displaced=running.displaced) != running:
+        if replace(wanted, displaced=running.displaced) != running or _saved_variables(layout) != variables:
             report_progress("going back to the previous settings")
+            _put_back_variables(layout, variables)
             _start_with(layout, running)
         return exit_codes.FAILURE
+
+
+def _saved_variables(layout: Layout) -> bytes | None:
+    file = layout.root / outbound.FILE_NAME
+    return file.read_bytes() if file.exists() else None
+
+
+def _put_back_variables(layout: Layout, saved: bytes | None) -> None:
+    file = layout.root / outbound.FILE_NAME
+    if saved is None:
+        file.unlink(missing_ok=True)
+    else:
+        write_if_changed(file, saved)
 
 
 def _start_with(layout: Layout, settings: ClusterSettings) -> bool:
