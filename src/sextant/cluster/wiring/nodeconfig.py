@@ -93,11 +93,14 @@ def _usable_kubelet_configuration(layout: Layout) -> KubeletConfiguration:
     file = layout.root / "kubelet.yaml"
     last_valid = layout.run / "last-valid-kubelet.yaml"
     consequence = "the node has its last valid settings" if last_valid.exists() else "the node has its defaults"
-    config = None
     with ignored_if_invalid(layout, file.name, consequence):
         config = kubelet_configuration(layout)
-    if config is None:
-        return _with_cgroup_root(layout, replace(read_kubelet_configuration(last_valid), allowed_unsafe_sysctls=()))
+        _keep_copy(file, last_valid)
+        return config
+    return _with_cgroup_root(layout, replace(read_kubelet_configuration(last_valid), allowed_unsafe_sysctls=()))  # type: ignore[unreachable]
+
+
+def _keep_copy(file: Path, last_valid: Path) -> None:
     try:
         if file.exists():
             write_if_changed(last_valid, file.read_bytes())
@@ -105,7 +108,6 @@ def _usable_kubelet_configuration(layout: Layout) -> KubeletConfiguration:
             last_valid.unlink(missing_ok=True)
     except OSError as error:
         _logger.warning("no copy of %s is kept: %s", file, error)
-    return config
 
 
 def _with_cgroup_root(layout: Layout, config: KubeletConfiguration) -> KubeletConfiguration:
