@@ -119,6 +119,10 @@ def test_a_dockerfile_is_built_on_the_nodes_base_image_and_sees_the_proxy(tmp_pa
         assert done.code == 0, done.out + done.err
         labels = delivery.sextant("get", "namespace", "ci", "-o", "json").json["metadata"]["labels"]
         assert labels["pod-security.kubernetes.io/enforce"] == "baseline"
+        pipeline = (project / ".tekton/pipeline.yaml").read_text()
+        assert "/sextant/bases/base.invalid/python@sha256:" in pipeline
+        done = delivery.sextant("pipeline", "init", project)
+        assert (done.code, "-n ci" in done.out, "building" in done.out) == (0, True, False), done.out + done.err
         done = delivery.push_and_follow(project)
         assert done.code == 0, done.out + done.err
         until(lambda: "/pypi/simple" in delivery.sextant("logs", "-n", "staging", "deployment/hello").out)
@@ -127,3 +131,5 @@ def test_a_dockerfile_is_built_on_the_nodes_base_image_and_sees_the_proxy(tmp_pa
         assert by_task["test"]["metadata"]["annotations"]["sextant.dev/node-loopback-ports"] == ""
         build = next(step for step in by_task["image"]["spec"]["initContainers"] if step["name"] == "step-build")
         assert not [mount for mount in build["volumeMounts"] if mount["name"].startswith("kube-api-access")]
+        (started,) = delivery.sextant("-n", "ci", "pipeline", "start").lines
+        assert delivery.sextant("-n", "ci", "get", started, "-o", "json").json["spec"]["params"][0]["value"] == "main"

@@ -78,9 +78,17 @@ class Approver:
             )
         elif not await confirm(f"This can give the project control of the cluster or this machine. Apply {names}?"):
             raise DevError(f"nothing is applied, for lack of an approval of {names}")
-        elif self._directory:
+        else:
+            self._record(pending)
+
+    def remember(self, concern: Concern) -> None:
+        """Record an approval of what the user has made."""
+        self._record({self._digest(concern): describe(concern.obj)})
+
+    def _record(self, names: dict[str, str]) -> None:
+        if self._directory:
             self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-            for digest, name in pending.items():
+            for digest, name in names.items():
                 write_atomic(self._directory / digest, json.dumps({"project": str(self._project), "object": name}))
 
     def _is_approved(self, digest: str) -> bool:

@@ -140,6 +140,13 @@ async def test_the_port_is_the_one_that_the_program_listens_on(tmp_path, files, 
     [
         (PYTHON | {"Dockerfile": 'FROM scratch\nCMD ["a", "--port", "83"]\n'}, "uvicorn a:b --port 9000", 9000),
         (GO | {"image.yaml": "command: [a, --port, '85']"}, "a --port 9000", 9000),
+        (PYTHON, "uvicorn a:b --host 127.0.0.1 --port 8000", None),
+        (PYTHON, "uvicorn a:b --host=localhost --port $PORT", None),
+        (PYTHON, "uvicorn a:b --db-host localhost --port 8000", 8000),
+        (PYTHON | {"app.py": "app.run(port=81, host='127.0.0.1')"}, "python app.py", None),
+        (PYTHON | {"app.py": "run(app, host='127.0.0.1')"}, "uvicorn app:app --host 0.0.0.0", 8000),
+        (PYTHON | {"Dockerfile": 'FROM scratch\nEXPOSE 81\nCMD ["a", "--host", "127.0.0.1"]\n'}, "", None),
+        (GO | {"image.yaml": "{ports: [81], command: [a, --listen, 'localhost:81']}"}, "", None),
         (GO, "/app --port 9000", 9000),
         (PYTHON, "gunicorn -b 127.0.0.1:8000 a:b", None),
         (PYTHON, "gunicorn -b 0.0.0.0:18000 a:b", 18000),
@@ -176,6 +183,11 @@ async def test_what_the_steps_cannot_run_needs_a_dockerfile(tmp_path, files, rea
     tasks = await tasks_of(project(tmp_path, {"Dockerfile": "FROM base\nCOPY . /\n"}))
     assert ("test" in tasks, tasks["image"]["taskRef"]["name"]) == (False, "build-dockerfile")
     assert "pipelineTaskName: test" not in (tmp_path / ".tekton/triggers.yaml").read_text()
+    project(tmp_path, {"a_test.go": "package m\n", "test_a.py": "def test(): pass\n"})
+    await initialize(Options(directory=tmp_path), "default", None, [].append)  # a pipeline that exists is kept
+    with pytest.raises(DevError, match=f"{reason}.*give --without-tests"):
+        await tasks_of(tmp_path)
+    assert "test" not in await tasks_of(tmp_path, without_tests=True)
 
 
 async def test_a_dockerfile_that_copies_what_is_not_in_git_is_passed_over(tmp_path):

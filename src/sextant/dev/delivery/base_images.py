@@ -3,22 +3,40 @@
 from sextant.dev.errors import DevError
 from sextant.images.building.cache import BuildCache
 from sextant.images.errors import CodedError
+from sextant.images.local import LocalImage, pull_image
+from sextant.images.oci.platform import host_platform
 from sextant.images.oci.reference import parse_reference
+from sextant.wire.http.proxies import is_loopback
 
 
-async def copy_base_image(cache: BuildCache, registry: str, name: str) -> str:
-    """Push the image that ``sextant dev`` would use for ``name``, and return the copy's name. A digest stays one."""
+async def copy_base_image(cache: BuildCache, registry: str, name: str, *, refreshes: bool = False) -> str:
+    """Push the image that ``sextant dev`` would use for ``name``, and return the copy as ``NAME@DIGEST``.
+
+    With ``refreshes`` it is pulled anew, and later calls keep to that. A remote ``registry``'s images stay as named.
+    """
     reference = parse_reference(name)
-    if reference.host == registry:
+    if reference.host == registry and (reference.digest or not is_loopback(registry)):
         return name
-    tag = f"digest-{reference.digest.partition(':')[2][:64]}" if reference.digest else reference.target
-    copy = parse_reference(f"{registry}/sextant/bases/{reference.repository.lower().replace(':', '-')}:{tag}")
+    key = f"refreshed {reference}"
     async with cache.locked(is_shared=True):
         try:
-            image = await cache.base_image(name)
+            image = await _refresh(cache, name, key) if refreshes else cache.image(key)
+            image = image or await cache.base_image(name)
         except CodedError as problem:
             raise DevError(f"its base image {name} is not on the node and cannot be pulled: {problem}") from problem
-        cache.progress(f"copying {name} to {copy}")
+        tag = f"digest-{image.top.digest.partition(':')[2][:64]}"  # keeps the copy from garbage collection
+        copy = parse_reference(f"{registry}/sextant/bases/{reference.repository.lower().replace(':', '-')}:{tag}")
+        cache.progress(f"copying {name} to {copy.repository}")
         async with cache.access.open(copy) as repository:
             await image.push(repository)
-    return str(copy.with_digest(image.top.digest) if reference.digest else copy)
+    return str(copy.with_digest(image.top.digest))
+
+
+async def _refresh(cache: BuildCache, name: str, key: str) -> LocalImage | None:
+    """Pull an image into the cache's entry ``key``, and return that entry. An image may exist only on the node."""
+    try:
+        async with cache.access.open(parse_reference(name)) as repository:
+            cache.remember_image(key, await pull_image(repository, cache.content, host_platform()))
+    except CodedError as problem:
+        cache.progress(f"warning: {name} is not refreshed: {problem}")
+    return cache.image(key)

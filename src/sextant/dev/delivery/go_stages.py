@@ -49,6 +49,8 @@ async def checks(repository: Repository, choices: Choices, *, has_own_build: boo
             stages.tolerate("gofmt would change the sources today")
     if obstacle:
         stages.notes.append(f"the pipeline runs neither vet nor the tests, since {obstacle}")
+        if any(name.endswith("_test.go") and not _NOT_CHECKED.search(name) for name in repository.files):
+            stages.untested_because = obstacle
         return stages
     stages.add("vet", "go-vet", _WORKSPACES, directory=place)
     if is_unvetted := not await _passes_vet(repository, choices):

@@ -2,6 +2,7 @@
 
 import os
 import shlex
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -13,6 +14,9 @@ from sextant.cluster.layout import Layout, default_data_dir
 from sextant.cluster.settings import load_settings
 from sextant.dev.approval import Approver, Trust
 from sextant.dev.boundary import Boundary
+from sextant.dev.delivery._pins import pin_kept_bases, pinned_tool_image
+from sextant.dev.delivery._saved_flags import SavedFlags
+from sextant.dev.delivery._tokens import Tokens
 from sextant.dev.delivery.base_images import copy_base_image
 from sextant.dev.delivery.installation import Installation
 from sextant.dev.delivery.loopback import proxy_urls
@@ -69,6 +73,10 @@ class Options:
     """
     commit_status: str | None = None
     trust: Trust = field(default_factory=Trust)
+    tokens: Tokens = field(default_factory=Tokens)
+    refreshes_bases: bool = False
+    without_tests: bool = False
+    flags_to_save: Mapping[str, str] | None = None
 
 
 async def initialize(options: Options, namespace: str, client: RestClient | None, say: Progress) -> None:
@@ -90,14 +98,7 @@ async def initialize(options: Options, namespace: str, client: RestClient | None
         settings = load_settings(Layout(options.data_dir))
         if settings and settings.advertise_address:  # other machines can only pull from this one's registry
             flow = replace(flow, node=settings.effective_node_name)
-    for name, text in flow.files().items():
-        file = options.directory / name
-        if is_written := options.force or not file.exists():
-            file.parent.mkdir(parents=True, exist_ok=True)
-            file.write_text(text, "utf-8")
-        say(f"wrote {file}" if is_written else f"kept {file}; --force writes it anew")
-    if await unignore(options.directory, flow.files()):
-        say(f"added .tekton to {options.directory / '.gitignore'} as an exception: runs need its files in the commit")
+    await _write_files(flow, options, say)
     for note in flow.stages.notes:
         say(f"note: {note}")
     if namespace == options.staging:
@@ -105,21 +106,32 @@ async def initialize(options: Options, namespace: str, client: RestClient | None
             f"warning: runs and staging share the namespace {namespace}, so whoever can push can take the signing key "
             "and the trigger's token: give -n or --staging another namespace"
         )
-    if installation is None:
+    if client is None or installation is None:
         return
+    pin_kept_bases(flow, options.directory, say)
     images = ToolImages(registry, user_access(), say, options.force)
 
     async def image_of(kind: str) -> str:
-        return options.tools_image or await images.ensure(kind)
+        return options.tools_image or await pinned_tool_image(client, images, kind)
 
-    source = await installation.install(flow, options.directory, image_of)
+    source = await installation.install(flow, options.directory, image_of, options.tokens)
     if url := source.get("status", {}).get("address", {}).get("url"):
         say(f"add a webhook for pushes, as application/json, that reaches {url}; this prints its secret:")
         say(f"  sextant -n {namespace} get secret {flow.webhook_secret} -o jsonpath={{.data.token}} | base64 -d")
-    if flow.commit_status:
-        say("runs fail at their last task until they have a token that may set commit statuses:")
-        say(f"  sextant -n {namespace} create secret generic {flow.status_secret} --from-file=token=FILE")
     say(f"commit .tekton and push to {flow.repository.branch}, then: sextant -n {namespace} pipeline logs --last")
+
+
+async def _write_files(flow: Flow, options: Options, say: Progress) -> None:
+    for name, text in flow.files().items():
+        file = options.directory / name
+        if is_written := options.force or not file.exists():
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(text, "utf-8")
+        say(f"wrote {file}" if is_written else f"kept {file}; --force writes it anew")
+    if options.flags_to_save is not None:
+        SavedFlags(options.directory, options.trust, options.data_dir, say).save(options.flags_to_save)
+    if await unignore(options.directory, flow.files()):
+        say(f"added .tekton to {options.directory / '.gitignore'} as an exception: runs need its files in the commit")
 
 
 async def _plan(options: Options, namespace: str, registry: str, say: Progress, *, has_cluster: bool) -> Flow:
@@ -143,7 +155,7 @@ async def _plan(options: Options, namespace: str, registry: str, say: Progress, 
     copy_image: CopyImage | None = None
     if has_cluster and options.data_dir:
         cache = open_build_cache(Layout(options.data_dir), user_access(), say)
-        copy_image = partial(copy_base_image, cache, registry)
+        copy_image = partial(copy_base_image, cache, registry, refreshes=options.refreshes_bases)
     choices = Choices(
         image=image,
         proxy=proxy,
@@ -156,6 +168,11 @@ async def _plan(options: Options, namespace: str, registry: str, say: Progress, 
         ),
     )
     stages = await stages_of(repository, choices, options.uses_dockerfile, copy_image)
+    if is_new and stages.untested_because and not options.without_tests:
+        raise DevError(
+            f"the pipeline cannot run the project's tests ({stages.untested_because}): "
+            "give --without-tests to sign and deploy commits all the same"
+        )
     if ".gitmodules" in repository.files:
         stages.notes.append("the task fetch does not check submodules out")
     if not is_new:

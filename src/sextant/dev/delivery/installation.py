@@ -22,6 +22,7 @@ from sextant.client.resources import ResourceType
 from sextant.client.response_status import is_conflict
 from sextant.client.rest import RestClient
 from sextant.dev.approval import Approver, Trust
+from sextant.dev.delivery._tokens import Tokens
 from sextant.dev.delivery.loopback import LoopbackGrants
 from sextant.dev.delivery.manifests import BUILD_CACHE, RELEASE_KEY, Flow, claim_spec, manifest
 from sextant.dev.delivery.tools import image_kind
@@ -61,12 +62,16 @@ class Installation:
             raise DevError(f"the cluster has no registry: name one with --registry, or {_START}")
         return str(hosting["host"])
 
-    async def install(self, flow: Flow, directory: Path, image_of: Callable[[str], Awaitable[str]]) -> JSONObject:
+    async def install(
+        self, flow: Flow, directory: Path, image_of: Callable[[str], Awaitable[str]], tokens: Tokens | None = None
+    ) -> JSONObject:
         """Apply the pipeline's own objects in ``directory``, and what they refer to. Keys that exist are kept.
 
         ``image_of`` returns a tools image by its kind. Return the listener or poller, once it is ready.
         """
         documents, (*roles, definition) = own_documents(flow, directory, self._say), image_policy.manifests()
+        tokens = tokens or Tokens()
+        tokens.check(flow, documents)
         catalogue = yamlio.load_all(catalogue_text("tools"))
         tasks = [task for task in catalogue if task["metadata"]["name"] in _tasks_of(documents)]
         needs_host = any(map(host_access, (*documents, *tasks)))
@@ -99,6 +104,7 @@ class Installation:
                 lambda: {"stringData": {"token": secrets.token_hex(24)}},
             )
         await self._install_tasks(documents, flow.namespace, image_of)
+        await tokens.install(self._client, flow, documents, self._say)
         source: JSONObject = {}
         applier = Applier(self._client, self._discovery, _APPLY_MANAGER, force=False)
         for obj in (*roles, *flow.policies(*keys), *documents):
@@ -108,7 +114,21 @@ class Installation:
             applied = await applier.apply(resource, obj)
             if resource.kind in (EVENTLISTENERS.kind, GITPOLLERS.kind):
                 source = await self._ready(resource, applied["metadata"])
+        if source:
+            await self._delete_replaced_source(flow, documents)
         return source
+
+    async def _delete_replaced_source(self, flow: Flow, documents: list[JSONObject]) -> None:
+        """Delete the pipeline's poller or listener if its files no longer have it, or each push would run twice."""
+        kept = {(obj["kind"], obj["metadata"]["name"]) for obj in documents}
+        for resource in (GITPOLLERS, EVENTLISTENERS):
+            if (resource.kind, flow.name) in kept:
+                continue
+            found = await find(self._client, resource, flow.name, flow.namespace)
+            triggers = found["spec"].get("triggers", ()) if found else ()
+            if [trigger.get("template") for trigger in triggers] == [{"ref": flow.name}]:
+                await self._client.delete(resource, flow.name, flow.namespace)
+                self._say(f"deleted the {resource.kind} {flow.name}, which the pipeline no longer uses")
 
     async def _is_installed(self, obj: JSONObject) -> bool:
         """Whether the cluster has ``obj``, and applying it would change nothing."""
@@ -214,7 +234,10 @@ class Installation:
             condition = (source.get("status", {}).get("conditions") or [{}])[0]
             if condition.get("observedGeneration") == metadata["generation"]:
                 if condition["status"] != "True":
-                    raise DevError(f"the {resource.kind} {name} is installed and keeps trying: {condition['message']}")
+                    hint = "; a private repository needs --git-token-file" if resource.kind == GITPOLLERS.kind else ""
+                    raise DevError(
+                        f"the {resource.kind} {name} is installed and keeps trying: {condition['message']}{hint}"
+                    )
                 return source
             await clock.sleep(0.2)
         raise DevError(

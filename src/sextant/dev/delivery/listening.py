@@ -8,22 +8,50 @@ from sextant.dev.languages.ports import LOOPBACK, listening_addresses
 
 _READS_PORT = re.compile(r"""["']PORT["']|\$\{?PORT\b""")
 _LISTENING_OPTION = re.compile(r"(?<!\S)(?:--?(?:port|bind|addr|listen)[ =](?:\S*:)?|0\.0\.0\.0:)(\d{1,5})(?!\S)")
+# uvicorn app:app --host 127.0.0.1 | gunicorn -b localhost:8000 | manage.py runserver [::1]:8000
+_LOOPBACK_OPTION = re.compile(
+    r"""(?<!\S)(?:--?(?:host|bind|b|addr|listen|server\.address)|runserver)[ =]["']?"""
+    r"(localhost|127\.0\.0\.1|\[?::1\]?)(?![\w.-])"
+)
+# Matches `app.run(port=5000, host="127.0.0.1")`.
+_LOOPBACK_ARGUMENT = re.compile(
+    r"""^[^#\n]{0,80}\b(?:run|run_app|serve)\([^()]{0,200}\bhost ?= ?["'](localhost|127\.0\.0\.1|::1)["']""",
+    re.MULTILINE,
+)
+# --host 0.0.0.0 | --host :: | -b [::]:80 | -b :8000
+_EVERY_ADDRESS = re.compile(r"""0\.0\.0\.0|\[::\]|[ ="']::(?![\w:])|[ =]:[0-9$]""")
 _SERVES = re.compile(
     r"listen|serve|socket|\.(Run|Start)\(|[aw]sgi|icorn|flask|fastapi|django|aiohttp|bottle|tornado|sanic|streamlit|gradio",
     re.IGNORECASE,
 )
 
 
-def expect_exposed_port(stages: Stages, port: int, choices: Choices) -> None:
-    """Take the image's ``port``, unless the command that replaces the image's own names one to listen on."""
+def expect_exposed_port(stages: Stages, port: int, choices: Choices, own_command: str = "") -> None:
+    """Take the image's ``port``, unless the command that replaces its ``own_command`` names one to listen on."""
     stages.port = port
     if option := _LISTENING_OPTION.search(choices.command):
         stages.port = int(option[1])
+    _drop_unreachable_port(stages, {"the command": choices.command or own_command})
+
+
+def _drop_unreachable_port(stages: Stages, texts: Mapping[str, str]) -> bool:
+    """If the first of the ``texts`` that names a host names only loopback, leave the port out and return True."""
+    for name, text in texts.items():
+        if _EVERY_ADDRESS.search(text):
+            break
+        pattern = _LOOPBACK_ARGUMENT if name.endswith((".py", ".go")) else _LOOPBACK_OPTION
+        if found := pattern.search(text):
+            stages.notes.append(f"{name} listens on {found[1]} alone, so it gets no Service: listen on 0.0.0.0 instead")
+            stages.port = 0
+            return True
+        if "gunicorn" in text or _READS_PORT.search(text) or any(listening_addresses(text)):
+            break  # this text decides where the program listens
+    return False
 
 
 def expect_port(stages: Stages, texts: Mapping[str, str]) -> None:
     """Unless the user has given the port, take it from the first of the named ``texts`` that tells, and note that."""
-    if stages.is_port_given:
+    if stages.is_port_given or _drop_unreachable_port(stages, texts):
         return
     for name, text in texts.items():
         if _READS_PORT.search(text):

@@ -81,7 +81,7 @@ async def stages_of(
             options.append(f"--build-arg={'GOPROXY' if is_go(directory) else 'PIP_INDEX_URL'}={choices.proxy}")
             stages.add("image", "build-dockerfile", "source", image=choices.image, directory=place, options=options)
             if (port := dockerfile.exposed_port()) and not stages.is_port_given:
-                expect_exposed_port(stages, port, choices)
+                expect_exposed_port(stages, port, choices, dockerfile.command())
             else:
                 started = choices.named_command or {path.name: dockerfile.command()}
                 expect_port(stages, started | language.sources(repository))
@@ -102,11 +102,11 @@ def _expect_recipe_port(stages: Stages, directory: Path, choices: Choices, sourc
     except CodedError as problem:
         stages.notes.append(f"the task image will fail until the recipe is corrected: {problem}")
         return
+    command = " ".join([*(recipe.entrypoint or ()), *(recipe.command or ())])
     if (port := recipe_port(recipe)) and not stages.is_port_given:
-        expect_exposed_port(stages, port, choices)
+        expect_exposed_port(stages, port, choices, command)
     else:
-        own = {"the recipe": " ".join([*(recipe.entrypoint or ()), *(recipe.command or ())])}
-        expect_port(stages, (choices.named_command or own) | sources)
+        expect_port(stages, (choices.named_command or {"the recipe": command}) | sources)
 
 
 async def _build_options(dockerfile: Dockerfile, repository: Repository, copy_image: CopyImage | None) -> list[str]:

@@ -99,6 +99,7 @@ async def checks(repository: Repository, choices: Choices, *, has_own_build: boo
                 stages.tolerate("the project configures no formatter")
     if obstacle:
         stages.notes.append(f"the pipeline runs no tests, as its steps have only Sextant's own Python: {obstacle}")
+        stages.untested_because = "" if "exitCodes" in testing else obstacle
     else:
         stages.add("test", "python-run", _WORKSPACES, directory=place, **testing)
         if "exitCodes" in testing:
@@ -194,6 +195,8 @@ def add_build(stages: Stages, repository: Repository, choices: Choices) -> None:
 
 def _serves_default_port(command: list[str]) -> bool:
     """Whether a command names ``PORT``, and not only on the loopback interface."""
+    if any(word.rpartition("=")[2] in (*LOOPBACK, "::1") for word in command):
+        return False
     if addresses := list(listening_addresses(" ".join(command))):
         return any(port == PORT and host not in LOOPBACK for host, port in addresses)
     return any(word.endswith(str(PORT)) for word in command)

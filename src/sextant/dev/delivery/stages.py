@@ -44,6 +44,8 @@ class Stages:
     recipe: JSONObject | None = None
     """The content of ``RECIPE``, if the image needs one."""
     notes: list[str] = field(default_factory=list)
+    untested_because: str = ""
+    """Why the steps cannot run the project's tests; "" if they can, or it has none."""
 
     @classmethod
     def begin(cls, choices: Choices, default_port: int) -> "Stages":

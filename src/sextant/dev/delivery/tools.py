@@ -48,8 +48,11 @@ class ToolImages:
     progress: Progress
     rebuilds: bool = False
 
-    async def ensure(self, kind: str) -> str:
-        """Return ``NAME@DIGEST`` of an image, and build it if the registry has none for these versions of the tools."""
+    async def ensure(self, kind: str, built: str = "") -> str:
+        """Return ``NAME@DIGEST`` of an image for these versions of the tools.
+
+        The registry's is taken only if it is the one that an earlier call has ``built``, since steps can push too.
+        """
         versions = [code_fingerprint(), sys.version, catalogue_text("tools")]  # the tasks call the image's own sextant
         for program in {"tools": ("busybox", "git"), "go": ("busybox", "go"), "buildah": ("busybox", "buildah")}[kind]:
             if not (path := find_program(program)):
@@ -61,7 +64,7 @@ class ToolImages:
                 top = None if self.rebuilds else await repository.resolve()
             except (NotFoundError, PermissionDeniedError):  # some registries deny what does not exist yet
                 top = None
-            if top is None:
+            if top is None or str(repository.reference.with_digest(top.digest)) != built:
                 self.progress(f"building {repository.reference} from this machine's programs")
                 with tempfile.TemporaryDirectory(prefix="sextant-image-") as work:
                     image = await self._build(kind, Path(work))

@@ -1,11 +1,14 @@
 """``sextant pipeline``: pipelines for projects, the task catalogue, and the logs of Tekton runs."""
 
+import json
 import os
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, BinaryIO
 
 import click
+from click.core import ParameterSource
 
 from sextant.cli._data_dir import data_dir_option
 from sextant.cli.options import Connection, connection_options
@@ -18,6 +21,17 @@ if TYPE_CHECKING:
 
 _FORGES = click.Choice(["github", "gitlab", "gitea"])
 _DIRECTORY = click.Path(path_type=Path, exists=True, file_okay=False)
+_MAX_TOKEN_BYTES = 1 << 16
+
+
+def _read_token(_context: click.Context, _option: click.Parameter, file: BinaryIO | None) -> str:
+    if file is None:
+        return ""
+    data = file.read(_MAX_TOKEN_BYTES + 1)
+    token = data.decode(json.detect_encoding(data), "surrogateescape").strip()
+    if not token or not token.isprintable() or len(data) > _MAX_TOKEN_BYTES:
+        raise click.BadParameter("the file must hold one line, with the token")
+    return token
 
 
 @click.group()
@@ -87,6 +101,22 @@ def catalogue(image: str) -> None:
 @click.option("--package", default="", help="The Go program, such as ./cmd/server, if there are several.")
 @click.option("--command", default="", help="What the container runs; by default what the project tells.")
 @click.option("--port", type=click.IntRange(0, 65535), help="The application's port, also set as $PORT; 0 for none.")
+@click.option(
+    "--git-token-file",
+    "git_token",
+    type=click.File("rb"),
+    callback=_read_token,
+    help="A token, or USER:PASSWORD, that may read a private repository; - for standard input.",
+)
+@click.option(
+    "--status-token-file",
+    "status_token",
+    type=click.File("rb"),
+    callback=_read_token,
+    help="A token that may set commit statuses.",
+)
+@click.option("--without-tests", is_flag=True, help="Accept a project whose tests the steps cannot run.")
+@click.option("--refresh-bases", "refreshes_bases", is_flag=True, help="Pull the Dockerfile's base images anew.")
 @click.option("--force", is_flag=True, help="Overwrite the files, and build the steps' images again.")
 @click.option("--install/--no-install", default=True, help="Set the cluster up too, or only write the files.")
 @trust_options
@@ -98,14 +128,20 @@ def init(connection: Connection, install: bool, **options: Any) -> int:
     A commit is checked for its format, vetted, tested and built; init says which checks it leaves out or does not
     enforce. The image gets an SBOM and a signature and is verified; a server is then deployed. The files go to .tekton
     in the project's folder, which is DIRECTORY or lies below it; those that exist are kept. An object in pipeline.yaml
-    or triggers.yaml is installed only if init itself writes that kind in that namespace.
+    or triggers.yaml is installed only if init itself writes that kind in that namespace. The flags that
+    describe the pipeline are saved, as the defaults of the next init.
     """
     import asyncio
 
     from sextant.cli.kubectl import session
+    from sextant.dev.delivery._tokens import Tokens
     from sextant.dev.delivery.initialization import Options, initialize
 
     options["trust"] = take_trust(options)
+    options["tokens"] = Tokens(options.pop("git_token", ""), options.pop("status_token", ""))
+    if not install and (options["tokens"] != Tokens() or options.get("refreshes_bases")):
+        raise click.UsageError("tokens and --refresh-bases need a cluster: leave --no-install out")
+    connection = _add_saved_flags(connection, options)
 
     async def with_cluster(opened: "Session") -> int:
         await initialize(Options(**options), opened.namespace, opened.client, show)
@@ -115,6 +151,28 @@ def init(connection: Connection, install: bool, **options: Any) -> int:
         return session.run(connection, with_cluster)
     asyncio.run(initialize(Options(**options), connection.namespace or _context_namespace(connection), None, show))
     return exit_codes.OK
+
+
+def _add_saved_flags(connection: Connection, options: dict[str, Any]) -> Connection:
+    """Complete ``options`` with the flags of the last ``init``, and return the connection with its namespace."""
+    import asyncio
+
+    from sextant.dev.delivery._saved_flags import SAVED, SavedFlags
+    from sextant.dev.delivery.planning import project_directory
+
+    context = click.get_current_context()
+    declared = {option.opts[0].removeprefix("--"): option for option in init.params if option.name in options}
+    given = {"namespace": connection.namespace} if connection.namespace else {}
+    for flag in SAVED & declared.keys():
+        name = str(declared[flag].name)
+        if context.get_parameter_source(name) == ParameterSource.COMMANDLINE:
+            given[flag] = str(options[name])
+    file = SavedFlags(project_directory(options["directory"]), options["trust"], options["data_dir"], show)
+    saved = asyncio.run(file.load(given))
+    for flag in saved.keys() & declared.keys():
+        options[str(declared[flag].name)] = declared[flag].type_cast_value(context, saved[flag])
+    options["flags_to_save"] = saved | given
+    return replace(connection, namespace=saved.get("namespace", connection.namespace))
 
 
 def _context_namespace(connection: Connection) -> str:
@@ -162,6 +220,22 @@ def report(**fields: str) -> None:
 
     asyncio.run(CommitStatus(**fields).report(os.environ.get("FORGE_TOKEN", "").strip()))
     show(f"reported {fields['state']} for {fields['commit']}")
+
+
+@pipeline.command()
+@click.argument("name", default="")
+@click.option("--revision", default="", help="A full commit id, branch or tag; by default the pipeline's branch.")
+@connection_options
+def start(name: str, revision: str, connection: Connection) -> int:
+    """Start a run of a pipeline that init has installed; by default of the namespace's only one."""
+    from sextant.cli.kubectl import session
+    from sextant.dev.delivery._starting import start_run
+
+    async def create(opened: "Session") -> int:
+        show(f"pipelinerun/{await start_run(opened.client, opened.namespace, name, revision)}")
+        return exit_codes.OK
+
+    return session.run(connection, create)
 
 
 @pipeline.command()

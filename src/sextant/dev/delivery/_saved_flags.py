@@ -1,0 +1,73 @@
+"""The flags of the last ``sextant pipeline init``, which are the defaults of the next.
+
+They name namespaces, images and servers, and whoever can push can change their file. So they count only with an
+approval, which ``init`` records for the content that it writes itself.
+"""
+
+import os
+from collections.abc import Collection, Mapping
+from pathlib import Path
+from typing import Literal
+
+import msgspec
+
+from sextant.dev.approval import Approver, Trust
+from sextant.dev.boundary import Boundary
+from sextant.dev.errors import DevError
+from sextant.dev.review import Concern
+from sextant.foundation._secrets import URL_LOGIN
+from sextant.images.building.steps import Progress
+
+FLAGS_FILE = ".tekton/init.flags"
+"""With another suffix, ``apply -f .tekton`` would take it for a manifest."""
+SAVED = frozenset(
+    {
+        *("namespace", "name", "url", "branch", "trigger", "commit-status", "interval", "staging", "registry"),
+        *("dependency-proxy", "tools-image", "dockerfile", "package", "command", "port", "without-tests"),
+    }
+)
+
+
+class _Content(msgspec.Struct, forbid_unknown_fields=True):
+    version: Literal[1]
+    flags: dict[str, str]
+
+
+class SavedFlags:
+    """The file of the project in ``directory``. Flags go by their long names, without the dashes in front."""
+
+    def __init__(self, directory: Path, trust: Trust, data_dir: Path | None, say: Progress) -> None:
+        self._file = directory / FLAGS_FILE
+        Boundary.of(directory, trust.allowed_paths).check(self._file, "the file")
+        writable = data_dir if data_dir and os.access(data_dir, os.W_OK) else None
+        self._approver = Approver(trust, directory, "pipeline", writable, say)
+        self._say = say
+
+    async def load(self, given: Collection[str]) -> dict[str, str]:
+        """Return the saved flags that are not ``given`` anew. Raise if they lack an approval."""
+        if not self._file.exists():
+            return {}
+        try:
+            saved = msgspec.json.decode(self._file.read_text("utf-8-sig"), type=_Content).flags
+        except (msgspec.DecodeError, UnicodeError) as problem:
+            raise DevError(f"{self._file}: {problem}: correct or delete the file") from problem
+        if unknown := sorted(saved.keys() - SAVED):
+            raise DevError(f"{self._file}: unknown flag {unknown[0]!r} (valid values: {', '.join(sorted(SAVED))})")
+        missing = {name: value for name, value in saved.items() if name not in given}
+        if missing:
+            await self._approver.decide([_concern(saved)], refuses_unattended=True)
+        return missing
+
+    def save(self, flags: Mapping[str, str]) -> None:
+        public = {name: value for name, value in sorted(flags.items()) if not URL_LOGIN.search(value)}
+        for name in flags.keys() - public.keys():
+            self._say(f"note: --{name} holds a login, so it is not saved: repeat it next time")
+        if public or self._file.exists():
+            self._file.write_bytes(msgspec.json.format(msgspec.json.encode(_Content(1, public))) + b"\n")
+            self._approver.remember(_concern(public))
+
+
+def _concern(flags: dict[str, str]) -> Concern:
+    words = " ".join(f"--{name}={value!r}" for name, value in flags.items())
+    file = {"apiVersion": "v1", "kind": "File", "metadata": {"name": FLAGS_FILE}, "flags": flags}
+    return Concern(file, f"has the defaults {words}", needs_approval=True)
