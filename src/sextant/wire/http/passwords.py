@@ -39,7 +39,7 @@ class PasswordVerifier:
         is_known = user in hashes
         hashed = hashes[user] if is_known else next(iter(hashes.values()))
         digest = hmac.digest(self._key, repr((user, hashed, password)).encode(), "sha256")
-        if digest in self._correct:
+        if is_known and digest in self._correct:
             return True
         async with self._threads:
             try:
