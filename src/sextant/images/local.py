@@ -16,6 +16,7 @@ from typing import IO, Any
 import msgspec
 import zstandard
 
+from sextant.foundation._reporting import report_warning
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.content import ContentStore
 from sextant.images.errors import ImageError
@@ -25,6 +26,7 @@ from sextant.images.oci.manifest import (
     MANIFEST_TYPES,
     MAX_MANIFEST_BYTES,
     OCI_CONFIG,
+    OCI_INDEX,
     OCI_LAYER,
     OCI_MANIFEST,
     Descriptor,
@@ -171,7 +173,7 @@ def _load_archive(archive: tarfile.TarFile, content: ContentStore) -> LocalImage
 
     def member(name: str) -> IO[bytes]:
         if name not in members or (file := archive.extractfile(members[name])) is None:
-            raise ImageError(f"it has no file {name}")
+            raise FileNotFoundError(f"it has no file {name}")
         return file
 
     return (_load_layout if "index.json" in members else _load_docker)(member, content)
@@ -186,8 +188,38 @@ def _load_layout(open_file: _Open, content: ContentStore) -> LocalImage:
         index = parse_manifest(file.read(MAX_MANIFEST_BYTES + 1))
     if not isinstance(index, Index) or len({manifest.digest for manifest in index.manifests}) != 1:
         raise ImageError("index.json must list exactly one image")
-    *_, top = _walk(index.manifests[0], content, take, set())
+    top = _take_present(index.manifests[0], content, take)
     return LocalImage(content, Descriptor(top.media_type, top.digest, top.size))
+
+
+def _take_present(top: Descriptor, content: ContentStore, take: Callable[[Descriptor], None]) -> Descriptor:
+    """Take an image's blobs, and return ``top``, or what replaces it if the archive has only some of its platforms.
+
+    ``docker save`` writes the whole index, but only the blobs that were pulled.
+    """
+    take(top)
+    index = parse_manifest(content.read(top.digest), top.media_type) if top.media_type in INDEX_TYPES else None
+    if not isinstance(index, Index):
+        return list(_walk(top, content, take, set()))[-1]
+    present = []
+    missing = []
+    taken: set[str] = set()
+    for manifest in index.manifests:
+        try:
+            taken |= {part.digest for part in _walk(manifest, content, take, set(taken))}
+            present.append(manifest)
+        except FileNotFoundError as problem:
+            missing.append(problem)
+    if not missing:
+        return top
+    images = [one for one in present if one.platform.get("os") != "unknown"]  # not attestations
+    if not images:
+        raise missing[0]
+    platforms = ", ".join(str(one.platform.get("architecture") or one.digest) for one in images)
+    report_warning(f"the archive has only {platforms} of its index, so the image gets another digest")
+    if len(images) == 1:
+        return images[0]
+    return store_file(content, io.BytesIO(write_index(images)), OCI_INDEX)
 
 
 class _Saved(msgspec.Struct, rename="pascal"):

@@ -2,13 +2,14 @@
 
 import uuid
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from packaging.licenses import InvalidLicenseExpression, canonicalize_license_expression
 
 from sextant import __version__
 from sextant.foundation.jsonio import JSONObject
+from sextant.images.sbom._coverage import Coverage
 from sextant.images.sbom.packages import Package
 
 _UNKNOWN = "NOASSERTION"
@@ -24,6 +25,18 @@ class SBOM:
     made: float
     supplier: str = ""
     """Who supplies the subject and is the author of this bill. By default it is the owner in ``name``."""
+    coverage: Coverage = field(default_factory=Coverage, compare=False)
+
+    @property
+    def _names_system(self) -> bool:
+        """Whether the distribution gets an entry. Alone, it would make an empty bill look filled."""
+        return bool(self.coverage.distribution and self.coverage.release and self.packages)
+
+    def _purl(self, package: Package) -> str:
+        """Return a package's URL. That of a system package names the release, by which scanners find advisories."""
+        if package.type in ("deb", "apk") and self.coverage.distribution and self.coverage.release:
+            return f"{package.purl}?distro={self.coverage.distribution}-{self.coverage.release}"
+        return package.purl
 
     @property
     def _supplier(self) -> str:
@@ -39,7 +52,7 @@ class SBOM:
 
     def cyclonedx(self) -> JSONObject:
         subject = {"type": "container", "version": self.digest} if self.digest else {"type": "application"}
-        return {
+        bill: JSONObject = {
             "bomFormat": "CycloneDX",
             "specVersion": "1.6",
             "serialNumber": self._serial,
@@ -50,14 +63,28 @@ class SBOM:
                 "authors": [{"name": self._supplier}],
                 "component": {"bom-ref": "subject", "name": self.name, "supplier": {"name": self._supplier}, **subject},
             },
-            "components": [_component(package) for package in self.packages],
+            "components": [_component(package, self._purl(package)) for package in self.packages],
             "dependencies": [{"ref": "subject", "dependsOn": [package.purl for package in self.packages]}],
         }
+        if self._names_system:
+            system = {"type": "operating-system", "name": self.coverage.distribution, "version": self.coverage.release}
+            bill["components"].append({"bom-ref": "system", "supplier": {"name": system["name"]}, **system})
+            bill["dependencies"][0]["dependsOn"].append("system")
+        if self.coverage.gap:
+            bill["compositions"] = [{"aggregate": "incomplete", "assemblies": ["subject"]}]
+            bill["metadata"]["properties"] = [{"name": "sextant:unread", "value": one} for one in self.coverage.unread]
+        return bill
 
     def spdx(self) -> JSONObject:
         subject = _spdx_entry("Subject", self.name, self.digest, self._supplier)
         subject["primaryPackagePurpose"] = "CONTAINER" if self.digest else "SOURCE"
-        packages = [_spdx_package(number, one) for number, one in enumerate(self.packages, 1)]
+        packages = [_spdx_package(number, one, self._purl(one)) for number, one in enumerate(self.packages, 1)]
+        if self._names_system:
+            name = self.coverage.distribution
+            system = _spdx_entry("OperatingSystem", name, self.coverage.release, name)
+            packages.append(system | {"primaryPackagePurpose": "OPERATING_SYSTEM"})
+        if self.coverage.gap:
+            subject["comment"] = self.coverage.gap
         relations = [
             ("SPDXRef-DOCUMENT", "DESCRIBES", subject),
             *((subject["SPDXID"], "CONTAINS", package) for package in packages),
@@ -96,8 +123,8 @@ def _expression(terms: str) -> str:
         return ""
 
 
-def _component(package: Package) -> JSONObject:
-    component: JSONObject = {"bom-ref": package.purl, "type": "library", "name": package.name, "purl": package.purl}
+def _component(package: Package, purl: str) -> JSONObject:
+    component: JSONObject = {"bom-ref": package.purl, "type": "library", "name": package.name, "purl": purl}
     component["supplier"] = {"name": package.supplier}
     if package.version:
         component["version"] = package.version
@@ -112,11 +139,9 @@ def _spdx_entry(identifier: str, name: str, version: str, supplier: str) -> JSON
     return entry | {"supplier": f"Organization: {supplier}"} | ({"versionInfo": version} if version else {})
 
 
-def _spdx_package(number: int, package: Package) -> JSONObject:
+def _spdx_package(number: int, package: Package, purl: str) -> JSONObject:
     return _spdx_entry(f"Package-{number}", package.name, package.version, package.supplier) | {
         "licenseDeclared": _expression(package.license) or _UNKNOWN,
         "sourceInfo": f"listed in {package.location}",
-        "externalRefs": [
-            {"referenceCategory": "PACKAGE-MANAGER", "referenceType": "purl", "referenceLocator": package.purl}
-        ],
+        "externalRefs": [{"referenceCategory": "PACKAGE-MANAGER", "referenceType": "purl", "referenceLocator": purl}],
     }

@@ -90,6 +90,16 @@ def _npm_lock(text: str) -> Iterator[Package]:
             yield Package("npm", str(name), str(one["version"]), str(one.get("license", "")))
 
 
+def _node_package(text: str) -> Iterator[Package]:
+    try:
+        fields = orjson.loads(text)
+    except orjson.JSONDecodeError:
+        return  # Node.js cannot load it either; packages ship such files for their tests
+    if isinstance(fields, dict) and fields.get("name") and fields.get("version"):
+        terms = fields.get("license")
+        yield Package("npm", str(fields["name"]), str(fields["version"]), terms if isinstance(terms, str) else "")
+
+
 def _go_module(text: str) -> Iterator[Package]:
     block: list[str] = []
     required: dict[str, tuple[str, str]] = {}
@@ -141,6 +151,7 @@ _INSTALLED: _Readers = {
     r"var/lib/dpkg/status(\.d/[^/]+)?": _dpkg,
     r"lib/apk/db/installed": _apk,
     r"node_modules/\.package-lock\.json": _npm_lock,
+    r"node_modules/(@[^/]+/)?[^/]+/package\.json": _node_package,
 }
 _DECLARED: _Readers = {
     r"requirements[^/]*\.(txt|lock)": _requirements,

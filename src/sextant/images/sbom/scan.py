@@ -15,6 +15,7 @@ import zstandard
 from sextant.images.errors import ImageError
 from sextant.images.local import LocalImage, open_layer
 from sextant.images.oci.platform import host_platform
+from sextant.images.sbom._coverage import Coverage, has_unread_packages
 from sextant.images.sbom.gobinary import go_packages
 from sextant.images.sbom.packages import Package, find_packages, tells_of_packages
 
@@ -25,17 +26,21 @@ _Finding = bytes | list[Package]
 """The text of a package list, or the modules of a Go program."""
 
 
-def scan_directory(directory: Path) -> list[Package]:
+def scan_directory(directory: Path, coverage: Coverage | None = None) -> list[Package]:
     files = {}
     for parent, folders, names in os.walk(directory):
-        folders[:] = [name for name in folders if not name.startswith(".")]
+        folders[:] = [name for name in folders if name == ".pnpm" or not name.startswith(".")]
         for file in (Path(parent, name) for name in names):
             if tells_of_packages(path := str(file.relative_to(directory)), declared=True) and file.is_file():
                 files[path] = file.read_bytes()
+            elif has_unread_packages(path, declared=True):
+                files[path] = b""
+    if coverage:
+        coverage.record(files)
     return find_packages(files)
 
 
-def scan_image(image: LocalImage) -> list[Package]:
+def scan_image(image: LocalImage, coverage: Coverage | None = None) -> list[Package]:
     """Return what package managers have installed in an image, the modules of its Go programs, and its Pythons."""
     files: dict[str, _Finding] = {}
     for layer in image.manifest(host_platform()).layers:
@@ -50,6 +55,8 @@ def scan_image(image: LocalImage) -> list[Package]:
             if hidden.isdisjoint((path, *map(str, PurePosixPath(path).parents)))
         } | added
     texts = {path: data for path, data in files.items() if isinstance(data, bytes)}
+    if coverage:
+        coverage.record(texts)
     linked = [replace(one, location=path) for path, data in files.items() if isinstance(data, list) for one in data]
     return sorted({*find_packages(texts), *linked, *_interpreters(texts, image.config().process.get("Env") or ())})
 
@@ -77,12 +84,17 @@ def _read_layer(blob: Path, room: int) -> tuple[dict[str, _Finding], set[str]]:
             parent, name = posixpath.split(path)
             if not member.isdir():
                 hidden.add((parent or ".") if name == _OPAQUE else posixpath.join(parent, name.removeprefix(_WHITEOUT)))
+            if member.islnk() and name == "package.json" and tells_of_packages(path, declared=False):
+                # pnpm links it to its store. If that file has passed unread, the empty text marks the gap.
+                added[path] = added.get(posixpath.normpath(member.linkname).lstrip("/"), b"")
             if not member.isfile() or (data := archive.extractfile(member)) is None:
                 continue
             if tells_of_packages(path, declared=False) or name == "patchlevel.h" or _PYTHON_LIBRARY.fullmatch(path):
                 if (room := room - member.size) < 0:
                     raise ImageError(f"the image's package lists have more than {MAX_BYTES} bytes")
                 added[path] = data.read()
+            elif has_unread_packages(path, declared=False):
+                added[path] = b""
             elif member.mode & 0o111 and (modules := go_packages(data)):
                 added[path] = modules
     return added, hidden

@@ -11,6 +11,7 @@ import click
 
 from sextant.cli._data_dir import data_dir_option
 from sextant.cli.commands.supply.registries import FILE, NEW_FILE, build_arg_option, scratch_content, with_access
+from sextant.cli.output import show
 from sextant.cluster.layout import Layout
 
 if TYPE_CHECKING:
@@ -215,20 +216,26 @@ async def sbom(source: str, form: str, access: "Access", supplier: str = "") -> 
     from sextant.images.local import load_image, pull_image
     from sextant.images.oci.platform import host_platform
     from sextant.images.oci.reference import parse_reference
+    from sextant.images.sbom._coverage import Coverage
     from sextant.images.sbom.formats import SBOM
     from sextant.images.sbom.scan import scan_directory, scan_image
 
     path, now = Path(source).resolve(), access.clock.now()
+    coverage = Coverage()
     with scratch_content() as content:
         if path.is_dir() and not (path / "oci-layout").exists():
-            bill = SBOM(path.name, "", scan_directory(path), now, supplier)
+            bill = SBOM(path.name, "", scan_directory(path, coverage), now, supplier, coverage)
         elif path.exists() or source.startswith((".", "/")) or source.endswith(".tar"):
             image = load_image(path, content)
-            bill = SBOM(path.name, image.top.digest, scan_image(image), now, supplier)
+            bill = SBOM(path.name, image.top.digest, scan_image(image, coverage), now, supplier, coverage)
         else:
             async with access.open(parse_reference(source)) as repository:
                 image = await pull_image(repository, content, host_platform())
-            bill = SBOM(repository.reference.repository, image.top.digest, scan_image(image), now, supplier)
+            bill = SBOM(
+                repository.reference.repository, image.top.digest, scan_image(image, coverage), now, supplier, coverage
+            )
+    if coverage.gap:
+        show(f"Warning: {coverage.gap}", err=True)
     if not bill.packages:
         click.echo(f"Warning: no packages were found in {source}", err=True)
     click.echo(json.dumps(bill.spdx() if form == "spdx" else bill.cyclonedx(), indent=2))
