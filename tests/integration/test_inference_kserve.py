@@ -223,7 +223,7 @@ def test_every_field_without_effect_is_named():
     assert sorted(msgspec.convert(given, Predictor).ignored_fields()) == sorted(ignored)
 
 
-async def test_a_canary_percentage_for_the_promoted_version_gets_a_warning(tmp_path):
+async def test_a_canary_percentage_for_the_promoted_version_rolls_back_and_a_withdrawn_canary_does_not(tmp_path):
     old, new = put(tmp_path / "a/m.onnx", times(2)), put(tmp_path / "b/m.onnx", times(3))
 
     async def warnings():
@@ -236,6 +236,11 @@ async def test_a_canary_percentage_for_the_promoted_version_gets_a_warning(tmp_p
             await settle(client, old.as_uri())
             await settle(client, new.as_uri(), canaryTrafficPercent=100)
             await settle(client, new.as_uri(), canaryTrafficPercent=0)
+            assert await split(server) == {2: 10}
+            await settle(client, new.as_uri())
+            await settle(client, (tmp_path / "absent").as_uri(), "False", canaryTrafficPercent=20)
+            await settle(client, new.as_uri(), canaryTrafficPercent=20)
+            assert await split(server) == {3: 10}
             expected = "canaryTrafficPercent: no effect, as version 2 is the only one rolled out"
             await becomes(warnings, {expected})
             await settle(client, old.as_uri())

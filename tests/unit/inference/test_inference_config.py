@@ -58,6 +58,15 @@ def test_a_batch_size_needs_a_batch_dimension(config):
         Model(model("(float[1, 2] x) => (float[1, 2] y) { y = Neg(x) }"), config("max_batch_size: 8"))
 
 
+@pytest.mark.parametrize(("triton_shapes", "shape"), [(False, (3,)), (True, (3, 1))])
+def test_a_tensor_with_only_the_batch_dimension(config, triton_shapes, shape):
+    source = model("(float[N] x) => (float[N] y) { y = Neg(x) }")
+    loaded = Model(source, config("max_batch_size: 8"), backend=Backend(triton_shapes=triton_shapes))
+    inputs = {"x": np.ones(shape, np.float32)}
+    loaded.check(inputs, ())
+    assert (loaded.run(inputs)["y"].shape, loaded.outputs["y"].shape) == (shape, (-1, *shape[1:]))
+
+
 def test_hints_are_warned_about(config, caplog):
     config("response_cache {enable: true} optimization {input_pinned_memory {enable: true}}")
     warned = {record.args[1] for record in caplog.records}

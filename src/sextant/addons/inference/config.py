@@ -112,6 +112,9 @@ class InferenceConfig(Struct, frozen=True, forbid_unknown_fields=True):
         Meta(description="Also serve pods at this ADDRESS/PREFIX; only pods, unless --address covers that address."),
     ] = ""
     serve_pods: Annotated[bool, Meta(description="Whether --pod-address applies; true by default.")] = True
+    triton_shapes: Annotated[
+        bool, Meta(description="Serve a batched tensor of the shape [N] as [N, 1], as Triton does.")
+    ] = False
 
     def __post_init__(self) -> None:
         if (self.tls_certificate or self.tls_key or self.tls_client_ca) and not (self.tls_certificate and self.tls_key):

@@ -47,6 +47,8 @@ class Model:
         served = {tensor.name for tensor in config.output} or outputs.keys()
         doubt = _unbatched([*self._session.get_inputs(), *(t for t in self._session.get_outputs() if t.name in served)])
         self.config = modelconfig.completed(config, inputs, outputs, 0 if doubt else backend.default_max_batch_size)
+        if backend.triton_shapes and self.config.max_batch_size:
+            _add_unit_dimensions(self.config, inputs | outputs)
         self.max_batch_size: int = self.config.max_batch_size
         self.scheduling = modelconfig.scheduling(self.config)
         if doubt and self.scheduling.batch_size and not (config.input and config.output):
@@ -143,6 +145,14 @@ class Model:
         if wrong := [name for name, tensor in results.items() if tensor.shape[:1] != (size,)]:
             self.keeps_rows = False
             logger.warning("a model's requests are run one by one: its output '%s' has no batch dimension", wrong[0])
+
+
+def _add_unit_dimensions(config: Any, actual: Mapping[str, TensorType]) -> None:
+    """Serve each tensor that has only the batch dimension as ``[N, 1]``, as Triton completes its configuration."""
+    for tensor in (*config.input, *config.output):
+        if not tensor.dims and len(actual[tensor.name].shape) == 1:
+            tensor.dims.append(1)
+            tensor.reshape.SetInParent()
 
 
 def _unbatched(tensors: Sequence[Any]) -> str:

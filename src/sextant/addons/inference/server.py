@@ -48,7 +48,9 @@ class InferenceServer:
     def __init__(self, config: InferenceConfig) -> None:
         self.sources = [SourceStats(name) for name in _source_names(config.sources)]
         self._config = config
-        self._backend = Backend(config.execution_provider, config.provider_options, config.default_max_batch_size)
+        self._backend = Backend(
+            config.execution_provider, config.provider_options, config.default_max_batch_size, config.triton_shapes
+        )
         self._closing = AsyncExitStack()
 
     async def start(self, host: Host) -> None:

@@ -49,6 +49,7 @@ class Backend:
     """The execution providers of models that name none, in order of preference. The CPU always comes last."""
     provider_options: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     default_max_batch_size: int = 0
+    triton_shapes: bool = False
 
 
 DEFAULT_BACKEND = Backend()

@@ -81,17 +81,14 @@ class InferenceServiceController:
         known = [revision for revision in (status.latest_rolled_out, status.latest_ready) if revision]
         fresh = Revision(service.metadata["generation"], spec.storage_uri)
         latest = next((revision for revision in known if revision.storage_uri == spec.storage_uri), fresh)
-        percent = predictor.canary_traffic_percent
-        if percent is None or status.latest_rolled_out in (None, latest):
-            if percent not in (None, 100):
-                ctx.event(
-                    "Warning",
-                    "CanaryIgnored",
-                    f"canaryTrafficPercent: no effect, as version {latest.version} is the only one rolled out; "
-                    "to roll back a promotion, remove the field and set the earlier storageUri",
-                )
+        percent = 100 if predictor.canary_traffic_percent is None else predictor.canary_traffic_percent
+        if percent < 100 and latest != status.latest_rolled_out:
+            status.previous_rolled_out = None  # or withdrawing this canary would look like a rollback
+        stable = _stable_revision(status, latest, percent)
+        if stable == latest and percent < 100:
+            cause = f"version {latest.version} is the only one rolled out"
+            ctx.event("Warning", "CanaryIgnored", f"canaryTrafficPercent: no effect, as {cause}")
             percent = 100
-        stable = status.latest_rolled_out if status.latest_rolled_out and percent < 100 else latest
         try:
             stable, latest = await self._serve(service, ctx, [stable, latest], percent)
         except (SextantError, OSError) as error:
@@ -100,6 +97,8 @@ class InferenceServiceController:
                 await self._serve(service, ctx, known[:1], 100)  # alone first, as its canary may no longer load
                 await self._serve(service, ctx, known, status.latest_percent or 0)
             raise
+        if status.latest_rolled_out and status.latest_rolled_out.version != stable.version:
+            status.previous_rolled_out = status.latest_rolled_out if percent == 100 else None
         status.latest_rolled_out, status.latest_ready, status.latest_percent = stable, latest, percent
         status.url = f"{self._url}/v2/models/{name}"
         status.address = Address(f"{self._pod_url}/v2/models/{name}") if self._pod_url else None
@@ -146,6 +145,15 @@ class InferenceServiceController:
         if self._owners.get(name := model_name(service)) == service.metadata["uid"]:
             del self._loaded[name], self._owners[name]
             self._catalogue.withdraw(name)
+
+
+def _stable_revision(status: Status, latest: Revision, percent: int) -> Revision:
+    """Return the revision that gets the traffic which ``latest`` does not."""
+    if percent == 100:
+        return latest
+    if latest == status.latest_rolled_out:
+        return status.previous_rolled_out or latest
+    return status.latest_rolled_out or latest
 
 
 async def _condition_fields(client: RestClient) -> set[str]:

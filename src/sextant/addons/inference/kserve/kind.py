@@ -95,6 +95,8 @@ class Status(Struct, rename="camel", omit_defaults=True):
     latest_percent: int | None = None
     address: Address | None = None
     """Where pods reach the model."""
+    previous_rolled_out: Revision | None = None
+    """The revision that the last promotion has replaced, until the next canary. A rollback returns to it."""
 
 
 @crd(
