@@ -12,12 +12,14 @@ from sextant.apimachinery.status import StatusError
 from sextant.client import resources as r
 from sextant.client.controller import CustomResource, DeniedError, Operator, crd
 from sextant.client.controller.operator import install_definitions
-from sextant.client.controller.webhooks import certificates
+from sextant.client.controller.webhooks import certificates, server
+from sextant.client.controller.webhooks.configuration import CONFIGURATIONS
 from sextant.client.controller.webhooks.server import WebhookOptions
 from sextant.client.discovery import Discovery
 from sextant.foundation import yamlio
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.testing.ports import free_port
+from tests.support.waits import becomes
 
 OLD, NEW = (f"/apis/example.com/{version}/namespaces/default/disks" for version in ("v1", "v2"))
 
@@ -79,6 +81,46 @@ def test_webhooks_run_in_the_fixture(cluster):
             cluster.apply(disk(size))
     operator.stop()
     assert cluster.call("GET", "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations")["items"] == []
+
+
+async def test_a_local_run_can_be_followed_by_another_and_by_the_manifests(capsys):
+    disks().main(["manifests", "--image", "disks:1"])
+    definition, *_ = yamlio.load_all(capsys.readouterr().out)
+    async with Cluster(ClusterOptions(controllers=(), scheduler=False)) as cluster:
+        client = cluster.client()
+        for size in (1, 2):
+            async with disks().serving(client):
+                await client.clock.sleep(0.1)
+                assert (await client.call("POST", OLD, body=disk(size)))["spec"] == {"size": size}
+            applied = await client.apply(r.CUSTOMRESOURCEDEFINITIONS, definition, field_manager="kubectl")
+            assert applied["spec"]["conversion"]["webhook"]["clientConfig"].keys() == {"service"}
+
+
+async def test_what_a_killed_local_run_leaves_refuses_requests_only_until_it_expires(monkeypatch):
+    async def is_renewed():
+        return (await client.get(resource, "disks-local"))["metadata"]["annotations"] != past["metadata"]["annotations"]
+
+    async def is_refused():
+        try:
+            await client.create(r.SECRETS, {"metadata": {"generateName": "s"}}, "default")
+        except StatusError:
+            return True
+        return False
+
+    monkeypatch.setattr(server, "SYNC_SECONDS", 0.05)
+    resource = CONFIGURATIONS["ValidatingWebhookConfiguration"]
+    past = {"metadata": {"annotations": {"sextant.dev/expires-at": "2020-01-01T00:00:00Z"}}}
+    async with Cluster(ClusterOptions(controllers=(), scheduler=False)) as cluster:
+        client = cluster.client()
+        async with disks().serving(client, webhooks=WebhookOptions(expires=True)):
+            await client.patch(resource, "disks-local", past)
+            await becomes(is_renewed, True)
+            left = await client.get(resource, "disks-local")
+        del left["metadata"]["resourceVersion"]
+        await client.create(resource, left)
+        await becomes(is_refused, True)
+        await client.patch(resource, "disks-local", past)
+        await becomes(is_refused, False)
 
 
 async def test_replicas_share_certificates_with_the_rights_of_the_manifests(capsys):

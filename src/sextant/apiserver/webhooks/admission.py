@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+from sextant.api._webhook_expiry import has_expired
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.cel import EvaluationError
 from sextant.apimachinery.patch import PatchError
@@ -98,7 +99,9 @@ class WebhookDispatcher:
         try:
             answer = await self._answer(hook, request, seen, may_patch=may_patch)
         except CallError as error:
-            if hook.is_needed:
+            if self._is_abandoned(hook, is_mutating=may_patch):
+                request.warn(f'webhook "{hook.name}" is skipped: its configuration {hook.configuration} has expired')
+            elif hook.is_needed:
                 raise status.internal(f'failed calling webhook "{hook.name}": {error}') from error
             _log.warning("webhook %s could not be asked, and may be ignored: %s", hook.name, error)
             return []
@@ -108,6 +111,11 @@ class WebhookDispatcher:
         if not answer.is_allowed:
             raise review.denial(hook.name, answer.result)
         return answer.patch
+
+    def _is_abandoned(self, hook: Webhook, *, is_mutating: bool) -> bool:
+        plural = "mutatingwebhookconfigurations" if is_mutating else "validatingwebhookconfigurations"
+        own = (obj for obj in self.configured[plural].all() if meta.name(obj) == hook.configuration)
+        return any(has_expired(obj, self.calls.clock.now()) for obj in own)
 
     async def _answer(
         self, hook: Webhook, request: AdmissionRequest, seen: "VersionedRequest", *, may_patch: bool

@@ -32,7 +32,7 @@ class WebhookClient:
 
     def __init__(self, services: ServiceResolver, clock: Clock) -> None:
         self._services = services
-        self._clock = clock
+        self.clock = clock
         self._clients: OrderedDict[_Key, Transport] = OrderedDict()
 
     async def ask(self, config: JSONObject, document: JSONObject, seconds: int) -> JSONObject:
@@ -46,7 +46,7 @@ class WebhookClient:
         """
         shown = _shown_url(config, seconds)
         try:
-            async with timeout(self._clock, seconds):
+            async with timeout(self.clock, seconds):
                 status, body = await self._post(config, orjson.dumps(document), seconds)
         except TimeoutError:
             raise CallError(f'Post "{shown}": context deadline exceeded') from None
@@ -98,7 +98,7 @@ class WebhookClient:
             origin, bundle, server_name = key
             tls = ClientTLS(ca_data=_certificates(bundle), server_name=server_name)
             limits = ClientLimits(response_bytes=_LONGEST_ANSWER)
-            client = self._clients[key] = self._services.dialer.connect(origin, tls, self._clock, limits, server_name)
+            client = self._clients[key] = self._services.dialer.connect(origin, tls, self.clock, limits, server_name)
         self._clients.move_to_end(key)
         if len(self._clients) > _CLIENTS_KEPT:
             await self._clients.popitem(last=False)[1].close()

@@ -48,6 +48,7 @@ from sextant.client.controller.predicates import Predicate, resource_version_cha
 from sextant.client.controller.reconciler import Callback, ReconciledKind, Reconciler, reconciler_runner
 from sextant.client.controller.reconciliation import Context, OperatorDependencies
 from sextant.client.controller.runner import Mapper, Result, Runner
+from sextant.client.controller.webhooks._local_conversion import local_conversion
 from sextant.client.controller.webhooks.configuration import Webhooks
 from sextant.client.controller.webhooks.handlers import AdmissionHook, Converter, conversion_path
 from sextant.client.controller.webhooks.server import WebhookOptions, WebhookServer
@@ -352,6 +353,8 @@ class Operator:
             if self._webhooks:
                 server = WebhookServer(self._webhooks, client, webhooks or WebhookOptions(), self.namespace)
                 await stack.enter_async_context(running({"webhooks": server}, clock=client.clock))
+                if installs and "url" in server.target:
+                    await stack.enter_async_context(local_conversion(client, self._webhooks, server.target))
                 if installs:
                     await install_definitions(client, self._definitions(server.target), self.name)
             elif installs:
@@ -406,7 +409,7 @@ class Operator:
     async def _main(self, options: Namespace) -> None:
         paths = [options.kubeconfig] if options.kubeconfig else None
         config = load_client_config(paths, options.context, allow_exec=True)
-        webhooks = WebhookOptions(options.webhook_host, options.webhook_port, options.webhook_namespace)
+        webhooks = WebhookOptions(options.webhook_host, options.webhook_port, options.webhook_namespace, expires=True)
         if self._webhooks and is_loopback(webhooks.host) and not is_loopback(urlsplit(config.server).hostname or ""):
             raise SextantError(f"{config.server} cannot reach webhooks at {webhooks.host}: give --webhook-host")
         client = connect(config, user_agent=self.name)

@@ -11,6 +11,8 @@ from tempfile import TemporaryDirectory
 import msgspec
 import orjson
 
+from sextant.api._webhook_expiry import EXPIRES_AT, LIFETIME_SECONDS
+from sextant.apimachinery.meta import rfc3339
 from sextant.apimachinery.status import StatusError, suppress_status
 from sextant.client.controller.webhooks import certificates
 from sextant.client.controller.webhooks.configuration import CONFIGURATIONS, Webhooks
@@ -46,6 +48,8 @@ class WebhookOptions:
     host: str = "127.0.0.1"
     port: int = 0
     namespace: str = ""
+    expires: bool = False
+    """Whether what it registers itself stops refusing requests a minute after the process is killed."""
 
 
 class _Review(msgspec.Struct, rename="camel"):
@@ -87,6 +91,10 @@ class WebhookServer:
         self.target["url"] = f"https://{join_host_port(options.host, server.addresses[0][1])}"
         for configuration in self._webhooks.configurations(self.target, self._watched_namespace):
             resource = CONFIGURATIONS[configuration["kind"]]
+            if options.expires:
+                configuration["metadata"] |= self._expiry()
+                renew = partial(self._renew, configuration)
+                host.spawn(guard("expiry", renew, host.clock, Backoff(maximum=10.0), logger), name="expiry")
             await self._client.apply(resource, configuration, field_manager=self._webhooks.name, force=True)
             self._closing.push_async_callback(partial(self._unregister, configuration))
 
@@ -96,6 +104,15 @@ class WebhookServer:
     async def _unregister(self, configuration: JSONObject) -> None:
         with suppress_status(404):
             await self._client.delete(CONFIGURATIONS[configuration["kind"]], configuration["metadata"]["name"])
+
+    def _expiry(self) -> JSONObject:
+        return {"annotations": {EXPIRES_AT: rfc3339(self._client.clock.now() + LIFETIME_SECONDS)}}
+
+    async def _renew(self, configuration: JSONObject) -> None:
+        resource = CONFIGURATIONS[configuration["kind"]]
+        while True:
+            await self._client.clock.sleep(SYNC_SECONDS)
+            await self._client.patch(resource, configuration["metadata"]["name"], {"metadata": self._expiry()})
 
     async def _follow(self) -> None:
         while True:
