@@ -16,7 +16,7 @@ from sextant.addons.pipelines.model.params import as_pairs
 from sextant.addons.pipelines.model.runs import condition_of, is_done
 from sextant.addons.pipelines.taskrun.reconciler import TaskRunReconciler
 from sextant.apimachinery.status import StatusError
-from sextant.client.resources import LEASES, PODS, SECRETS, SERVICEACCOUNTS
+from sextant.client.resources import CLUSTERROLES, LEASES, PODS, SECRETS, SERVICEACCOUNTS
 from sextant.foundation import yamlio
 from sextant.foundation.lifecycle import running
 from sextant.images.oci.layout import FileEntry, write_archive, write_layer
@@ -26,6 +26,7 @@ from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.egress import allow
 from tests.support.pipelines import TASK, controller, create, reaches
 from tests.support.registries import BY_KEY, KEY, policy, serving, sextant
+from tests.support.waits import becomes
 
 EXAMPLE = Path(__file__).parents[3] / "examples/supply-chain/pipeline.yaml"
 
@@ -148,6 +149,38 @@ async def test_a_lost_failure_a_huge_result_and_an_early_cancellation(cluster, m
             assert await play_node(cluster, TASKRUNS, f"r{code}", code) == reason
         await create(cluster, PIPELINERUNS, "r", spec={"pipelineRef": {"name": "absent"}, "status": "Cancelled"})
         await reaches(cluster, PIPELINERUNS, "r", "Cancelled: ")
+
+
+async def test_provenance_has_the_tasks_of_nested_pipelines(cluster, tmp_path, monkeypatch):
+    async def signed():
+        return (
+            (await cluster.client().get(TASKRUNS, "r-build", "default"))["metadata"].get("annotations", {}).get(SIGNED)
+        )
+
+    monkeypatch.setattr(Signer, "_key", AsyncMock(return_value=KEY))
+    await create(cluster, SERVICEACCOUNTS, "default")
+    async with serving(tmp_path) as served, controller(cluster):
+        await allow(cluster.client(), served.address)
+        log_result(monkeypatch, "IMAGES", str(image := await served.push()))
+        await create(cluster, TASKS, "deep", spec=TASK)
+        nested = {"name": "nested", "pipelineSpec": {"tasks": [{"name": "t", "taskRef": {"name": "deep"}}]}}
+        build = {"name": "build", "runAfter": ["nested"], "taskSpec": TASK | {"results": [{"name": "IMAGES"}]}}
+        await create(cluster, PIPELINERUNS, "r", spec={"pipelineSpec": {"tasks": [nested, build]}})
+        assert await play_node(cluster, PIPELINERUNS, "r") == "Succeeded"
+        await becomes(signed, "true")
+        used = {"buildDefinition": {"resolvedDependencies": [{"uri": TASKS.path("default", "deep")}]}}
+        wanted = {"predicateType": "slsaprovenance1", "require": used}
+        assert await served.verify(image, policy(BY_KEY | {"attestations": [wanted]}))
+
+
+@pytest.mark.parametrize(("role", "verb"), [("view", "list"), ("edit", "create")])
+async def test_the_users_roles_cover_runs_and_models_but_not_their_status(cluster, role, verb):
+    async def covered():
+        rules = (await cluster.client().get(CLUSTERROLES, role)).get("rules") or ()
+        names = {name for rule in rules if verb in rule["verbs"] for name in rule["resources"]}
+        return names & {"pipelineruns", "taskruns/status", "inferenceservices"}
+
+    await becomes(covered, {"pipelineruns", "inferenceservices"})
 
 
 async def test_provenance_tells_only_what_the_pipeline_did(cluster, tmp_path, monkeypatch):

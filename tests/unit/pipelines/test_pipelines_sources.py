@@ -6,6 +6,7 @@ import pytest
 
 from sextant.addons.pipelines import pruner
 from sextant.addons.pipelines.chains.provenance import builder_id
+from sextant.addons.pipelines.cluster import ResolverNamespaces
 from sextant.addons.pipelines.git import GitError, parse_url
 from sextant.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES, TASKRUNS, TASKS
 from sextant.addons.pipelines.model.params import as_pairs
@@ -70,6 +71,36 @@ async def test_v1beta1_is_stored_under_the_names_of_v1(cluster):
         await create(cluster, old(PIPELINERUNS), "u", spec=spec | {"timeouts": "1h"})
     with pytest.raises(StatusError, match=r"spec\.steps"):
         await create(cluster, old(TASKS), "u", spec={"steps": [7]})
+
+
+async def test_v1beta1_is_read_under_its_own_names_and_can_be_written_back(cluster):
+    client = cluster.client()
+    task = {"steps": [TASK["steps"][0] | {"name": "s", "resources": LIMITS}]}
+    override = {
+        "pipelineTaskName": "a",
+        "taskServiceAccountName": "b",
+        "stepOverrides": [{"name": "s", "resources": LIMITS}],
+    }
+    spec = {
+        "pipelineSpec": {"tasks": [{"name": "a", "taskSpec": task}]},
+        "serviceAccountName": "a",
+        "taskRunSpecs": [override],
+    }
+    await create(cluster, old(PIPELINERUNS), "r", spec=spec)
+    await reaches(cluster, PIPELINERUNS, "r", "Running")
+    run = await client.patch(old(PIPELINERUNS), "r", {"metadata": {"labels": {"a": "b"}}}, "default")
+    assert (run["spec"], run["status"]["pipelineSpec"], run["metadata"]["generation"]) == (
+        spec,
+        spec["pipelineSpec"],
+        1,
+    )
+    with pytest.raises(StatusError, match="once a run has started"):
+        await client.patch(old(PIPELINERUNS), "r", {"spec": {"serviceAccountName": "c"}}, "default")
+    await client.patch(old(PIPELINERUNS), "r", {"spec": {"status": "Cancelled"}}, "default")
+    results = as_pairs({"a": "b"})
+    await client.patch(PIPELINERUNS, "r", {"status": {"results": results}}, "default", subresource="status")
+    (run,) = (await client.list(old(PIPELINERUNS)))["items"]
+    assert run["status"]["pipelineResults"] == run["status"]["results"] == results
 
 
 async def test_an_undeclared_parameter_is_refused_only_where_tekton_refuses_it(cluster):
@@ -200,3 +231,8 @@ async def test_a_pruned_run_takes_its_children_pods_and_claims(monkeypatch):
             return [one["metadata"]["ownerReferences"][0]["name"] for one in claims]
 
         await becomes(owners, ["b"])
+
+
+def test_blocking_every_namespace_leaves_only_the_allowed_ones():
+    assert ResolverNamespaces(blocked=["*"]).refusal("a")
+    assert not ResolverNamespaces(allowed=["a"], blocked=["*"]).refusal("a")

@@ -1,5 +1,8 @@
 """From a task to the containers of its pod."""
 
+import os
+import subprocess
+
 from sextant.addons.pipelines.model.params import as_pairs
 from sextant.addons.pipelines.taskrun.pod import PodBuilder
 from sextant.addons.pipelines.taskrun.progress import Progress
@@ -48,3 +51,16 @@ def test_a_step_that_could_not_start_says_why():
     }
     progress = Progress(attempt({"steps": [{"name": "a"}]}), {"status": {"containerStatuses": [status]}})
     assert (progress.is_over, str(progress.failure())) == (True, '"step-a" exited with code 128: no such file')
+
+
+def test_git_finds_its_login_in_a_step_that_runs_in_no_shell(tmp_path):
+    files = {".git-credentials": "https://me:token@git.example\n", ".gitconfig": ""}
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+    (step,) = PodBuilder(attempt({"steps": [{"image": "i", "command": ["git"]}]}), files).pod()["spec"]["containers"]
+    env = {one["name"]: one["value"].replace("/tekton/creds", str(tmp_path)) for one in step["env"]}
+    env |= {"PATH": os.environ["PATH"], "GIT_TERMINAL_PROMPT": "0", "GIT_CONFIG_NOSYSTEM": "1"}
+    answer = subprocess.check_output(
+        ["git", "credential", "fill"], input=b"url=https://git.example/a\n", env=env, cwd=tmp_path
+    )
+    assert b"password=token" in answer

@@ -5,7 +5,9 @@ from sextant.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES, TASKRU
 from sextant.addons.pipelines.model.runs import RunError, by_name, is_same_work
 from sextant.addons.pipelines.model.validation import check_pipeline, check_run, check_task, undeclared_params
 from sextant.addons.pipelines.pruner import check_limit
+from sextant.api import _tekton
 from sextant.apimachinery.admission import DeniedError, Review, admission_rule
+from sextant.foundation.jsonio import JSONObject
 
 _RESOURCES = [resource_type.group_resource for resource_type in (TASKS, TASKRUNS, PIPELINES, PIPELINERUNS)]
 
@@ -18,11 +20,12 @@ async def is_ours(review: Review[object]) -> bool:
 
 @admission_rule(*_RESOURCES, name="pipelines-v1beta1", mutating=True)
 async def convert(review: Review[object]) -> None:
-    """Give the fields of a ``v1beta1`` object their ``v1`` names."""
+    """Give a ``v1beta1`` object the form in which it is read back, and warn of the fields that it loses."""
     spec = review.object.get("spec")
     if review.object["apiVersion"].endswith(v1beta1.VERSION) and isinstance(spec, dict) and await is_ours(review):
         for warning in v1beta1.convert(review.object["kind"], spec):
             review.warn(warning)
+        _tekton.revert(spec)
 
 
 @admission_rule(*_RESOURCES, name="pipelines")
@@ -30,7 +33,9 @@ async def validate(review: Review[object]) -> None:
     """Validate a Tekton object, unless Tekton itself installed the CRD and validates it."""
     if not await is_ours(review):
         return
-    spec, old = review.object["spec"], review.old
+    new = await _as_v1(review.object)
+    old = review.old and await _as_v1(review.old)
+    spec = new["spec"]
     if old and old.get("status", {}).get("startTime"):
         if not is_same_work(old["spec"], spec) or spec.get("status", "").endswith("Pending"):
             raise DeniedError("once a run has started, it can only be cancelled or stopped by spec.status")
@@ -43,7 +48,13 @@ async def validate(review: Review[object]) -> None:
         elif review.resource == PIPELINES.group_resource:
             check_pipeline(spec)
         else:
-            check_run(review.object)
-            check_limit(review.object)
+            check_run(new)
+            check_limit(new)
     except RunError as problem:
         raise DeniedError(str(problem)) from problem
+
+
+async def _as_v1(obj: JSONObject) -> JSONObject:
+    if obj["apiVersion"] != _tekton.V1BETA1:
+        return obj
+    return (await _tekton.V1Beta1Converter().to_storage([obj]))[0]

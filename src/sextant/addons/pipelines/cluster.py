@@ -50,7 +50,7 @@ class ResolverNamespaces:
         """Return why the resolver may not read from ``namespace``, or ""."""
         if namespace in self.blocked:
             return f"access to specified namespace {namespace} is blocked"
-        if self.allowed and namespace not in self.allowed:
+        if (self.allowed or "*" in self.blocked) and namespace not in self.allowed:
             return f"access to specified namespace {namespace} is not allowed"
         return ""
 

@@ -142,6 +142,9 @@ async def _validated(cluster: Cluster, run: JSONObject, resource: ResourceType, 
     if document.get("apiVersion") == f"{resource.group}/{v1beta1.VERSION}":
         resource = replace(resource, version=v1beta1.VERSION)
     trial = {"metadata": {"generateName": "resolved-"}, "spec": document.get("spec")}
-    return await cluster.client.create(
+    checked = await cluster.client.create(
         resource, trial, run["metadata"]["namespace"], options=WriteOptions(field_validation="Strict", dry_run=True)
     )
+    if resource.version == v1beta1.VERSION:
+        v1beta1.convert(resource.kind, checked["spec"])
+    return checked

@@ -11,6 +11,7 @@ _TOKEN_REVIEW = "create | authentication.k8s.io | tokenreviews"  # noqa: S105 - 
 _ACCESS_REVIEW = "create | authorization.k8s.io | subjectaccessreviews"
 _LEASES = "coordination.k8s.io | leases"
 _CERTIFICATES = "certificates.k8s.io"
+_ADD_ONS = ("tekton.dev | pipelineruns pipelines stepactions taskruns tasks", "serving.kserve.io | inferenceservices")
 _STATIC_URLS = "/healthz /livez /readyz /version /version/"
 
 # Roles whose rules come from other roles by label: name -> (selecting label, further labels of the role itself)
@@ -53,6 +54,8 @@ AGGREGATED_PARTS: dict[str, tuple[str, tuple[str, ...]]] = {
             f"{WRITE} | resource.k8s.io | resourceclaims resourceclaimtemplates",
         ),
     ),
+    "sextant:aggregate-to-edit": ("aggregate-to-edit", tuple(f"{WRITE} | {kinds}" for kinds in _ADD_ONS)),
+    "sextant:aggregate-to-view": ("aggregate-to-view", tuple(f"{READ} | {kinds}" for kinds in _ADD_ONS)),
     "system:resource-metrics-reader": ("aggregate-to-view", (f"{READ} | metrics.k8s.io | nodes pods",)),
     "system:aggregate-to-view": (
         "aggregate-to-view",

@@ -6,7 +6,7 @@ from typing import Any
 
 import orjson
 
-from sextant.api import schemas
+from sextant.api import _tekton, schemas
 from sextant.api.kinds import Resource, Subresource
 from sextant.api.strategies import CustomResourceStrategy
 from sextant.apimachinery import field, meta
@@ -21,6 +21,7 @@ from sextant.apiserver.crd.ratcheting import ratcheted
 from sextant.apiserver.crd.rules import RuleNode, check, compile_rules
 from sextant.apiserver.objects.builder import ResourceBuilder
 from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.persistence.versionview import Converter
 from sextant.apiserver.webhooks.calls import WebhookClient
 from sextant.foundation.jsonio import JSONObject
 
@@ -189,11 +190,13 @@ def register(
     return registered, compiled
 
 
-def _converter(crd: JSONObject, resource: Resource, calls: WebhookClient | None) -> WebhookConverter | None:
+def _converter(crd: JSONObject, resource: Resource, calls: WebhookClient | None) -> Converter | None:
+    stored = format_api_version(resource.group, definition.storage_version(crd))
+    if (resource.api_version, stored) == (_tekton.V1BETA1, _tekton.V1) and _tekton.is_own_definition(crd):
+        return _tekton.V1Beta1Converter()
     conversion = definition.spec(crd).get("conversion") or {}
     if conversion.get("strategy") != "Webhook" or calls is None:
         return None
-    stored = format_api_version(resource.group, definition.storage_version(crd))
     return WebhookConverter(calls, conversion["webhook"], resource.api_version, stored)
 
 

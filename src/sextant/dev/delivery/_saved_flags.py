@@ -38,7 +38,7 @@ class SavedFlags:
 
     def __init__(self, directory: Path, trust: Trust, data_dir: Path | None, say: Progress) -> None:
         self._file = directory / FLAGS_FILE
-        Boundary.of(directory, trust.allowed_paths).check(self._file, "the file")
+        self._boundary = Boundary.of(directory, trust.allowed_paths)
         writable = data_dir if data_dir and os.access(data_dir, os.W_OK) else None
         self._approver = Approver(trust, directory, "pipeline", writable, say)
         self._say = say
@@ -47,6 +47,7 @@ class SavedFlags:
         """Return the saved flags that are not ``given`` anew. Raise if they lack an approval."""
         if not self._file.exists():
             return {}
+        self._boundary.check(self._file, "the file")
         try:
             saved = msgspec.json.decode(self._file.read_text("utf-8-sig"), type=_Content).flags
         except (msgspec.DecodeError, UnicodeError) as problem:
@@ -63,6 +64,7 @@ class SavedFlags:
         for name in flags.keys() - public.keys():
             self._say(f"note: --{name} holds a login, so it is not saved: repeat it next time")
         if public or self._file.exists():
+            self._boundary.check(self._file, "the file")
             self._file.write_bytes(msgspec.json.format(msgspec.json.encode(_Content(1, public))) + b"\n")
             self._approver.remember(_concern(public))
 

@@ -70,15 +70,10 @@ class Signer:
 
     async def _attest(self, run: JSONObject, key: PrivateKey) -> None:
         whole = self._pipeline_run(run) or run
-        if whole["kind"] == PIPELINERUNS.kind:
-            plan = Plan(copy.deepcopy(whole), self._cluster.children_of(whole), self._cluster.now())
-            planned = plan.planned_children()
-            if others := [child["metadata"]["name"] for child in self._members(whole) if child not in planned]:
-                raise VerificationError(f"the run {others[0]!r} is not what its pipeline asks for")
         ended = run["status"]["completionTime"]
         parts = [
             child
-            for child in self._members(whole)
+            for child in self._descendants(whole)
             if has_succeeded(child) and child["status"]["completionTime"] <= ended
         ]
         statement = provenance(run, whole, parts)
@@ -88,6 +83,15 @@ class Signer:
                 top = await repository.resolve()
                 await sign(repository, top, key, self._form)
                 await attest(repository, top, key, statement, self._form)
+
+    def _descendants(self, run: JSONObject) -> list[JSONObject]:
+        """Return the runs of a pipeline and of those nested in it. Raise if one is not what its pipeline asks for."""
+        if not (members := self._members(run)):
+            return []
+        planned = Plan(copy.deepcopy(run), self._cluster.children_of(run), self._cluster.now()).planned_children()
+        if others := [child["metadata"]["name"] for child in members if child not in planned]:
+            raise VerificationError(f"the run {others[0]!r} is not what its pipeline asks for")
+        return members + [nested for child in members for nested in self._descendants(child)]
 
     def _pipeline_run(self, run: JSONObject) -> JSONObject | None:
         """Return the PipelineRun that owns the TaskRun ``run``, or None.

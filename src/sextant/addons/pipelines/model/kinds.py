@@ -2,6 +2,7 @@
 
 from sextant.addons.pipelines.model import schemas, v1beta1
 from sextant.addons.pipelines.model.schemas import ANY, OPEN, TEXT, list_of, named, object_of, one_of
+from sextant.api import _tekton
 from sextant.client.resources import ResourceType
 from sextant.foundation.jsonio import JSONObject
 
@@ -13,6 +14,7 @@ PIPELINERUNS = ResourceType(GROUP, "v1", "pipelineruns", "PipelineRun")
 STEPACTIONS = ResourceType(GROUP, "v1beta1", "stepactions", "StepAction")
 KINDS = {resource_type.kind: resource_type for resource_type in (TASKS, TASKRUNS, PIPELINES, PIPELINERUNS, STEPACTIONS)}
 MANAGED_BY, MANAGER = schemas.MANAGED_BY, schemas.MANAGER
+is_own_definition = _tekton.is_own_definition
 VOLUME_SOURCES = ("configMap", "csi", "emptyDir", "persistentVolumeClaim", "projected", "secret", "volumeClaimTemplate")
 
 _FLAG = {"type": "boolean"}
@@ -130,12 +132,6 @@ _COLUMNS = [
     {"name": "StartTime", "type": "date", "jsonPath": ".status.startTime"},
     {"name": "CompletionTime", "type": "date", "jsonPath": ".status.completionTime"},
 ]
-
-
-def is_own_definition(crd: JSONObject) -> bool:
-    """Whether a CRD is Sextant's. Tekton's, applied over a stored one, adds its release label and leaves Sextant's."""
-    labels = crd["metadata"].get("labels") or {}
-    return labels.get(MANAGED_BY) == MANAGER and not any(key.endswith(".tekton.dev/release") for key in labels)
 
 
 def definition(resource: ResourceType) -> JSONObject:

@@ -28,6 +28,16 @@ from sextant.foundation.jsonio import JSONObject
 
 RUN_LABEL = "tekton.dev/taskRun"
 _SHARED = {"workspace": "/workspace", "home": "/tekton/home", "results": RESULTS}
+_GIT_LOGIN = {
+    "GIT_CONFIG_COUNT": "2",
+    "GIT_CONFIG_KEY_0": "include.path",
+    "GIT_CONFIG_VALUE_0": f"{CREDENTIALS}/.gitconfig",
+    "GIT_CONFIG_KEY_1": "credential.helper",
+    "GIT_CONFIG_VALUE_1": (
+        f'!f() {{ [ "$1" != get ] || git credential-store --file={CREDENTIALS}/.git-credentials get; }}; f'
+    ),
+}
+"""Leads git to the read-only credentials in a step that has no wrapper to copy them to its home."""
 _TEKTON_ONLY = frozenset(
     [
         "computeResources",
@@ -163,6 +173,8 @@ class PodBuilder:
         implied = merged({"volumeMounts": self._internal_mounts(name)}, {"volumeMounts": self._workspace_mounts(step)})
         if DOCKER_CONFIG in self._credentials and step.get("name") not in self.wrapped:
             implied["env"] = [{"name": "DOCKER_CONFIG", "value": f"{CREDENTIALS}/.docker"}]
+        if ".git-credentials" in self._credentials and step.get("name") not in self.wrapped:
+            implied.setdefault("env", []).extend({"name": key, "value": value} for key, value in _GIT_LOGIN.items())
         return merged(merged(implied, own), {"env": self._attempt.pod_template.get("env", [])})
 
     def _places(self, step: str) -> tuple[str, str]:
