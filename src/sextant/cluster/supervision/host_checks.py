@@ -25,7 +25,7 @@ class HostConflict(NamedTuple):
 def host_conflicts(layout: Layout, settings: ClusterSettings) -> list[HostConflict]:
     conflicts = _overlaps(settings) if settings.node else []
     if (address := settings.advertise_address) and not _has_address(address):
-        again = to_type("up", "--advertise-address", "ADDRESS", layout=layout)
+        again = to_type("up", "--restart", "--advertise-address", "ADDRESS", layout=layout)
         move = "" if settings.joined or settings.ha else f", or run '{again}'"
         cause = f"this machine does not have its advertised address {address}, so other machines cannot reach it"
         conflicts.append(HostConflict("advertised address", cause, f"give it that address again{move}"))
@@ -46,7 +46,7 @@ def _unpublished(layout: Layout, settings: ClusterSettings) -> list[HostConflict
         cause, remedy = "this machine does not have that address", "give it that address again"
     else:
         return []
-    off = to_type("up", "--publish", "", layout=layout)
+    off = to_type("up", "--restart", "--publish", "", layout=layout)
     cause = f"nothing is published at {settings.publish}, since {cause}"
     return [HostConflict("published address", cause, f"{remedy}, or start the cluster with: {off}")]
 
