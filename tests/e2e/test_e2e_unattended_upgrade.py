@@ -141,6 +141,23 @@ def test_a_stopped_cluster_that_a_new_build_cannot_start_is_rolled_back(tmp_path
         cluster.stop()
 
 
+def test_a_container_whose_first_process_is_the_supervisor_is_upgraded_in_place(tmp_path):
+    installation = Installation(tmp_path)
+    outside = Cluster(tmp_path, installation.prefix)
+    layout = Layout(outside.data_dir)
+    up = ["up", "--only", "control-plane", "--port", str(free_port()), "--data-dir", str(layout.root)]
+    unshare = ["unshare", "--pid", "--kill-child", "--mount-proc"]
+    with outside.running([*unshare, sys.executable, "-m", "sextant", *up]) as container:
+        first = until(lambda: descendants([container.pid]))[0]
+        inside = Cluster(tmp_path, ["nsenter", "--pid", "--mount", f"--target={first}", *installation.prefix])
+        until(lambda: inside.sextant("status").code == 0)
+        old = running_fingerprint(layout)
+        installation.install()
+        succeed(inside, "upgrade")
+        assert running_fingerprint(layout) != old
+        assert (supervisor_pid(layout), container.poll()) == (1, None)
+
+
 def kill_command_in(phase, cluster):
     layout = Layout(cluster.data_dir)
     with cluster.running([sys.executable, "-m", "sextant", "upgrade", "--data-dir", str(layout.root)]) as command:

@@ -177,7 +177,8 @@ def upgraded_from(role, request, root):
                 "notices": [new.sextant("up --detach", timeout=80), new.sextant("status")],
             }
             # The second release gives no snapshot while it runs.
-            done = new.sextant("upgrade", *["--force"] * (role == "second"), timeout=300)
+            as_users_do = Cluster(root, [*prefix, "env", "SEXTANT_PRIVATE_COPY=1"])
+            done = as_users_do.sextant("upgrade", *["--force"] * (role == "second"), timeout=300)
             assert done.code == 0, f"{done.err}\n{new.logs()}"
             yield new, before
         finally:
