@@ -1,88 +1,143 @@
-"""What the registry and the caches delete by themselves, and what they keep."""
+"""A registry stays bounded: untagged manifests are collected, and the audit log rotates without breaking its chain."""
 
+import errno
+import hashlib
+import json
 import os
-import shutil
+from dataclasses import replace
 
 import pytest
 
-from sextant.client import resources as r
-from sextant.cluster._images_in_use import digests_in_use
-from sextant.cluster.layout import Layout
-from sextant.cluster.supervision._caches import free_caches
-from sextant.foundation.clock import SystemClock
-from sextant.foundation.files import write_atomic
-from sextant.foundation.lifecycle import running
-from sextant.images import _cache_limits
-from sextant.images.building import _size_limit
-from sextant.images.building.cache import BuildCache
-from sextant.images.registry import server as registry
-from sextant.images.remote.access import Access
-from sextant.testing.cluster import Cluster, ClusterOptions
-from tests.support.registries import Served
-from tests.support.waits import becomes
+from sextant.foundation.clock import VirtualClock
+from sextant.foundation.lifecycle import StandaloneHost, running
+from sextant.images.registry.audit import MAX_FILES, AuditLog, BrokenChainError, rotated_logs, verify_log
+from sextant.images.registry.server import RegistryConfig, RegistryServer
+from sextant.images.registry.storage import Storage
+from sextant.images.registry.uploads import IDLE_SECONDS
+from tests.support.registries import KEY, Served, serving, sextant
+
+INDEX = "application/vnd.oci.image.index.v1+json"
 
 
-async def test_the_registry_keeps_an_image_for_as_long_as_a_workload_names_it(tmp_path, monkeypatch):
-    monkeypatch.setattr(registry, "COLLECT_SECONDS", 0.01)
-    monkeypatch.setattr(registry, "_ANSWER_POLL_SECONDS", 0.05)
-    file = tmp_path / "in-use"
-    server = registry.RegistryServer(
-        registry.RegistryConfig(str(tmp_path / "registry"), port=0, keep_untagged=1, digests_in_use=str(file))
-    )
-    async with running({"registry": server}), Cluster(ClusterOptions(controllers=(), scheduler=False)) as cluster:
-        client = cluster.client()
-        pushed = [(await Served(server.address, tmp_path).push("app:1", text)).digest for text in "abcd"]
-
-        async def kept():
-            write_atomic(file, "\n".join(await digests_in_use(client)))
-            await becomes(lambda: not file.exists())
-            return [digest in server._api._storage.repository("app")._manifests() for digest in pushed]
-
-        pod = {"restartPolicy": "Never", "containers": [{"name": "c", "image": f"{server.address}/app@{pushed[0]}"}]}
-        await client.create(r.JOBS, {"metadata": {"name": "j"}, "spec": {"template": {"spec": pod}}}, "default")
-        assert await kept() == [True, False, True, True]
-        await client.call("DELETE", r.JOBS.path("default", "j"), [("propagationPolicy", "Background")])
-        assert await kept() == [False, False, True, True]
+def blobs(served):
+    return {f"sha256:{path.name}" for path in (served.directory / "blobs/sha256").iterdir()}
 
 
-def dependencies(directory):
-    directory.mkdir(parents=True)
-    for age, name in enumerate(["mine", *(letter * 64 for letter in "abc")]):
-        (directory / name).write_bytes(bytes(8192))
-        os.utime(directory / name, (age, age))
-    return directory
+@pytest.mark.parametrize("form", ["referrers", "tag"])
+async def test_untagged_manifests_are_deleted_with_their_signatures(tmp_path, form):
+    async with serving(tmp_path) as served:
+        await served.push("app:1", "kept", KEY, form)
+        kept = blobs(served)
+        for text in ("one", "two", "kept"):
+            await served.push("app:1", text, KEY if text != "kept" else None, form)
+    assert await sextant("registry", "garbage-collect", served.directory) == "0 blobs of 0 bytes removed"
+    foretold = await sextant("registry", "garbage-collect", "--delete-untagged", "--dry-run", served.directory)
+    done = await sextant("registry", "garbage-collect", "--delete-untagged", served.directory)
+    assert (foretold.replace("would be ", ""), blobs(served)) == (done, kept)
 
 
-@pytest.mark.parametrize(("limit", "left"), [(3, "abcm"), (2, "acm"), (0, "am")])
-def test_the_least_recently_used_dependencies_go(tmp_path, limit, left):
-    directory = dependencies(tmp_path / "cache")
-    _cache_limits.mark_used(directory / ("a" * 64))
-    _cache_limits.trim_dependencies(directory, SystemClock().now(), limit=limit * 8192)
-    assert sorted(path.name[0] for path in directory.iterdir()) == list(left)
+async def test_a_running_registry_keeps_the_last_manifests_of_each_tag(tmp_path):
+    server = RegistryServer(RegistryConfig(str(tmp_path / "registry"), port=0))
+    async with running({"registry": server}):
+        served = Served(server.address, tmp_path)
+        await served.push("app:release", "0")
+        pushed = [(await served.push("app:latest", str(number))).digest for number in range(5)]
+        server._api.collect_garbage(2)
+        assert set(pushed) <= blobs(served), "blobs get a period of grace"
+        server._api.collect_garbage(2)
+        assert [digest in blobs(served) for digest in pushed] == [True, False, True, True, True]
+    assert not Storage(served.directory).unused_blobs()
 
 
-async def test_a_build_cache_over_its_limit_is_emptied_after_a_pause(tmp_path, monkeypatch):
-    monkeypatch.setattr(_size_limit, "_build_limit", lambda _: 50_000)
-    cache = BuildCache(tmp_path, tmp_path / "runtime", Access(), lambda _: None)
-    async with cache.locked(is_shared=True):
-        (cache.root / "blob").write_bytes(os.urandom(100_000))
-    async with cache.locked(is_shared=True):
-        assert (cache.root / "blob").exists()
-    os.utime(tmp_path / "lock", (0, 0))
-    async with cache.locked(is_shared=True):
-        assert not (cache.root / "blob").exists()
+async def test_a_tag_named_after_its_own_digest_protects_the_image(tmp_path):
+    async with serving(tmp_path) as served:
+        digest = (await served.push("app:latest", "0")).digest
+        tag = digest.replace(":", "-")
+        assert (await served.push(f"app:{tag}", "0")).digest == digest
+        pushed = [(await served.push("app:latest", text)).digest for text in "123"]
+    with Storage(served.directory) as storage:
+        repository = storage.repository("app")
+        assert repository.superseded(1) == pushed[:1]
+        storage.collect_garbage(delete_untagged=True)
+        assert repository.manifest(tag).digest == digest
 
 
-@pytest.mark.parametrize(("free", "is_kept"), [(40, True), (1, False)])
-async def test_a_nearly_full_disk_frees_the_caches_that_are_not_in_use(tmp_path, monkeypatch, free, is_kept):
-    usage = shutil.disk_usage(tmp_path)._replace(total=100 << 30, free=free << 30)
-    monkeypatch.setattr(shutil, "disk_usage", lambda _: usage)
-    layout = Layout(tmp_path)
-    file = dependencies(tmp_path / "registry/dependencies") / ("a" * 64)
-    cache = BuildCache(layout.build_cache, layout.runtime, Access(), lambda _: None)
-    later = SystemClock().now() + 3600
-    async with cache.locked(is_shared=True):
-        await free_caches(layout, later)
-        assert cache.root.exists()
-    await free_caches(layout, later)
-    assert (cache.root.exists(), file.exists()) == (is_kept, is_kept)
+def test_the_audit_chain_is_verifiable_across_rotations(tmp_path):
+    path = tmp_path / "audit.jsonl"
+    for _ in range(3):
+        log = AuditLog(path, VirtualClock(), max_bytes=500)
+        for _ in range(10):
+            log.append("pull", {}, durable=False)
+        log.close()
+    assert (len(rotated_logs(path)), verify_log(path)[1]) == (MAX_FILES - 1, log.head)
+    rotated_logs(path)[1].unlink()
+    with pytest.raises(BrokenChainError, match="the chain breaks at line 1"):
+        verify_log(path)
+
+
+def test_pulls_go_on_and_are_counted_on_a_full_disk(tmp_path, monkeypatch):
+    def full(*_):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    log = AuditLog(tmp_path / "audit.jsonl", VirtualClock())
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "pwrite", full)
+        log.append("pull", {}, durable=False)
+        with pytest.raises(OSError, match="No space"):
+            log.append("push", {})
+    log.append("push", {})
+    log.close()
+    assert '"unrecorded":1' in (tmp_path / "audit.jsonl").read_text()
+    assert verify_log(tmp_path / "audit.jsonl") == (1, log.head)
+
+
+async def test_a_registry_on_a_full_disk_serves_pulls_and_deletes_unused_blobs(tmp_path, monkeypatch):
+    def full(*_):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    server = RegistryServer(RegistryConfig(str(tmp_path / "registry"), port=0))
+    async with running({"registry": server}):
+        served = Served(server.address, tmp_path)
+        pushed = [(await served.push("app:1", str(number))).digest for number in range(3)]
+        server._api.collect_garbage(1)
+        newest = await served.push("app:1", "newest")
+        monkeypatch.setattr(os, "pwrite", full)
+        async with served.open("app:1") as repository:
+            assert (await repository.manifest("1"))[0].digest == newest.digest
+        with pytest.raises(OSError, match="No space"):
+            server._api.collect_garbage(1)
+        assert [digest in blobs(served) for digest in pushed] == [False, True, True]
+
+
+async def test_an_abandoned_upload_is_deleted_without_another_push(tmp_path):
+    clock, server = VirtualClock(), RegistryServer(RegistryConfig(str(tmp_path), port=0))
+    async with StandaloneHost("registry", clock) as host:
+        await server.start(host)
+        ingests = server._api._storage.content.ingests
+        server._api._uploads.begin("app")
+        assert any(ingests.iterdir())
+        await clock.advance(2 * IDLE_SECONDS + 1)
+        assert not any(ingests.iterdir())
+        await server.stop()
+
+
+@pytest.mark.parametrize(("tagged", "named"), [(1, 0), (2, 0), (0, 1), (0, 2)])
+async def test_a_tag_named_after_a_member_or_its_index_protects_the_image(tmp_path, tagged, named):
+    async with serving(tmp_path) as served:
+        await served.push("app:latest", "0")
+    with Storage(served.directory) as storage:
+        repository = storage.repository("app")
+        nested = [repository.manifest("latest")]
+        repository.delete_manifest("latest")
+        for _ in range(2):
+            index = {"schemaVersion": 2, "mediaType": INDEX, "manifests": [nested[-1].to_json()]}
+            data = json.dumps(index).encode()
+            digest = f"sha256:{hashlib.sha256(data).hexdigest()}"
+            nested.append(replace(nested[0], media_type=INDEX, digest=digest, size=len(data)))
+            repository.put_manifest(data, nested[-1], "", "")
+        entry, data = repository.read_manifest(nested[tagged].digest)
+        repository.put_manifest(data, entry, "", tag := nested[named].digest.replace(":", "-"))
+        assert set(repository.untagged()) == {above.digest for above in nested[tagged + 1 :]}
+        for _ in range(2):
+            storage.collect_garbage(delete_untagged=True)
+        assert repository.read_manifest(tag)[1] == data

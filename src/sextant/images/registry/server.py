@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import sys
 from contextlib import AsyncExitStack, closing
 from pathlib import Path
 from typing import Annotated
@@ -10,6 +11,7 @@ from urllib.parse import unquote
 import msgspec
 from msgspec import Meta
 
+from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.config import ConfigError
 from sextant.foundation.errors import SextantError
@@ -40,6 +42,7 @@ from sextant.wire.tls import ServerTLS
 _ALWAYS = [("docker-distribution-api-version", "registry/2.0"), ("x-content-type-options", "nosniff")]
 _READS = ("GET", "HEAD")
 COLLECT_SECONDS = 3600.0
+_ANSWER_SECONDS = 600.0
 _ANSWER_POLL_SECONDS = 1.0
 
 
@@ -162,9 +165,16 @@ class RegistryServer:
     async def _collect(self, host: Host) -> None:
         while True:
             await host.clock.sleep(COLLECT_SECONDS)
+            keep = self._config.keep_untagged
             try:
-                in_use = await self._ask_for_digests(host)
-                await asyncio.to_thread(self._api.collect_garbage, self._config.keep_untagged, in_use)
+                async with timeout(host.clock, _ANSWER_SECONDS):
+                    in_use = await self._ask_for_digests(host)
+            except OSError as error:  # no list can be written on a full disk, where unused blobs must still go
+                host.logger.warning("no image expires, since those in use are unknown: %s", str(error) or "no answer")
+                keep = sys.maxsize
+                in_use = set()
+            try:
+                await asyncio.to_thread(self._api.collect_garbage, keep, in_use)
             except (OSError, SextantError, ProtocolError) as error:
                 host.logger.warning("garbage collection failed: %s", error)
 
