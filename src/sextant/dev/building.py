@@ -7,7 +7,6 @@ import os
 import platform
 import re
 import sys
-import tempfile
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -25,6 +24,7 @@ from sextant.dev.python_metadata import text_of
 from sextant.dev.python_project import PORT, PythonProject
 from sextant.dev.sandbox import BuildSandbox
 from sextant.dev.watching import Snapshot, snapshot_of_files, take_snapshot
+from sextant.foundation._temporary import work_directory
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.builder import build_image, extend_image, is_output
 from sextant.images.building.cache import BuildCache
@@ -302,7 +302,7 @@ async def _with_dependencies(
     key = " ".join([f"dependencies {base.top.digest} {json.dumps(texts)}", *map(str, paths)])
     if not project.local_requirements() and (image := cache.image(key)):
         return image
-    with tempfile.TemporaryDirectory(dir=cache.root, prefix=WORK_PREFIX) as name:
+    with work_directory(cache.root, prefix=WORK_PREFIX) as name:
         work, arguments = Path(name), [f"--requirement={project.requirements_file()}"]
         if "requirements" in texts:
             await asyncio.to_thread(lambda: [(work / file).write_text(text) for file, text in texts.items()])

@@ -18,6 +18,7 @@ from sextant.dev.errors import DevError
 from sextant.dev.python_metadata import text_of
 from sextant.dev.watching import take_snapshot
 from sextant.foundation._children.blocking import run_blocking
+from sextant.foundation._temporary import work_directory
 from sextant.images.building.steps import Launcher, Progress
 
 _PATH_SETTINGS = re.compile(r"PIP_(?!CACHE_DIR|LOG|SRC|TARGET)\w+|\w+_CA_?(BUNDLE|INFO)")
@@ -83,7 +84,7 @@ class BuildSandbox(Launcher):
 
     @cached_property
     def _is_available(self) -> bool:
-        with tempfile.TemporaryDirectory() as scratch:
+        with work_directory() as scratch:
             probe = launch_command([sys.executable, "-I", "-S", "-c", ""], self._software, {}, Path(scratch))
             done = run_blocking(*probe, cwd="/")
         if not done.returncode:

@@ -16,6 +16,7 @@ from typing import Any
 
 import orjson
 
+from sextant.foundation._temporary import work_directory
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.privileges import current_capabilities, is_in_user_namespace
 from sextant.foundation.programs import ProgramError, find_program, run_program
@@ -146,7 +147,7 @@ def _missing(binary: str, path: str, cgroups: CgroupTree) -> str:
 
 
 def _try_overlay(root: Path) -> bool:
-    with tempfile.TemporaryDirectory(dir=root, prefix="probe-") as name:
+    with work_directory(root, prefix="probe-") as name:
         directory = Path(name)
         for part in ("lower", "upper", "work", "merged"):
             (directory / part).mkdir()

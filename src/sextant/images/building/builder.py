@@ -4,12 +4,12 @@ import asyncio
 import io
 import logging
 import posixpath
-import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 
 import orjson
 
+from sextant.foundation._temporary import work_directory
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.dockerignore import DockerIgnore
 from sextant.images.building.host import host_layer, shared_libraries
@@ -144,7 +144,7 @@ class _Draft:
         if not (version := self._env.get("PYTHON_VERSION")):
             raise InvalidArgumentError(f"{recipe.base} does not say which Python it has: set PYTHON_VERSION under env")
         interpreter = "/usr/local/bin/python3" if recipe.base == SCRATCH else self._find_python(recipe.base)
-        with tempfile.TemporaryDirectory() as work:
+        with work_directory() as work:
             tree = project_tree(recipe.project, directory, version, interpreter, Path(work), self._launcher)
             libraries = shared_libraries(tree, self._launcher, Path(work)) if recipe.base == SCRATCH else {}
             self.add(tree | libraries, "project")

@@ -17,6 +17,7 @@ from pathlib import Path
 import orjson
 
 from sextant.foundation._children.blocking import run_blocking
+from sextant.foundation._temporary import work_directory
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.programs import find_program, run_program
 from sextant.foundation.trees import remove_tree
@@ -94,7 +95,7 @@ async def build_dockerfile(
             "install one, as with 'apt-get install buildah' or 'sextant up --install'"
         )
     context = await asyncio.to_thread(context.resolve)
-    with tempfile.TemporaryDirectory(dir=cache.root, prefix=WORK_PREFIX) as name:
+    with work_directory(cache.root, prefix=WORK_PREFIX) as name:
         work = Path(name)
         # Every builder looks for the ignore file beside the Dockerfile that it is given.
         if ignored is not None:
