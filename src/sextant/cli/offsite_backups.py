@@ -11,7 +11,7 @@ import click
 from sextant.cluster import outbound
 from sextant.cluster.layout import Layout
 from sextant.cluster.offsite import encryption, transfer
-from sextant.cluster.offsite._retention import expired, offer_of_adoption
+from sextant.cluster.offsite._retention import expired, note_consistency, offer_of_adoption
 from sextant.cluster.offsite.bucket import S3Client
 from sextant.cluster.offsite.locations import (
     ENCRYPTED_SUFFIX,
@@ -48,19 +48,21 @@ def back_up_to_bucket(
             note_archive(layout, name)
             target = target.joined(name.text(is_encrypted=bool(keys)))
         size = transfer.upload(layout, save, client, target, keys)
+        if folder.is_folder:
+            note_consistency(layout, name)
         click.echo(f"uploaded: {target}, {size / 1e6:.1f} MB", err=True)
         if not keys:
             click.echo("warning: it is not encrypted, and holds the cluster's keys: name a recipient", err=True)
         if keep and folder.is_folder:
-            _delete_expired(client, folder, own_series(layout), schedule.adopt, keep)
+            _delete_expired(layout, client, folder, schedule.adopt, keep)
 
 
-def _delete_expired(client: S3Client, folder: S3Location, series: str, adopted: Sequence[str], keep: int) -> None:
+def _delete_expired(layout: Layout, client: S3Client, folder: S3Location, adopted: Sequence[str], keep: int) -> None:
     stored = (item.location for item in client.stored(folder))
     archives = {location: name for location in stored if (name := NumberedName.parse(location.name))}
-    for location in expired(archives, series, adopted, keep):
+    for location in expired(layout, archives, adopted, keep):
         client.delete(location)
-    if offer := offer_of_adoption(archives.values(), series, adopted):
+    if offer := offer_of_adoption(archives.values(), own_series(layout), adopted):
         click.echo(f"warning: {offer}", err=True)
 
 

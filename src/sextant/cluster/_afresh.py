@@ -3,19 +3,26 @@
 from pathlib import Path
 
 from sextant.cluster import _stores
+from sextant.cluster._new_directory import is_blank
 from sextant.cluster.layout import Layout
+from sextant.cluster.offsite._retention import end_series
 from sextant.foundation._inventory import Inventory, InventoryError, is_broken_link
 from sextant.foundation._reporting import report_warning
 from sextant.foundation.files import fsync_dir, make_dir
+
+_IN_SCHEDULED_BACKUPS = ("store", "pki", "node", "nodes", "mesh", "registry")
 
 
 def give_up(layout: Layout, path: Path) -> list[Path]:
     """Put an empty directory at the missing ``path``, and at the volumes that were in it. Return them.
 
     Raises:
-        InventoryError: ``path`` is no missing store or volume.
+        InventoryError: ``path`` is no missing store, volume or data directory.
 
     """
+    if path == layout.root and is_blank(path):
+        make_dir(layout.store)
+        return [path]
     stores = {missing.path: missing for missing in _stores.missing_stores(layout)}
     if path == layout.etcd and path in stores:  # a member that has lost its log must not vote again
         raise InventoryError(_stores.describe(layout, stores[path]))
@@ -31,6 +38,7 @@ def give_up(layout: Layout, path: Path) -> list[Path]:
             if path != volumes and volumes in missing:
                 raise InventoryError(f"all of {volumes} is missing: mount its disk, or name that directory")
             lost = sorted({path, *(other for other in missing if other.parent == path)})
+            _keep_archives(layout)
             for directory in lost:
                 _give_up_volume(inventory, directory, mode=0o700 if directory == volumes else 0o777)
             return lost
@@ -40,7 +48,9 @@ def give_up(layout: Layout, path: Path) -> list[Path]:
 
 def _give_up_store(layout: Layout, path: Path) -> None:
     _make_empty(path)
-    _stores.record_stores(layout)
+    if path.name in _IN_SCHEDULED_BACKUPS:
+        _keep_archives(layout)
+    _stores.adopt_stores(layout)
     _stores.store_inventory(layout).discard(path.name)
 
 
@@ -52,6 +62,12 @@ def _give_up_volume(inventory: Inventory, path: Path, mode: int) -> None:
     name = str(path.relative_to(inventory.root))
     inventory.discard(name)
     inventory.record(name)
+
+
+def _keep_archives(layout: Layout) -> None:
+    """Keep the backups of an empty directory from replacing those that have the last copy of its data."""
+    if series := end_series(layout):
+        report_warning(f"the backups named {series}* may hold the missing data, so they no longer expire")
 
 
 def _make_empty(path: Path) -> None:

@@ -44,7 +44,7 @@ class Store(NamedTuple):
 STORES = {
     "store": Store("control-plane", ("[0-9]*.log", "state.db", "migrated.json")),
     "etcd": Store("etcd", ("member.json",)),
-    "pki": Store("control-plane", ("*.crt", "*.key"), may_be_deleted=True),
+    "pki": Store("control-plane", ("*.crt", "*.key")),
     "history": Store("control-plane", ("history.db", "history.damaged"), may_be_deleted=True),
     "node": Store("node", (FILE_NAME, "volumes")),
     "mesh": Store("mesh", ("*.pem",), may_be_deleted=True),
@@ -88,6 +88,8 @@ def _was_made_unrecorded(layout: Layout, name: str) -> bool:
         return False
     if path == layout.store:
         return layout.cluster_file.exists() and (layout.pki / "ca.crt").exists()
+    if path == layout.pki and not find_missing(layout.store, Entry(STORES["store"].holds)):
+        return layout.cluster_file.exists()
     return path.is_symlink() and path.is_dir() and is_empty(path)
 
 
@@ -148,8 +150,16 @@ def record_stores(layout: Layout) -> None:
 def open_data_directory(layout: Layout, systems: Iterable[str]) -> None:
     """Require the stores of the systems that a supervisor is about to start, and adopt an earlier release's."""
     require_stores(layout, systems)
-    if not store_inventory(layout).file.exists():
+    adopt_stores(layout)
+
+
+def adopt_stores(layout: Layout) -> None:
+    """Record the stores that exist. Those that an earlier release made and that are missing stay expected."""
+    inventory = store_inventory(layout)
+    if not inventory.file.exists():
         hold_earlier_folders(layout)
+        for missing in missing_stores(layout):
+            inventory.expect(missing.path.name, STORES[missing.path.name].holds)
     record_stores(layout)
 
 

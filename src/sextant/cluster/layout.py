@@ -6,6 +6,7 @@ import shlex
 from dataclasses import dataclass
 from pathlib import Path
 
+from sextant.cluster._new_directory import require_disk
 from sextant.foundation._reporting import CommandError
 
 SYSTEM_DATA_DIR = Path("/var/lib/sextant")
@@ -133,6 +134,7 @@ class Layout:
 
     def create(self) -> "Layout":
         """Create the data directory and its subdirectories, accessible only to their owner."""
+        require_disk(self.root)
         for path in (self.root, self.store, self.runtime, self.node, self.run, self.logs):
             if path.is_symlink() and not path.exists():
                 command = shlex.join(["sextant", "start-afresh", str(path), "--data-dir", str(self.root)])

@@ -5,7 +5,7 @@ it is kept outside the directories that it describes:
 
 - A store is there if it has one of its characteristic files.
 - A volume belongs to a pod, so it has no such file and may be empty. An empty one is missing if it is not the directory
-  that was last seen with data or as a mount point.
+  that was last seen with data or as a mount point. Stray files on an unused mount point of fstab count for nothing.
 
 The file is described in docs/format/inventory.md.
 """
@@ -19,6 +19,7 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
+from sextant.foundation._fstab import unmounted_disk
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import make_dir, write_if_changed
 
@@ -96,6 +97,12 @@ class Inventory:
             with self._editing() as record:
                 record.made[name] = entry
 
+    def expect(self, name: str, holds: tuple[str, ...] = ()) -> None:
+        """Durably record a directory that is not there, although other evidence shows that it was made."""
+        if name not in self.entries():
+            with self._editing() as record:
+                record.made.setdefault(name, Entry(holds))
+
     def discard(self, *names: str) -> None:
         """Durably stop expecting these directories."""
         if self.entries().keys() & names:
@@ -132,7 +139,7 @@ def _is_there(path: Path, entry: Entry) -> bool:
         return False
     if entry.holds:
         return any(any(path.glob(pattern)) for pattern in entry.holds)
-    return entry.inode in (0, path.stat().st_ino) or not is_empty(path)
+    return entry.inode in (0, path.stat().st_ino) or not (is_empty(path) or unmounted_disk(path))
 
 
 def is_empty(directory: Path) -> bool:

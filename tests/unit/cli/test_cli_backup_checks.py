@@ -10,11 +10,14 @@ from pathlib import Path
 import pytest
 
 from sextant.cluster._capture import reading
+from sextant.cluster._stores import record_restored
 from sextant.cluster.layout import Layout
 from sextant.cluster.snapshots import revisions
 from sextant.cluster.snapshots.transfer import import_snapshot
 from sextant.cluster.supervision import backup_schedule, backups
 from sextant.cluster.supervision._backup_warnings import backup_warnings
+from sextant.foundation import _fstab
+from sextant.foundation._reporting import CommandError
 from sextant.foundation.clock import VirtualClock
 from sextant.foundation.errors import SextantError
 from sextant.foundation.trees import remove_tree
@@ -220,3 +223,129 @@ def test_an_empty_schedule_is_pointed_out(layout):
     assert backup_warnings(layout) == []
     (layout.root / "backup.yaml").write_text("# later\n")
     assert "is empty, so backups go unencrypted to" in backup_warnings(layout)[0]
+
+
+def numbers_in(layout):
+    return sorted(int(path.name.split("-")[2]) for path in layout.root.glob("backups/*"))
+
+
+async def test_the_last_consistent_archive_stays_until_there_is_another(layout, on_day, monkeypatch):
+    def capture(*arguments):
+        outcome = really_capture(*arguments)
+        outcome.inconsistent = outcome.volumes
+        return outcome
+
+    really_capture = backups.capture
+    await on_day(layout, 1, "keep: 1")
+    with monkeypatch.context() as patch:
+        patch.setattr(backups, "capture", capture)
+        for day in (2, 3):
+            await on_day(layout, day, "keep: 1")
+            assert numbers_in(layout) == [1, day]
+    await on_day(layout, 4, "keep: 1")
+    assert numbers_in(layout) == [4]
+
+
+@pytest.mark.parametrize("name", ["store", "pki", "node/volumes/pvc-1"])
+async def test_the_archives_that_hold_lost_data_outlast_a_fresh_start(cli, layout, on_day, name):
+    layout.pki.mkdir()
+    (layout.pki / "ca.key").touch()
+    record_restored(layout)
+    await on_day(layout, 1, "keep: 1")
+    (good,) = layout.root.glob("backups/*")
+    remove_tree(layout.root / name)
+    with pytest.raises(SextantError, match=f"{name} is missing"):
+        await on_day(layout, 2, "keep: 1")
+    assert cli("start-afresh", name, "--data-dir", layout.root).code == 0
+    await on_day(layout, 3, "keep: 1")
+    assert good.exists()
+
+
+@pytest.mark.parametrize("name", ["node/volumes/pvc-1", "metrics/log"])
+def test_a_restore_is_not_mixed_into_the_data_that_outlived_a_store(layout, archive, tmp_path, name):
+    (layout.root / "metrics/log").mkdir(parents=True)
+    backups.save(layout, archive)
+    for lost in (layout.store, layout.node, layout.root / "metrics"):
+        remove_tree(lost)
+    survivor = layout.root / name
+    survivor.mkdir(parents=True)
+    (survivor / "table").write_text("later rows")
+    with pytest.raises(backups.BackupError, match=f"nothing is restored: {survivor} has data"):
+        backups.restore(layout, archive)
+    assert (survivor / "table").read_text() == "later rows"
+    survivor.rename(tmp_path / "aside")
+    backups.restore(layout, archive)
+
+
+def test_a_restore_writes_through_no_link_that_forget_has_left(layout, archive, tmp_path):
+    manifest = layout.root / "manifests/shop.yaml"
+    manifest.parent.mkdir()
+    manifest.write_text("old")
+    backups.save(layout, archive)
+    manifest.symlink_to(manifest.rename(tmp_path / "checkout.yaml"))
+    manifest.write_text("new")
+    backups.forget(layout)
+    backups.restore(layout, archive)
+    assert (manifest.read_text(), (tmp_path / "checkout.yaml").read_text()) == ("old", "new")
+
+
+@pytest.fixture
+def unmounted(tmp_path, monkeypatch):
+    """The mount point of an absent disk."""
+    lines = [
+        "/dev/a / ext4",
+        f"#/dev/b {tmp_path} ext4",
+        "",
+        "proc /proc proc",
+        f"/dev/c\t{tmp_path}/my\\040disk/ ext4",
+    ]
+    (tmp_path / "fstab").write_text("\r\n".join(lines))
+    monkeypatch.setattr(_fstab, "FSTAB", tmp_path / "fstab")
+    (tmp_path / "my disk").mkdir()
+    return tmp_path / "my disk"
+
+
+def test_a_disk_that_is_mounted_or_unlisted_is_not_missed(unmounted):
+    assert [_fstab.unmounted_disk(path) for path in (Path("/proc/sys"), unmounted.parent)] == [None, None]
+
+
+@pytest.mark.parametrize("folder", [".", "sextant"])
+def test_no_cluster_is_made_on_the_mount_point_of_an_absent_disk(cli, unmounted, folder):
+    root = unmounted / folder
+    with pytest.raises(CommandError, match=f"{unmounted}, which .* lists, is not mounted.*start-afresh"):
+        Layout(root).create()
+    assert not any(unmounted.iterdir())
+    assert cli("start-afresh", root, "--data-dir", root).code == 0
+    Layout(root).create()
+    assert cli("start-afresh", root, "--data-dir", root).code == 1
+
+
+async def test_no_archive_is_written_to_the_mount_point_of_an_absent_disk(layout, on_day, unmounted):
+    with pytest.raises(SextantError, match="is not mounted"):
+        await on_day(layout, 1, f"directory: {unmounted}")
+
+
+def test_a_stray_file_on_a_mount_point_is_not_saved_as_the_volume(layout, archive, unmounted, tmp_path):
+    record_restored(layout)
+    volume = (layout.root / TABLE).parent
+    volume.rename(tmp_path / "away")
+    volume.symlink_to(unmounted)
+    (unmounted / "NOT_MOUNTED").touch()
+    with pytest.raises(backups.BackupError, match="pvc-1 is missing"):
+        backups.save(layout, archive)
+
+
+@pytest.mark.parametrize("folder", [".", "sextant"])
+def test_a_data_directory_behind_a_broken_link_is_refused(cli, layout, archive, tmp_path, folder):
+    backups.save(layout, archive)
+    (tmp_path / "link").symlink_to(tmp_path / "disk/data")
+    assert "probably not mounted" in cli("restore", archive, "--data-dir", tmp_path / "link" / folder).err
+    assert not (tmp_path / "disk").exists()
+
+
+def test_a_linked_data_directory_can_be_used_again_after_forget(cli, layout, archive, tmp_path):
+    layout.cluster_file.write_text("{}")
+    backups.save(layout, archive)
+    (tmp_path / "link").symlink_to(layout.root)
+    assert "is forgotten" in cli("forget", "--yes", "--data-dir", tmp_path / "link").err
+    assert cli("restore", archive, "--data-dir", tmp_path / "link").code == 0

@@ -18,6 +18,7 @@ from sextant.cluster._capture.consistency import noted_inconsistency
 from sextant.cluster.layout import Layout
 from sextant.cluster.snapshots import revisions, saving
 from sextant.cluster.supervision import backups, pausing
+from sextant.foundation._inventory import Inventory
 from sextant.foundation.processes import descendants, is_stopped
 from sextant.foundation.trees import remove_path
 from sextant.runtime.pods.state import READY, RUNNING
@@ -260,3 +261,18 @@ def test_an_archive_that_may_withdraw_members_has_a_version_that_earlier_release
     site.captured()
     with tarfile.open(site.archive) as tar:
         assert tar.extractfile("run/archive.json").read().startswith(b'{"version":2,')
+
+
+@pytest.mark.parametrize("kind", ["backup", "snapshot"])
+@pytest.mark.parametrize("when", ["before", "after"])
+def test_a_claim_may_be_deleted_meanwhile(site, kind, when):
+    def reclaim():
+        inventory.discard("volumes/pvc-1")
+        remove_path(site.volume)
+
+    (site.volume / "rows").write_text("rows")
+    inventory = Inventory(site.layout.node)
+    inventory.record("volumes")
+    inventory.record("volumes/pvc-1")
+    setattr(site, when, reclaim)
+    assert site.captured(kind) == site.moment

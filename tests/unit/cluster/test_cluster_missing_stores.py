@@ -1,6 +1,7 @@
 """A data directory whose disk is absent, that was moved, or that holds the user's own files."""
 
 import asyncio
+import shutil
 from pathlib import Path
 
 import pytest
@@ -149,3 +150,41 @@ async def test_deep_folders_are_named_and_the_rest_is_applied(layout: Layout, mo
     finally:
         remove_tree(layout.root)
     assert (synced, problems) == (["a.yaml"], ["manifests/ has folders nested over 64 deep, which are not read"])
+
+
+@pytest.mark.parametrize("is_recorded", [True, False])
+def test_a_cluster_gets_new_keys_only_on_purpose(layout: Layout, is_recorded: bool) -> None:
+    write(layout, "store/00000001.log", "logs/control-plane.log", "pki/ca.key")
+    if is_recorded:
+        _stores.record_stores(layout)
+    remove_tree(layout.pki)
+    with pytest.raises(InventoryError, match="pki is missing"):
+        _stores.open_data_directory(layout, SYSTEMS)
+    give_up(layout, layout.pki)
+    _stores.open_data_directory(layout, SYSTEMS)
+
+
+def test_giving_up_one_store_of_an_earlier_release_gives_up_no_other(layout: Layout, tmp_path: Path) -> None:
+    write(layout, "logs/control-plane.log", "pki/ca.crt")
+    (layout.root / "metrics").symlink_to(tmp_path / "disk")
+    give_up(layout, layout.root / "metrics")
+    assert [missing.path for missing in _stores.missing_stores(layout)] == [layout.store]
+
+
+def test_the_unit_makes_no_data_directory(layout: Layout, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for line in systemd.unit_text(layout, is_user=False).splitlines():
+        if line.startswith("Environment="):
+            monkeypatch.setenv(*line.split("=")[1:])
+    layout.create()
+    Layout(layout.further_nodes / "2").create()
+    layout.root.rename(tmp_path / "away")
+    with pytest.raises(CommandError, match="probably not mounted"):
+        layout.create()
+
+
+def test_a_copied_directory_misses_nothing(layout: Layout, tmp_path: Path) -> None:
+    write(layout, "store/00000001.log", "node/volumes/pvc-1/rows")
+    (layout.node / "volumes/pvc-2").mkdir()
+    _stores.record_restored(layout)
+    copy = Layout(shutil.copytree(layout.root, tmp_path / "copy"))
+    assert _stores.missing_stores(copy) + _stores.missing_volumes(copy) == []

@@ -302,3 +302,12 @@ async def test_a_schedule_encrypts_keeps_and_measures(s3, key, tmp_path, monkeyp
         "sextant_backup_last_success_timestamp_seconds 172800",
         "sextant_backup_interval_seconds 86400",
     ]
+
+
+def test_the_last_consistent_upload_stays(s3, tmp_path, monkeypatch):
+    layout = site(tmp_path / "a")
+    run(backup, layout.root, FOLDER, "--keep", "1")
+    monkeypatch.setattr("sextant.cluster.offsite._retention.noted_inconsistency", lambda _layout: "pvc-1")
+    for _ in range(2):
+        run(backup, layout.root, FOLDER, "--keep", "1")
+    assert numbers(s3) == [1, 3]

@@ -13,6 +13,9 @@ import pytest
 from sextant.apimachinery.meta import rfc3339
 from sextant.client.resources import PERSISTENTVOLUMES
 from sextant.cluster._afresh import give_up
+from sextant.cluster._capture.disks import require_present
+from sextant.cluster._capture.errors import BackupError
+from sextant.cluster._stores import missing_volumes
 from sextant.cluster.layout import Layout
 from sextant.node.volumes._provisioned import CREATED, ProvisionedVolumes
 from sextant.node.volumes.manager import VolumeManager
@@ -143,3 +146,44 @@ async def test_a_database_on_an_old_volume_keeps_its_mode(node: Node, is_old: bo
     await node.mount("next", fsGroup=70, **security)
     assert (node.path / "pgdata").stat().st_mode & 0o7777 == mode
     assert (node.path / "copied").stat().st_gid == 70
+
+
+async def test_a_volume_that_only_the_api_knows_of_fails_a_backup_too(node: Node) -> None:
+    node.make_old()
+    with pytest.raises(VolumeSourceError):
+        await node.mount()
+    with pytest.raises(BackupError, match="pvc-1 is missing"):
+        require_present(node.layout, ["node/volumes"])
+    give_up(node.layout, node.path)
+    require_present(node.layout, ["node/volumes"])
+
+
+async def test_a_bound_volume_is_missed_although_no_pod_mounts_it(world: Any, node: Node) -> None:
+    node.volume["metadata"]["annotations"][CREATED] = "true"
+    await world.client.create(PERSISTENTVOLUMES, node.volume)
+    await world.client.patch(PERSISTENTVOLUMES, "pvc-1", {"status": {"phase": "Bound"}}, subresource="status")
+    reclaimer = VolumeReclaimer(world.client, "n", node.path.parent, provisioned=node.provisioned)
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(reclaimer.run())
+        await world.until(lambda: missing_volumes(node.layout))
+        await world.client.patch(PERSISTENTVOLUMES, "pvc-1", {"status": {"phase": "Released"}}, subresource="status")
+        await world.until(lambda: not missing_volumes(node.layout))
+        task.cancel()
+
+
+@NEEDS_ROOT
+def test_a_work_directory_loses_its_read_only_folders_and_not_what_is_mounted_in_it(tmp_path: Path) -> None:
+    (tmp_path / "share/photos").mkdir(parents=True)
+    code = """if True:
+        import subprocess
+        from sextant.foundation._temporary import work_directory
+        for script in ("mkdir -p a/b/c && chmod 0 a/b && chmod 500 a", "mkdir m && mount --bind ../share m"):
+            with work_directory(".", "work-") as work:
+                subprocess.run(script, shell=True, cwd=work, check=True)
+    """
+    as_owner = ["setpriv", "--bounding-set=-dac_override,-dac_read_search", "--inh-caps=-all"]
+    command = ["unshare", "--mount", *as_owner, sys.executable, "-c", code]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert "a file system is mounted there" in done.stderr
+    assert [path.name for path in tmp_path.glob("work-*/*")] == ["m"]
+    assert (tmp_path / "share/photos").exists()

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from sextant.cli._data_dir import data_dir_option
+from sextant.cli._data_dir import data_dir_option, was_named_by_link
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import supervisor_pid
 from sextant.foundation import exit_codes
@@ -188,4 +188,6 @@ def forget(yes: bool, data_dir: Path) -> int:
     if not backups.done_as_root(layout, "forget", "--yes"):
         backups.forget(layout)
         click.echo(f"the cluster in {layout.root} is forgotten", err=True)
+    if was_named_by_link():  # a link that leads nowhere is taken for an absent disk
+        layout.root.mkdir(mode=0o700, exist_ok=True)
     return exit_codes.OK

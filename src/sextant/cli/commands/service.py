@@ -62,6 +62,7 @@ def install(data_dir: Path, name: str, dry_run: bool) -> int:
         return exit_codes.OK
     _systemctl("daemon-reload")  # fails before anything is written where systemd does not run
     path = _own_unit(name)
+    layout.create()  # the unit does not, since it cannot tell a new directory from an absent disk
     outbound.save(layout)  # not in the unit, which everybody can read
     path.parent.mkdir(parents=True, exist_ok=True)
     write_atomic(path, text, 0o644)

@@ -8,6 +8,7 @@ from sextant.cluster import _stores
 from sextant.cluster._capture.errors import BackupError
 from sextant.cluster._capture.tar_trees import IN_VOLUMES
 from sextant.cluster.layout import Layout
+from sextant.foundation._fstab import unmounted_disk
 from sextant.foundation._inventory import Missing, is_broken_link, is_empty
 
 
@@ -25,9 +26,10 @@ def require_present(layout: Layout, paths: Sequence[str]) -> None:
 
 
 def require_mounted(layout: Layout, paths: Sequence[str]) -> None:
-    """Raise if something is missing behind a link to an empty directory. What was merely deleted may be restored."""
+    """Raise if something is missing because its disk is. What was merely deleted may be restored."""
     for missing in _missing(layout, paths):
-        if any(path.is_symlink() and path.is_dir() and is_empty(path) for path in (missing.path, missing.path.parent)):
+        links = filter(Path.is_symlink, (missing.path, missing.path.parent))
+        if unmounted_disk(missing.path) or any(link.is_dir() and is_empty(link) for link in links):
             raise BackupError(_stores.describe(layout, missing))
 
 

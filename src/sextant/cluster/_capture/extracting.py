@@ -14,9 +14,11 @@ from sextant.cluster._capture.errors import BackupError
 from sextant.cluster._capture.index import INDEX, LONGEST_PATH
 from sextant.cluster._capture.manifest import MANIFEST
 from sextant.cluster._capture.tar_trees import IN_VOLUMES, is_volume
+from sextant.foundation._inventory import is_empty
 from sextant.foundation._reporting import report_warning
 
 IMAGE_BLOBS = "runtime/content/blobs/sha256"
+_OF_METRICS = ("metrics/log", "metrics/blocks", "metrics/wal")
 _BLOCK_BYTES = 4096
 _DISK_DEPTH = 5
 """The deepest place for a disk is ``nodes/NUMBER/node/volumes/NAME``."""
@@ -40,6 +42,8 @@ def extract(tar: tarfile.TarFile, root: Path, archive: Path, disks: Mapping[Path
         if path in disks and not member.isdir():
             raise BackupError(f"{archive}: {member.name!r} would replace the link {path}")
         _make_parents(path)
+        if member.isfile() and path.is_symlink():  # the user's, which tarfile would write through
+            path.unlink()
         if member.isfile() and not path.exists():
             path.touch(0o600)
         tar.extract(member, root, set_attrs=False)
@@ -112,6 +116,18 @@ def unpacked_bytes(member: tarfile.TarInfo) -> int:
     """Return a member's disk usage, in whole blocks and without its holes."""
     extents = cast("list[tuple[int, int]] | None", member.sparse) or [(0, member.size)]
     return sum(length // _BLOCK_BYTES + 1 for _, length in extents) * _BLOCK_BYTES
+
+
+def require_no_data_at(members: Iterable[tarfile.TarInfo], root: Path) -> None:
+    """Raise if a volume or the metrics have outlived the store. No database survives files of two moments."""
+    for member in members:
+        if member.isdir() and (is_volume(member.name) or member.name in _OF_METRICS):
+            path = root / member.name
+            if path.is_dir() and not is_empty(path):
+                raise BackupError(
+                    f"nothing is restored: {path} has data, which may be newer than the backup's: "
+                    f"move the contents of {path.parent} elsewhere, and put back afterwards what you want to keep"
+                )
 
 
 def require_room_for(members: Iterable[tarfile.TarInfo], root: Path, archive: Path) -> None:

@@ -14,7 +14,7 @@ from typing import Annotated, Literal, NamedTuple
 import msgspec
 
 from sextant.cluster.layout import Layout
-from sextant.cluster.offsite._retention import expired, offer_of_adoption
+from sextant.cluster.offsite._retention import expired, note_consistency, offer_of_adoption
 from sextant.cluster.offsite.encryption import require_public_keys
 from sextant.cluster.offsite.locations import (
     ENCRYPTED_SUFFIX,
@@ -27,6 +27,7 @@ from sextant.cluster.offsite.locations import (
     s3_location,
 )
 from sextant.cluster.supervision.disk_floor import least_free_bytes
+from sextant.foundation import _fstab
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.config import ConfigError, read_mapping
 from sextant.foundation.errors import SextantError
@@ -217,30 +218,34 @@ async def _write_if_due(layout: Layout, schedule: Schedule, now: float) -> None:
     # in threads, since the directory may be on a file server that hangs
     await asyncio.to_thread(_require_mounted, layout, schedule, directory)
     found = await asyncio.to_thread(_archives, directory, series)
-    if warning := leave_shared_series(layout, (NumberedName(series, one.number, one.time) for one in found), now):
+    names = {one.path: NumberedName(series, one.number, one.time) for one in found}
+    if warning := leave_shared_series(layout, names.values(), now):
         logger.warning("%s", warning)
         series, found = own_series(layout), []
     if found and abs(now - found[-1].time) < parse_seconds(schedule.interval):
         _note_success(layout, schedule, found[-1].time)
         return
-    surplus = found[: -schedule.keep]  # ``keep`` was lowered, perhaps because the disk is full
+    surplus = expired(layout, names, (), schedule.keep)  # ``keep`` was lowered, perhaps because the disk is full
     if surplus and await _is_sound(layout, found[-1].path):
         for archive in surplus:
-            await asyncio.to_thread(archive.path.unlink)
+            await asyncio.to_thread(archive.unlink)
     floor = await asyncio.to_thread(least_free_bytes, layout, directory)
     await asyncio.to_thread(_require_room, directory, floor + (found[-1].size if found else 0))
     name = NumberedName(series, found[-1].number + 1 if found else 1, now)
     note_archive(layout, name)
     await _back_up(layout, directory / name.text(is_encrypted=bool(schedule.recipients)), floor)
-    await asyncio.to_thread(_delete_expired, directory, series, schedule)
+    note_consistency(layout, name)
+    await asyncio.to_thread(_delete_expired, layout, directory, series, schedule)
     _note_success(layout, schedule, now)
 
 
 def _require_mounted(layout: Layout, schedule: Schedule, directory: Path) -> None:
-    """Refuse to make a directory anew that has held backups outside the data directory."""
+    """Outside the data directory, refuse an absent disk, and to make a directory anew that has held backups."""
     last = _last_success(layout)
     was_used = last is not None and last.directory == schedule.directory
     is_inside = directory.resolve().is_relative_to(layout.root.resolve())
+    if not is_inside and (point := _fstab.unmounted_disk(directory)):
+        raise SextantError(f"nothing is written to {directory}: {_fstab.describe(point)}")
     # an earlier release took a leading ~ for the name of a folder
     if was_used and not (is_inside or directory.exists() or (layout.root / schedule.directory).exists()):
         raise SextantError(f"{directory} has held backups, and is missing: mount its disk, or create it again")
@@ -257,9 +262,9 @@ async def _is_sound(layout: Layout, archive: Path) -> bool:
     return True
 
 
-def _delete_expired(directory: Path, series: str, schedule: Schedule) -> None:
+def _delete_expired(layout: Layout, directory: Path, series: str, schedule: Schedule) -> None:
     archives = {path: name for path in directory.iterdir() if (name := NumberedName.parse(path.name))}
-    for path in expired(archives, series, schedule.adopt, schedule.keep):
+    for path in expired(layout, archives, schedule.adopt, schedule.keep):
         path.unlink()
     if offer := offer_of_adoption(archives.values(), series, schedule.adopt):
         logger.warning("%s", offer)

@@ -22,7 +22,7 @@ from sextant.cluster import live_backup
 from sextant.cluster._capture.consistency import note_inconsistent, warn_of_inconsistent
 from sextant.cluster._capture.copying import SPARE_BYTES
 from sextant.cluster._capture.disks import DiskWatch, require_present, require_targets, volume_places
-from sextant.cluster._capture.extracting import drop_linked_volumes, require_room_for
+from sextant.cluster._capture.extracting import drop_linked_volumes, require_no_data_at, require_room_for
 from sextant.cluster._capture.index import Index
 from sextant.cluster._capture.manifest import WITHDRAWING_VERSION
 from sextant.cluster._capture.named_files import named_files
@@ -304,6 +304,7 @@ def restore(layout: Layout, archive: Path) -> None:
         disks = _empty_disks(layout, members)
         for member in members:
             archives.require_inside(layout.root, member, archive, disks)
+        require_no_data_at(members, layout.root)
         require_room_for(members, layout.root, archive)
         _write_journal(layout, members)
         archives.extract(tar, layout.root, archive, disks)
@@ -324,9 +325,7 @@ def _expect_volumes(layout: Layout, names: list[str]) -> None:
     """Record volumes that the archive lacks, so that no pod starts on an empty one in their place."""
     for path in map(layout.root.joinpath, names):
         if not os.path.lexists(path):
-            path.mkdir(parents=True)
-            Inventory(path.parent.parent).record(f"volumes/{path.name}")
-            path.rmdir()
+            Inventory(path.parent.parent).expect(f"volumes/{path.name}")
 
 
 def _bump_revision(layout: Layout) -> None:

@@ -4,6 +4,7 @@ import os
 import sys
 from pathlib import Path
 
+from sextant.cluster._new_directory import EXPECTED_VARIABLE
 from sextant.cluster._stores import other_disks
 from sextant.cluster.layout import Layout
 from sextant.cluster.supervision.supervisor import WATCHDOG_SECONDS
@@ -21,6 +22,7 @@ StartLimitIntervalSec=0
 
 [Service]
 Type=notify
+Environment={expected}
 ExecStart={up}
 ExecStop={down}
 Restart=on-failure
@@ -54,6 +56,7 @@ def unit_text(layout: Layout, *, is_user: bool) -> str:
     own, data = (sys.executable, "-P", "-m", "sextant"), ("--data-dir", str(layout.root))
     return HEADER + _UNIT.format(
         disks=" ".join(_quoted(str(path)) for path in (layout.root, *other_disks(layout))),
+        expected=_quoted(f"{EXPECTED_VARIABLE}={layout.root}"),
         up=_command(*own, "up", *data),
         down=_command(*_UNLESS_CRASHED, *own, "down", *data),
         watchdog=WATCHDOG_SECONDS,

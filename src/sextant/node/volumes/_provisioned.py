@@ -86,7 +86,21 @@ class ProvisionedVolumes:
         entry = self._inventory.entries().get(self._key(path))
         is_expected = entry is not None or was_made or is_broken_link(path)
         if is_expected and (missing := find_missing(path, entry or Entry())):
+            self._expect(path)
             raise InventoryError(self._describe(missing))
+
+    def note_absence(self, volume: JSONMapping) -> None:
+        """Record a volume that has no directory, if its PersistentVolume says that it had one."""
+        path = self._directory / volume["metadata"]["name"]
+        if _is_annotated(volume) and host_directory(volume, self._directory) == path:
+            self._expect(path)
+
+    def _expect(self, path: Path) -> None:
+        """Make backups miss a directory too: they know only the inventory."""
+        try:
+            self._inventory.expect(self._key(path))
+        except OSError as error:
+            logger.warning("the absence of %s cannot be recorded: %s", path, error)
 
     def _describe(self, missing: Missing) -> str:
         words = ["sextant", "start-afresh", str(missing.path), "--data-dir", str(self._inventory.root.parent)]

@@ -88,16 +88,20 @@ class VolumeReclaimer:
         return None
 
     async def _record(self, name: str) -> Result | None:
-        """Record a volume that exists, and give up the record of one that has neither a directory nor an object."""
+        """Record a volume that exists or should, and give up the record of one that has neither directory nor claim."""
         if self._provisioned is None:
             return None
         exists = await asyncio.to_thread(self._provisioned.record, name)
         volume = self._informer.store.get(name)
-        if volume is None and not exists:
+        is_released = volume is None or (volume.get("status") or {}).get("phase") == "Released"
+        if is_released and not exists:
             await asyncio.to_thread(self._provisioned.discard, name)
-        elif volume is not None and exists and _is_own(volume, self._node, self._volumes_dir):
-            with suppress_status(404):
-                await self._provisioned.annotate(volume)
+        elif volume is not None and _is_own(volume, self._node, self._volumes_dir):
+            if exists:
+                with suppress_status(404):
+                    await self._provisioned.annotate(volume)
+            else:
+                await asyncio.to_thread(self._provisioned.note_absence, volume)
         return Result(after=_RECORD_SECONDS) if exists else None
 
     async def _delete_data(self, volume: JSONObject) -> bool:
