@@ -3,7 +3,6 @@
 import asyncio
 import os
 import re
-import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -17,6 +16,7 @@ from sextant.dev.named_paths import check_requirements
 from sextant.dev.python_metadata import text_of
 from sextant.dev.python_project import PythonProject
 from sextant.dev.sandbox import BuildSandbox
+from sextant.foundation._temporary import work_directory
 from sextant.images.building.python import pip_command
 from sextant.images.building.recipe import read_toml
 from sextant.images.building.steps import UNCONFINED, BuildError, Progress, run_step
@@ -56,7 +56,7 @@ async def install_dependencies(
         if re.search("[<>=~]", line.partition("#")[0])
     }
     wanted = [_name_of(tool) if _name_of(tool) in pinned else tool for tool in tools]
-    with tempfile.TemporaryDirectory() as work:
+    with work_directory() as work:
         own = [f"--requirement={project.requirements_file()}"] if texts else []
         if "requirements" in texts:
             _write(Path(work), texts)

@@ -5,7 +5,6 @@ import posixpath
 import re
 import shlex
 import sysconfig
-import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -19,6 +18,7 @@ from sextant.dev.errors import DevError
 from sextant.dev.languages.ports import LOOPBACK, listening_addresses
 from sextant.dev.python_metadata import text_of
 from sextant.dev.python_project import NO_COMMAND, PORT, PythonProject
+from sextant.foundation._temporary import work_directory
 from sextant.foundation.programs import Outcome, find_program, run_program
 from sextant.images.building.recipe import read_toml
 from sextant.images.building.steps import UNCONFINED, BuildError, Launcher
@@ -79,7 +79,7 @@ async def checks(repository: Repository, choices: Choices, *, has_own_build: boo
     vet = ["ruff", "check", "--no-cache", *([] if has_ruff else [_FATAL_RULES])]
     linters, (testing, for_tests) = list(dict.fromkeys((formatter[0], "ruff"))), _tests(repository)
     start = [] if has_own_build else _command(directory, choices)
-    with tempfile.TemporaryDirectory(prefix="sextant-pipeline-") as site:
+    with work_directory(prefix="sextant-pipeline-") as site:
         tools = _Tools(Path(site), choices.sandbox or UNCONFINED)
         obstacle = await _run_preflight(
             directory, choices, tools.site, [*linters, *for_tests], has_own_build=has_own_build
