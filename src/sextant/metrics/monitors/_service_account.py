@@ -1,6 +1,8 @@
 """Stands in for the files of a pod's service account, which charts name in their monitors of the cluster's systems.
 
 The server is no pod. It presents its client certificate in place of the token, so a target gets nothing to reuse.
+Unlike a token, the certificate would go along with a redirect, by which a tenant's pod could choose what the server
+requests from a kubelet. So none is followed.
 """
 
 from typing import Final
@@ -36,7 +38,7 @@ async def http_config_as(identity: ClientConfig | None, endpoint: Endpoint, asse
         )
     own: JSONObject = {}
     if endpoint.bearer_token_file == _TOKEN_FILE:
-        endpoint = replace(endpoint, bearer_token_file="")
+        endpoint = replace(endpoint, bearer_token_file="", follow_redirects=False)
         own |= {"cert": identity.cert_data.decode(), "key": identity.key_data.decode()}
     if endpoint.tls_config is not None and endpoint.tls_config.ca_file == _CA_FILE:
         endpoint = replace(endpoint, tls_config=replace(endpoint.tls_config, ca_file=""))

@@ -79,6 +79,7 @@ async def translate_monitor(obj: JSONObject, assets: AssetStore, context: JobCon
     if decoded.scrape_class:
         raise RejectedError(f"scrapeClass {decoded.scrape_class!r} not found: this server has no scrape classes")
     common = _limits(decoded) | {_DISCOVERY: [_discovery(decoded, meta.namespace(obj), context.kubeconfig)]}
+    common = _without_lifted_limits(common)
     prefix, path = ("serviceMonitor", "endpoints") if kind is ServiceMonitor else ("podMonitor", "podMetricsEndpoints")
     jobs = []
     for index, endpoint in enumerate(decoded.endpoints):
@@ -164,6 +165,15 @@ def _limits(monitor: Monitor) -> JSONObject:
         "body_size_limit": monitor.body_size_limit or None,
         "always_scrape_classic_histograms": monitor.scrape_classic_histograms,
         "native_histogram_min_bucket_factor": factor,
+    }
+
+
+def _without_lifted_limits(document: JSONObject) -> JSONObject:
+    """Leave out a limit of 0, which many charts write. It would lift the built-in one, which protects the server."""
+    has_size = re.search(r"[1-9]", document["body_size_limit"] or "")  # not "0" or "0MB"
+    return document | {
+        "sample_limit": document["sample_limit"] or None,
+        "body_size_limit": document["body_size_limit"] if has_size else None,
     }
 
 

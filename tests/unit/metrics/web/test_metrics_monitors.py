@@ -362,9 +362,15 @@ async def test_the_service_accounts_files_serve_administrators_only(cluster, ser
         assert (await client.found('up{job="web"}'))[0]["value"][1] == "1"
         shown = await client.data("scrape_pools/config", scrapePool="serviceMonitor/default/web/0")
         assert "PRIVATE KEY" not in str(shown)
+        assert not client.server.scrapes.pools["serviceMonitor/default/web/0"].job.http.follow_redirects
 
         namespace = await cluster.admin.get(resources.NAMESPACES, "default")
         namespace["metadata"]["labels"]["pod-security.kubernetes.io/enforce"] = "baseline"
         await cluster.admin.update(resources.NAMESPACES, namespace)
         await becomes(lambda: client.server.scrapes.pools, {})
         assert "does not enforce Pod Security" in await warning(cluster, "web")
+
+
+async def test_a_monitors_zero_does_not_lift_the_built_in_limits():
+    (job,) = (await translated("ServiceMonitor", sampleLimit=0, bodySizeLimit="0", endpoints=[{"port": "m"}])).jobs
+    assert not job.lifted_limits
