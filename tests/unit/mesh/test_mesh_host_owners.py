@@ -4,6 +4,7 @@ import pytest
 
 from sextant.mesh.generate.config_generator import snapshot_for
 from sextant.mesh.model.config import TLS_HOSTS_KEY
+from sextant.mesh.model.ingress_access import closures
 from sextant.mesh.model.ingress_tls import OWNERS_NAME, owners_record
 from sextant.mesh.model.workloads import Workload
 from sextant.mesh.xds.documents import document_of
@@ -84,3 +85,18 @@ def test_a_gateway_ignores_subnets_which_envoy_would_match_before_the_host(secti
     (secure,) = (document_of(listener) for name, listener in listeners.items() if name.endswith("443"))
     matches = [chain["filter_chain_match"] for chain in secure["filter_chains"]]
     assert matches == [{"server_names": ["*.test"]}, {"server_names": ["a.test"]}]
+
+
+@pytest.mark.parametrize(
+    ("namespace", "level", "is_closed"),
+    [("red", "baseline", True), ("red", "privileged", False), ("blue", "baseline", False)],
+)
+def test_no_other_tenant_answers_for_the_host_of_an_auth_url(namespace, level, is_closed):
+    metadata = {"name": namespace, "labels": {"pod-security.kubernetes.io/enforce": level}}
+    world = world_of(
+        ingress_class(),
+        {"apiVersion": "v1", "kind": "Namespace", "metadata": metadata},
+        ingress("blue/site", host="a.test", auth_url="https://sso.test/auth"),
+        ingress(f"{namespace}/login", host="sso.test"),
+    )
+    assert bool(closures(world, world.get("Ingress", "blue", "site"), "a.test")) == is_closed

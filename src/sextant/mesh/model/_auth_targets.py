@@ -55,8 +55,8 @@ def auth_target(world: World, namespace: str, auth: ExternalAuth, own_host: str)
     # Without the service's own rule the application would be asked, which may answer 200 to any path.
     if annotations.external_auth or (host == own_host and rule == rule_for(world, host, "/")):
         return AuthTarget(problem=f"{host}{requested} needs a rule of its own, in an Ingress without auth-url")
-    if reserved_for(world, host) not in ("", ingress.namespace):
-        return AuthTarget(problem=f"it leads to {ingress.origin}, whose namespace does not own {host}")
+    if reason := _distrust(world, namespace, ingress, host):
+        return AuthTarget(problem=f"it leads to {ingress.origin}, {reason}")
     target = rewrite_target(world, ingress, path)
     if annotations.basic_auth or annotations.unenforced or annotations.redirect or "://" in target:
         return AuthTarget(problem=f"it leads to {ingress.origin}, which is closed, redirects or has a password")
@@ -64,3 +64,18 @@ def auth_target(world: World, namespace: str, auth: ExternalAuth, own_host: str)
         pattern = Regex(path_pattern(path.path, merges_slashes=False))
         requested = pattern.expand(requested, re.sub(r"\$(\d)", r"${\1}", target)) or "/"
     return AuthTarget(requested + mark + query, rule=rule)
+
+
+def _distrust(world: World, namespace: str, ingress: Config, host: str) -> str:
+    """Return why an Ingress may not decide about a namespace's requests, or "".
+
+    Since DNS is not asked, a tenant's rule for an outside host would get the clients' cookies and could admit anybody.
+    """
+    if reserved_for(world, host) not in ("", ingress.namespace):
+        return f"whose namespace does not own {host}"
+    if ingress.namespace in (namespace, world.settings.root_namespace):
+        return ""
+    other = world.get("Namespace", "", ingress.namespace)
+    if other and other.labels.get("pod-security.kubernetes.io/enforce") in ("baseline", "restricted"):
+        return "which is another team's; if you trust it, name its Service in the URL"
+    return ""
