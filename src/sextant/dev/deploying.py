@@ -77,7 +77,7 @@ class Deployer:
             try:
                 resource = await self._applier.resource_of(obj)
                 unready = await self._unready_pods(resource, obj) if is_retry else []
-                applied.append(await self._apply(resource, obj, is_retry=is_retry, is_new_run=is_new_run))
+                await self._apply(resource, obj, applied, is_retry=is_retry, is_new_run=is_new_run)
                 for pod in unready:  # they would sit out their back-off, and be taken for a new failure
                     await delete_object(self._client, PODS, pod["metadata"]["name"], pod["metadata"]["namespace"])
             except DevError:
@@ -96,7 +96,9 @@ class Deployer:
         current = (pod for pod in pods if revision_of({**pod, "kind": "Pod"}) == revision_of(live))
         return [pod for pod in current if not condition(pod, "Ready", "True")]
 
-    async def _apply(self, resource: ResourceType, obj: JSONObject, *, is_retry: bool, is_new_run: bool) -> Applied:
+    async def _apply(
+        self, resource: ResourceType, obj: JSONObject, applied: list[Applied], *, is_retry: bool, is_new_run: bool
+    ) -> None:
         if not resource.namespaced:
             obj["metadata"].pop("namespace", None)
         name, namespace = obj["metadata"]["name"], obj["metadata"].get("namespace", "")
@@ -105,7 +107,8 @@ class Deployer:
         before = await find(self._client, resource, name, namespace)
         owner = _project_of(before) if before else ""
         if before and resource.kind == _CLAIM and owner != self._project:
-            return Applied(resource, before, before, is_borrowed=True)
+            applied.append(Applied(resource, before, before, is_borrowed=True))
+            return
         if owner not in ("", self._project) and is_pruned(resource):
             raise DevError(
                 f"{describe(obj)} in the namespace {namespace} belongs to the project {owner}: "
@@ -116,10 +119,25 @@ class Deployer:
             or (is_new_run and DEPENDS_ON_ANNOTATION in (obj["metadata"].get("annotations") or {}))
         )
         if before and (owner or resource in RUNS_ONCE) and (runs_again or _must_be_replaced(resource, before, obj)):
-            return Applied(resource, await self._applier.replace(resource, obj, before), None, before)
+            applied.append(Applied(resource, await self._applier.replace(resource, obj, before), None, before))
+            return
         if before and resource.kind == "Deployment" and _selector(before) == _selector(obj):
             obj["spec"]["selector"] = before["spec"]["selector"]  # it is immutable, and may be older than that label
-        return Applied(resource, await self._applier.apply(resource, obj), before)
+        await self._write(resource, obj, before, applied)
+
+    async def _write(
+        self, resource: ResourceType, obj: JSONObject, before: JSONObject | None, applied: list[Applied]
+    ) -> None:
+        """Apply an object and enter it in the journal, even if only the answer is lost."""
+        try:
+            applied.append(Applied(resource, await self._applier.apply(resource, obj), before))
+        except (Exception, asyncio.CancelledError) as failure:
+            try:
+                if stored := await self._applier.find_unanswered(resource, obj, before, failure):
+                    applied.append(Applied(resource, stored, before))
+            except REQUEST_ERRORS as error:
+                logger.warning("%s may be applied, and is not rolled back: %s", describe(obj), one_sentence(error))
+            raise
 
     async def roll_back(self, applied: Sequence[Applied]) -> bool:
         """Undo a deployment, except what holds data. Warn of what is left, and return whether nothing is."""

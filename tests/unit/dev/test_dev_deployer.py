@@ -1,5 +1,7 @@
 """Applying, rolling back and pruning a project's objects beside those of others."""
 
+import asyncio
+
 import pytest
 
 from sextant.apimachinery.status import StatusError
@@ -19,6 +21,7 @@ from sextant.dev import workloads
 from sextant.dev.deploying import Deployer
 from sextant.dev.errors import DevError
 from sextant.testing.cluster import Cluster, ClusterOptions
+from sextant.wire.http.messages import TransportError
 from tests.support.waits import becomes
 
 
@@ -249,3 +252,28 @@ async def test_a_replaced_object_that_does_not_go_is_reported(client, monkeypatc
     await client.patch(SERVICES, "db", {"metadata": {"finalizers": ["a.example/hold"]}}, "default")
     with pytest.raises(DevError, match=r"service/db .* still there .*finalizers: a.example/hold"):
         await deploy(client, "shop", service(clusterIP="None"))
+
+
+async def test_an_apply_whose_answer_is_lost_is_rolled_back(client, monkeypatch):
+    await deploy(client, "shop", manifest("ConfigMap", "old", data={"a": "good"}))
+    deployer = Deployer(client, "shop", "default")
+    real = type(client).apply
+    failures = {
+        "old": TransportError("reset", sent=True),
+        "new": asyncio.CancelledError(),
+        "late": StatusError({"code": 504}),
+        "unsent": TransportError("refused", sent=False),
+    }
+
+    async def unanswered(self, resource, obj, **options):
+        await real(self, resource, obj, **options | {"dry_run": obj["metadata"]["name"] == "unsent"})
+        raise failures[obj["metadata"]["name"]]
+
+    monkeypatch.setattr(type(client), "apply", unanswered)
+    applied = []
+    for name in failures:
+        with pytest.raises((TransportError, asyncio.CancelledError, DevError)):
+            await deployer.apply([manifest("ConfigMap", name, data={"a": "broken"})], applied)
+    assert await deployer.roll_back(applied)
+    left = (await client.list(CONFIGMAPS, "default"))["items"]
+    assert [one["data"] for one in left if one["metadata"]["name"] in failures] == [{"a": "good"}]

@@ -9,16 +9,18 @@ from sextant.apimachinery.status import StatusError
 from sextant.client._apply.journal import REQUEST_ERRORS, SERVER_METADATA, recreate, revert, wait_until_gone
 from sextant.client._apply.pruning import delete_object
 from sextant.client.discovery import Discovery, UnknownResourceError
+from sextant.client.lookup import find
 from sextant.client.resources import DEPLOYMENTS, ResourceType
 from sextant.client.rest import RestClient
 from sextant.foundation._waiting import Patience
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 
 FIRST_KINDS = ("Namespace", "CustomResourceDefinition")
 """The kinds that other objects need, and that are therefore applied before them."""
 _DISCOVERY_SECONDS = 10.0
+_READ_BACK_SECONDS = 5.0
 _ROLLING_UPDATE = "spec.strategy.rollingUpdate"
 
 
@@ -66,6 +68,19 @@ class Applier:
         await wait_until_gone(self._client, resource, live)
         bring_back = partial(recreate, self._client, resource, live, self._field_manager)
         return await _or_undo(self.apply(resource, obj), bring_back)
+
+    async def find_unanswered(
+        self, resource: ResourceType, obj: JSONObject, before: JSONObject | None, failure: BaseException
+    ) -> JSONObject | None:
+        """Return the stored object if an apply has taken effect in spite of its ``failure``."""
+        if isinstance(failure, StatusError) and failure.code < 500:
+            return None
+        async with timeout(self._client.clock, _READ_BACK_SECONDS):
+            live = await find(self._client, resource, meta.name(obj), meta.namespace(obj))
+        if live is None or live == before:
+            return None
+        managers = {entry.get("manager") for entry in live["metadata"].get("managedFields") or ()}
+        return live if self._field_manager in managers else None
 
     async def _send(self, resource: ResourceType, obj: JSONObject, *, dry_run: bool = False) -> JSONObject:
         return await self._client.apply(
