@@ -32,18 +32,20 @@ _ENDS_WITH_PASSWORD: Final = re.compile(rf"(?i)(?:{_PASSWORD})$")
 
 # A name and what separates it from its value:
 _ASSIGNMENT: Final = re.compile(
-    r"""(?x)(?<![\w.-])(?P<name>(?P<dash>-)?[\w.-]++)(?:
+    r"""(?x)(?<![\w.-])(?P<name>(?P<dash>-)?[\w.-]++)(?:\x1b\[[\d;]*+m)?(?:
         :\ (?:Invalid|Unsupported)\ value:\                        # spec.password: Invalid value: "x"
       | (?:\\?"\]\.value)?:\ expected\ \w+,\ got\                  # env[name="PASSWORD"].value: expected string, got 1
       | \\?["']?,?\ ?\\?["']?[vV]alue\\?["']?:\ ?                  # {"name":"PASSWORD","value":"x"}
       | (?P<colon>:[ \t]*+)                                        # password: x
       | \\?["']?\]?[ \t]{0,40}+(?:=>?|:)[ \t]*+                    # PASSWORD=x, "password": "x"
+      | >(?=[^<>]*+</)                                             # <password>x</password>
       | (?(dash)(?:\ ++|\\?["'],\ ?)(?!\\?["']?-)|(?!))            # --password x, ["--password","x"]
     )"""
 )
-# "two words", \"escaped\", Bearer x, or a word
+_SCHEME: Final = r"(?:(?i:basic|bearer|api-?key|negotiate)|Token)"
+# "two words", \"escaped\", ["in a list"], b'bytes', Bearer x, or a word
 _VALUE: Final = re.compile(
-    r"""(?:(?P<quote>\\?["'])|(?:Bearer|Basic|Token) )?(?P<secret>(?(quote)(?:(?!(?P=quote))\\?.)*|\S+))"""
+    rf"""(?:(?:\[ ?|b)?(?P<quote>\\?["'])|\[?{_SCHEME} )?(?P<secret>(?(quote)(?:(?!(?P=quote))\\?.)*|\S+))"""
 )
 _REST_OF_LINE: Final = re.compile(r"(?P<secret>\S.*)")
 # $(DB_PASSWORD), ..., (using password: YES), "DB_PASSWORD: unbound variable"
@@ -53,7 +55,7 @@ _NO_VALUE: Final = re.compile(
 )
 # What follows a colon in a sentence, an address or an image: "cannot get token: connection refused", "token:8080"
 _PROSE: Final = re.compile(
-    r" (?!Basic|Bearer|Token)(?:[A-Za-z][a-z]*|\d{3})[ :,]| (?:expired|missing|invalid|EOF)\b|v?\d[\d.]*+\b|latest\b"
+    rf" (?!{_SCHEME})(?:[A-Za-z][a-z]*|\d{{3}})[ :,]| (?:expired|missing|invalid|EOF)\b|v?\d[\d.]*+\b|latest\b"
 )
 # An object's name before a colon: "system:serviceaccount:external-secrets:default", but not "x-api-key:x"
 _OBJECT_NAME: Final = re.compile(r"[a-z\d]++-[a-z\d-]++(?<!key)(?<!token):\S")
@@ -68,6 +70,11 @@ _PLACES: Final = [
         r"(\w:)[^\s:@]{1,200}+(?=@(?:tcp|unix)\()",  # user:x@tcp(db:3306)/shop
         r"""(requirepass |masterauth |IDENTIFIED BY |PASSWORD (?='))(?:'[^'\n]*+'|"[^"\n]*+"|\S+)""",  # requirepass x
         r"(Bearer |hooks\.slack\.com/services/)[\w.~+/=-]{16,}",  # Authorization Bearer x
+        r"([Cc]ookie: )[^\s=;]{1,200}+=[^\s;]*+(?:; [^\s;]++)++",  # Cookie: theme=dark; session=x
+        r'("auth\\?": ?\\?")[\w+/=]++',  # {"auth":"x"} of a registry's login
+        r"""([?&](?:sig|(?:X-Amz-|X-Goog-)?Signature)=)[^\s&"']++""",  # https://host/file?sig=x
+        r"( --user[ =][^\s:]{1,99}+:)(?![\d$])\S+",  # curl --user app:x, but not --user 1000:1000
+        r"( login(?: [^\s;|&]{1,99}+){0,6}? -p )[^\s$-]\S*",  # docker login -u app -p x
         rf"(?s)({PRIVATE_KEY}).+",  # the body of a PEM file
         *(rf"({name}(?: [^\s;|&]{{1,99}}+){{0,12}}? {option} ?)[^\s$-]\S*" for name, option in _SHORT_OPTIONS.items()),
     )
