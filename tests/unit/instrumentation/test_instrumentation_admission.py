@@ -170,3 +170,10 @@ async def test_a_pod_that_may_land_on_another_runtime_gets_no_image_that_it_cann
         assert images(await admit(client, annotations, **place)) == [[]]
     for place in ({"nodeName": "sextant"}, {"nodeSelector": {"runtime": "sextant"}}):
         assert images(await admit(client, annotations, **place)) == [[PYTHON.image]]
+
+    terms = [{"matchExpressions": [{"key": "runtime", "operator": "In", "values": ["sextant"]}]}]
+    affinity = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}}}
+    assert images(await admit(client, annotations, affinity=affinity)) == [[PYTHON.image]]
+    await client.patch(r.NODES, "containerd", {"spec": {"taints": [{"key": "gpu", "effect": "NoSchedule"}]}})
+    assert images(await admit(client, annotations)) == [[PYTHON.image]]
+    assert images(await admit(client, annotations, tolerations=[{"key": "gpu", "operator": "Exists"}])) == [[]]

@@ -3,7 +3,9 @@
 from collections.abc import Iterable
 
 from sextant.apimachinery import meta
+from sextant.apimachinery.node_affinity import fits_node
 from sextant.foundation.jsonio import JSONObject
+from sextant.scheduler.selectors import tolerates
 
 _OWN_RUNTIMES = ("sextant://", "simulated://")
 
@@ -20,13 +22,28 @@ def has_operator_webhook(configurations: Iterable[JSONObject]) -> bool:
 
 
 def foreign_node(pod: JSONObject, nodes: Iterable[JSONObject]) -> str:
-    """Return the name of a node with another runtime that a pod's ``nodeName`` and ``nodeSelector`` allow, or ""."""
+    """Return the name of a node with another runtime on which a pod may be placed, or ""."""
     spec = pod.get("spec") or {}
-    selector = spec.get("nodeSelector") or {}
     for node in nodes:
         runtime = ((node.get("status") or {}).get("nodeInfo") or {}).get("containerRuntimeVersion")
         if not runtime or runtime.startswith(_OWN_RUNTIMES):
             continue
-        if spec.get("nodeName") in (None, "", meta.name(node)) and selector.items() <= meta.labels(node).items():
+        if _may_run_on(spec, node):
             return meta.name(node)
     return ""
+
+
+def _may_run_on(spec: JSONObject, node: JSONObject) -> bool:
+    if spec.get("nodeName"):
+        return bool(spec["nodeName"] == meta.name(node))
+    lasting_taints = (
+        (taint["key"], taint.get("value", ""), taint["effect"])
+        for taint in (node.get("spec") or {}).get("taints") or ()
+        if taint["effect"] != "PreferNoSchedule" and not taint["key"].startswith("node.kubernetes.io/")
+    )
+    if not all(tolerates(spec.get("tolerations") or (), taint) for taint in lasting_taints):
+        return False
+    try:
+        return fits_node(spec, node)
+    except (LookupError, ValueError):  # a malformed affinity, which validation reports after admission
+        return True
