@@ -19,6 +19,7 @@ from sextant.wire.tls import ClientTLS, ServerTLS
 from sextant.wire.trust import trust_system_roots
 
 Compression = Literal["gzip", "zlib", "deflate", "snappy", "x-snappy-framed", "zstd", "lz4", "none", ""]
+_SHORTEST_PING_SECONDS = 1.0
 _UNPERMITTED_PING_SECONDS = 7200.0
 """How often gRPC tolerates a ping on a connection without streams, unless ``permit_without_stream`` is set."""
 
@@ -250,7 +251,7 @@ class GRPCServerConfig(ServerConfig, frozen=True):
             max_idle_seconds=given.max_connection_idle or None,
             max_age_seconds=given.max_connection_age or None,
             max_age_grace_seconds=given.max_connection_age_grace or None,
-            keepalive_seconds=given.time or usual.keepalive_seconds,
+            keepalive_seconds=max(given.time, _SHORTEST_PING_SECONDS) if given.time else usual.keepalive_seconds,
             keepalive_timeout_seconds=given.timeout or usual.keepalive_timeout_seconds,
         )
         if policy != KeepalivePolicy():

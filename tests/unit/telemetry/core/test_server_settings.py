@@ -84,3 +84,8 @@ def test_the_enforcement_policy_sets_the_intervals_of_pings(policy, seconds):
 def test_auth_without_an_authenticator_is_refused(server, kind, auth):
     with pytest.raises(ValueError, match="names no authenticator"):
         server(decode({"endpoint": "127.0.0.1:0", "auth": auth}, kind), settings_for("otlp"), AsyncMock())
+
+
+def test_a_server_pings_once_a_second_at_most():
+    config = decode({"keepalive": {"server_parameters": {"time": "30ns"}}}, GRPCServerConfig)
+    assert config.limits().h2.keepalive_seconds == 1

@@ -34,13 +34,15 @@ async def test_a_server_that_answers_no_ping_is_left_after_the_keepalive_timeout
                 await asyncio.wait_for(client.push(Payload(Signal.LOGS, b"")), 10)
 
 
-async def test_with_permit_without_stream_an_idle_connection_is_pinged() -> None:
+async def test_with_permit_without_stream_an_idle_connection_is_pinged(monkeypatch) -> None:
+    monkeypatch.setattr("sextant.telemetry.exporters.otlp.exporter._SHORTEST_IDLE_PING_SECONDS", 0.02)
+
     async def refuse(_request) -> Response:
         return Response(404)
 
     server = HttpServer(refuse, [TCPListener()])
     async with running({"server": server}):
-        keepalive = {"time": "20ms", "permit_without_stream": True}
+        keepalive = {"time": "0s", "permit_without_stream": True}
         raw = {"endpoint": f"http://127.0.0.1:{server.addresses[0][1]}", "keepalive": keepalive}
         client = OTLPClient(decode(raw, OTLPExporterConfig), settings_for("otlp"))
         async with running({"client": client}):

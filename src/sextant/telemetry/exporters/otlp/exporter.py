@@ -26,6 +26,8 @@ METHODS: Final = {
     Signal.PROFILES: "/opentelemetry.proto.collector.profiles.v1development.ProfilesService/Export",
 }
 _PACKED: Final = {"gzip": b"gzip", "snappy": b"snappy", "zstd": b"zstd"}
+_SHORTEST_IDLE_PING_SECONDS = 10.0
+"""grpc-go pings no more often, whatever is configured, and servers' policies count on that."""
 _RESOLVE_SECONDS: Final = 30
 USER_AGENT: Final = "sextant-otelcol"
 
@@ -91,7 +93,11 @@ class OTLPClient:
         config, url = self._config, urlsplit(target)
         tls = replace(self._tls, server_name=config.tls.server_name_override or url.hostname)
         limits = ClientLimits()
+        ping_seconds: float | None = None
         if config.keepalive is not None:
+            ping_seconds = config.keepalive.time
+            if config.keepalive.permit_without_stream:
+                ping_seconds = max(config.keepalive.time, _SHORTEST_IDLE_PING_SECONDS)
             h2 = replace(limits.h2, pings_without_streams=config.keepalive.permit_without_stream)
             if config.keepalive.timeout > 0:
                 h2 = replace(h2, keepalive_timeout_seconds=config.keepalive.timeout)
@@ -103,7 +109,7 @@ class OTLPClient:
             clock=self._settings.clock,
             authority=config.authority or url.netloc,
             metadata=[(name.lower(), str(value)) for name, value in config.headers.items()],
-            keepalive_seconds=config.keepalive.time if config.keepalive is not None else None,
+            keepalive_seconds=ping_seconds,
             compression=_PACKED.get(config.compression, b""),
             user_agent=config.user_agent or USER_AGENT,
         )
