@@ -109,6 +109,9 @@ async def test_the_clusters_policies_and_webhooks_apply(group, tmp_path, is_moun
     async def unreachable(*_arguments):
         raise TransportError("no route", sent=False)
 
+    async def forbidden(*_arguments):
+        raise StatusError({"code": 403, "message": "forbidden"})
+
     async with bare_cluster() as cluster:
         client = cluster.client()
         await client.create(CONFIGMAPS, {"metadata": {"name": "words"}, "data": {"banned": "rude"}}, "default")
@@ -124,5 +127,8 @@ async def test_the_clusters_policies_and_webhooks_apply(group, tmp_path, is_moun
             if not is_mounted:
                 monkeypatch.setattr(type(client), "list", unreachable)
                 with pytest.raises(StatusError, match="cannot read the admission"):
+                    await client.patch(NOTES, "a", {"text": "unchecked"})
+                monkeypatch.setattr(type(client), "list", forbidden)
+                with pytest.raises(StatusError, match="needs a ClusterRole"):
                     await client.patch(NOTES, "a", {"text": "unchecked"})
     assert (tmp_path / "a.txt").read_text() == "kind\n"

@@ -32,6 +32,10 @@ from sextant.client.rest import RestClient
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError
 
+_MISSING_ROLE: Final = (
+    f"The extension API server's account needs a ClusterRole to list all resources of {GROUP}, "
+    "and to get and list namespaces, services, endpoints and endpointslices"
+)
 _CONFIGURABLE: Final = (MutatingPolicies, MutatingWebhooks, ValidatingPolicies, ValidatingWebhooks)
 
 
@@ -63,7 +67,10 @@ class ClusterAdmission(BasePlugin):
         try:
             caches = await asyncio.gather(*map(self._read, KINDS))
         except (status.StatusError, TransportError, TimeoutError) as error:
-            raise status.service_unavailable(f"cannot read the admission webhooks and policies: {error}") from error
+            message = f"cannot read the admission webhooks and policies: {error}"
+            if isinstance(error, status.StatusError) and error.code == 403:
+                message += f". {_MISSING_ROLE}"
+            raise status.service_unavailable(message) from error
         self._configured.update(zip(KINDS, caches, strict=True))
 
     async def close(self) -> None:
