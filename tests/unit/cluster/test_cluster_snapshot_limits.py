@@ -8,13 +8,17 @@ import pytest
 
 from sextant.cluster._capture import revocations
 from sextant.cluster._stores import missing_volumes, record_restored
+from sextant.cluster.ha import shared_keys
+from sextant.cluster.settings import ClusterSettings
 from sextant.cluster.snapshots import revisions
 from sextant.cluster.snapshots.catalog import SnapshotError
 from sextant.cluster.snapshots.restoring import restore_snapshot
 from sextant.cluster.snapshots.saving import Contents, save_snapshot
+from sextant.cluster.wiring.identity import ensure_identity
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.foundation.trees import remove_tree
+from sextant.mesh.ca import authority
 from sextant.store.engine import PutRequest
 from sextant.store.local import local_engine
 from tests.unit.cluster.test_cluster_snapshots import cluster, fill, no_containers, without_syncfs  # noqa: F401 - a fixture
@@ -48,6 +52,25 @@ def test_the_users_files_on_a_linked_disk_stay(tmp_path, name, own):
         (disk / later).mkdir()
     restore_snapshot(layout, "good", no_containers)
     assert [(disk / later).exists() for later in ("photos/later", "videos", own)] == [True, True, False]
+
+
+@pytest.mark.parametrize("name", ["pki", "mesh"])
+def test_all_keys_on_a_linked_disk_come_back_and_the_users_own_stay(tmp_path, name):
+    disk = move_to_disk(layout := cluster(tmp_path / "data"), name)
+    for placeholder in layout.pki.iterdir():
+        placeholder.unlink()
+    ensure_identity(layout, ClusterSettings(node=True))
+    for file in (*(f"mesh/{file}" for file in authority.FILES), *shared_keys.KEYS, *shared_keys.CONFIGURATION):
+        if file.startswith(f"{name}/") and not file.endswith(".json"):
+            (layout.root / file).parent.mkdir(exist_ok=True)
+            (layout.root / file).touch()
+    saved = {path: path.read_bytes() for path in disk.rglob("*") if path.is_file()}
+    save_snapshot(layout, "good")
+    for path in (*saved, disk / "website.key"):
+        path.write_text("later")
+    restore_snapshot(layout, "good", no_containers)
+    assert {path: path.read_bytes() for path in saved} == saved
+    assert (disk / "website.key").exists()
 
 
 def test_a_users_log_beside_a_linked_store_is_not_deleted(tmp_path):

@@ -34,7 +34,23 @@ _OF_THE_STORE = (
 )
 """The patterns of the store's own files, as in ``docs/format/store.md``, and of what a start would import."""
 _OF_THE_REGISTRY = ("registry-format", "lock", "blobs", "ingest", "repositories", "dependencies", "audit.jsonl*")
-_OWN = {"store": _OF_THE_STORE, "registry": _OF_THE_REGISTRY}
+_KEY_PAIRS = (
+    "ca",
+    "sa",
+    "admin",
+    "apiserver*",
+    "controller-manager",
+    "scheduler",
+    "front-proxy-*",
+    "node-*",
+    "system-*",
+)
+_OF_THE_PKI = (
+    *(f"{pair}.{suffix}" for pair in _KEY_PAIRS for suffix in ("crt", "key")),
+    *("sa.pub", "node-*.epoch", "machine.key", "etcd", "ca-cross.pem", "rotation.json", "installing.json"),
+)
+_OF_THE_MESH = ("ca-key.pem", "ca-cert.pem", "ca-crl.pem", "cert-chain.pem", "root-cert.pem", ".ca-*", "config.yaml")
+_OWN = {"store": _OF_THE_STORE, "registry": _OF_THE_REGISTRY, "pki": _OF_THE_PKI, "mesh": _OF_THE_MESH}
 
 
 class Place(msgspec.Struct):
