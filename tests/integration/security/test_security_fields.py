@@ -21,7 +21,7 @@ MODEL_CASES = ("storageUri over HTTP", "storageUri in a registry", "storageUri a
 EGRESS_POLICY = {
     **{
         f"kserve:{holder}.storageUri": MODEL_CASES
-        for holder in ("model", "onnx", "triton", "latestReady", "latestRolledOut")
+        for holder in ("model", "onnx", "triton", "latestReady", "latestRolledOut", "previousRolledOut")
     },
     "kubewarden:spec.module": ("module over HTTP", "module in a registry", "module as a file"),
     **{f"tekton:{holder}.resolver": ("bundle",) for holder in ("taskRef", "pipelineRef", "ref")},
