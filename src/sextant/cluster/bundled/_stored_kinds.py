@@ -1,5 +1,6 @@
 """The CRDs and the APIService that a cluster with the defaults of 0.1.0 stores, and that its programs may look for."""
 
+from copy import deepcopy
 from typing import Final
 
 from sextant.apimachinery import meta
@@ -18,9 +19,10 @@ async def store_definition(registry: ResourceRegistry, crd: JSONObject, field_ma
     """Create a bundled CRD, or bring it up to date. One that a user has changed stays as it is."""
 
     async def transform(live: JSONObject | None) -> JSONObject:
+        wanted = deepcopy(crd)  # the store fills in what it is given
         if live is None:
-            return crd
-        return {**live, "spec": crd["spec"]} if meta.field_managers(live) == {field_manager} else live
+            return wanted
+        return {**live, "spec": wanted["spec"]} if meta.field_managers(live) == {field_manager} else live
 
     store = registry.store_of(definition.GROUP, definition.PLURAL)
     options = WriteOptions(field_manager=field_manager)
