@@ -122,6 +122,12 @@ def test_a_cluster_that_lost_its_supervisor_is_not_taken_for_stopped(tmp_path, m
         procedure.upgrade_machine(Layout(tmp_path).create(), ClusterSettings(), force=False)
 
 
+def test_the_upgrade_of_a_stopped_cluster_says_what_it_has_not_checked(tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr(procedure, "_save_state", Mock())
+    assert procedure.upgrade_machine(Layout(tmp_path).create(), ClusterSettings(), force=False) == 0
+    assert "were not looked for" in capsys.readouterr().err
+
+
 def launcher_with_up(script, tmp_path, monkeypatch):
     (program := tmp_path / "python").write_text(f"#!/bin/sh\n{script}\n")
     program.chmod(0o755)

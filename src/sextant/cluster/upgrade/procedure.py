@@ -109,6 +109,7 @@ def _upgrade_stopped(layout: Layout) -> None:
     launcher = Detached(layout)
     _require_shut_down(layout, launcher)
     _save_state(layout)
+    report_warning("objects that this version treats differently were not looked for, as no API server runs")
     journal = _upgrade_journal.read(layout)
     if journal and journal.wanted.fingerprint != own_build().fingerprint:
         _upgrade_journal.discard(layout)
