@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import errno
 import logging
 import os
 import shutil
@@ -11,10 +10,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from sextant.cluster._capture.tar_trees import add_changing as add_changing  # noqa: PLC0414 - released here
 from sextant.cluster.layout import Layout
 from sextant.foundation.errors import SextantError
-from sextant.foundation.trees import walk
 from sextant.store import snapshot
 from sextant.store.embedded import EmbeddedEngine
 from sextant.store.engine import StoreError
@@ -79,19 +76,3 @@ def fetch_store(layout: Layout, directory: Path) -> Path:
         raise SextantError(f"the control plane in {layout.root} gave no snapshot of its store: {error}") from error
     file.unlink()
     return directory / "store"
-
-
-def written_since(volumes: Path, moment_ns: int) -> list[str]:
-    """Return the names of the volumes that contain a file with a ctime at or after ``moment_ns``."""
-
-    def has_changed(volume: Path) -> bool:
-        try:
-            return volume.stat().st_ctime_ns >= moment_ns or any(
-                entry.status.st_ctime_ns >= moment_ns for entry in walk(volume.resolve())
-            )
-        except OSError as error:
-            if error.errno not in (errno.ENOENT, errno.ESTALE):
-                raise
-            return True
-
-    return [volume.name for volume in sorted(volumes.glob("*")) if volume.is_dir() and has_changed(volume)]

@@ -11,6 +11,7 @@ from sextant.api.strategies.volumes import _POD_SOURCES, PERSISTENT_SOURCES
 from sextant.apimachinery import field
 from sextant.apimachinery.field import FieldError, Path
 from sextant.apimachinery.status import failure
+from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.request.context import RequestContext
 from sextant.foundation.jsonio import JSONObject
 
@@ -53,3 +54,14 @@ def missing_fields(definition: str, obj: JSONObject) -> list[FieldError]:
 
 def check_volume_source(kind: str, source: JSONObject, path: Path) -> list[FieldError]:
     return list(_POD_SOURCES[kind](source, path)) if kind in _POD_SOURCES else []
+
+
+def rotate_authority(self: ClusterPKI, *, keeps_former: bool = True) -> None:
+    """Rotate the CA's key. Leaf certificates are reissued when they are next requested.
+
+    With ``keeps_former``, certificates of the former authority stay trusted until the next rotation.
+    """
+    former = self.authority().certificate_pem
+    self._authority = self._make_authority("ca", "kubernetes", former)
+    if not keeps_former:
+        self._write(self.ca_file, self._authority.certificate_pem, 0o644)

@@ -1,9 +1,12 @@
 """What only earlier releases' callers of the cluster's wiring need."""
 
+import errno
 import os
+from pathlib import Path
 
 from sextant.cluster.ha.shared_keys import _TOKEN
 from sextant.cluster.sdnotify import Notifier
+from sextant.foundation.trees import walk
 
 
 def tell_systemd(state: str) -> None:
@@ -13,3 +16,19 @@ def tell_systemd(state: str) -> None:
 
 def is_control_plane_token(text: str) -> bool:
     return _TOKEN.fullmatch(text) is not None
+
+
+def written_since(volumes: Path, moment_ns: int) -> list[str]:
+    """Return the names of the volumes that contain a file with a ctime at or after ``moment_ns``."""
+
+    def has_changed(volume: Path) -> bool:
+        try:
+            return volume.stat().st_ctime_ns >= moment_ns or any(
+                entry.status.st_ctime_ns >= moment_ns for entry in walk(volume.resolve())
+            )
+        except OSError as error:
+            if error.errno not in (errno.ENOENT, errno.ESTALE):
+                raise
+            return True
+
+    return [volume.name for volume in sorted(volumes.glob("*")) if volume.is_dir() and has_changed(volume)]

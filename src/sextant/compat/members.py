@@ -13,6 +13,7 @@ RENAMED_MEMBERS: dict[str, str] = {
     "sextant.apimachinery.cel.cost_bound:least_cost(maker)": "compiler",
     "sextant.apiserver._dialer:Dialer(is_everything)": "refuses_all",
     "sextant.apiserver._dialer:Dialer.is_everything": "refuses_all",
+    "sextant.apiserver.pki.cluster:ClusterPKI.rotate_authority": "sextant.compat.apiserver:rotate_authority",
     "sextant.apiserver.policies.mutating:MutatingPolicies(asking)": "dispatcher",
     "sextant.apiserver.policies.validating:ValidatingPolicies(asking)": "dispatcher",
     "sextant.apiserver.proxy.kubelets:KubeletClients(simulated)": "dialer",

@@ -8,9 +8,12 @@ from typing import Any
 
 import orjson
 
+from sextant.foundation.jsonio import JSONMapping
 from sextant.foundation.programs import run_program
 from sextant.node.kubeletconfig import read_kubelet_configuration
 from sextant.node.services.model import ServicePort
+from sextant.node.volumes.claims import bound_claim
+from sextant.node.volumes.sources import Context
 from sextant.runtime.errors import InternalError
 from sextant.runtime.tasks.monitor_link import _MAIN
 
@@ -67,3 +70,8 @@ async def start_monitor(directory: Path, config: dict[str, Any]) -> int:
     if outcome.code:
         raise InternalError(f"pod monitor: {outcome.err.decode(errors='replace').strip()}")
     return int(outcome.out)
+
+
+async def bound_volume(volume: JSONMapping, context: Context) -> JSONMapping:
+    """Return the PersistentVolume bound to the claim that a pod's volume references. Raises as ``bound_claim``."""
+    return (await bound_claim(volume, context))[1]

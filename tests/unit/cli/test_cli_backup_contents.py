@@ -10,7 +10,7 @@ import tarfile
 
 import pytest
 
-from sextant.cluster import live_backup
+from sextant.cluster._capture.tar_trees import add_changing
 from sextant.cluster.defaults import config_files
 from sextant.cluster.layout import Layout
 from sextant.cluster.supervision import backups
@@ -219,5 +219,5 @@ def test_a_directory_that_turns_into_a_link_after_its_header_does_not_stop_a_bac
         return member
 
     with tarfile.open(tmp_path / "backup.tar", "w") as tar:
-        live_backup.add_changing(tar, tmp_path / "volume", "volume", replace)
+        add_changing(tar, tmp_path / "volume", "volume", replace)
         assert tar.getnames() == ["volume", "volume/data", "volume/a"]

@@ -24,9 +24,9 @@ from sextant.cli.main import cli
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
 from sextant.cluster import _shutdown
+from sextant.cluster._capture.tar_trees import add_changing
 from sextant.cluster.defaults.config_files import ALERTS_FILE, write_default_retention
 from sextant.cluster.layout import Layout
-from sextant.cluster.live_backup import add_changing, written_since
 from sextant.cluster.rootless.node import _relaying_notifications
 from sextant.cluster.sdnotify import Notifier
 from sextant.cluster.settings import ClusterSettings, save_settings
@@ -38,6 +38,7 @@ from sextant.cluster.supervision.supervisor import ProcessSpec, Supervisor
 from sextant.cluster.wiring.identity import ensure_identity, keep_identity
 from sextant.cluster.wiring.nodeconfig import own_cgroup
 from sextant.cluster.wiring.validity import certificates, validity_problem
+from sextant.compat.cluster import written_since
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.config import read_mapping

@@ -13,13 +13,14 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from sextant.cluster._capture.tar_trees import add_changing
 from sextant.cluster.layout import Layout
-from sextant.cluster.live_backup import add_changing, written_since
 from sextant.cluster.sdnotify import DUMP_SIGNAL
 from sextant.cluster.settings import ClusterSettings, save_settings
 from sextant.cluster.supervision import backup_schedule
 from sextant.cluster.supervision.startup import parts_of
 from sextant.cluster.supervision.supervisor import START_SECONDS, ProcessSpec
+from sextant.compat.cluster import written_since
 from sextant.foundation import scratch
 from sextant.foundation.clock import VirtualClock
 from sextant.foundation.errors import SextantError

@@ -182,16 +182,6 @@ class ClusterPKI:
         self._write(self.service_account_public_key_file, public_key_pem(key.public_key()), 0o644)
         return key
 
-    def rotate_authority(self, *, keeps_former: bool = True) -> None:
-        """Rotate the CA's key. Leaf certificates are reissued when they are next requested.
-
-        With ``keeps_former``, certificates of the former authority stay trusted until the next rotation.
-        """
-        former = self.authority().certificate_pem
-        self._authority = self._make_authority("ca", "kubernetes", former)
-        if not keeps_former:
-            self._write(self.ca_file, self._authority.certificate_pem, 0o644)
-
     def _load_or_make_authority(self, file_name: str, common_name: str) -> KeyPair:
         now, files = self._clock.now(), self._files(file_name)
         if not (files.certificate.exists() and files.key.exists()):

@@ -128,11 +128,6 @@ def _why_no_quorum(layout: Layout) -> str:
     return advice or f"etcd has no quorum: start the other control planes; if they are lost, use '{reset}'"
 
 
-def why_not_ready(layout: Layout) -> str:
-    """Return why the running cluster is not ready, or "" if it is."""
-    return _readiness(layout)[0]
-
-
 def _readiness(layout: Layout) -> tuple[str, str]:
     """Return why the running cluster is not ready, and why its Services were not tested; "" for no reason."""
     from sextant.cluster.serve import run_loop

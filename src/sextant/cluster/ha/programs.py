@@ -3,7 +3,6 @@
 import os
 import re
 import secrets
-import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 from typing import NoReturn
@@ -14,6 +13,7 @@ from sextant.cluster.ha.member import Member, MemberError, client_url, data_dire
 from sextant.cluster.invocation import forget_advice, to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import LOOPBACK
+from sextant.foundation._children.blocking import blocking_output
 from sextant.foundation._reporting import report_warning
 from sextant.foundation.programs import ProgramError, find_program
 
@@ -164,12 +164,4 @@ def _environment() -> dict[str, str]:
 
 
 def _run(*command: str) -> str:
-    try:
-        done = subprocess.run(  # noqa: S603 - etcd's own programs
-            command, env=_environment(), capture_output=True, text=True, check=False, timeout=_RUN_SECONDS
-        )
-    except subprocess.TimeoutExpired as error:
-        raise ProgramError(f"{command[0]} did not end within {_RUN_SECONDS} s") from error
-    if done.returncode:
-        raise ProgramError(f"{command[0]} {command[1]} failed: {done.stderr.strip()[-500:]}")
-    return done.stdout
+    return blocking_output(*command, env=_environment(), timeout_seconds=_RUN_SECONDS)

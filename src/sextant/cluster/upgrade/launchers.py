@@ -15,6 +15,7 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings, supervisor_pid
 from sextant.cluster.supervision.waiting import READY_SECONDS, wait_for_cluster
 from sextant.foundation import exit_codes
+from sextant.foundation._children.blocking import run_blocking
 from sextant.foundation._reporting import report_progress
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
@@ -92,7 +93,7 @@ class SystemdUnit:
         return ["systemctl", *(["--user"] if self.is_user else []), *words, self.name]
 
     def _systemctl(self, *words: str) -> str:
-        done = subprocess.run(self._command(*words), capture_output=True, text=True, check=False)  # noqa: S603 - fixed words
+        done = run_blocking(*self._command(*words), timeout_seconds=None)
         if done.returncode:
             raise SextantError(f"{shlex.join(done.args)} failed: {done.stderr.strip()}")
         return done.stdout.strip()

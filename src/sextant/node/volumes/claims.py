@@ -34,11 +34,6 @@ def read_only_claims(pod: JSONMapping) -> set[str]:
     }
 
 
-async def bound_volume(volume: JSONMapping, context: Context) -> JSONMapping:
-    """Return the PersistentVolume bound to the claim that a pod's volume references. Raises as ``bound_claim``."""
-    return (await bound_claim(volume, context))[1]
-
-
 async def bound_claim(
     volume: JSONMapping, context: Context, *, any_type: bool = False
 ) -> tuple[JSONMapping, JSONMapping]:
