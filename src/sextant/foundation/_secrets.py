@@ -70,7 +70,7 @@ _PLACES: Final = [
         r"(\w:)[^\s:@]{1,200}+(?=@(?:tcp|unix)\()",  # user:x@tcp(db:3306)/shop
         r"""(requirepass |masterauth |IDENTIFIED BY |PASSWORD (?='))(?:'[^'\n]*+'|"[^"\n]*+"|\S+)""",  # requirepass x
         r"(Bearer |hooks\.slack\.com/services/)[\w.~+/=-]{16,}",  # Authorization Bearer x
-        r"([Cc]ookie: )[^\s=;]{1,200}+=[^\s;]*+(?:; [^\s;]++)++",  # Cookie: theme=dark; session=x
+        r"([Cc]ookie: )[^\s=;]{1,200}+=[^\s;]*+(?:; [^\s;]++)+",  # Cookie: theme=dark; session=x
         r'("auth\\?": ?\\?")[\w+/=]++',  # {"auth":"x"} of a registry's login
         r"""([?&](?:sig|(?:X-Amz-|X-Goog-)?Signature)=)[^\s&"']++""",  # https://host/file?sig=x
         r"( --user[ =][^\s:]{1,99}+:)(?![\d$])\S+",  # curl --user app:x, but not --user 1000:1000
