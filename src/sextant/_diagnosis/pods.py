@@ -1,5 +1,6 @@
 """Views of pods and containers that the rules and the collector share."""
 
+import math
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
@@ -12,6 +13,8 @@ from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
 
 RECENT_SECONDS = 600
+MOUNT_FAILURES = ("FailedMount", "FailedAttachVolume", "FailedMapVolume")
+SETUP_FAILURES = (*MOUNT_FAILURES, "FailedCreatePodSandBox", "NetworkNotReady")
 _WORKER_LIFE_SECONDS = 120
 _SINGLE_RESTART_SECONDS = 60
 _LOG_LINES = 6
@@ -152,6 +155,22 @@ def replica_groups(snapshot: Snapshot) -> list[list[JSONObject]]:
     return list(group((next(iter(snapshot.owners(pod)), ObjectRef.of(pod)), pod) for pod in pods).values())
 
 
+def restart_obstacles(snapshot: Snapshot, pod: JSONObject) -> list[JSONObject]:
+    """Return the events that say why a pod that has run cannot be set up again, as after a reboot without its disk."""
+    failures = snapshot.events(pod, *SETUP_FAILURES)
+    if not failures or not is_live(pod):
+        return []
+    members = containers(pod)
+    has_run = any(one.last_exit or one.status.get("restartCount") for one in members)
+    reasons = {one.waiting.get("reason") for one in members}
+    if not has_run or any(one.running for one in members) or reasons - {None, "ContainerCreating", "PodInitializing"}:
+        return []
+    progress = [last_seen(event) for event in snapshot.events(pod, "Pulling", "Pulled", "Started")]
+    progress += [one.last_exit.get("finishedAt", "") for one in members]
+    idle_seconds = min((snapshot.age(time) for time in progress if time), default=math.inf)
+    return [event for event in failures if snapshot.age(last_seen(event)) < idle_seconds]
+
+
 def failed_exit(snapshot: Snapshot, container: Container) -> JSONObject:
     """Return the container's last termination if it was a failure from which it has not recovered, else {}.
 
@@ -167,7 +186,7 @@ def failed_exit(snapshot: Snapshot, container: Container) -> JSONObject:
     if container.spec.get("restartPolicy") == "Always" and not is_live(container.pod):
         return {}  # a sidecar is stopped when its pod ends
     if not container.running:
-        return ended
+        return {} if restart_obstacles(snapshot, container.pod) else ended
     uptime = snapshot.age(container.running.get("startedAt"))
     lasted = max(snapshot.age(ended.get("startedAt")) - snapshot.age(ended.get("finishedAt")), 0)
     if ended.get("reason") == "OOMKilled":

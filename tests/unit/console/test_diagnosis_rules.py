@@ -456,6 +456,48 @@ def test_advice_on_mounts(reason, message, advice):
     assert advice in diagnose(snapshot(deployment, pod, event))[0].next_step
 
 
+NO_DISK = "/v is missing. Mount the disk or restore a backup; to go on without this data, run 'sextant start-afresh /v'"
+
+
+def stopped_pod(state, reason, message, seen):
+    """A pod that has run and is now in ``state``, with a warning that was last ``seen`` at that time."""
+    spec = {"volumes": [{"name": "v", "secret": {"secretName": "tls"}}]}
+    deployment, pod, _ = app(state="crashed", pod=spec, volumeMounts=[{"name": "v", "mountPath": "/v"}])
+    pod["status"]["containerStatuses"][0] |= {"state": state, "restartCount": 1}
+    subject = {"kind": "Pod", "namespace": "shop", "name": "web-0", "uid": "1"}
+    pulled = obj("Event", "p", type="Normal", reason="Pulling", involvedObject=subject)
+    event = obj("Event", "e", type="Warning", reason=reason, message=message, involvedObject=subject)
+    secrets = [] if "not found" in message else [obj("Secret", "tls")]
+    return snapshot(deployment, pod, pulled, event | {"lastTimestamp": seen}, secrets)
+
+
+@pytest.mark.parametrize(
+    "state",
+    [
+        {"terminated": {"exitCode": 0, "finishedAt": STARTED}},
+        {"terminated": {"exitCode": 137, "finishedAt": STARTED}},
+        {"waiting": {"reason": "ContainerCreating"}},
+    ],
+)
+@pytest.mark.parametrize(
+    ("reason", "message", "advice"),
+    [
+        ("FailedMount", NO_DISK, "Mount the volume's disk"),
+        ("FailedMount", 'secret "tls" not found', "Create it"),
+        ("FailedCreatePodSandBox", "no IP address is free", "network plug-in"),
+    ],
+)
+def test_a_pod_that_cannot_be_set_up_after_a_reboot_has_not_crashed(state, reason, message, advice):
+    (finding,) = diagnose(stopped_pod(state, reason, message, EDITED))
+    assert advice in finding.next_step
+
+
+def test_an_earlier_mount_failure_does_not_hide_a_crash():
+    state = {"terminated": {"exitCode": 1, "finishedAt": EDITED}}
+    (finding,) = diagnose(stopped_pod(state, "FailedMount", NO_DISK, STARTED))
+    assert "exits with code 1" in finding.cause
+
+
 def test_an_earlier_event_does_not_hide_that_an_ingress_has_lost_its_controller():
     shop = {"namespace": "shop", "name": "shop"}
     unserved = {**ingress(), "metadata": {**shop, "uid": "1", "creationTimestamp": CREATED}}

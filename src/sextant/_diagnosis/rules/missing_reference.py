@@ -10,6 +10,7 @@ from sextant._diagnosis.pods import (
     is_live,
     phase,
     required_references,
+    restart_obstacles,
     revision_of,
     status_of,
     troubled_pods,
@@ -23,7 +24,8 @@ from sextant.foundation.jsonio import JSONObject
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     for pod in filter(is_live, snapshot.derived(troubled_pods)):
         waiting = [container.waiting for container in containers(pod)]
-        if phase(pod) != "Pending" and all(state.get("reason") != "CreateContainerConfigError" for state in waiting):
+        is_starting = phase(pod) == "Pending" or bool(restart_obstacles(snapshot, pod))
+        if not is_starting and all(state.get("reason") != "CreateContainerConfigError" for state in waiting):
             continue
         reports = [*waiting, *snapshot.events(pod, "FailedMount")[-3:], *(status_of(pod).get("conditions") or ())]
         messages = "\n".join(report.get("message") or "" for report in reports)

@@ -4,15 +4,24 @@ import re
 from collections.abc import Iterator
 
 from sextant._diagnosis.findings import Finding, ObjectRef
-from sextant._diagnosis.pods import containers, phase, pod_finding, troubled_pods
+from sextant._diagnosis.pods import (
+    MOUNT_FAILURES,
+    SETUP_FAILURES,
+    containers,
+    phase,
+    pod_finding,
+    restart_obstacles,
+    troubled_pods,
+)
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.wording import from_event, shorten
 from sextant.apimachinery import meta
+from sextant.foundation.jsonio import JSONObject
 
 _GRACE_SECONDS = 8
-_REASONS = ("FailedMount", "FailedAttachVolume", "FailedMapVolume", "FailedCreatePodSandBox", "NetworkNotReady")
 _MISSING_REFERENCE = re.compile(r'(secret|configmap) ".*" not found|non-existent \w+ key')
 _REMEDIES = (
+    ("sextant start-afresh", "Mount the volume's disk on the node, or restore a backup. The pod then starts."),
     (
         "hostPath.* /var/(lib/kubelet|log/pods|log/containers)/",
         "Pods see the node's own directory there: start the plug-in that creates the path, or use DirectoryOrCreate.",
@@ -33,20 +42,27 @@ _REMEDIES = (
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     for pod in snapshot.derived(troubled_pods):
-        reasons = {container.waiting.get("reason") for container in containers(pod) if container.status}
-        if phase(pod) != "Pending" or not reasons <= {"ContainerCreating", "PodInitializing"}:
+        events = restart_obstacles(snapshot, pod) or _first_start_obstacles(snapshot, pod)
+        if not events:
             continue
-        events = snapshot.events(pod, *_REASONS)
         specific = [event for event in events if "timed out waiting" not in event.get("message", "")]
-        if not events or snapshot.age(meta.creation_timestamp(pod)) < _GRACE_SECONDS or snapshot.events(pod, "Pulling"):
-            continue
         event = (specific or events)[-1]
         message = event.get("message", "")
         if not _MISSING_REFERENCE.search(message):
-            what = "a volume cannot be mounted" if event["reason"] in _REASONS[:3] else "its sandbox cannot be created"
+            is_mount = event["reason"] in MOUNT_FAILURES
+            what = "a volume cannot be mounted" if is_mount else "its sandbox cannot be created"
             detail = re.sub(r"\b[0-9a-f]{64}\b|rpc error: code = \w+ desc = ", "", message).replace(
                 meta.name(pod), "POD"
             )
             step = next(remedy for pattern, remedy in _REMEDIES if re.search(pattern, message))
             cause = f"{what}: {shorten(detail)}"
             yield pod_finding(snapshot, pod, cause, step, [from_event(event)], depends_on=[ObjectRef.of(pod)])
+
+
+def _first_start_obstacles(snapshot: Snapshot, pod: JSONObject) -> list[JSONObject]:
+    reasons = {container.waiting.get("reason") for container in containers(pod) if container.status}
+    if phase(pod) != "Pending" or not reasons <= {"ContainerCreating", "PodInitializing"}:
+        return []
+    if snapshot.age(meta.creation_timestamp(pod)) < _GRACE_SECONDS or snapshot.events(pod, "Pulling"):
+        return []
+    return snapshot.events(pod, *SETUP_FAILURES)
