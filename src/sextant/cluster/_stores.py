@@ -128,6 +128,14 @@ def describe(layout: Layout, missing: Missing) -> str:
     return f"{missing}. Mount the disk or restore a backup; to go on without this data, run '{command}'"
 
 
+def volume_warnings(layout: Layout) -> list[str]:
+    """Describe each missing volume, or why the volumes cannot be checked."""
+    try:
+        return [describe(layout, missing) for missing in missing_volumes(layout)]
+    except (OSError, InventoryError) as error:
+        return [f"the volumes cannot be checked: {error}"]
+
+
 def require_stores(layout: Layout, systems: Iterable[str]) -> None:
     """Raise InventoryError if a store of one of these systems is missing."""
     starting = set(systems)

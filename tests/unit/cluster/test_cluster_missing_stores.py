@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from sextant.cli.commands import status
 from sextant.cluster import _stores
 from sextant.cluster._afresh import give_up
 from sextant.cluster.defaults.config_files import telemetry_configuration
@@ -18,6 +19,7 @@ from sextant.foundation._inventory import InventoryError
 from sextant.foundation._reporting import CommandError
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.trees import remove_tree
+from tests.support.cli_runner import CliRunner
 
 SYSTEMS = {store.system for store in _stores.STORES.values()}
 
@@ -58,6 +60,22 @@ def test_a_missing_store_fails_the_start_until_it_is_given_up(
         _stores.open_data_directory(layout, SYSTEMS)
     assert give_up(layout, store) == [store]
     _stores.open_data_directory(layout, SYSTEMS)
+
+
+def test_status_names_a_missing_volume(layout: Layout, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def warnings() -> str:
+        return CliRunner().invoke(status.status, ["--data-dir", str(layout.root)], catch_exceptions=False).stderr
+
+    monkeypatch.setattr(status, "supervisor_pid", lambda _: 1)
+    monkeypatch.setattr(status, "_readiness", lambda _: ("", ""))
+    volume = layout.node / "volumes/pvc-1"
+    volume.parent.mkdir(parents=True)
+    volume.symlink_to(tmp_path / "disk")
+    assert f"warning: {volume} is missing" in warnings()
+    (tmp_path / "disk").mkdir()
+    assert "is missing" not in warnings()
+    (layout.node / "inventory.json").write_text("{")
+    assert "warning: the volumes cannot be checked" in warnings()
 
 
 def test_an_etcd_member_cannot_start_afresh(layout: Layout) -> None:

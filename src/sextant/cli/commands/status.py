@@ -77,12 +77,20 @@ def status(data_dir: Path, output: str | None) -> int:
         click.echo(f"disabled: {', '.join(settings.disabled)}")
     for line in ignored_files(layout).values():
         show(f"warning: {line}", err=True)
+    _warn_of_volumes(layout)
     _warn_of_backups(layout)
     _warn_of_site_folders(layout, settings)
     warn_of_host_conflicts(layout, settings)
     if settings.node and os.geteuid() != 0:
         click.echo("the node is rootless: no limits of CPU and memory, services reachable from pods only")
     return exit_codes.FAILURE if reason else exit_codes.OK
+
+
+def _warn_of_volumes(layout: Layout) -> None:
+    from sextant.cluster._stores import volume_warnings
+
+    for problem in volume_warnings(layout):
+        show(f"warning: {problem}", err=True)
 
 
 def _warn_of_backups(layout: Layout) -> None:
