@@ -9,6 +9,19 @@ import os
 import select
 import sys
 
+
+def _arm_watchdog() -> None:
+    """Send the first ping, so that the supervisor restarts a server that hangs while it starts."""
+    import contextlib
+    import socket
+
+    if address := os.environ.get("NOTIFY_SOCKET"):
+        name = "\0" + address[1:] if address.startswith("@") else address
+        # the server logs it if the supervisor cannot be reached
+        with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
+            channel.sendto(b"WATCHDOG=1", socket.MSG_DONTWAIT, name)
+
+
 if __name__ == "__main__":
     waiting = select.poll()
     waiting.register(int(sys.argv[1]), select.POLLIN)
@@ -16,4 +29,5 @@ if __name__ == "__main__":
         waiting.poll()
     except KeyboardInterrupt:
         sys.exit(0)
+    _arm_watchdog()
     os.execv(sys.argv[2], sys.argv[2:])  # noqa: S606 - the command that started this process
