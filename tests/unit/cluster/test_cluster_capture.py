@@ -4,6 +4,7 @@ import contextlib
 import mmap
 import os
 import random
+import signal
 import subprocess
 import sys
 import tarfile
@@ -21,6 +22,7 @@ from sextant.cluster.supervision import backups, pausing
 from sextant.foundation._inventory import Inventory
 from sextant.foundation.processes import descendants, is_stopped
 from sextant.foundation.trees import remove_path
+from sextant.node.lifecycle.freezer import FreezeError, Freezer
 from sextant.runtime.pods.state import READY, RUNNING
 from tests.support.archives import picture
 from tests.support.clusters import until
@@ -223,10 +225,11 @@ import sys
 from pathlib import Path
 from sextant.cluster._capture.thaw import Freezer, guarded
 freezer = Freezer(Path(sys.argv[1]), None)
-with guarded([Path(sys.argv[1])]), freezer.holding():
+with freezer.holding(), guarded([Path(sys.argv[1])]) as require_unbroken:
     freezer.freeze([], [int(sys.argv[2])])
     print(flush=True)
     input()
+    require_unbroken()
 """
 
 
@@ -242,6 +245,44 @@ def test_a_killed_capture_leaves_nothing_frozen_even_without_a_node_agent(tmp_pa
             until(lambda: not is_stopped(writer), 30, "the writer is thawed")
         finally:
             os.kill(writer, 9)
+
+
+@pytest.fixture
+def writing_pod():
+    """Yield the process IDs of a monitor and its child."""
+    with subprocess.Popen(["sh", "-c", "cat; true"], stdin=subprocess.PIPE) as monitor:
+        (writer,) = until(lambda: descendants([monitor.pid]), 30, "the writer runs")
+        yield monitor.pid, writer
+        os.kill(writer, signal.SIGKILL)
+
+
+def test_a_suspended_capture_lets_the_pods_and_the_node_go_on_and_then_fails(tmp_path, writing_pod):
+    monitor, writer = writing_pod
+    command = [sys.executable, "-c", FREEZING, tmp_path, str(monitor)]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as backup:
+        backup.stdout.readline()
+        assert is_stopped(writer)
+        backup.send_signal(signal.SIGSTOP)
+        try:
+            until(Freezer(tmp_path, None).epoch, 25, "the node may start containers")
+            assert not is_stopped(writer)
+        finally:
+            backup.send_signal(signal.SIGCONT)
+        assert b"thawed early" in backup.communicate(b"\n")[0]
+
+
+def test_a_stalled_backup_thaws_its_pods_and_leaves_no_archive(site, writing_pod, monkeypatch):
+    def take(_ledger, volume):
+        until(lambda: not is_stopped(writer), 60, "the writer is thawed")
+        return ledger.fingerprint(volume)
+
+    monitor, writer = writing_pod
+    monkeypatch.setattr("sextant.cluster._capture.thaw.STALL_SECONDS", 0.3)
+    monkeypatch.setattr(ledger.Ledger, "take", take)
+    monkeypatch.setattr(pods, "pods_of", lambda node: [pod_with(node, "one", "pvc-1", monitors=[monitor])])
+    with pytest.raises(FreezeError, match="thawed early"):
+        site.captured()
+    assert not site.archive.exists()
 
 
 def test_a_tree_of_any_depth_is_in_a_snapshot_and_fails_a_backup_that_could_not_be_restored(site, monkeypatch):

@@ -81,10 +81,13 @@ def container_states(layout: Layout) -> dict[str, str]:
 class Machine:
     """The pods of a machine whose nodes start no container. Volumes are named by their paths in the data directory."""
 
-    def __init__(self, layout: Layout, freezers: Mapping[Layout, Freezer], tree: CgroupTree) -> None:
+    def __init__(
+        self, layout: Layout, freezers: Mapping[Layout, Freezer], tree: CgroupTree, require_unbroken: Callable[[], None]
+    ) -> None:
         self._layout = layout
         self._freezers = freezers
         self._tree = tree
+        self._require_unbroken = require_unbroken
 
     def groups(self, volumes: Iterable[str]) -> list[set[str]]:
         """Divide volumes into the smallest groups such that all volumes of a pod are in one."""
@@ -109,6 +112,7 @@ class Machine:
                 self._freezers[node].freeze(cgroups, parents)
             stopped = processes()
             yield lambda: self._targets(volumes) == targets and processes() <= stopped
+            self._require_unbroken()
         finally:
             for node in targets:
                 self._freezers[node].thaw()
@@ -148,11 +152,12 @@ def _mounted_volumes(pod: Pod) -> set[Path]:
 
 
 @contextlib.contextmanager
-def holding(layout: Layout) -> Iterator[Machine]:
+def holding(layout: Layout, *, may_idle: bool = False) -> Iterator[Machine]:
     """Keep the machine's nodes from starting containers. Whatever is frozen is thawed at the end, even by a kill."""
     tree = CgroupTree()
     freezers = {node: Freezer(node.node, tree) for node in node_layouts(layout)}
-    with guarded(node.node for node in freezers), contextlib.ExitStack() as stack:
+    with contextlib.ExitStack() as stack:
         for freezer in freezers.values():
             stack.enter_context(freezer.holding())
-        yield Machine(layout, freezers, tree)
+        with guarded((node.node for node in freezers), may_idle=may_idle) as require_unbroken:
+            yield Machine(layout, freezers, tree, require_unbroken)

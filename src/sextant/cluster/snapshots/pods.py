@@ -26,7 +26,7 @@ KILL_SECONDS = 30.0
 @contextlib.contextmanager
 def frozen(layout: Layout) -> Iterator[None]:
     """Freeze the pods that use a volume: by their cgroups, or by signals where they have none, as without root."""
-    with holding(layout) as machine, machine.frozen(None):
+    with holding(layout, may_idle=True) as machine, machine.frozen(None):
         yield
 
 

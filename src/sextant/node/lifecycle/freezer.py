@@ -21,6 +21,7 @@ from sextant.foundation.processes import descendants
 FREEZE_SECONDS = 30.0
 POLL_SECONDS = 1.0
 _HEADER = "version 1"
+_BROKEN_OFF = "thawed"
 
 logger = logging.getLogger("sextant.node.freezer")
 
@@ -40,9 +41,10 @@ class Freezer:
         """Return None during a freeze, and else a number that every freeze changes."""
         try:
             status = self._path.stat()
+            is_held = status.st_size and self._notes()[-1:] != [_BROKEN_OFF]
         except FileNotFoundError:
             return 0
-        return None if status.st_size else status.st_mtime_ns
+        return None if is_held else status.st_mtime_ns
 
     @contextlib.contextmanager
     def holding(self) -> Iterator[None]:
@@ -84,6 +86,17 @@ class Freezer:
         """Thaw everything, within ``holding``. The agent still starts no container."""
         self._thaw(kept_bytes=len(_HEADER) + 1)
 
+    def has_frozen(self) -> bool:
+        """Whether anything is noted as frozen."""
+        return bool(set(self._notes()) - {_HEADER, _BROKEN_OFF})
+
+    def break_off(self) -> None:
+        """End the freeze of another process that still lives. Its notes stay, as it may be about to act on one."""
+        self._thaw_noted()
+        if self.epoch() is None:
+            with contextlib.suppress(OSError):  # on a full disk, the agent goes on waiting
+                self._note(_BROKEN_OFF)
+
     async def thaw_when_abandoned(self, clock: Clock) -> None:
         """Keep ending any freeze whose process has died, until cancelled."""
         while True:
@@ -107,14 +120,21 @@ class Freezer:
             file.write(f"{line}\n")
 
     def _thaw(self, kept_bytes: int = 0) -> None:
-        """Thaw what is noted, children before their parents. A line without its end was never acted on."""
-        for line in reversed(self._path.read_text().split("\n")[:-1]):
+        self._thaw_noted()
+        os.truncate(self._path, kept_bytes)
+
+    def _notes(self) -> list[str]:
+        """Return the whole lines. One without its end was never acted on."""
+        return self._path.read_text().split("\n")[:-1]
+
+    def _thaw_noted(self) -> None:
+        """Thaw children before their parents."""
+        for line in reversed(self._notes()):
             kind, _, subject = line.partition(" ")
             if kind == "cgroup" and self._cgroups is not None:
                 self._cgroups.set_frozen(subject, frozen=False)
             elif kind == "process" and subject.isdigit():
                 _signal(int(subject), signal.SIGCONT)
-        os.truncate(self._path, kept_bytes)
 
 
 def _is_running(pid: int) -> bool:
