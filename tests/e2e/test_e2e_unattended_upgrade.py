@@ -127,16 +127,42 @@ def test_a_supervisor_whose_new_build_crashes_goes_back_under_its_pid_and_stays_
         cluster.stop()
 
 
-def test_a_stopped_cluster_that_a_new_build_cannot_start_is_rolled_back(tmp_path):
+def test_a_stopped_cluster_goes_back_from_broken_builds_and_names_what_a_good_one_affects(tmp_path):
     installation = Installation(tmp_path)
     cluster = Cluster(tmp_path, installation.prefix)
+    layout = Layout(cluster.data_dir)
     try:
         cluster.start("--only", "control-plane", "--port", str(free_port()))
+        restriction = "nginx.ingress.kubernetes.io/auth-tls-secret=default/clients"
+        classed = "kubernetes.io/ingress.class=istio"
+        Kubectl(cluster, "default").ok(
+            f"create ingress shop --rule=a/=a:80 --annotation={restriction} --annotation={classed}"
+        )
+        old = running_fingerprint(layout)
+        for broken in (BROKEN_SUPERVISOR, BROKEN_CONTROL_PLANE):
+            cluster.stop()
+            installation.install(*broken)
+            assert "was taken back" in succeed(cluster, "up --detach")
+            assert running_fingerprint(layout) == old
         cluster.stop()
-        installation.install(*BROKEN_SUPERVISOR)
-        assert cluster.sextant("up --detach", timeout=100).code == 1
+
+        succeed(cluster, "upgrade")
+        with cluster.running([sys.executable, "-m", "sextant", "up", "--data-dir", str(layout.root)]) as unit:
+            until(lambda: running_fingerprint(layout) == old, 200)
+            until(lambda: cluster.sextant("status").code == 0, 120)
+            assert "was taken back" in succeed(cluster, "status")
+            assert supervisor_pid(layout) == unit.pid
+            cluster.stop()
+
+        installation.install()
+        succeed(cluster, "upgrade")
+        assert "shop will answer 503" in succeed(cluster, "up --detach")
+        until(lambda: phase_of(layout) is Phase.DONE)
+        cluster.stop()
         succeed(cluster, "upgrade --rollback")
-        assert "has gone back" in succeed(cluster, "up --detach")
+        told = succeed(cluster, "up --detach")
+        assert "has gone back" in told
+        assert "shop" not in told
     finally:
         cluster.stop()
 

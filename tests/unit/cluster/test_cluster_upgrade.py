@@ -17,7 +17,7 @@ from sextant.cluster.ha.membership import Peer
 from sextant.cluster.ha.report import Report
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, save_settings
-from sextant.cluster.supervision import _code_copies, backups
+from sextant.cluster.supervision import _code_copies, _deferred_check, backups
 from sextant.cluster.supervision._upgrade_journal import Build, Journal, Phase, Plan
 from sextant.cluster.upgrade import _affected, _lost_protections, checks, containers, launchers, procedure
 from sextant.cluster.upgrade.checks import endangers_quorum
@@ -124,8 +124,13 @@ def test_a_cluster_that_lost_its_supervisor_is_not_taken_for_stopped(tmp_path, m
 
 def test_the_upgrade_of_a_stopped_cluster_says_what_it_has_not_checked(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(procedure, "_save_state", Mock())
-    assert procedure.upgrade_machine(Layout(tmp_path).create(), ClusterSettings(), force=False) == 0
-    assert "were not looked for" in capsys.readouterr().err
+    layout = Layout(tmp_path).create()
+    layout.cluster_file.write_text("{}")
+    for _ in range(2):
+        assert procedure.upgrade_machine(layout, ClusterSettings(), force=False) == 0
+        assert "were not looked for" in capsys.readouterr().err
+        assert _deferred_check.pending_origin(layout) == "0.1.0"
+        save_settings(layout, ClusterSettings())  # as a failed start does
 
 
 def launcher_with_up(script, tmp_path, monkeypatch):
@@ -209,3 +214,16 @@ def test_a_way_back_that_has_failed_too_is_not_reported_as_done(tmp_path, monkey
     journal = Journal(Phase.RETURNED, Plan(Build("old"), Build("new"), "new", expected=("control-plane",)))
     procedure._report(Layout(tmp_path).create(), ClusterSettings(), journal)
     assert "is not ready on" in lines[-1]
+
+
+@pytest.mark.parametrize(
+    ("settings", "last_line"),
+    [
+        (ClusterSettings(), "run after step 1"),
+        (ClusterSettings(ha=True, store="https://127.0.0.1:2379"), "run before step 1"),
+        (ClusterSettings(store="https://127.0.0.1:2379"), "up --detach"),
+    ],
+)
+def test_the_way_back_says_when_to_restore_the_snapshot(tmp_path, settings, last_line):
+    plan = Plan(Build("old"), Build("new"), "new", snapshot="saved")
+    assert last_line in procedure._way_back(Layout(tmp_path), settings, plan).splitlines()[-1]

@@ -1,5 +1,6 @@
 """An upgrade's state machine, interrupted before each of its effects. ``tests/e2e`` does that to real clusters."""
 
+import asyncio
 import errno
 import itertools
 import os
@@ -9,10 +10,13 @@ import sys
 import pytest
 
 from sextant.cluster.layout import Layout
-from sextant.cluster.supervision import _upgrade_journal
+from sextant.cluster.settings import ClusterSettings
+from sextant.cluster.supervision import _handover, _trial, _upgrade_journal
 from sextant.cluster.supervision._handover import upgrade_notice
 from sextant.cluster.supervision._upgrade_journal import Build, Journal, Phase, Plan
+from sextant.cluster.supervision.process_status import ProcessState, save_states
 from sextant.cluster.upgrade import _worker
+from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
 
 FIRST, OLD, NEW = (Build(name, "1", sys.executable) for name in ("first", "old", "new"))
@@ -127,3 +131,27 @@ def test_a_journal_of_a_later_version_is_reported_and_not_carried_out(tmp_path):
     _upgrade_journal.begin(layout, Plan(OLD, NEW, "new", version=2))
     assert not _upgrade_journal.is_under_way(layout)
     assert "switching.json" in upgrade_notice(layout)
+
+
+def test_a_failed_upgrade_whose_cause_was_mended_is_done(tmp_path):
+    layout = Layout(tmp_path).create()
+    _upgrade_journal.record(layout, PLAN, Phase.FAILED)
+    _upgrade_journal.advance(layout, Phase.FAILED, Phase.DONE)
+    assert _upgrade_journal.read(layout) == Journal(Phase.DONE, PLAN)
+
+
+@pytest.mark.parametrize(("failing", "outcome"), [("control-plane", Phase.RETURNED), ("metrics", Phase.DONE)])
+async def test_a_trial_goes_back_to_the_last_build_that_started(tmp_path, monkeypatch, failing, outcome):
+    monkeypatch.setattr(_trial, "_POLL_SECONDS", 0.01)
+    layout = Machine(tmp_path, {}, working=()).layout
+    _upgrade_journal.record(layout, PLAN, Phase.TRIAL)
+    _handover._record_installation(layout)
+    assert not _upgrade_journal.is_under_way(layout)
+    save_states(layout.parts_file, [ProcessState(failing, restarts=3)])
+    has_started = asyncio.Event()
+    is_paused = asyncio.Event()
+    if outcome is Phase.DONE:
+        asyncio.get_running_loop().call_later(0.1, has_started.set)
+    await _trial.judge(layout, ClusterSettings(), has_started, is_paused.set, SystemClock())
+    journal = _upgrade_journal.read(layout)
+    assert (journal.phase, journal.plan.old, is_paused.is_set()) == (outcome, OLD, outcome is Phase.RETURNED)

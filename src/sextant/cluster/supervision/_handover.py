@@ -17,7 +17,7 @@ from sextant.cluster import outbound
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import SupervisorLock, supervisor_pid
-from sextant.cluster.supervision import _code_copies, _upgrade_journal, _upgrade_worker
+from sextant.cluster.supervision import _code_copies, _trial, _upgrade_journal, _upgrade_worker
 from sextant.cluster.supervision._upgrade_journal import Build, Phase
 from sextant.cluster.supervision.running_code import running_fingerprint
 from sextant.foundation._reporting import report_warning
@@ -77,21 +77,36 @@ class Handover:
             logger.warning("the running build is not recorded: %s", error)
 
     def after_pause(self) -> None:
-        """Become the wanted build if an upgrade is under way."""
+        """Become the wanted build if an upgrade is under way, or this build has failed its trial."""
         journal = _upgrade_journal.read_if_valid(self._layout)
-        if journal is not None and not journal.is_finished:
+        if journal is None:
+            return
+        if not journal.is_finished:
             self._become(journal.wanted)
+        elif _trial.has_gone_back(self._layout):
+            self._go_back(journal.wanted)
 
     def after_crash(self, error: Exception) -> None:
         """Become the old build if this one is on trial, since a container would end with this process."""
         journal = _upgrade_journal.read_if_valid(self._layout)
-        if journal is None or journal.is_finished or supervisor_pid(self._layout) != os.getpid():
+        if journal is None or supervisor_pid(self._layout) != os.getpid():
+            return
+        if journal.is_finished and journal.phase is not Phase.TRIAL:
             return
         old = journal.plan.old
         if old.fingerprint != code_fingerprint() and can_start(self._layout, old):
             logger.error("the new supervisor has failed", exc_info=error)
             _upgrade_journal.add_reason(self._layout, f"the supervisor has failed: {error!r}")
-            self._become(old)
+            if journal.phase is Phase.TRIAL:
+                _upgrade_journal.advance(self._layout, Phase.TRIAL, Phase.RETURNED)
+                self._go_back(old)
+            else:
+                self._become(old)
+
+    def _go_back(self, old: Build) -> None:
+        logger.error("%s", upgrade_notice(self._layout))
+        self._layout.parts_file.unlink(missing_ok=True)  # its failures are not the old build's
+        self._become(old)
 
     def _become(self, build: Build) -> None:
         environment = self._environment
@@ -133,7 +148,7 @@ def upgrade_notice(layout: Layout) -> str:
         journal = _upgrade_journal.read(layout)
     except _upgrade_journal.JournalError as error:
         return str(error)
-    if journal is None or journal.phase is Phase.DONE:
+    if journal is None or journal.phase in (Phase.TRIAL, Phase.DONE):
         return ""
     change = f"the change to {journal.plan.new}"
     if not journal.is_finished:
@@ -143,15 +158,14 @@ def upgrade_notice(layout: Layout) -> str:
 
 
 def _record_installation(layout: Layout) -> None:
-    """Treat a start on a build that the journal does not want as an upgrade, which can be rolled back too."""
+    """Treat a start on a build that the journal does not want as an upgrade, and put that build on trial."""
     journal = _upgrade_journal.read_if_valid(layout)
     if journal and not _is_overtaken(journal):
         return
-    last = _last_build(layout)
+    last = journal.plan.old if journal and journal.phase is Phase.TRIAL else _last_build(layout)
     if last.fingerprint != code_fingerprint() and can_start(layout, last):
-        _upgrade_journal.record_done(
-            layout, _upgrade_journal.Plan(last, _upgrade_journal.own_build(), code_fingerprint())
-        )
+        plan = _upgrade_journal.Plan(last, _upgrade_journal.own_build(), code_fingerprint())
+        _upgrade_journal.record(layout, plan, Phase.TRIAL)
     elif journal:
         _upgrade_journal.discard(layout)
 

@@ -4,6 +4,8 @@
         |            |
         +------------+--> returning --> returned     (or failed, if the old build has no copy)
 
+    trial --> done or returned                       (a stopped cluster; see ``_trial``)
+
 It is the one file ``run/upgrade/PHASE.json``. A step renames it, which needs no room on the disk. A rollback is an
 upgrade whose new build is the earlier one. See ``docs/format/upgrade.md``.
 """
@@ -30,12 +32,14 @@ class Phase(StrEnum):
     SWITCHING = "switching"
     CHECKING = "checking"
     RETURNING = "returning"
+    TRIAL = "trial"
     DONE = "done"
     RETURNED = "returned"
     FAILED = "failed"
 
 
-_FINAL = (Phase.DONE, Phase.RETURNED, Phase.FAILED)
+_FINAL = (Phase.TRIAL, Phase.DONE, Phase.RETURNED, Phase.FAILED)
+"""The phases that leave nothing for a worker to do."""
 
 
 class Build(msgspec.Struct, frozen=True):
@@ -140,16 +144,17 @@ def begin(layout: Layout, plan: Plan) -> None:
     write_atomic(_file(layout, Phase.SWITCHING), msgspec.json.encode(plan))
 
 
-def record_done(layout: Layout, plan: Plan) -> None:
+def record(layout: Layout, plan: Plan, phase: Phase) -> None:
     """Record a change of the build that needs no steps, since no system runs."""
     make_dir(directory(layout))
-    write_atomic(_file(layout, Phase.DONE), msgspec.json.encode(plan))
-    for phase in set(Phase) - {Phase.DONE}:
-        _file(layout, phase).unlink(missing_ok=True)
+    (directory(layout) / "reason").unlink(missing_ok=True)
+    write_atomic(_file(layout, phase), msgspec.json.encode(plan))
+    for other in set(Phase) - {phase}:
+        _file(layout, other).unlink(missing_ok=True)
 
 
 def advance(layout: Layout, present: Phase, following: Phase) -> None:
-    for phase in _FINAL:
+    for phase in set(_FINAL) - {present}:
         _file(layout, phase).unlink(missing_ok=True)
     _file(layout, present).rename(_file(layout, following))
     fsync_dir(directory(layout))

@@ -25,10 +25,10 @@ from sextant.cluster.pod_logs import pod_logs_warning
 from sextant.cluster.sdnotify import Notifier
 from sextant.cluster.serve import run_loop
 from sextant.cluster.settings import LOOPBACK, ClusterSettings, SupervisorLock, load_settings, supervisor_pid
-from sextant.cluster.supervision import maintenance
+from sextant.cluster.supervision import _deferred_check, _trial, maintenance
 from sextant.cluster.supervision._caches import free_caches_when_short
 from sextant.cluster.supervision._code_copies import run_from_copy
-from sextant.cluster.supervision._handover import Handover, resume_upgrades, sync_copies_later
+from sextant.cluster.supervision._handover import Handover, resume_upgrades, sync_copies_later, upgrade_notice
 from sextant.cluster.supervision.backup_schedule import back_up_on_schedule, backup_problem
 from sextant.cluster.supervision.forking import ForkedProcess, become, can_fork, fork, own_command
 from sextant.cluster.supervision.further_nodes import further_parts, look_after_nodes
@@ -92,9 +92,13 @@ def start_detached(layout: Layout, settings: ClusterSettings) -> int:
     outbound.save(layout)
     since = SystemClock().now()
     layout.parts_file.unlink(missing_ok=True)
+    origin = _deferred_check.pending_origin(layout)
     process = _spawn_supervisor(layout, settings)
     try:
         code = wait_for_cluster(layout, settings, since, process.poll)
+        if code != exit_codes.OK and _trial.wait_for_return(layout, settings):
+            report_progress("going back to the last build that started")
+            code = wait_for_cluster(layout, settings, since, process.poll)
     except QuorumPendingError as pending:
         return _leave_waiting(pending)
     except KeyboardInterrupt:
@@ -102,6 +106,10 @@ def start_detached(layout: Layout, settings: ClusterSettings) -> int:
         # its parts have a deadline of their own each
         stop_process(process.pid, STOP_SECONDS * (len(chosen(settings)) + 1))
         raise
+    if _trial.has_gone_back(layout):
+        report_warning(upgrade_notice(layout))
+    elif origin and code == exit_codes.OK:
+        _deferred_check.report(layout, origin)
     if code == exit_codes.OK:
         say_ready(layout, settings)
     return code
@@ -250,6 +258,7 @@ async def _run_parts(
         ]
         supervisor = Supervisor(all_parts, clock, layout.parts_file)
         chores.append(group.create_task(pauses.follow(supervisor.request_pause)))
+        chores.append(group.create_task(_trial.judge(layout, settings, has_started, supervisor.request_pause, clock)))
         if settings.node:
             chores.append(group.create_task(free_caches_when_short(layout, clock)))
         if settings.ha:
@@ -279,6 +288,8 @@ async def _announce(layout: Layout, settings: ClusterSettings, has_started: asyn
         await wait_until(check, on_wait=tell_once)
     with contextlib.suppress(OSError):
         say_ready(layout, settings)
+        if origin := _deferred_check.pending_origin(layout):
+            await asyncio.to_thread(_deferred_check.report, layout, origin)
 
 
 def parts_of(layout: Layout, settings: ClusterSettings) -> list[ProcessSpec]:

@@ -1,8 +1,13 @@
-"""Names, before an upgrade starts, what will behave differently although the cluster keeps its defaults."""
+"""Names, before an upgrade starts, what will behave differently although the cluster keeps its defaults.
+
+As a program, it does so afterwards for a cluster that was stopped. Its arguments are the data directory and the origin.
+"""
 
 import asyncio
+import sys
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
+from pathlib import Path
 
 from sextant.apimachinery import meta
 from sextant.client.resources import DEPLOYMENTS, INGRESSCLASSES, INGRESSES
@@ -10,12 +15,14 @@ from sextant.client.rest import RestClient
 from sextant.cluster._old_defaults import is_of_old_release
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
+from sextant.cluster.supervision import _deferred_check
 from sextant.cluster.wiring.remote import remote_endpoint
-from sextant.foundation._reporting import report_warning
+from sextant.foundation._reporting import report_result, report_warning
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.wire.http.messages import TransportError
 
 _ANSWER_SECONDS = 20.0
+_NOT_CHECKED = "not checked whether the upgrade affects"
 
 Check = Callable[[RestClient], Awaitable[list[str]]]
 """Returns a sentence for each change: the objects, what will differ, and the remedy."""
@@ -23,17 +30,29 @@ Check = Callable[[RestClient], Awaitable[list[str]]]
 
 def report_affected(layout: Layout, settings: ClusterSettings) -> None:
     """Warn of each object of the running cluster that the upgrade affects. A worker leaves that to its cluster."""
+    if origin := _origin(layout, settings):
+        for line in asyncio.run(_ask_cluster(layout, origin)):
+            report_warning(line)
+
+
+def defer_affected(layout: Layout, settings: ClusterSettings) -> None:
+    """Have the next start of a stopped cluster warn of these objects."""
+    if origin := _origin(layout, settings):
+        _deferred_check.defer(layout, origin)
+        report_warning("objects that this version treats differently were not looked for: the next start names them")
+
+
+def _origin(layout: Layout, settings: ClusterSettings) -> str:
+    """Return which release the cluster comes from, or "" if this machine has nothing to check."""
     if settings.joined or not layout.cluster_file.exists():
-        return
-    checks = _FROM_0_1 if is_of_old_release(layout.cluster_file.read_bytes()) else _FROM_LATER
-    for line in asyncio.run(_ask_cluster(layout, checks)):
-        report_warning(line)
+        return ""
+    return "0.1.0" if is_of_old_release(layout.cluster_file.read_bytes()) else "later"
 
 
-async def _ask_cluster(layout: Layout, checks: Mapping[str, Check]) -> list[str]:
+async def _ask_cluster(layout: Layout, origin: str) -> list[str]:
     client = remote_endpoint(layout.kubeconfig).client("sextant")
     try:
-        return await find_affected(client, checks)
+        return await find_affected(client, _FROM_0_1 if origin == "0.1.0" else _FROM_LATER)
     finally:
         await client.close()
 
@@ -46,7 +65,7 @@ async def find_affected(client: RestClient, checks: Mapping[str, Check] | None =
             async with asyncio.timeout(_ANSWER_SECONDS):
                 lines += await check(client)
         except (SextantError, TransportError, OSError) as error:
-            lines.append(f"not checked whether the upgrade affects {subject}: {one_sentence(error)}")
+            lines.append(f"{_NOT_CHECKED} {subject}: {one_sentence(error)}")
     return lines
 
 
@@ -85,3 +104,14 @@ async def _annotated_ingresses(client: RestClient, *, is_from_0_1: bool = True) 
 
 _FROM_0_1: dict[str, Check] = {"Ingresses": _annotated_ingresses, "projects of 'sextant dev'": _dev_projects}
 _FROM_LATER: dict[str, Check] = {"Ingresses": partial(_annotated_ingresses, is_from_0_1=False)}
+
+
+def _main(layout: Layout, origin: str) -> int:
+    lines = asyncio.run(_ask_cluster(layout, origin))
+    for line in lines:
+        report_result(line)
+    return int(any(line.startswith(_NOT_CHECKED) for line in lines))
+
+
+if __name__ == "__main__":
+    sys.exit(_main(Layout(Path(sys.argv[1])), sys.argv[2]))

@@ -26,7 +26,7 @@ from sextant.cluster.supervision._upgrade_journal import Build, Journal, Phase, 
 from sextant.cluster.supervision.process_status import missing_systems
 from sextant.cluster.supervision.running_code import runs_other_code
 from sextant.cluster.upgrade import checks
-from sextant.cluster.upgrade._affected import report_affected
+from sextant.cluster.upgrade._affected import defer_affected, report_affected
 from sextant.cluster.upgrade._lost_protections import lost_protections
 from sextant.cluster.upgrade._restart import stop_systems
 from sextant.cluster.upgrade.containers import ends_container
@@ -51,7 +51,7 @@ def upgrade_machine(layout: Layout, settings: ClusterSettings, *, force: bool) -
         return _resume(layout, settings)
     pid = supervisor_pid(layout)
     if pid is None:
-        _upgrade_stopped(layout)
+        _upgrade_stopped(layout, settings)
         return exit_codes.OK
     launcher = _launcher(layout, pid, force=force)
     if not force and not runs_other_code(layout):
@@ -94,7 +94,7 @@ def prepare_rollback(layout: Layout, settings: ClusterSettings, *, force: bool) 
     if pid is None:
         sync_copies(layout)
         with _upgrade_worker.without_worker(layout):
-            _upgrade_journal.record_done(layout, Plan(journal.wanted, earlier, own, earlier))
+            _upgrade_journal.record(layout, Plan(journal.wanted, earlier, own, earlier), Phase.DONE)
         report_progress(f"the cluster is stopped: '{Detached(layout).start_command}' starts it on {earlier}")
         return
     checks.require_same_place(pid)
@@ -105,13 +105,13 @@ def prepare_rollback(layout: Layout, settings: ClusterSettings, *, force: bool) 
     report_progress(f"the cluster runs {earlier} again, until the next '{to_type('upgrade', layout=layout)}'")
 
 
-def _upgrade_stopped(layout: Layout) -> None:
+def _upgrade_stopped(layout: Layout, settings: ClusterSettings) -> None:
     launcher = Detached(layout)
     _require_shut_down(layout, launcher)
     _save_state(layout)
-    report_warning("objects that this version treats differently were not looked for, as no API server runs")
+    defer_affected(layout, settings)
     journal = _upgrade_journal.read(layout)
-    if journal and journal.wanted.fingerprint != own_build().fingerprint:
+    if journal and journal.phase is not Phase.TRIAL and journal.wanted.fingerprint != own_build().fingerprint:
         _upgrade_journal.discard(layout)
     report_progress(
         f"the cluster is stopped: '{launcher.start_command}', or its systemd unit, starts it on this version"
@@ -313,7 +313,9 @@ def _way_back(layout: Layout, settings: ClusterSettings, plan: Plan) -> str:
         "  2. install the earlier package",
         f"  3. {launcher.start_command}",
     ]
-    if plan.snapshot and not (settings.store or settings.joined):
+    has_objects = settings.ha or not (settings.store or settings.joined)
+    if plan.snapshot and has_objects:
+        when = "before" if settings.ha else "after"  # an earlier release cannot follow a restore
         restore = to_type("snapshot", "restore", plan.snapshot, layout=layout)
-        lines.append(f"To also undo all changes to objects since the upgrade began, run after step 1: {restore}")
+        lines.append(f"To also undo all changes to objects since the upgrade began, run {when} step 1: {restore}")
     return "\n".join(lines)

@@ -1,0 +1,38 @@
+"""Naming the objects that the upgrade of a stopped cluster affects, once an API server runs again."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+from sextant.cluster.layout import Layout
+from sextant.foundation._reporting import report_warning
+from sextant.foundation.files import write_atomic
+
+
+def defer(layout: Layout, origin: str) -> None:
+    """Leave the check to the next start. ``origin`` tells which release the cluster comes from."""
+    if not pending_origin(layout):
+        write_atomic(_file(layout), origin.encode())
+
+
+def pending_origin(layout: Layout) -> str:
+    try:
+        return _file(layout).read_text(errors="replace")
+    except FileNotFoundError:
+        return ""
+
+
+def report(layout: Layout, origin: str) -> None:
+    """Warn of the affected objects. Another process looks for them, so that a supervisor does not load the mesh."""
+    command = [sys.executable, "-P", "-m", "sextant.cluster.upgrade._affected", str(layout.root), origin]
+    done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)  # noqa: S603 - our own program
+    for line in done.stdout.splitlines():
+        report_warning(line)
+    if done.returncode:
+        report_warning("the next start looks again for the objects that the upgrade affects")
+    else:
+        _file(layout).unlink(missing_ok=True)
+
+
+def _file(layout: Layout) -> Path:
+    return layout.run / "upgraded-from"
