@@ -12,8 +12,8 @@ import sys
 
 def _arm_watchdog() -> None:
     """Send the first ping, so that the supervisor restarts a server that hangs while it starts."""
-    import contextlib
-    import socket
+    import contextlib  # noqa: PLC0415 - not in memory while it waits
+    import socket  # noqa: PLC0415 - not in memory while it waits
 
     if address := os.environ.get("NOTIFY_SOCKET"):
         name = "\0" + address[1:] if address.startswith("@") else address
