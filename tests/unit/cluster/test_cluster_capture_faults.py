@@ -142,7 +142,7 @@ def test_the_last_good_archive_survives_a_scheduled_backup(machine, monkeypatch,
     monkeypatch.setattr(backup_schedule, "_run_backup", in_this_process)
     monkeypatch.setattr(backups, "supervisor_pid", lambda _layout: 1 if is_running else None)
     monkeypatch.setattr(backups, "steady_store", lambda layout, *_, **__: layout.store.resolve())
-    monkeypatch.setattr("sextant.cluster._capture.pods.guarded", contextlib.nullcontext)
+    monkeypatch.setattr("sextant.cluster._capture.pods.guarded", lambda *_, **__: contextlib.nullcontext(lambda: None))
     layout = cluster(machine.layout.root)
     machine.link_disks(*DISKS)
     record_restored(layout)
