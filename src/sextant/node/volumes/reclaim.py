@@ -107,8 +107,11 @@ class VolumeReclaimer:
     async def _delete_data(self, volume: JSONObject) -> bool:
         """Delete a volume's directory, or say in an event why not."""
         name = volume["metadata"]["name"]
+        directory = self._volumes_dir / name
+        if self._provisioned is None and not directory.exists() and not directory.is_symlink():
+            return True  # as on a simulated node, whose cluster settles without waiting for threads
         try:
-            kept = await asyncio.to_thread(self._remove, self._volumes_dir / name)
+            kept = await asyncio.to_thread(self._remove, directory)
         except (OSError, InventoryError) as error:
             self._warn(volume, "VolumeFailedDelete", f"volume {name} is not deleted: {one_sentence(error)}")
             return False
