@@ -165,7 +165,7 @@ def restart_obstacles(snapshot: Snapshot, pod: JSONObject) -> list[JSONObject]:
     reasons = {one.waiting.get("reason") for one in members}
     if not has_run or any(one.running for one in members) or reasons - {None, "ContainerCreating", "PodInitializing"}:
         return []
-    progress = [last_seen(event) for event in snapshot.events(pod, "Pulling", "Pulled", "Started")]
+    progress = [last_seen(event) for event in snapshot.events(pod, "Pulling")]
     progress += [one.last_exit.get("finishedAt", "") for one in members]
     idle_seconds = min((snapshot.age(time) for time in progress if time), default=math.inf)
     return [event for event in failures if snapshot.age(last_seen(event)) < idle_seconds]
