@@ -18,6 +18,7 @@ from pathlib import Path
 import pytest
 
 from sextant.cluster._capture import copying
+from sextant.cluster._capture.reading import verify
 from sextant.cluster._stores import missing_stores, missing_volumes, record_restored, volume_inventories
 from sextant.cluster.layout import Layout
 from sextant.cluster.snapshots.restoring import finish_restore, restore_snapshot
@@ -133,7 +134,11 @@ def contents(layout):
 @pytest.mark.parametrize("is_running", [False, True])
 def test_the_last_good_archive_survives_a_scheduled_backup(machine, monkeypatch, is_running):
     async def in_this_process(layout, arguments, _floors):
-        backups.save(layout, Path(arguments[0]), read_back="--read-back" in arguments)
+        if arguments[0] == "--verify":
+            with Path(arguments[1]).open("rb") as file:
+                verify(file, Path(arguments[1]))
+        else:
+            backups.save(layout, Path(arguments[0]), read_back="--read-back" in arguments)
 
     def back_up(day):
         schedule = backup_schedule.Schedule(directory=str(machine.top / "archives"), keep=1)
