@@ -1,0 +1,159 @@
+"""Time slices: how work that grows with the data shares the event loop with small requests.
+
+Work starts with one free slice, so small work never yields. What outlasts it is *bulk work*, and waits for each further
+slice in the one FIFO queue of its loop. So a hundred bulk jobs delay a small request no more than one does.
+
+A small request needs many iterations of the loop (TLS, HTTP/2, its handler, the store). To spare it a slice in each,
+the head of the queue first *gives way*: it yields until the loop has nothing else to do. Bulk work cannot starve, since
+giving way is limited, and a loop that was busy for long grants a longer slice.
+
+Giving way takes no timer. The head of the queue is always runnable, so a simulated cluster does not look idle.
+"""
+
+import asyncio
+import contextvars
+import threading
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from queue import SimpleQueue
+from time import perf_counter
+from typing import Final, TypeVar
+from weakref import WeakValueDictionary
+
+from sextant.foundation.clock import Clock
+
+_T = TypeVar("_T")
+
+SLICE_SECONDS: Final = 0.001
+_MAX_SLICE_SECONDS: Final = 0.01
+_BUSY_SLICE_RATIO: Final = 0.5
+"""On a busy loop, the length of a slice relative to the time that other work took before it."""
+
+_GIVE_WAY_SECONDS: Final = 0.002
+_GIVE_WAY_ITERATIONS: Final = 24
+_IDLE_ITERATION_SECONDS: Final = 0.00004
+"""Event loops do not tell whether anything else is ready, but an iteration this short has run next to nothing."""
+_IDLE_ITERATIONS: Final = 3
+"""So many short iterations in a row mean an idle loop. A single one may have passed a result on to a task."""
+
+# A lock wakes its waiters in order. It exists only while it has some.
+_QUEUES: Final[WeakValueDictionary[asyncio.AbstractEventLoop, asyncio.Lock]] = WeakValueDictionary()
+
+
+class TimeSlice:
+    """The time for which one job may keep the event loop. Await ``next()`` between its steps.
+
+    Time spent awaiting something else counts too, so create it where the computation starts. It is real time, unless
+    a ``clock`` is given: on a virtual one a slice never ends, which keeps the order of events reproducible.
+    """
+
+    __slots__ = ("_end", "_now")
+
+    def __init__(self, clock: Clock | None = None) -> None:
+        self._now: Callable[[], float] = perf_counter if clock is None else clock.monotonic
+        self._end = self._now() + SLICE_SECONDS
+
+    def is_used_up(self) -> bool:
+        return self._now() >= self._end
+
+    async def next(self) -> None:
+        """Wait for a new slice if this one is used up."""
+        if self._now() >= self._end:
+            await self.wait()
+
+    async def wait(self) -> None:
+        """Wait for a new slice in any case. Work that is known to be large starts with this."""
+        queue = _QUEUES.setdefault(asyncio.get_running_loop(), asyncio.Lock())
+        async with queue:
+            busy_seconds = await self._give_way()
+        earned_seconds = min(busy_seconds * _BUSY_SLICE_RATIO, _MAX_SLICE_SECONDS)
+        self._end = self._now() + max(earned_seconds, SLICE_SECONDS)
+
+    async def _give_way(self) -> float:
+        """Yield until the loop is idle or has had its share, and return the seconds that this took."""
+        began = now = self._now()
+        idle_iterations = 0
+        for _ in range(_GIVE_WAY_ITERATIONS):
+            before = now
+            await asyncio.sleep(0)  # noqa: TID251 - yields to the loop, waits for no time
+            now = self._now()
+            idle_iterations = idle_iterations + 1 if now - before < _IDLE_ITERATION_SECONDS else 0
+            if idle_iterations == _IDLE_ITERATIONS or now - began >= _GIVE_WAY_SECONDS:
+                break
+        return now - began
+
+
+class _Abandoned(BaseException):
+    """Unwinds a function from a checkpoint, past its handlers of ``Exception``."""
+
+
+class _ThreadState(threading.local):
+    job: tuple[TimeSlice, Callable[[], None]] | None = None
+    """Within ``run_in_slices``: the slice, and what a checkpoint calls once it is used up."""
+
+
+_THREAD: Final = _ThreadState()
+
+
+def checkpoint() -> None:
+    """Mark a place where ``run_in_slices`` may suspend or abandon its function. Elsewhere it does nothing."""
+    if (job := _THREAD.job) is not None:
+        piece, interrupt = job
+        if piece.is_used_up():
+            interrupt()
+
+
+async def run_in_slices(function: Callable[[], _T], *, is_repeatable: bool = True) -> _T:
+    """Run a synchronous function that calls ``checkpoint()``, and let other tasks run at those calls.
+
+    A thread serves as a stack that can be suspended. The loop stands still while it runs, so no locks are needed.
+    To spare small work the thread, the function is first called directly, and **started again** if it outlasts one
+    slice. Pass ``is_repeatable=False`` if that is not safe. Cancellation unwinds the function from its checkpoint.
+    """
+    piece = TimeSlice()
+    if is_repeatable:
+        outer = _THREAD.job
+        _THREAD.job = (piece, _abandon)
+        try:
+            return function()
+        except _Abandoned:
+            pass
+        finally:
+            _THREAD.job = outer
+        await piece.wait()
+    return await _run_suspendable(function, piece)
+
+
+def _abandon() -> None:
+    raise _Abandoned
+
+
+async def _run_suspendable(function: Callable[[], _T], piece: TimeSlice) -> _T:
+    has_more: SimpleQueue[bool] = SimpleQueue()
+    may_go_on: SimpleQueue[bool] = SimpleQueue()
+    loop = asyncio.get_running_loop()
+
+    def suspend() -> None:
+        has_more.put(item=True)
+        if not may_go_on.get():
+            _THREAD.job = None  # its clean-up may pass further checkpoints
+            _abandon()
+
+    def run() -> _T:
+        _THREAD.job = (piece, suspend)
+        asyncio._set_running_loop(loop)  # noqa: SLF001 - the function may expect its loop
+        try:
+            return function()
+        finally:
+            asyncio._set_running_loop(None)  # noqa: SLF001
+            has_more.put(item=False)
+
+    with ThreadPoolExecutor(1, "timeslices") as thread:
+        outcome = thread.submit(contextvars.copy_context().run, run)
+        try:
+            while has_more.get():
+                await piece.wait()
+                may_go_on.put(item=True)
+        finally:
+            may_go_on.put(item=False)
+    return outcome.result()
