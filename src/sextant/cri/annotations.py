@@ -10,6 +10,8 @@ FILLED_MOUNTS = "sextant.dev/filled-mounts"
 """A JSON list of container paths, whose volumes are filled from the image if they are empty."""
 SHARED_MOUNTS = "sextant.dev/shared-mounts"
 """A JSON object with the host's user and group id, by container path, that appear there as the container's."""
+KEPT_LAYER = "sextant.dev/kept-layer"
+"""A name for a container's writable layer. All containers that give it have one layer, which goes with the last."""
 DIRECT_STREAMS = "sextant.dev/direct-streams"
 """On a sandbox: a container's stdio goes whole to the first client that attaches, and not to its log.
 

@@ -75,5 +75,8 @@ def _use_artifacts(
                 release.sync_obstacles[name] = obstacle
             else:
                 release.sync_tokens[name] = token
+        if target.is_local and (name in release.sync_tokens or artifact.sources_path):
+            for obj, container in running:
+                workloads.keep_files(obj, container)
     workloads.choose_sdk_containers([pair for pairs in users.values() for pair in pairs])
     return servers

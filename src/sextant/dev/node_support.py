@@ -16,7 +16,7 @@ from sextant.foundation.jsonio import JSONObject
 _ESSENTIAL = (docker.SHARED_FOLDERS, docker.FILL_VOLUMES, docker.USER)
 """Without these a bind mount lacks its limits, a volume its files, and a container its user."""
 _OTHERS = (docker.STAYS_COMPLETED, docker.STOP_SIGNAL, docker.ALL_PORTS, docker.DNS_ALIASES)
-_LATER = (docker.RESTART, docker.UNHEALTHY_AFTER, docker.ULIMITS, docker.LOCAL_UDP)
+_LATER = (docker.RESTART, docker.UNHEALTHY_AFTER, docker.ULIMITS, docker.LOCAL_UDP, docker.KEEP_FILES)
 """Those of ``LIFECYCLE_FEATURE`` whose loss is worth a warning."""
 
 
@@ -28,7 +28,22 @@ async def check_node_support(client: RestClient, objects: Sequence[JSONObject], 
 
     """
     warnings = await _check(client, objects, layout, docker.NODE_FEATURE, (*_ESSENTIAL, *_OTHERS))
-    return warnings or await _check(client, objects, layout, docker.LIFECYCLE_FEATURE, _LATER)
+    warnings = warnings or await _check(client, objects, layout, docker.LIFECYCLE_FEATURE, _LATER)
+    return warnings or await _check_runtimes(client, objects)
+
+
+async def _check_runtimes(client: RestClient, objects: Sequence[JSONObject]) -> list[str]:
+    if not any(docker.annotation(pod_template(obj) or obj, docker.KEEP_FILES) for obj in objects):
+        return []
+    runtimes = {
+        node["metadata"]["name"]: ((node.get("status") or {}).get("nodeInfo") or {}).get("containerRuntimeVersion")
+        for node in (await client.list(NODES))["items"]
+    }
+    return [
+        f"the node {name} runs {runtime}: there, a container that restarts loses what it wrote outside volumes"
+        for name, runtime in runtimes.items()
+        if runtime and not runtime.startswith("sextant")
+    ]
 
 
 async def _check(

@@ -8,6 +8,7 @@ import orjson
 from sextant.addons.instrumentation.admission import CONTAINER_NAMES, INJECT_SDK
 from sextant.api import _projects
 from sextant.api._workloads.templates import pod_template
+from sextant.api.docker_annotations import KEEP_FILES, listed_names
 from sextant.dev.errors import DevError
 from sextant.dev.project import resource_name
 from sextant.foundation.jsonio import JSONObject
@@ -97,6 +98,13 @@ def use_image(obj: JSONObject, container: JSONObject, image: str, node: str) -> 
     if obj["kind"] in SERVERS and not any("readinessProbe" in other for other in containers_of(obj)):
         # Without a probe, a pod that crashes at once is ready for long enough to replace the good one.
         obj["spec"].setdefault("minReadySeconds", _UNPROBED_READY_SECONDS)
+
+
+def keep_files(workload: JSONObject, container: JSONObject) -> None:
+    """Ask the node to keep what a container writes when it is restarted."""
+    template = pod_template(workload) or {}
+    names = {*listed_names(template, KEEP_FILES), str(container.get("name"))}
+    section(template, "metadata", "annotations")[KEEP_FILES] = ",".join(sorted(names))
 
 
 def pin(workload: JSONObject, node: str) -> None:

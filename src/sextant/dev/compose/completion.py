@@ -56,6 +56,7 @@ def complete(
         if node:
             limit_start(template, deferred.healthcheck, config)
             _ask_for_docker_network(template)
+            workloads.keep_files(obj, container)
         may_complete = docker_annotations.annotation(template, docker_annotations.STAYS_COMPLETED)
         if runs_the_images_server(container, config) and not deferred.has_restart_policy:
             workloads.section(template, "metadata", "annotations").pop(docker_annotations.STAYS_COMPLETED, None)

@@ -3,8 +3,8 @@
 #   init COMMAND...      PID 1: passes signals on to COMMAND, reaps zombies, and exits with COMMAND's code.
 #   run PID COMMAND...   Started by init: runs COMMAND, and runs it again after a sync.
 #   apply BYTES          Started by "sextant dev": installs the files of a tar archive on standard input.
-#   list_sources FOLDER, pack FOLDER, share
-#                        Started by "sextant exec", to copy what its command has written to the project's folder.
+#   list_sources FOLDER, pack FOLDER, share, settle
+#                        Started to copy what a command or the application has written to the project's folder.
 #
 # Applets are called through "$box", as only some builds of the shell find them by name.
 
@@ -94,6 +94,9 @@ init() {
         exit 127
     fi
     shift
+    # A restarted container may have the files of its last run.
+    [ ! -p "$state/exit" ] || "$box" rm -f "$state/exit" "$state/pid" "$state/stopping" "$state/synced" "$state"/restart.*
+    [ -z "$SEXTANT_SOURCES" ] || [ -e "$state/settled" ] || settle_image
     for signal in HUP INT QUIT ABRT TERM USR1 USR2 ALRM WINCH PWR; do
         trap "forward $signal" "$signal"
     done
@@ -164,6 +167,8 @@ install_file() {
         stem=${2##*/}
         [ ! -d "${2%/*}/__pycache__" ] || "$box" rm -f "${2%/*}/__pycache__/${stem%.py}".*.pyc 2>/dev/null
     esac
+    # SQLite would apply the old database's log to the new one.
+    [ ! -e "$2-wal" ] || { "$box" rm -f "$2" "$2-wal" "$2-shm"; must_restart=1; }
     [ -n "$1" ] || { "$box" rm -f "$2"; return; }
     [ -d "${2%/*}/" ] || "$box" mkdir -p "${2%/*}" || return
     is_program=
@@ -171,6 +176,10 @@ install_file() {
     if ! "$box" cat "$1" 2>/dev/null >"$2"; then
         [ ! -w "${2%/*}/" ] || "$box" rm -f "$2"
         "$box" cat "$1" >"$2" || return
+    fi
+    if [ -e "$state/settled" ]; then
+        digest=$("$box" sha256sum <"$1")
+        echo "${digest%% *}  $2" >>"$state/settled"
     fi
     [ -z "$is_program" ] || [ -x "$2" ] || "$box" chmod +x "$2"
 }
@@ -207,7 +216,19 @@ list_sources() {
 
 # Prints one or more archives with the files below $1 that standard input names, each ended by a NUL.
 pack() {
-    cd "$1" && "$box" xargs -0 "$box" tar -c -f -
+    cd "$1" || return
+    "$box" xargs -0 "$box" tar -c -f - || : # a file may go meanwhile, which the caller notices
+}
+
+# Adds the lines "DIGEST  PATH" of standard input to the versions that need no copying to the folder, and prints all.
+# Without those of the image, no program has run, and nothing does.
+settle() {
+    [ -e "$state/settled" ] || { "$box" cat >/dev/null; return; }
+    "$box" cat >>"$state/settled" && "$box" cat "$state/settled"
+}
+
+settle_image() {
+    (umask 0; list_sources "$SEXTANT_SOURCES" >"$state/settling") && "$box" mv "$state/settling" "$state/settled"
 }
 
 # Adds the lines "DIGEST  PATH" of standard input to the versions that the project's folder has, and prints all.

@@ -1,4 +1,4 @@
-"""What a container gets by ``api.docker_annotations``: filled volumes, shared folders, user, signal and limits."""
+"""What a container gets by ``api.docker_annotations``: volumes, shared folders, kept files, user, signal and limits."""
 
 import os
 from collections.abc import Iterator, Mapping
@@ -8,7 +8,7 @@ import orjson
 
 from sextant.api import docker_annotations
 from sextant.cri._ulimits import ULIMITS
-from sextant.cri.annotations import FILLED_MOUNTS, SHARED_MOUNTS
+from sextant.cri.annotations import FILLED_MOUNTS, KEPT_LAYER, SHARED_MOUNTS
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.node.volumes.claims import read_only_claims
 from sextant.node.volumes.sources import VolumeSourceError
@@ -66,6 +66,8 @@ def request_features(
     ulimits = docker_annotations.annotation(pod, docker_annotations.ULIMITS)
     if ulimits and container in pod["spec"]["containers"]:
         config["annotations"][ULIMITS] = ulimits
+    if container.get("name") in docker_annotations.listed_names(pod, docker_annotations.KEEP_FILES):
+        config["annotations"][KEPT_LAYER] = _layer_name(pod, container)
     context = {**(pod["spec"].get("securityContext") or {}), **(container.get("securityContext") or {})}
     if context.get("runAsNonRoot"):
         return
@@ -74,6 +76,12 @@ def request_features(
     user = docker_annotations.annotation(pod, docker_annotations.USER)
     if user and context.get("runAsUser") is None and container in pod["spec"]["containers"]:
         config["linux"]["securityContext"]["runAsUsername"] = user
+
+
+def _layer_name(pod: JSONMapping, container: JSONMapping) -> str:
+    """Return a name that no pod of another namespace can give."""
+    owner = docker_annotations.annotation(pod, docker_annotations.FILES_OF) or pod["metadata"]["uid"]
+    return f"{pod['metadata']['namespace']}/{owner}/{container['name']}/{container['image']}"
 
 
 def _shared_mounts(pod: JSONMapping, container: JSONMapping) -> Iterator[JSONObject]:

@@ -90,8 +90,8 @@ class StatsService:
         at, size, inodes, free_then = self._layers.get(container.id, (-_LAYER_SECONDS, 0, 0, free))
         # Eviction ranks pods by these numbers: a stale one would spare the pod that is filling the disk.
         has_drifted = any(abs(before - after) >= _LAYER_DRIFT for before, after in zip(free_then, free, strict=True))
-        if (now - at >= _LAYER_SECONDS or has_drifted) and self._snapshotter.get(container.id):
-            size, inodes = self._snapshotter.usage(container.id)
+        if (now - at >= _LAYER_SECONDS or has_drifted) and self._snapshotter.get(container.snapshot_key):
+            size, inodes = self._snapshotter.usage(container.snapshot_key)
             self._layers[container.id] = (now, size, inodes, free)
         return {
             "timestamp": self.now(),

@@ -28,6 +28,8 @@ logger = logging.getLogger("sextant.runtime.snapshots")
 
 CLIENT_OWNER = "containerd"
 """The first part of the keys of snapshots that clients of containerd's API have made."""
+KEPT_PREFIX = "kept-"
+"""The beginning of the keys of writable layers that outlast a container's restart."""
 _OWN_NAME = re.compile(r"(new-)?[0-9]+")
 _OWN_ENTRIES = frozenset({"fs", "work", "rootfs", "meta.json", "committing"})
 

@@ -23,6 +23,7 @@ from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.image.store import Image, ImageStore
 from sextant.runtime.image.volumes import ImageVolumes
 from sextant.runtime.pods._direct_streams import DirectStreams
+from sextant.runtime.pods._writable_layers import WritableLayers
 from sextant.runtime.pods.sandboxes import SandboxService
 from sextant.runtime.pods.state import CREATED, EXITED, READY, RUNNING, UNKNOWN, Container, Sandbox, State
 from sextant.runtime.pods.usermounts import IDMappedMounts
@@ -76,6 +77,7 @@ class ContainerService:
         self.default_handler = runc
         self.handlers = handlers or {"runc": runc}
         self._user_mounts = IDMappedMounts(state_dir / "userns", snapshotter)
+        self._layers = WritableLayers(state, images, snapshotter, self._user_mounts)
         self._cdi_dirs = cdi_dirs
         self._cgroups = cgroups
         self._clamps = clamps
@@ -130,6 +132,8 @@ class ContainerService:
             raise InvalidArgumentError("container config must include metadata with a name")
         image = self._images.get(str((config.get("image") or {}).get("image") or ""))
         container = Container(secrets.token_hex(32), sandbox.id, config, image.id, self._now())
+        image = self._layers.image_for(container)
+        container.image_id = image.id
         self._state.require_free_name(container.metadata, sandbox.id)
         self._state.save(container)  # reserves the name
         async with self._locks.hold(container.id), self._images.lease():
@@ -145,10 +149,9 @@ class ContainerService:
     async def _prepare(
         self, container: Container, sandbox: Sandbox, sandbox_config: dict[str, Any], image: Image
     ) -> None:
-        parent = await self._images.unpack(image)
         bundle = self._state.directory(container)
         bundle.mkdir(mode=0o711)
-        rootfs = await asyncio.to_thread(self._snapshotter.prepare, container.id, parent)
+        rootfs = await self._layers.mount(container, image)
         process = self._images.config(image).process
         user = _user(container.config, rootfs, image)
         container.user = {"linux": {"uid": user.uid, "gid": user.gid, "supplementalGroups": list(user.groups)}}
@@ -188,7 +191,13 @@ class ContainerService:
                 volume["containerPath"] for volume in volumes
             }
             await asyncio.to_thread(
-                self._user_mounts.stage, container.id, spec, Path(sandbox.namespaces["user"]), maps, mapped
+                self._user_mounts.stage,
+                container.id,
+                spec,
+                Path(sandbox.namespaces["user"]),
+                maps,
+                mapped,
+                container.snapshot_key,
             )
         if is_frozen and (declared := process.get("Volumes")):
             spec["mounts"][:0] = writable_volumes(Path(spec["root"]["path"]), declared, maps.root if maps else (0, 0))
@@ -229,7 +238,7 @@ class ContainerService:
             streams.close()
         self._user_mounts.release(container.id)
         self._volumes.remove(container.id)
-        self._snapshotter.remove(container.id)
+        self._layers.discard(container)
         bundle = self._state.directory(container)
         if bundle.exists():
             remove_tree(bundle)
@@ -246,7 +255,7 @@ class ContainerService:
                 raise FailedPreconditionError(f"sandbox container {sandbox.id!r} is not running")
             try:
                 if "user" not in sandbox.namespaces:
-                    self._snapshotter.mount(container.id)
+                    self._snapshotter.mount(container.snapshot_key)
                 self._volumes.mount(container.id)
                 container.pid = await self._create_process(container)
                 container.state, container.started_at = RUNNING, self._now()
@@ -523,7 +532,7 @@ class ContainerService:
                 self._cgroups.kill(container.cgroups_path)
                 self._cgroups.remove(container.cgroups_path)
             self._user_mounts.release(container.id)
-            await asyncio.to_thread(self._snapshotter.remove, container.id)
+            await self._layers.release(container)
             await asyncio.to_thread(self._volumes.remove, container.id)
             self._discard(container)
         self._state.publish("CONTAINER_DELETED_EVENT", container, self._now())

@@ -62,7 +62,7 @@ async def recover(
             if name not in state.containers:
                 with _best_effort(f"the state of container {name}"):
                     await handler.delete(name)
-    owners = {CLIENT_OWNER, *state.containers}
+    owners = {CLIENT_OWNER, *state.containers, *(container.snapshot_key for container in state.containers.values())}
     for snapshot in snapshotter.all():
         if snapshot.kind == "active" and owner_of(snapshot.key) not in owners:
             with _best_effort(f"snapshot {snapshot.key}"):

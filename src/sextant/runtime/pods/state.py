@@ -3,13 +3,16 @@
 import asyncio
 import dataclasses
 import errno
+import hashlib
 import logging
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, TypeVar
 
+from sextant.cri.annotations import KEPT_LAYER
 from sextant.runtime.errors import AlreadyExistsError, NotFoundError
+from sextant.runtime.image.snapshots import KEPT_PREFIX
 from sextant.runtime.pods.events import EventHub
 from sextant.runtime.system.records import RecordStore
 
@@ -71,6 +74,12 @@ class Container:
     @property
     def metadata(self) -> dict[str, Any]:
         return self.config.get("metadata") or {}
+
+    @property
+    def snapshot_key(self) -> str:
+        """The key of its writable layer."""
+        name = (self.config.get("annotations") or {}).get(KEPT_LAYER)
+        return KEPT_PREFIX + hashlib.sha256(name.encode()).hexdigest() if name else self.id
 
 
 def _record(item: Sandbox | Container) -> dict[str, Any]:
@@ -149,6 +158,14 @@ class State:
 
     def containers_of(self, sandbox_id: str) -> list[Container]:
         return [container for container in list(self.containers.values()) if container.sandbox_id == sandbox_id]
+
+    def sharing_layer(self, container: Container) -> list[Container]:
+        """Return the other containers that have the same writable layer."""
+        if (key := container.snapshot_key) == container.id:
+            return []
+        return [
+            other for other in list(self.containers.values()) if other is not container and other.snapshot_key == key
+        ]
 
     def require_free_name(self, metadata: Mapping[str, Any], sandbox_id: str = "") -> None:
         """Reject a duplicate name: a sandbox, or a container of ``sandbox_id``, with the same metadata."""

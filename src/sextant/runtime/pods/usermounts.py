@@ -27,14 +27,22 @@ class IDMappedMounts:
         self._directory = directory
         self._snapshotter = snapshotter
 
-    def stage(self, container: str, spec: JSONObject, namespace: Path, maps: IDMaps, mapped: Collection[str]) -> None:
+    def stage(
+        self,
+        container: str,
+        spec: JSONObject,
+        namespace: Path,
+        maps: IDMaps,
+        mapped: Collection[str],
+        snapshot_key: str = "",
+    ) -> None:
         """Stage a container's mounts for its user ``namespace``, and rewrite the OCI ``spec`` to use them.
 
         ``maps`` are the namespace's id mappings. Only mounts with a destination in ``mapped`` are idmapped.
         """
         own = self._make_directory(container)
         (own / "rootfs").mkdir()
-        self._snapshotter.mount_mapped(container, namespace, maps.root, own / "rootfs")
+        self._snapshotter.mount_mapped(snapshot_key or container, namespace, maps.root, own / "rootfs")
         spec["root"]["path"] = str(own / "rootfs")
         spec["linux"] |= {"uidMappings": maps.uids.to_oci(), "gidMappings": maps.gids.to_oci()}
         for number, mount in enumerate(mount for mount in spec["mounts"] if mount["type"] == "bind"):

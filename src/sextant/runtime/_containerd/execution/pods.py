@@ -84,7 +84,7 @@ class PodView:
             "image": names[0] if names else container.image_id,
             "spec": pack_spec("Spec", spec),
             "snapshotter": self._daemon.snapshotter_name,
-            "snapshotKey": container.id,
+            "snapshotKey": container.snapshot_key,
             "sandbox": container.sandbox_id,
         }
 
