@@ -9,16 +9,20 @@ import signal
 import sys
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import AsyncExitStack
+from pathlib import Path
 from typing import Any
 
 from sextant.cluster.installed import installed
 from sextant.cluster.sdnotify import DUMP_SIGNAL, Notifier
 from sextant.foundation import exit_codes, logs
+from sextant.foundation._loop_delay import sample_delay
 from sextant.foundation._reporting import report_progress
+from sextant.foundation._stall_log import STALL_LOG_VARIABLE, StallLog
 from sextant.foundation.assembly import assemble
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Component
 from sextant.foundation.errors import SextantError, flatten, one_sentence
+from sextant.foundation.exposition import LOOP_DELAY
 from sextant.foundation.lifecycle import running
 from sextant.foundation.memory import give_back_when_quiet, share_malloc_arena
 from sextant.foundation.registry import Registry
@@ -131,6 +135,10 @@ async def _serve(
         # What start-up made lives as long as the process: the collector need not look at it again.
         gc.collect()
         gc.freeze()
+        tasks.spawn(sample_delay(clock, LOOP_DELAY.record), name="loop delay")
+        if file := os.environ.get(STALL_LOG_VARIABLE):
+            name = ",".join(sorted({*own, *present} - {"registry"}))
+            tasks.spawn(StallLog(Path(file), name, clock).run(), name="stall log")
         # the systems that hold a cluster's objects, whose number may fall by orders of magnitude
         if present.keys() & {"apiserver", "controllers", "scheduler"}:
             tasks.spawn(give_back_when_quiet(clock), name="memory")

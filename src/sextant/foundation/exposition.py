@@ -113,10 +113,21 @@ class Instrument:
         return family(name or self.name, self.kind, self.text, *values)
 
 
-def process_lines() -> list[str]:
-    """Render the standard process metrics: resource usage and start time. A system without /proc has none."""
-    if not Path("/proc/self/stat").exists():
+LOOP_DELAY = Histogram((0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10))
+"""The delay of the event loop, which is sampled in the process of a server."""
+
+
+def loop_delay_lines() -> list[str]:
+    """Render the delay of the event loop; nothing in a process that does not sample it."""
+    if not any(LOOP_DELAY.counts):
         return []
+    return LOOP_DELAY.lines("sextant_event_loop_delay_seconds", "How long ready work waited for the event loop.")
+
+
+def process_lines() -> list[str]:
+    """Render the process metrics: the event loop's delay and, where there is /proc, resource usage and start time."""
+    if not Path("/proc/self/stat").exists():
+        return loop_delay_lines()
     # the fields of stat(5) after the command's name, which may hold anything: 22 is the start, 23 virtual memory, 24
     # pages
     stat = Path("/proc/self/stat").read_text().rpartition(")")[2].split()
@@ -130,6 +141,7 @@ def process_lines() -> list[str]:
         *family("process_open_fds", "gauge", "Open file descriptors.", len(list(Path("/proc/self/fd").iterdir()))),
         *family("process_max_fds", "gauge", "The most file descriptors that may be open.", most_files),
         *family("process_start_time_seconds", "gauge", "When the process began, in seconds since 1970.", began),
+        *loop_delay_lines(),
     ]
 
 
