@@ -67,6 +67,11 @@ class Site:
         answer = self.request(f"/telemetry/v1/logs?pods={pod}&query=level:info&limit=1")
         return int(answer["logs"][0]["body"].split()[0]) + 1 if answer and answer["logs"] else 0
 
+    def has_first_line(self, pod):
+        [stream] = self.request(f"/telemetry/v1/streams?pods={pod}")["streams"]
+        [(_, body)] = self.request(f"/telemetry/v1/output?stream={stream['id']}&limit=1&after=0-0")["lines"]
+        return body == f"0 {TEXT}"
+
     def await_more(self, pod, count):
         goal = self.printed(pod) + count
         until(lambda: self.newest(pod) >= goal, 180, f"{pod}'s line {goal} is stored")
@@ -187,7 +192,8 @@ def test_a_flood_of_twenty_thousand_lines_a_second(tmp_path):
         collector = site.pid_of("otelcol")
         before, began = memory_mib(collector, "VmRSS"), CLOCK.monotonic()
         site.start_printer("noisy", 20_000)
-        for _ in range(6):
+        # On a busy machine the collector skips lines, and the store takes longer to fill.
+        while site.printed("noisy") < 1_200_000 or site.has_first_line("noisy"):
             site.await_more("noisy", 200_000)
             assert site.create()
             report(f"{CLOCK.monotonic() - began:.0f} s: {site.printed('noisy')} printed, {site.newest('noisy')} stored")
