@@ -42,6 +42,12 @@ RECORD_PREFIX = "sextant-dev."
 """With a project's name, the name of the ConfigMap that is its record."""
 OPTIONAL_ANNOTATION = "sextant.dev/optional-dependencies"
 """On a workload: those that it depends on with ``required: false``."""
+RESTARTS_WITH_ANNOTATION = "sextant.dev/restarts-with"
+"""On a workload: those that it depends on with ``restart: true``."""
+PUBLISHES_ANNOTATION = "sextant.dev/publishes"
+"""On a LoadBalancer that may move to a free port: the Compose service whose port it publishes."""
+HOLDING_FIELDS = {"Deployment": "paused", "Job": "suspend"}
+"""By kind, the field of the spec that keeps a service which is only created from getting pods."""
 SOURCES_ANNOTATION = "sources.sextant.dev/"
 """With a container's name, on a pod: the folder of which it runs a copy, as ``dev._copy_back.Sources``."""
 
@@ -89,6 +95,11 @@ class Replica:
     started_at: str
     finished_at: str
 
+    @property
+    def has_pod(self) -> bool:
+        """Whether ``pod`` exists. For a service that is only created, it is the template of the one to come."""
+        return "status" in self.pod
+
 
 @dataclass(frozen=True, slots=True)
 class ProjectService:
@@ -105,6 +116,11 @@ class ProjectService:
     def current_replicas(self) -> list[Replica]:
         """The replicas that are neither being removed nor about to be replaced."""
         return [replica for replica in self.replicas if _is_current(replica.pod, self.workload)]
+
+    @property
+    def is_only_created(self) -> bool:
+        """Whether it has never been started, as after ``compose create`` or the failure of a dependency."""
+        return awaits_start(self.workload) and not any(replica.has_pod for replica in self.replicas)
 
     @property
     def is_scaled_down(self) -> bool:
@@ -128,6 +144,15 @@ def services_of(
     """Describe those of the Deployments, StatefulSets, DaemonSets and Jobs that belong to a project, by name."""
     own = (workload for workload in workloads if PROJECT_LABEL in meta.labels(workload))
     return sorted((_describe(workload, pods, services) for workload in own), key=lambda service: service.name)
+
+
+def awaits_start(workload: JSONObject) -> bool:
+    """Whether the workload of a Compose service makes no pods until it is started."""
+    return bool(annotation(workload, SERVICE_ANNOTATION) and workload["spec"].get(HOLDING_FIELDS.get(workload["kind"])))
+
+
+def wanted_replicas(workload: JSONObject) -> int:
+    return int(workload["spec"].get("replicas", workload["spec"].get("parallelism", 1)))
 
 
 def replica_of(pod: JSONObject, name: str) -> Replica:
@@ -155,11 +180,19 @@ def _describe(workload: JSONObject, pods: Sequence[JSONObject], services: Sequen
     candidates = (pod for pod in pods if _home(pod) == _home(workload) and ONE_OFF_LABEL not in meta.labels(pod))
     own = [pod for pod in candidates if selector.matches(meta.labels(pod))]
     own.sort(key=lambda pod: (not _is_current(pod, workload), meta.creation_timestamp(pod) or "", meta.name(pod)))
+    if not own and awaits_start(workload):
+        own = [_future_pod(workload)] * wanted_replicas(workload)
     fixed_name = annotation(workload, CONTAINER_NAME_ANNOTATION)
     replicas = [replica_of(pod, fixed_name or f"{project}-{name}-{number}") for number, pod in enumerate(own, 1)]
     template = workload["spec"]["template"]
     ports = [port for obj in services if _home(obj) == _home(workload) for port in published_ports(obj, template)]
     return ProjectService(name, project, workload, template["spec"]["containers"][0].get("image", ""), ports, replicas)
+
+
+def _future_pod(workload: JSONObject) -> JSONObject:
+    template = workload["spec"]["template"]
+    identity = {key: workload["metadata"].get(key, "") for key in ("name", "namespace", "uid", "creationTimestamp")}
+    return {"metadata": template["metadata"] | identity, "spec": template["spec"]}
 
 
 def _home(obj: JSONObject) -> tuple[str, str | None]:

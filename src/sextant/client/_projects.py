@@ -4,12 +4,21 @@ import copy
 from collections.abc import Callable, Sequence
 from http import HTTPStatus
 
-from sextant.api._projects import FIELD_MANAGER, PROJECT_LABEL, ProjectService, State, services_of
+from sextant.api._projects import (
+    DEPENDS_ON_ANNOTATION,
+    FIELD_MANAGER,
+    HOLDING_FIELDS,
+    PROJECT_LABEL,
+    ProjectService,
+    State,
+    services_of,
+)
 from sextant.api._workloads.rollout import find_problem
 from sextant.api.docker_annotations import LIFECYCLE_FEATURE, START_RUNS, STOPPED
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import suppress_status
 from sextant.client._apply.journal import wait_until_gone
+from sextant.client._project_ports import regain_ports
 from sextant.client.lookup import find
 from sextant.client.resources import DAEMONSETS, DEPLOYMENTS, JOBS, NODES, PODS, SERVICES, STATEFULSETS, ResourceType
 from sextant.client.rest import DeleteOptions, RestClient, Selection
@@ -17,6 +26,8 @@ from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 
 WORKLOAD_TYPES = {resource.kind: resource for resource in (DEPLOYMENTS, STATEFULSETS, DAEMONSETS, JOBS)}
+CREATION_SECONDS = 600
+"""How long a new container may take to start, which includes filling its volumes from the image."""
 _POLL_SECONDS = 0.05
 _NODE_SECONDS = 120
 """How long a node may take to start a container, or to stop one after its grace period."""
@@ -45,6 +56,8 @@ async def stop_service(client: RestClient, service: ProjectService, grace_second
         ServiceControlError: their node cannot do that, or has not done it in time.
 
     """
+    if service.is_only_created:
+        return
     pods = [replica.pod for replica in service.replicas if replica.state not in (State.EXITED, State.REMOVING)]
     await _require_support(client, pods)
     workload = service.workload
@@ -62,7 +75,7 @@ async def stop_service(client: RestClient, service: ProjectService, grace_second
 async def start_service(client: RestClient, service: ProjectService) -> None:
     """Start the containers of a service that do not run.
 
-    New pods are not waited for. A Job that has ended gets them, and a workload that was scaled to 0.
+    New pods are not waited for. A Job that has ended gets them, and a workload that was scaled to 0 or only created.
 
     Raises:
         ServiceControlError: a container cannot be started, or its node has not done it in time.
@@ -70,7 +83,13 @@ async def start_service(client: RestClient, service: ProjectService) -> None:
     """
     workload = service.workload
     resource = WORKLOAD_TYPES[workload["kind"]]
-    if service.is_scaled_down:
+    if DEPENDS_ON_ANNOTATION in meta.annotations(workload) and (in_use := await regain_ports(client, workload)):
+        port, _ = min(in_use)
+        raise ServiceControlError(f"Bind for 127.0.0.1:{port} failed: port is already allocated; 'up' takes another")
+    if service.is_only_created:
+        patch = {"spec": {HOLDING_FIELDS[resource.kind]: None}}
+        await client.patch(resource, meta.name(workload), patch, meta.namespace(workload))
+    elif service.is_scaled_down:
         await client.patch(resource, meta.name(workload), {"spec": {"replicas": 1}}, meta.namespace(workload))
     elif resource == JOBS and service.replicas and all(one.state is State.EXITED for one in service.replicas):
         await client.delete(JOBS, meta.name(workload), meta.namespace(workload), options=DeleteOptions("Background"))

@@ -5,6 +5,7 @@ from collections.abc import Container, Mapping, Sequence
 
 from sextant.api import _projects
 from sextant.api._workloads.templates import pod_template
+from sextant.api.docker_annotations import listed_names
 from sextant.dev.errors import DevError
 from sextant.dev.workloads import describe
 from sextant.foundation.jsonio import JSONObject
@@ -32,6 +33,7 @@ class StartQueue:
     """Holds back each workload until those that it depends on have come far enough.
 
     ``independent`` are the other objects, which can be applied at once. Workloads are named as ``deployment/web``.
+    ``optional`` are those that others depend on, but only with ``required: false``.
     """
 
     def __init__(self, objects: Sequence[JSONObject]) -> None:
@@ -51,6 +53,8 @@ class StartQueue:
             else:
                 self.independent.append(obj)
         self._refuse_cycles()
+        needs = [(name, _is_optional(name, obj)) for obj, wanted in self._waiting for name in wanted]
+        self.optional = {name for name, _ in needs} - {name for name, is_optional in needs if not is_optional}
 
     def __bool__(self) -> bool:
         return bool(self._waiting)
@@ -70,6 +74,12 @@ class StartQueue:
         self._waiting = [(obj, wanted) for obj, wanted in self._waiting if _unmet(wanted, stages)]
         return due
 
+    def give_up(self, name: str) -> None:
+        """Let the workloads that do not require the failed workload ``name`` start without it."""
+        for obj, wanted in self._waiting:
+            if _is_optional(name, obj):
+                wanted.pop(name, None)
+
     def blocked(self, stages: Mapping[str, Stage]) -> dict[str, list[str]]:
         """Map each workload that still waits to those that it waits for."""
         return {describe(obj): _unmet(wanted, stages) for obj, wanted in self._waiting}
@@ -85,6 +95,10 @@ class StartQueue:
 def dependencies_of(obj: JSONObject) -> list[str]:
     """Return the names of the workloads that ``obj`` waits for."""
     return list(_dependencies(obj))
+
+
+def _is_optional(name: str, dependent: JSONObject) -> bool:
+    return name.partition("/")[2] in listed_names(dependent, _projects.OPTIONAL_ANNOTATION)
 
 
 def _unmet(wanted: Mapping[str, Stage], stages: Mapping[str, Stage]) -> list[str]:

@@ -19,6 +19,7 @@ from sextant.client.rest import RestClient, Selection
 from sextant.cluster.images import NodeImageStore
 from sextant.dev import workloads
 from sextant.dev._advice import migration_commands, replaced_images
+from sextant.dev._earlier_pods import keep_earlier_pods
 from sextant.dev._external_claims import possibly_external
 from sextant.dev._generated_secrets import keep_generated
 from sextant.dev.approval import Approver
@@ -41,6 +42,7 @@ from sextant.dev.ports import (
     LocalPorts,
     Protocol,
     expose,
+    free_idle_ports,
     is_forwarded,
     reachable_ports,
     read_ownership,
@@ -285,6 +287,7 @@ class Pipeline:
         release, clock = attempt.release, self.client.clock
         failed = {name.partition("/")[2] for name in release.failures}
         deadline = clock.monotonic() + (_FORWARDING_SECONDS / 3 if failed else _FORWARDING_SECONDS)
+        release.endpoints = [one for one in release.endpoints if f"deployment/{one.name}" not in rollout.given_up]
         first_ports = {endpoint.name: endpoint for endpoint in reversed(release.endpoints)}.values()
         for endpoint in first_ports:
             while endpoint.name not in failed and not await is_forwarded(endpoint.port, clock):
@@ -400,6 +403,7 @@ class Pipeline:
             self._warn_once(await check_node_support(self.client, objects, self.target.layout))
             built = [self.target.image_name(name, artifact.image) for name, artifact in release.artifacts.items()]
             await self._pulls.prepare(objects, built)
+            await free_idle_ports(self.client, objects)
             ownership = await read_ownership(self.client, self.target.layout)
             services = (await self.client.list(SERVICES))["items"]
             local_ports = LocalPorts(services, self.options.name, ownership=ownership)
@@ -423,6 +427,7 @@ class Pipeline:
         release = attempt.release
         objects = await self._assemble(release, ports)
         self._mark(release, objects)
+        await keep_earlier_pods(self.client, objects, self.options.name, self.target.namespace)
         names = [workloads.describe(obj) for obj in objects if pod_template(obj)]
         self.progress(f"deploying {', '.join(names) or 'the manifests'}")
         queue = StartQueue(objects)

@@ -10,6 +10,7 @@ from sextant.api._workloads.templates import pod_template
 from sextant.api.hostports import POLICY_NAMESPACE, Claim, local_udp_ports
 from sextant.api.loadbalancers import PUBLISHED_PORTS_ANNOTATION
 from sextant.apimachinery.status import StatusError
+from sextant.client._project_ports import release_idle_ports
 from sextant.client.resources import CONFIGMAPS
 from sextant.client.rest import RestClient
 from sextant.cluster.layout import Layout
@@ -25,6 +26,7 @@ from sextant.node.net.localports import FIRST_UNPRIVILEGED_PORT, PORTS_ANNOTATIO
 from sextant.node.net.ownership import CONFIG_MAPS, Ownership
 from sextant.wire.dialer import open_stream
 
+_CLOSING_SECONDS = 30
 _FALLBACK_PORTS = range(8080, 8280)
 _SILENCE_SECONDS = 0.15
 
@@ -69,6 +71,16 @@ async def read_ownership(client: RestClient, layout: Layout) -> Ownership:
             if error.reason not in ("NotFound", "Forbidden"):
                 raise
     return Ownership.configured(port_table(load_settings(layout) or ClusterSettings(), layout), config_maps)
+
+
+async def free_idle_ports(client: RestClient, objects: Sequence[JSONObject]) -> None:
+    """Take the ports that Compose services want from those that do not run, and give the node time to close them."""
+    freed, _ = await release_idle_ports(client, objects)
+    deadline = client.clock.monotonic() + _CLOSING_SECONDS
+    for port, protocol in freed:
+        is_free = _is_free_for_udp if protocol == "udp" else _is_free_for_tcp
+        while not is_free(port) and client.clock.monotonic() < deadline:  # else another is chosen, with a warning
+            await client.clock.sleep(0.05)
 
 
 class LocalPorts:
@@ -193,6 +205,14 @@ class LocalPorts:
                 return port
         self._require_publishing(wanted_by)
         raise DevError(f"neither the UDP port {declared} nor one from {_FALLBACK_PORTS[0]} is free")
+
+
+def _is_free_for_tcp(port: int) -> bool:
+    try:
+        require_free(LOOPBACK, port, "--port")
+    except PortInUseError:
+        return False
+    return True
 
 
 def _is_free_for_udp(port: int) -> bool:

@@ -6,11 +6,11 @@ from datetime import datetime
 
 from sextant._diagnosis.sockets import application_sockets
 from sextant.api._docker_restarts import requested_run
-from sextant.api._projects import Health, State, replica_of, services_of
+from sextant.api._projects import RESTARTS_WITH_ANNOTATION, Health, State, replica_of, services_of
 from sextant.api._workloads.rollout import Problem, condition, find_problem, is_awaited, is_rolled_out
-from sextant.api.docker_annotations import RESTART, annotation
+from sextant.api.docker_annotations import RESTART, annotation, listed_names
 from sextant.apimachinery.status import StatusError
-from sextant.client._projects import WORKLOAD_TYPES, start_service
+from sextant.client._projects import WORKLOAD_TYPES, ServiceControlError, restart_service, start_service
 from sextant.client.resources import CORE_EVENTS, NODES, PODS
 from sextant.client.rest import RestClient, Selection
 from sextant.dev.deploying import Applied, revision_of
@@ -69,10 +69,19 @@ class Rollout:
         """By pod, container and restart count, when that run was first seen."""
         self._unchecked: list[Applied] = []
         """The workloads that existed before, and may have been stopped."""
+        self._queue = StartQueue(())
+        self._updated: set[str] = set()
+        """The workloads that existed before with another revision."""
+        self.given_up: set[str] = set()
+        """The optional dependencies that have failed, which fails nothing else."""
         self._track(applied)
 
     def _track(self, applied: Sequence[Applied]) -> None:
         self._workloads += [change for change in applied if is_awaited(change.obj)]
+        for change in applied:
+            previous = change.before or change.replaced
+            if previous and revision_of(previous) != revision_of(change.obj):
+                self._updated.add(describe(change.obj))
         self._unchecked += [one for one in applied if one.before and one.resource in WORKLOAD_TYPES.values()]
         self._stages |= {describe(change.obj): Stage.DONE for change in applied if change not in self._workloads}
 
@@ -89,6 +98,7 @@ class Rollout:
         clock = self._client.clock
         began = reported_at = clock.monotonic()
         reported: dict[str, str] = {}
+        self._queue = queue or self._queue
         while True:
             await self._start_stopped()
             problems = await self._problems_by(began + seconds)
@@ -133,10 +143,25 @@ class Rollout:
             if obj["kind"] == "Job" or describe(obj) in (self._failures or ()):
                 continue
             pods = await self.pods_of(obj) if revision_of(before) == revision_of(obj) else []
+            if pods and await self._restart_with_dependencies(obj, pods):
+                continue
             is_generated = PROJECT_LABEL in (obj["spec"]["selector"].get("matchLabels") or ())
             for service in services_of([obj], [pod for pod in pods if not condition(pod, "Ready", "True")]):
                 if is_generated or not service.is_scaled_down:
                     await start_service(self._client, service)
+
+    async def _restart_with_dependencies(self, obj: JSONObject, pods: list[JSONObject]) -> bool:
+        """Restart a workload if it asks for that and a dependency was updated. Return whether it was restarted."""
+        updated = {name.partition("/")[2] for name in self._updated}
+        if not (causes := sorted(updated.intersection(listed_names(obj, RESTARTS_WITH_ANNOTATION)))):
+            return False
+        self._progress(f"restarting {describe(obj)} after the update of {', '.join(causes)}")
+        try:
+            await restart_service(self._client, services_of([obj], pods)[0])
+        except ServiceControlError as error:  # an older node; a container that stays down fails the rollout
+            self._progress(f"warning: {describe(obj)} was not restarted: {error}")
+            return False
+        return True
 
     async def _judge(self, problems: dict[str, Problem], exceeded_seconds: float | None) -> None:
         """Fail the workloads that cannot recover, or all that have a problem if the timeout is exceeded."""
@@ -146,6 +171,8 @@ class Rollout:
             if problem.exits and (name not in excused or starting):
                 excused[name] = problem.exits - (0 if starting else 1)
             has_crashed = problem.exits - excused.get(name, 0) >= min(2, len(self._workloads))
+            if self._failures is None and self._may_fail(name):  # it has had its retries in an earlier deployment
+                has_crashed = problem.exits > 1 or _is_unhealthy(problem)
             if problem.is_fatal or has_crashed:
                 self._fail(name, f"{name} failed: {await self._explain(problem)}", await self._cause(name, problem))
             elif exceeded_seconds is not None:
@@ -184,7 +211,16 @@ class Rollout:
         failed = {other.partition("/")[2] for other in self._failures or ()}
         return None if failed.isdisjoint(dependencies_of(obj)) else Cause.DEPENDENCY
 
+    def _may_fail(self, name: str) -> bool:
+        """Whether a workload is an optional dependency. An update that breaks one is rolled back all the same."""
+        return name in self._queue.optional and (self._failures is not None or name not in self._updated)
+
     def _fail(self, name: str, message: str, cause: Cause | None) -> None:
+        self._queue.give_up(name)
+        if self._may_fail(name):
+            self.given_up.add(name)
+            self._progress(f"warning: the optional dependency {message}")
+            return
         if cause:
             self._causes[name] = cause
         if self._failures is None:
@@ -207,7 +243,7 @@ class Rollout:
         """Return the problems of the workloads that have not failed, and note the stage of each."""
         problems, ready = {}, {}
         for change in self._workloads:
-            if (name := describe(change.obj)) in (self._failures or ()):
+            if (name := describe(change.obj)) in (self._failures or ()) or name in self.given_up:
                 continue
             obj = await self._client.get(change.resource, change.name, change.namespace)
             if is_rolled_out(obj):

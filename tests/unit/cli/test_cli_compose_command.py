@@ -56,7 +56,7 @@ def compose(line):
 @pytest.mark.parametrize(
     ("line", "message"),
     [
-        ("up --no-start", "unknown flag: --no-start"),
+        ("up --dry-run", "unknown flag: --dry-run"),
         ("--context prod down", "unknown flag: --context"),
         ("pause", "does not support the command pause"),
         ("up -d --exit-code-from web", "--detach and --exit-code-from are incompatible"),

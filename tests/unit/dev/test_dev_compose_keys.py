@@ -350,7 +350,6 @@ def test_what_cannot_work_is_refused(project, keys, rest, message):
         ("sysctls: {net.core.somaxconn: 9}", "ignoring sysctls net.core.somaxconn"),
         ("sysctls: {net.ipv4.tcp_syncookies: 0}, network_mode: host", "ignoring sysctls net.ipv4.tcp_syncookies"),
         ("stop_signal: SIGNONE", "ignoring stop_signal SIGNONE"),
-        ("depends_on: {b: {condition: service_healthy, required: false}}", "it is not started if b fails"),
     ],
 )
 def test_what_is_approximated_is_named(project, keys, warning):

@@ -218,4 +218,5 @@ def _services_among(snapshot: Snapshot, members: list[JSONObject]) -> Iterator[S
         if annotation(obj, SERVICE_ANNOTATION) and not meta.deletion_timestamp(obj):
             workloads = [] if obj["kind"] == "Service" else [obj]
             deployed = _projects.services_of(workloads, pods.get(name, []), fronts.get(name, []))
-            yield Service(snapshot, obj, next(iter(deployed), None), fronts.get(name, []))
+            started = (one for one in deployed if not one.is_only_created)
+            yield Service(snapshot, obj, next(started, None), fronts.get(name, []))

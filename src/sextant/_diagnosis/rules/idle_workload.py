@@ -6,6 +6,7 @@ from sextant._diagnosis.findings import Evidence, Finding, ObjectRef, Severity
 from sextant._diagnosis.pods import status_of
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.wording import kubectl, label_text
+from sextant.api._projects import awaits_start
 from sextant.api._workloads.templates import template_of
 from sextant.apimachinery import meta
 
@@ -14,7 +15,11 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
     for deployment in snapshot.all("Deployment"):
         ref, spec = ObjectRef.of(deployment), deployment["spec"]
         updated, wanted = status_of(deployment).get("updatedReplicas", 0), spec.get("replicas", 1)
-        if spec.get("paused") and updated < wanted:
+        if (
+            spec.get("paused")
+            and updated < wanted
+            and (status_of(deployment).get("replicas") or not awaits_start(deployment))
+        ):
             evidence = (Evidence("status", f"{updated} of {wanted} replicas have the current template", ref),)
             severity: Severity = "info" if status_of(deployment).get("availableReplicas", 0) >= wanted else "warning"
             yield Finding(ref, "its rollout is paused", kubectl("rollout resume", ref), evidence, severity=severity)

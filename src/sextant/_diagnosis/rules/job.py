@@ -16,6 +16,7 @@ from sextant._diagnosis.pods import (
 )
 from sextant._diagnosis.snapshot import Snapshot, last_seen
 from sextant._diagnosis.wording import from_condition, from_event, kubectl, listing, shorten
+from sextant.api._projects import awaits_start
 from sextant.api._workloads.rollout import condition
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
@@ -35,7 +36,7 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
             yield from _lingering(snapshot, pod)
     for obj in (*snapshot.all("Job"), *snapshot.all("CronJob")):
         ref = ObjectRef.of(obj)
-        if obj["spec"].get("suspend"):
+        if obj["spec"].get("suspend") and not awaits_start(obj):
             yield Finding(ref, f"the {ref.kind} is suspended", "Set spec.suspend to false.", severity="info")
         elif obj["spec"].get("parallelism") == 0 and not status_of(obj).get("completionTime"):
             yield Finding(

@@ -43,6 +43,7 @@ from sextant.images.remote.access import user_access
 _NEED_COMPOSE_FILE = (
     "scale",
     "no_build",
+    "no_start",
     "no_recreate",
     "force_recreate",
     "always_recreate_deps",
@@ -64,6 +65,7 @@ async def deploy(session: Session, flags: SimpleNamespace, names: list[str]) -> 
     recreated += [name for name in names if name not in named] if flags.always_recreate_deps else []
     building = Building.NEVER if flags.no_build else Building.ALWAYS if flags.build else Building.MISSING
     how = Convergence(building, recreated, flags.no_recreate, flags.renew_anon_volumes, flags.timeout)
+    how = replace(how, only_creates=flags.no_start, wait_seconds=flags.wait_timeout)
     definition = scaled(session.definition, flags.scale)
     await pull_needed(session, definition, names, flags.pull)
     if flags.watch:
@@ -97,7 +99,7 @@ async def prepare_one_off(session: Session, flags: SimpleNamespace) -> list[JSON
 
 async def watch(session: Session, flags: SimpleNamespace) -> None:
     session.output.shows_builds = not flags.quiet
-    await session.open(flags.services, creates=True)
+    await session.open(flags.services, creates=True, runs=True)
     if not (definition := session.definition):
         await _deploy_folder(session, flags, watches=True)
         return
@@ -141,6 +143,7 @@ def _base_images(project: Project, options: DevOptions, definition: Definition |
 
 def _reload(session: Session, services: Collection[str]) -> Definition:
     if definition := load_definition(session.choice, services):
+        definition.require_complete(services)
         return definition
     raise DevError(NO_FILE)
 
@@ -153,7 +156,7 @@ async def _placed(session: Session, options: DevOptions) -> AsyncIterator[tuple[
     namespace = (record.instead_of or record.namespace) if record else "default"
     target = Target(layout, load([layout.kubeconfig]).client_config(), namespace)
     if isinstance(options, ServiceOptions):
-        options = replace(options, services=list(options.define().services))
+        options = replace(options, reserves_all=True)
     with running(options, cache):
         target = await settle(session.client, options, target, cache, is_fixed=False)
         session.record = await read_record(session.client, options.name, target.namespace)

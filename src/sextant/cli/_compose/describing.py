@@ -7,6 +7,7 @@ from sextant.cli._compose.errors import NO_FILE, RefusalError
 from sextant.cli._compose.output import VERSION, Output
 from sextant.cli.output import show_exactly
 from sextant.dev._services.definition import Choice, Definition, load_definition
+from sextant.dev.composefile.references import without_unused_resources
 from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject
 
@@ -37,6 +38,10 @@ def config(settings: SimpleNamespace, flags: SimpleNamespace) -> None:
         Output(settings).warn(warning)
     chosen = sorted(definition.with_dependencies(flags.services or definition.services))
     document = definition.model.document | {"services": {name: definition.services[name] for name in chosen}}
+    if flags.services:
+        document = without_unused_resources(document)
+    if not (flags.only_services or flags.only_volumes or flags.only_networks):
+        definition.require_complete(chosen)
     lists = [names for part, names in _names(definition, document).items() if getattr(flags, f"only_{part}")]
     if lists:
         text = "".join(f"{name}\n" for name in lists[0])

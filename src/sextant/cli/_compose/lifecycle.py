@@ -5,8 +5,8 @@ import contextlib
 from collections.abc import Collection, Iterator, Sequence
 from types import SimpleNamespace
 
-from sextant.api._projects import ProjectService, State
-from sextant.api.docker_annotations import STOPPED, signal_name
+from sextant.api._projects import OPTIONAL_ANNOTATION, RESTARTS_WITH_ANNOTATION, ProjectService, State
+from sextant.api.docker_annotations import STOPPED, listed_names, signal_name
 from sextant.apimachinery import meta
 from sextant.cli._compose.errors import RefusalError
 from sextant.cli._compose.runtime import NoContainerError
@@ -14,6 +14,7 @@ from sextant.cli._compose.session import Session, containers_of
 from sextant.cli.output import show
 from sextant.client._projects import stop_service
 from sextant.foundation.clock import timeout
+from sextant.foundation.jsonio import JSONObject
 
 
 async def start(session: Session, flags: SimpleNamespace) -> None:
@@ -24,7 +25,7 @@ async def start(session: Session, flags: SimpleNamespace) -> None:
         raise RefusalError(f'service "{absent[0]}" has no container to start')
     if not services:
         raise RefusalError(f'no container found for project "{session.name}": not found')
-    await start_existing(session, services)
+    await _start_existing(session, [service.workload for service in services], flags.wait_timeout)
     if flags.wait:
         await wait_until_healthy(session, names, flags.wait_timeout)
 
@@ -47,7 +48,17 @@ async def restart(session: Session, flags: SimpleNamespace) -> None:
     for wave in _dependents_first(services):
         await asyncio.gather(*(stop_service(session.client, service, flags.timeout) for service in wave))
     if services:
-        await start_existing(session, services)
+        await _start_existing(session, [_for_restart(service.workload) for service in services])
+
+
+def _for_restart(workload: JSONObject) -> JSONObject:
+    """Return a workload that only its dependencies with ``restart: true`` can keep from starting again."""
+    from sextant.dev.ordering import dependencies_of
+
+    required = {*listed_names(workload, RESTARTS_WITH_ANNOTATION)} - {*listed_names(workload, OPTIONAL_ANNOTATION)}
+    optional = ",".join(name for name in dependencies_of(workload) if name not in required)
+    annotations = {**meta.annotations(workload), OPTIONAL_ANNOTATION: optional}
+    return workload | {"metadata": workload["metadata"] | {"annotations": annotations}}
 
 
 async def kill(session: Session, flags: SimpleNamespace) -> None:
@@ -79,10 +90,10 @@ async def kill_services(session: Session, services: Sequence[ProjectService]) ->
     await asyncio.gather(*(stop_service(session.client, service, 0) for service in services))
 
 
-async def start_existing(session: Session, services: Sequence[ProjectService]) -> None:
+async def _start_existing(session: Session, workloads: Sequence[JSONObject], wait_seconds: int | None = None) -> None:
     from sextant.dev.compose._starting import start_in_order
 
-    await start_in_order(session.client, *session.place, [one.workload for one in services], None, session.report)
+    await start_in_order(session.client, *session.place, workloads, None, session.report, wait_seconds=wait_seconds)
 
 
 async def stop_in_order(session: Session, services: Sequence[ProjectService], grace_seconds: int | None) -> None:

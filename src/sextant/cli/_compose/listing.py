@@ -13,12 +13,12 @@ from sextant.apimachinery import meta
 from sextant.cli._compose.errors import RefusalError
 from sextant.cli._compose.session import Container, Session, containers_of
 from sextant.cli.output import show
-from sextant.client._projects import list_services
 from sextant.client.resources import SERVICES
 from sextant.client.rest import Selection
 from sextant.dev.records import list_records
 from sextant.foundation.jsonio import JSONObject
 
+_ACTIVE = (State.RUNNING, State.RESTARTING)
 _ADDRESS = "127.0.0.1"
 _COLUMNS = ("Name", "Image", "Command", "Service", "RunningFor", "Status", "Ports")
 _FIELDS = (*_COLUMNS, "ID", "Names", "Project", "CreatedAt", "State", "Health", "ExitCode", "Publishers")
@@ -33,7 +33,7 @@ async def ps(session: Session, flags: SimpleNamespace) -> None:
     containers = containers_of(await session.all_services())
     if flags.all or states:
         containers += await session.one_offs()
-    states = states or list(State if flags.all else (State.RUNNING, State.RESTARTING))
+    states = states or list(State if flags.all else _ACTIVE)
     containers = sorted((one for one in containers if one.replica.state in states), key=lambda one: one.name)
     if flags.services or not flags.orphans:
         containers = [one for one in containers if session.is_chosen(one.service, flags.services)]
@@ -49,13 +49,14 @@ async def ps(session: Session, flags: SimpleNamespace) -> None:
 
 async def ls(session: Session, flags: SimpleNamespace) -> None:
     try:
-        pattern = re.compile(_filter_value(flags.filter, "name") if flags.filter else "")
+        pattern = re.compile("|".join(_filter_value(text, "name") for text in flags.filter))
     except re.error as error:
-        raise RefusalError(f"invalid filter {flags.filter}: {error}") from error
+        raise RefusalError(f"invalid filter {', '.join(flags.filter)}: {error}") from error
     rows = []
     for record in await list_records(session.client) if session.finds_cluster() else ():
-        containers = containers_of(await list_services(session.client, record.name, record.namespace))
-        states = Counter(one.replica.state for one in containers if flags.all or one.replica.state is not State.EXITED)
+        session.record = record
+        containers = [*containers_of(await session.all_services()), *await session.one_offs()]
+        states = Counter(one.replica.state for one in containers if flags.all or one.replica.state in _ACTIVE)
         if states and pattern.search(name := record.compose_name or record.name):
             status = ", ".join(f"{state}({count})" for state, count in sorted(states.items()))
             rows.append((name, status, ",".join(record.compose_files) or record.folder))
@@ -108,7 +109,7 @@ async def _row(session: Session, container: Container, *, is_whole: bool) -> JSO
     return {
         "Command": _json(command if is_whole or len(command) <= 20 else f"{command[:19]}…"),
         "CreatedAt": f"{datetime.fromisoformat(created).astimezone():%Y-%m-%d %H:%M:%S %z %Z}",
-        "ExitCode": replica.exit_code or 0,
+        "ExitCode": (replica.exit_code or 0) if replica.state is State.EXITED else 0,
         "Health": replica.health.value,
         "ID": container.id if is_whole else container.id[:12],
         "Image": definition.image(container.service) if definition and service and is_built else spec["image"],
@@ -116,7 +117,7 @@ async def _row(session: Session, container: Container, *, is_whole: bool) -> JSO
         "Names": container.name,
         "Ports": ", ".join(map(_port_text, publishers)),
         "Project": session.name,
-        "Publishers": publishers,
+        "Publishers": sorted(publishers, key=lambda one: str(one["TargetPort"]).zfill(5)),
         "RunningFor": f"{_age(created, now)} ago",
         "Service": container.service,
         "State": replica.state.value,

@@ -33,9 +33,14 @@ async def logs(session: Session, flags: SimpleNamespace) -> None:
     await session.open(flags.services)
 
     def is_shown(container: Container) -> bool:
+        entry = session.definition.services.get(container.service, {}) if session.definition else {}
+        if not container.replica.has_pod or (entry.get("attach") is False and not flags.services):
+            return False
         return session.is_chosen(container.service, flags.services) and flags.index in (0, container.number)
 
     containers = list(filter(is_shown, containers_of(await session.all_services())))
+    if flags.index and not containers:
+        raise RefusalError(f'service "{flags.services[0]}" is not running container #{flags.index}')
     printer.register(containers)
     tail = {"tailLines": flags.tail} if flags.tail.isdecimal() else {}
     for container in containers:

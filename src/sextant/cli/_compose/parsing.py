@@ -18,7 +18,7 @@ from sextant.foundation.errors import SextantError
 
 _BOOLEANS = {"1": True, "t": True, "true": True, "0": False, "f": False, "false": False}
 _ABSENT_VERBS = (
-    "alpha", "attach", "bridge", "commit", "create", "events", "export", "images", "pause", "publish", "push", "scale",
+    "alpha", "attach", "bridge", "commit", "events", "export", "images", "pause", "publish", "push", "scale",
     "stats", "top", "unpause", "volumes", "wait",
 )  # fmt: skip
 

@@ -29,10 +29,8 @@ async def pull(session: Session, flags: SimpleNamespace) -> None:
     failures = await try_pulls(session, images)
     for image in sorted(buildable & failures.keys()):
         session.output.warn(f"{image} must be built from source, with 'build'")
-    if (
-        errors := [text for image, text in failures.items() if image not in buildable]
-    ) and not flags.ignore_pull_failures:
-        raise RefusalError("\n".join(errors))
+    if failures and not flags.ignore_pull_failures:
+        raise RefusalError("\n".join(failures.values()))
 
 
 async def _is_skipped(session: Session, definition: Definition, key: str, flags: SimpleNamespace) -> bool:
@@ -44,7 +42,11 @@ async def _is_skipped(session: Session, definition: Definition, key: str, flags:
         reason = f"pull_policy is {policy}"
     elif flags.ignore_buildable and "build" in service:
         reason = "Image can be built"
-    elif policy == "missing" and await session.runtime.image_id(image):
+    elif (
+        policy == "missing"
+        and not str(parse_reference(image)).endswith(":latest")
+        and await session.runtime.image_id(image)
+    ):
         reason = "Image is already present locally"
     else:
         return False

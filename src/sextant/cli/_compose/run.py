@@ -19,6 +19,7 @@ from sextant.cli._compose.session import Container, Session, ending_signals
 from sextant.cli._compose.up import handle_orphans, is_running
 from sextant.cli.kubectl._channels import Stdio, converse
 from sextant.cli.kubectl._written_sources import NotCopiedError
+from sextant.client._projects import CREATION_SECONDS
 from sextant.client.lookup import find
 from sextant.client.resources import PODS, SERVICES
 from sextant.client.rest import Selection
@@ -28,6 +29,7 @@ from sextant.dev._services.one_offs import RUN_LABEL, OneOff, one_off_pod, publi
 from sextant.dev.compose_variables import read_env_file
 from sextant.dev.composefile.syntax import split_command
 from sextant.foundation import exit_codes
+from sextant.foundation._waiting import Patience
 from sextant.foundation.jsonio import JSONObject
 
 _POLL_SECONDS = 0.02
@@ -42,7 +44,7 @@ async def run(session: Session, flags: SimpleNamespace) -> int:
         raise RefusalError("--service-ports and --publish are incompatible")
     session.output.is_quiet |= flags.quiet
     session.output.shows_builds = not flags.quiet_build
-    await session.open([flags.service], creates=True)
+    await session.open([flags.service], creates=True, runs=True)
     one_off = _describe(session, flags, has_terminal=has_terminal)
     services = {service.name: service for service in await session.all_services()}
     await handle_orphans(session, flags, list(services.values()))
@@ -83,8 +85,9 @@ async def _run_on_copy(session: Session, service: str, workload: JSONObject, one
     try:
         if (status := await _wait_for_start(session, pod)).get("reason") == "StartError":
             return failed_start(status["message"])
+        patience = Patience(session.client.clock, CREATION_SECONDS, _POLL_SECONDS)
         while (replica := replica_of(pod, one_off.name)).state is State.CREATED:
-            await session.client.clock.sleep(_POLL_SECONDS)
+            await patience.sleep_or_raise(RefusalError(f"the node has not reported the start of {service} in time"))
             pod = await session.client.get(PODS, meta.name(pod), meta.namespace(pod))
         streams = stream_fields(has_stdin=one_off.has_stdin, has_terminal=bool(one_off.terminal))
         request = {"cmd": [*(one_off.entrypoint or ()), *one_off.command], **streams}
@@ -174,7 +177,7 @@ def _meets(service: ProjectService | None, dependency: JSONObject) -> bool:
 async def _create(session: Session, workload: JSONObject, addresses: list[JSONObject], one_off: OneOff) -> JSONObject:
     """Create the pod and its Services. A port that the stopped service still holds leads to the pod instead."""
     client, namespace = session.client, meta.namespace(workload)
-    missing = [obj for obj in addresses if not await find(client, SERVICES, meta.name(obj), namespace)]
+    missing = [obj for obj in addresses if not await _is_in_effect(session, obj, namespace)]
     ports = [obj for obj in addresses if obj["spec"].get("type") == "LoadBalancer"]
     if held := [obj for obj in ports if obj not in missing]:
         services = [one for one in await session.all_services() if meta.name(one.workload) == meta.name(workload)]
@@ -196,6 +199,12 @@ async def _create(session: Session, workload: JSONObject, addresses: list[JSONOb
     return pod
 
 
+async def _is_in_effect(session: Session, address: JSONObject, namespace: str) -> bool:
+    """Whether a Service exists, and has not released its port to another project."""
+    live = await find(session.client, SERVICES, meta.name(address), namespace)
+    return live is not None and live["spec"]["type"] == address["spec"].get("type", "ClusterIP")
+
+
 async def _release_ports(session: Session, pod: JSONObject) -> None:
     selection = Selection(labels=f"{RUN_LABEL}={meta.name(pod)}")
     await session.client.delete_collection(SERVICES, meta.namespace(pod), selection=selection)
@@ -206,6 +215,7 @@ async def _wait_for_start(session: Session, pod: JSONObject) -> JSONObject:
     name = pod["spec"]["containers"][0]["name"]
     labels = {"io.kubernetes.pod.uid": meta.uid(pod), "io.kubernetes.container.name": name}
     polls = 0
+    deadline = session.client.clock.monotonic() + CREATION_SECONDS
     while True:
         listed = await session.runtime.call("ListContainers", {"filter": {"labelSelector": labels}})
         for container in listed.get("containers") or ():
@@ -217,6 +227,8 @@ async def _wait_for_start(session: Session, pod: JSONObject) -> JSONObject:
             has_run = any(status.get("containerID") for status in live["status"].get("containerStatuses") or ())
             if (problem := find_problem(live, [live])).is_fatal and not has_run:
                 raise RefusalError(f"{name} cannot start: {problem.text}")
+            if session.client.clock.monotonic() > deadline:
+                raise RefusalError(f"{name} has not started in time: {problem.text}")
             if polls == _SILENT_POLLS:
                 session.output.warn(f"waiting for {name}: {problem.text}")
         await session.client.clock.sleep(_POLL_SECONDS)

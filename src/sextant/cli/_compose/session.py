@@ -39,7 +39,7 @@ from sextant.dev._services.definition import CONFIG_HASH, Definition, load_defin
 from sextant.dev._services.identity import find_named_by_dev, find_record, new_name
 from sextant.dev._services.one_offs import AUTO_REMOVE
 from sextant.dev.errors import DevError
-from sextant.dev.records import Record, find_project, list_records
+from sextant.dev.records import Record, find_project, list_records, path_text
 from sextant.foundation import exit_codes
 from sextant.foundation._waiting import Patience
 from sextant.foundation.jsonio import JSONObject
@@ -117,12 +117,18 @@ class Session:
         variables = self.definition.model.variables if self.definition else os.environ
         return variables.get(variable, "").strip().lower() in ("1", "t", "true", "y")
 
-    async def open(self, services: Collection[str] = (), *, creates: bool = False, wakes: bool = False) -> None:
+    async def open(
+        self, services: Collection[str] = (), *, creates: bool = False, wakes: bool = False, runs: bool = False
+    ) -> None:
         """Find the project, which must have the ``services``.
 
         A verb that ``creates`` something starts the cluster. One that ``wakes`` does so only if there is a stopped one.
+        One that ``runs`` new containers needs all the files that they name.
         """
-        self.definition = load_definition(self.choice, services)
+        is_named_only = bool(self.choice.name) and not (creates or self.choice.files)
+        self.definition = load_definition(self.choice, () if is_named_only else services)
+        if self.definition and runs:
+            self.definition.require_complete(services)
         is_starting = not self.is_cluster_running() and (creates or (wakes and self.layout.kubeconfig.exists()))
         if is_starting:
             await self._start_cluster(needs_project=creates)
@@ -130,10 +136,20 @@ class Session:
             await self._find_record()
             if not self.record and self.choice.is_usual:
                 await self._take_name_from_dev(services)
+        if is_named_only and self._has_other_files():
+            self.definition = None
+        elif is_named_only and services:
+            self.definition = load_definition(self.choice, services)
         if is_starting:
             await self._wait_for_statuses()
         if services and not self.definition and not creates:
             await self.require(services)
+
+    def _has_other_files(self) -> bool:
+        """Whether the project was not made from this folder's files, which then say nothing of it."""
+        if not (self.record and self.definition and self.record.compose_files):
+            return False
+        return path_text(self.definition.files[0]) not in self.record.compose_files
 
     async def _start_cluster(self, *, needs_project: bool) -> None:
         from sextant.dev.approval import Trust

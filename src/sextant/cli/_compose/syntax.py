@@ -30,6 +30,11 @@ _CREATING = (
     switch("--quiet-pull"),
     _ORPHANS,
 )
+_REPLACING = (
+    switch("--no-build", "Fail if an image would have to be built."),
+    switch("--force-recreate", "Replace the containers even if nothing has changed."),
+    switch("--no-recreate", "Keep the containers that exist."),
+)
 _PROCESS = (
     switch("-d --detach", "Run it in the background."),
     valued("-e --env", "NAME[=VALUE]", "Set a variable; repeatable.", multiple=True),
@@ -44,10 +49,9 @@ _VERBS = (
         "up", "up:up", "Build what is missing, start services, and follow their output.",
         switch("-d --detach", "Return once the containers have started."),
         *_CREATING,
-        switch("--no-build", "Fail if an image would have to be built."),
-        switch("--force-recreate", "Replace the containers even if nothing has changed."),
+        *_REPLACING,
+        switch("--no-start", "Only create the containers."),
         switch("--always-recreate-deps", "Replace the containers of dependencies too."),
-        switch("--no-recreate", "Keep the containers that exist."),
         switch("-V --renew-anon-volumes", "Replace the containers, with new anonymous volumes."),
         valued("--scale", "SERVICE=NUMBER", "Run this many replicas; repeatable.", multiple=True),
         switch("--abort-on-container-exit", "Stop all services when one exits."),
@@ -111,8 +115,12 @@ _VERBS = (
         "ls", "listing:ls", "List the running projects.",
         switch("-a --all", "Also stopped projects."),
         switch("-q --quiet", "Only their names."),
-        valued("--filter", "name=PATTERN", "Only those whose name matches."),
+        valued("--filter", "name=PATTERN", "Only those whose name matches; repeatable.", multiple=True),
         choice("--format", "table json", "The format.", default="table"),
+    ),
+    Verb(
+        "create", "up:create", "Build what is missing, and create containers for 'start'.",
+        *_CREATING, *_REPLACING, switch("-y --yes"), _SERVICES,
     ),
     Verb("start", "lifecycle:start", "Start stopped services.", *_WAITING, _SERVICES),
     Verb("stop", "lifecycle:stop", "Stop services, and keep their logs.", _TIMEOUT, _SERVICES),
@@ -153,7 +161,7 @@ _VERBS = (
         switch("--include-deps", "Also pull the services that they depend on."),
         choice("--policy", "always missing", "Whether to pull an image that is there."),
         switch("-q --quiet", "Print no progress."),
-        switch("--parallel"),
+        *map(switch, ("--parallel", "--no-parallel")),
         _SERVICES,
     ),
     Verb(

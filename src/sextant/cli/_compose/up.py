@@ -6,10 +6,12 @@ from contextlib import aclosing
 from types import SimpleNamespace
 
 from sextant.api._projects import Health, ProjectService, State
+from sextant.api.hostports import FIRST_UNPRIVILEGED_PORT, PRIVILEGED_PORT_OFFSET
 from sextant.cli._compose.errors import RefusalError
 from sextant.cli._compose.lifecycle import kill_services, stop_in_order, wait_until_healthy
 from sextant.cli._compose.logs import Follower, Printer
 from sextant.cli._compose.session import Container, Session, containers_of
+from sextant.cli._compose.syntax import compose
 from sextant.cli.output import show
 from sextant.foundation import exit_codes
 from sextant.foundation.errors import SextantError
@@ -18,6 +20,7 @@ _ATTACHING = "abort_on_container_exit abort_on_container_failure exit_code_from 
 _EXCLUDED = {
     "detach": _ATTACHING,
     "wait": _ATTACHING,
+    "no_start": f"{_ATTACHING} wait scale",
     "no_build": "build watch",
     "no_recreate": "force_recreate always_recreate_deps renew_anon_volumes",
     "attach": "attach_dependencies",
@@ -29,16 +32,21 @@ _POLL_SECONDS = 0.1
 async def up(session: Session, flags: SimpleNamespace) -> int:
     _check(flags)
     session.output.shows_builds = not flags.quiet_build
-    await session.open(flags.services, creates=True)
+    await session.open(flags.services, creates=True, runs=True)
     names = _choose(session, flags)
     services = await session.all_services()
     await handle_orphans(session, flags, services)
-    if not (flags.detach or flags.wait):
+    if not (flags.detach or flags.wait or flags.no_start):
         return await _AttachedUp(session, flags, names, services).run()
     await _converge(session, flags, names, services)
     if flags.wait:
         await wait_until_healthy(session, names, flags.wait_timeout)
     return exit_codes.OK
+
+
+async def create(session: Session, flags: SimpleNamespace) -> int:
+    defaults = compose.commands["up"].make_context("up", ["--no-start"]).params
+    return await up(session, SimpleNamespace(**defaults | vars(flags)))
 
 
 def _check(flags: SimpleNamespace) -> None:
@@ -85,10 +93,19 @@ def is_running(service: ProjectService) -> bool:
     return is_whole and all(replica.state is State.RUNNING for replica in replicas)
 
 
+def _has_moved(session: Session, service: ProjectService) -> bool:
+    """Whether a service lacks a port that it asks for, which may be free by now."""
+    entries = session.definition.services[service.name].get("ports", ()) if session.definition else ()
+    declared = {int(text) for entry in entries if (text := str(entry.get("published"))).isdecimal()} - {0}
+    wanted = {port + PRIVILEGED_PORT_OFFSET * (port < FIRST_UNPRIVILEGED_PORT) for port in declared}
+    return not wanted <= {port.published for port in service.ports}
+
+
 async def _converge(session: Session, flags: SimpleNamespace, names: list[str], services: list[ProjectService]) -> None:
     chosen = [service for service in services if service.name in names]
     recreates = flags.force_recreate or flags.always_recreate_deps or flags.renew_anon_volumes
     asks_more = recreates or flags.build or flags.scale or flags.pull == "always"
+    asks_more = asks_more or any(_has_moved(session, service) for service in chosen)
     is_well = all(replica.health in (Health.NONE, Health.HEALTHY) for one in chosen for replica in one.replicas)
     is_there = bool(names) and len(chosen) == len(names) and all(map(is_running, chosen)) and is_well
     if is_there and not asks_more and all(await asyncio.gather(*map(session.is_up_to_date, chosen))):

@@ -12,6 +12,7 @@ from sextant import __version__
 from sextant.dev.boundary import Boundary
 from sextant.dev.compose_variables import read_env_file
 from sextant.dev.composefile.loading import Model, find_compose_files, load_model
+from sextant.dev.env_samples import uncopied_sample
 from sextant.dev.errors import DevError
 from sextant.foundation.jsonio import JSONObject
 
@@ -73,6 +74,16 @@ class Definition:
         for service in found:
             found += [name for name in self.dependencies(service) if name not in found]
         return found
+
+    def require_complete(self, named: Collection[str]) -> None:
+        """Raise unless the ``named`` services, or else all, can be created together with their dependencies."""
+        owners: dict[str, str] = {}
+        for key in self.with_dependencies(named or self.services):
+            if problem := self.model.missing_files.get(key):
+                raise DevError(f"{problem}\n{uncopied_sample(self.directory)}".strip())
+            name = self.services[key].get("container_name")
+            if name and owners.setdefault(name, key) != key:
+                raise DevError(f'services.{key}: container name "{name}" is already in use by service {owners[name]}')
 
     def changing(self, service: str, **keys: object) -> "Definition":
         services = self.services | {service: self.services[service] | keys}
@@ -145,6 +156,7 @@ def load_definition(choice: Choice, services: Collection[str] = ()) -> Definitio
         directory=directory,
         dot_envs=dot_envs,
         wanted=services,
+        is_partial=True,
         default_name=choice.default_name,
     )
     return Definition(directory, files, model, boundary)

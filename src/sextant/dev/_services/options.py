@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
+from pathlib import Path
 
 from sextant.api._projects import resource_name
 from sextant.api._workloads.templates import pod_template
@@ -13,6 +14,7 @@ from sextant.dev.compose import Translation, translate_model
 from sextant.dev.contents import Contents
 from sextant.dev.options import DevOptions
 from sextant.foundation.jsonio import JSONObject
+from sextant.images.building.dockerfile import find_dockerfile
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -21,13 +23,15 @@ class ServiceOptions(DevOptions):
 
     define: Callable[[], Definition]
     services: Collection[str]
+    reserves_all: bool = False
+    """Whether it holds the other services too, for the sake of their names."""
 
     def contents(self, *, is_local: bool = True) -> Contents:
         """Translate all services, so that the objects of one do not depend on which others are chosen."""
-        definition = self.define()
+        definition = _without_others_inputs(self.define(), self.services)
         model = replace(definition.model, inactive_services={})  # Compose does not mention them
         whole = translate_model(model, definition.boundary, is_local=is_local, is_exact=True)
-        part = _part(whole, set(map(resource_name, self.services)))
+        part = _part(whole, set(map(resource_name, definition.services if self.reserves_all else self.services)))
         others = tuple(f": service {key}: " for key in definition.services if key not in self.services)
         part.warnings = [text for text in whole.warnings if not any(other in text for other in others)]
         return Contents(part.sources, [], part, definition.files[0])
@@ -35,6 +39,24 @@ class ServiceOptions(DevOptions):
     @property
     def boundary(self) -> Boundary:
         return self.define().boundary
+
+
+def _without_others_inputs(definition: Definition, chosen: Collection[str]) -> Definition:
+    """Leave out the secrets, configs and missing build contexts of the services that are not needed."""
+    builders = set(map(definition.builder_of, chosen))
+    services = dict(definition.services)
+    for key in services.keys() - set(chosen):
+        entry = services[key] = services[key] | {"secrets": [], "configs": []}
+        if "build" in entry and key not in builders and not _has_dockerfile(entry["build"]):
+            del entry["build"]
+            entry["image"] = definition.image(key)
+    model = replace(definition.model, document=definition.model.document | {"services": services})
+    return replace(definition, model=model)
+
+
+def _has_dockerfile(build: JSONObject) -> bool:
+    context, name = Path(build["context"]), build.get("dockerfile", "")
+    return (context / name).exists() or (name == "Dockerfile" and context.is_dir() and bool(find_dockerfile(context)))
 
 
 def _part(whole: Translation, names: set[str]) -> Translation:

@@ -3,8 +3,9 @@
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 
-from sextant.api._projects import SERVICE_ANNOTATION, ProjectService
+from sextant.api._projects import HOLDING_FIELDS, RESTARTS_WITH_ANNOTATION, SERVICE_ANNOTATION, ProjectService
 from sextant.api._workloads.templates import pod_template
+from sextant.api.docker_annotations import listed_names
 from sextant.apimachinery import meta
 from sextant.client._projects import list_services, stop_service
 from sextant.client.resources import DEPLOYMENTS, PERSISTENTVOLUMECLAIMS
@@ -17,7 +18,7 @@ from sextant.dev._services.definition import CONFIG_HASH
 from sextant.dev._services.one_offs import ANONYMOUS_VOLUMES
 from sextant.dev._services.options import ServiceOptions
 from sextant.dev._services.removal import Remover, anonymous_claims, claims_of, served_workload
-from sextant.dev.compose._starting import start_in_order
+from sextant.dev.compose._starting import Apply, start_in_order
 from sextant.dev.deploying import revision_of
 from sextant.dev.errors import DevError
 from sextant.dev.pipeline import Pipeline
@@ -41,6 +42,9 @@ class Convergence:
     grace_seconds: int | None = None
     withheld: str = ""
     """The service of a one-off. It gets its image and volumes, and is not started."""
+    only_creates: bool = False
+    wait_seconds: int | None = None
+    """How long a service may wait for its dependencies."""
 
 
 class ServicePipeline(Pipeline):
@@ -118,6 +122,13 @@ class ServicePipeline(Pipeline):
         kept = set(live) if self._how.keeps_existing else set()
         # While files are watched, an edit of one service does not start another that has ended.
         settled = {name for name in live if name in revisions and self._revisions.get(name) == revisions[name]}
+        named = {meta.name(obj): obj for obj in objects if pod_template(obj)}
+        replaced = {name for name in (named.keys() & live.keys()) - kept if self._replaces(named[name], live[name])}
+        for name in sorted(named.keys() & live.keys()):
+            if not replaced.isdisjoint(listed_names(named[name], RESTARTS_WITH_ANNOTATION)):
+                await stop_service(self.client, live[name], self._how.grace_seconds)
+                self._report(live[name], "Stopped")
+                settled.discard(name)
         addresses = [meta.name(obj) for obj in objects if obj["kind"] == "Service"]
         await self._remover.remove_addresses(revisions.keys() - kept, keep=addresses)
 
@@ -130,10 +141,34 @@ class ServicePipeline(Pipeline):
                     await self._renew_volumes(obj, objects, release)
             await self._deployer.apply(due, release.applied)
 
+        if self._how.only_creates:
+            await apply([obj for obj in objects if not pod_template(obj)])
+            await self._create(named, apply, replaced)
+            return
         await apply([obj for obj in objects if pod_template(obj) and meta.name(obj) in settled])
         starting = [obj for obj in objects if not (pod_template(obj) and meta.name(obj) in settled)]
-        await start_in_order(self.client, project, namespace, starting, apply, self._report)
+        try:
+            seconds = self._how.wait_seconds
+            await start_in_order(self.client, project, namespace, starting, apply, self._report, wait_seconds=seconds)
+        except DevError:
+            await self._create(named, apply)
+            raise
         self._revisions = revisions
+
+    async def _create(self, named: dict[str, JSONObject], apply: Apply, replaced: Collection[str] = ()) -> None:
+        """Apply the workloads that have never been started or are ``replaced``, so that they wait for ``start``."""
+        place = self.options.name, self.target.namespace
+        started = {
+            meta.name(one.workload) for one in await list_services(self.client, *place) if not one.is_only_created
+        }
+        new = {name: obj for name, obj in named.items() if name in replaced or name not in started}
+        await apply([obj | {"spec": obj["spec"] | {HOLDING_FIELDS[obj["kind"]]: True}} for obj in new.values()])
+        for service in await list_services(self.client, *place):
+            if meta.name(service.workload) in new:
+                self._report(service, "Created")
+
+    def _replaces(self, workload: JSONObject, live: ProjectService) -> bool:
+        return live.name in self._how.recreated or revision_of(live.workload) != revision_of(workload)
 
     async def _scale(self, live: ProjectService, replicas: int) -> None:
         """Change only the number of a service's containers. A one-off leaves even that as it is."""
@@ -150,7 +185,8 @@ class ServicePipeline(Pipeline):
         if live is None:
             return True
         is_removed = live.name in self._how.recreated or live.workload["kind"] != workload["kind"]
-        if is_removed or revision_of(live.workload) != revision_of(workload):
+        if is_removed or self._replaces(workload, live):
+            is_removed |= self._how.only_creates
             self._report(live, "Recreate")
             if is_removed:
                 await self._remover.remove_containers(live, self._how.grace_seconds)

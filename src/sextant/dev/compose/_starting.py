@@ -7,11 +7,11 @@ Unlike in a rollout of ``dev``, an exit is no failure, and no port is asked. Ups
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 
-from sextant.api._projects import OPTIONAL_ANNOTATION, Health, ProjectService, Replica, State
+from sextant.api._projects import OPTIONAL_ANNOTATION, Health, ProjectService, Replica, State, wanted_replicas
 from sextant.api._workloads.rollout import condition, find_problem
 from sextant.api.docker_annotations import listed_names
 from sextant.apimachinery import meta
-from sextant.client._projects import WORKLOAD_TYPES, list_services, start_service
+from sextant.client._projects import CREATION_SECONDS, WORKLOAD_TYPES, list_services, start_service
 from sextant.client.rest import RestClient
 from sextant.dev.errors import DevError
 from sextant.dev.ordering import DEPENDS_ON_ANNOTATION, StartQueue
@@ -33,14 +33,21 @@ Report = Callable[[ProjectService, str], None]
 
 
 async def start_in_order(
-    client: RestClient, project: str, namespace: str, objects: Sequence[JSONObject], apply: Apply | None, report: Report
+    client: RestClient,
+    project: str,
+    namespace: str,
+    objects: Sequence[JSONObject],
+    apply: Apply | None,
+    report: Report,
+    *,
+    wait_seconds: int | None = None,
 ) -> None:
     """``apply`` each of the ``objects`` when it is due, start what has stopped, and return once all have started.
 
     Without ``apply``, the objects are in the cluster already. A dependency that is not among them is not waited for.
 
     Raises:
-        DevError: a container cannot be started, or a required dependency has failed.
+        DevError: a container cannot be started, or a required dependency has failed or outlasts ``wait_seconds``.
 
     """
     StartQueue(objects)  # refuses cycles and unknown conditions
@@ -50,6 +57,7 @@ async def start_in_order(
     if apply:
         await apply([obj for obj in objects if waiting.get(meta.name(obj)) is not obj])
     await starter.refresh()
+    began = client.clock.monotonic()
     while True:
         started = {name for name in sorted(names - waiting.keys()) if starter.has_started(name)}
         if started == names:
@@ -57,6 +65,9 @@ async def start_in_order(
         due = [name for name, obj in waiting.items() if starter.is_due(obj, names, started)]
         if due:
             await starter.start([waiting.pop(name) for name in due], apply)
+            began = client.clock.monotonic()
+        elif waiting and wait_seconds and client.clock.monotonic() - began > wait_seconds:
+            raise DevError("timeout waiting for dependencies")
         else:
             await client.clock.sleep(_POLL_SECONDS)
             await starter.refresh()
@@ -113,9 +124,16 @@ class _Starter:
     def has_started(self, name: str) -> bool:
         service = self._service(name)
         pods = [replica.pod for replica in service.current_replicas]
+        waited = self._client.clock.monotonic() - self._applied_at[name]
+        grace = service.workload["spec"]["template"]["spec"].get("terminationGracePeriodSeconds", 0)
         if not _has_started(service):
-            if self._client.clock.monotonic() - self._applied_at[name] > _STUCK_SECONDS:
-                self._warn(name, f"waiting for {service.name}: {find_problem(service.workload, pods).text}")
+            reason = find_problem(service.workload, pods).text
+            if waited > grace + CREATION_SECONDS:
+                raise DevError(f"{service.name} has not started in time: {reason}")
+            if waited > _STUCK_SECONDS:
+                self._warn(name, f"waiting for {service.name}: {reason}")
+            return False
+        if _is_shrinking(service) and waited < grace + _STUCK_SECONDS:
             return False
         if pods:
             self._tell(name, "Running" if self._untouched.issuperset(map(meta.uid, pods)) else "Started")
@@ -179,8 +197,13 @@ def _has_started(service: ProjectService) -> bool:
         problem = find_problem(workload, [replica.pod])
         if (replica.state is State.CREATED and problem.is_fatal) or _has_start_error(replica):
             raise DevError(f"{replica.name} cannot start: {problem.text}")
-    wanted = workload["spec"].get("replicas", workload["spec"].get("parallelism", 1))
-    return len(replicas) >= wanted and all(replica.state is not State.CREATED for replica in replicas)
+    return len(replicas) >= wanted_replicas(workload) and all(one.state is not State.CREATED for one in replicas)
+
+
+def _is_shrinking(service: ProjectService) -> bool:
+    is_too_many = len(service.current_replicas) > wanted_replicas(service.workload)
+    is_removing = any(replica.state is State.REMOVING for replica in service.replicas)
+    return service.workload["kind"] == "Deployment" and (is_too_many or is_removing)
 
 
 def _has_start_error(replica: Replica) -> bool:

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from sextant.api import docker_annotations
-from sextant.api._projects import OPTIONAL_ANNOTATION
+from sextant.api._projects import OPTIONAL_ANNOTATION, RESTARTS_WITH_ANNOTATION
 from sextant.dev.compose.service import Service
 from sextant.dev.compose.volumes import keep_one_writer
 from sextant.dev.errors import DevError
@@ -50,7 +50,10 @@ def take_workload(service: Service, services: Mapping[str, Service], replicas: i
             _warn_of_policy(service, policy, retries)
     if (service.unread.get("deploy") or {}).get("mode") in ("replicated", "replicated-job"):
         service.take("deploy.mode")
-    workload["metadata"] = {"name": service.name, "annotations": _take_dependencies(service, services)}
+    workload["metadata"] = {
+        "name": service.name,
+        "annotations": _take_dependencies(service, services, is_local=is_local),
+    }
     workload["spec"]["template"] = service.template
     keep_one_writer(workload)
     return workload
@@ -91,18 +94,19 @@ def _take_restart(service: Service) -> tuple[str, int | None]:
     return policy, retries or None
 
 
-def _take_dependencies(service: Service, services: Mapping[str, Service]) -> dict[str, str]:
+def _take_dependencies(service: Service, services: Mapping[str, Service], *, is_local: bool) -> dict[str, str]:
     conditions = []
+    restarting = []
     optional = []
     for key, dependency in service.take("depends_on", {}).items():
         if key in services:
             conditions.append(f"{services[key].name}={dependency['condition']}")
-            if not dependency["required"] and service.is_exact:
+            if not dependency["required"]:
                 optional.append(services[key].name)
-            elif not dependency["required"] and dependency["condition"] != "service_started":
-                service.warn(f"it is not started if {key} fails, although depends_on does not require that")
-        if dependency.get("restart"):
-            service.warn(f"it is not restarted when {key} is updated (depends_on.restart)")
-    return {DEPENDS_ON_ANNOTATION: ",".join(conditions)} | (
-        {OPTIONAL_ANNOTATION: ",".join(optional)} if optional else {}
-    )
+            if dependency.get("restart") and is_local:
+                restarting.append(services[key].name)
+            elif dependency.get("restart"):
+                service.warn(f"it is not restarted when {key} is updated (depends_on.restart)")
+    lists = {OPTIONAL_ANNOTATION: optional, RESTARTS_WITH_ANNOTATION: restarting}
+    details = {key: ",".join(names) for key, names in lists.items() if names}
+    return {DEPENDS_ON_ANNOTATION: ",".join(conditions)} | details

@@ -38,6 +38,8 @@ class Model:
     warnings: list[str] = field(default_factory=list)
     variables: Mapping[str, str] = field(default_factory=dict)
     inactive_services: Mapping[str, list[str]] = field(default_factory=dict)
+    missing_files: Mapping[str, str] = field(default_factory=dict)
+    """By service, the error about an ``env_file`` that it lacks."""
 
 
 def find_compose_files(directory: Path, environment: Mapping[str, str], boundary: Boundary = UNBOUNDED) -> list[Path]:
@@ -70,6 +72,7 @@ def load_model(
     directory: Path | None = None,
     dot_envs: Sequence[Path] | None = None,
     wanted: Collection[str] = (),
+    is_partial: bool = False,
 ) -> Model:
     """Load the project of ``files``, of which each overrides those before it. Paths are relative to the first.
 
@@ -78,7 +81,8 @@ def load_model(
     that ``find_compose_files`` searched: its ``.env`` comes before the one beside the first file.
     A ``default_name`` takes the place of the folder's in a project that does not name itself.
     ``directory`` replaces the first file's folder, and ``dot_envs`` the ``.env`` files, of which the first has the last
-    word. The ``wanted`` services must exist, and activate their profiles.
+    word. The ``wanted`` services must exist, and activate their profiles. With ``is_partial`` not all services will be
+    created, so the caller checks ``missing_files`` and that the names of containers differ.
 
     Raises:
         DevError: a file is invalid, missing or outside the boundary.
@@ -86,6 +90,7 @@ def load_model(
     """
     files = [Path(os.path.normpath(file.absolute())) for file in files]
     loader = _Loader(boundary, environment, Tally(allows_unknown_keys=allows_unknown_keys))
+    loader.is_partial = is_partial
     directory = directory or files[0].parent
     folder = found_in or directory
     if dot_envs is None:
@@ -108,6 +113,7 @@ class _Loader:
         self._mounted_variables: dict[str, str] = {}
         """The variables of which included projects make their secrets and configs."""
         self.unset: set[str] = set()
+        self.is_partial = False
         self._service_files: dict[str, dict[str, None]] = {}
 
     def load(
@@ -144,13 +150,16 @@ class _Loader:
         locations = {
             key: Location(", ".join(self._service_files[key]), self._tally, ("services", key)) for key in services
         }
+        missing_files = _take_missing_env_files(services, locations) if self.is_partial else {}
         for key, service in services.items():
             self._finish_service(service, variables, locations[key])
-        references.check_services(services, inactive, locations)
+        references.check_services(services, inactive, locations, is_partial=self.is_partial)
         document = {"name": name, "services": services, **references.used_resources(project, locations)}
         unset = [f"{at}: the variable {variable} is not set and counts as empty" for variable in sorted(self.unset)]
         warnings = [warning.removeprefix(f"{directory}/") for warning in dict.fromkeys(self._tally.warnings + unset)]
-        return Model(document, list(self._files), warnings, self._mounted_variables | variables, inactive)
+        return Model(
+            document, list(self._files), warnings, self._mounted_variables | variables, inactive, missing_files
+        )
 
     def variables(self, env_files: Sequence[Path], environment: Mapping[str, str]) -> dict[str, str]:
         """Return ``environment`` over the variables of those ``env_files`` that exist."""
@@ -314,6 +323,17 @@ class _Loader:
         for key, defaults in (("environment", values), ("labels", labels)):
             if defaults:
                 service[key] = {**defaults, **service.get(key, {})}
+
+
+def _take_missing_env_files(services: JSONObject, locations: Mapping[str, Location]) -> dict[str, str]:
+    """Make each ``env_file`` that does not exist optional, and return the errors by service."""
+    errors = {}
+    for key, service in services.items():
+        entries = service.get("env_file", ())
+        if missing := [one["path"] for one in entries if one["required"] and not os.path.lexists(one["path"])]:
+            errors[key] = str((locations[key] / "env_file").error(f"the env_file {missing[0]} does not exist"))
+            service["env_file"] = [one | {"required": False} for one in entries]
+    return errors
 
 
 def _in_project(service: JSONObject, directory: Path, variables: Mapping[str, str]) -> JSONObject:

@@ -47,6 +47,16 @@ def used_resources(project: JSONObject, locations: dict[str, Location]) -> JSONO
     return {kind: used[kind] for kind in _RESOURCE_KINDS if kind in used and kind != "models"}
 
 
+def without_unused_resources(document: JSONObject) -> JSONObject:
+    """Return a model's document with only the resources that the services which are left in it use."""
+    used = {pair for service in document["services"].values() for pair in _resource_references(service)}
+    parts = document | {
+        kind: {key: entry for key, entry in document.get(kind, {}).items() if (kind, key) in used}
+        for kind in _RESOURCE_KINDS
+    }
+    return {name: part for name, part in parts.items() if part}
+
+
 def _resource_references(service: JSONObject) -> Iterator[tuple[str, str]]:
     yield from ((kind, key) for kind in ("networks", "models") for key in service.get(kind, ()))
     for mount in service.get("volumes", ()):
@@ -56,13 +66,15 @@ def _resource_references(service: JSONObject) -> Iterator[tuple[str, str]]:
     yield from (("secrets", mount.get("source", "")) for mount in service.get("build", {}).get("secrets", ()))
 
 
-def check_services(services: JSONObject, inactive: Collection[str], locations: dict[str, Location]) -> None:
+def check_services(
+    services: JSONObject, inactive: Collection[str], locations: dict[str, Location], *, is_partial: bool = False
+) -> None:
     """Refuse services that contradict themselves, depend on absent services, or depend on each other in a cycle."""
     container_names = Counter(service.get("container_name") for service in services.values())
     for name, service in services.items():
         for problem in (*_contradictions(service), *_missing_services(service, services, inactive)):
             raise locations[name].error(problem)
-        if "container_name" in service and container_names[service["container_name"]] > 1:
+        if not is_partial and "container_name" in service and container_names[service["container_name"]] > 1:
             raise locations[name].error(f"another service also has the container_name {service['container_name']!r}")
     try:
         graphlib.TopologicalSorter(

@@ -1,0 +1,100 @@
+"""What Compose services need of each other, within a project and between projects, on a real node."""
+
+import pytest
+
+from tests.e2e.test_e2e_compose_meaning import Folder
+from tests.e2e.test_e2e_compose_verbs import UNHEALTHY, Compose, after, cluster, compose, service  # noqa: F401
+from tests.support.clusters import needs_node, until
+
+# ruff: noqa: F811 - imported fixtures
+pytestmark = [*needs_node, pytest.mark.long, pytest.mark.xdist_group("compose-needs"), pytest.mark.timeout(900)]
+
+
+def server(text, **keys):
+    return service(f"echo {text} >/tmp/index.html; exec httpd -f -p 80 -h /tmp", **keys)
+
+
+@pytest.fixture
+def other(compose):
+    project = Compose(compose.cluster, compose.folder.with_name(f"other{compose.name}"))
+    yield project
+    project("down -t=0")
+
+
+def with_dev(cluster, name):
+    return Compose(cluster, cluster.root / name), Folder(cluster, name, {})
+
+
+def test_a_service_is_created_until_it_is_started(cluster):
+    compose, folder = with_dev(cluster, "waiting")
+    check = UNHEALTHY | {"test": ["CMD", "test", "-e", "/tmp/well"]}
+    job = service("true", depends_on=after("db", "healthy"))
+    web = service(depends_on=after("job", "completed_successfully"))
+    compose.define(db=service(healthcheck=check), job=job, web=web)
+    assert compose("create db").err.count("Created") == 1
+    assert (compose("ls -q --filter name=waiting").out, compose("logs -f").out) == ("", "")
+    assert "is unhealthy" in compose("up -d", code=1).err
+    assert compose.states() == {"db": "running", "job": "created", "web": "created"}
+    diagnosis = folder.sextant("why", ".", code=1).out
+    assert ("healthcheck" in diagnosis, "paused" in diagnosis, "suspend" in diagnosis) == (True, False, False)
+    compose("exec db touch /tmp/well")
+    until(lambda: compose.containers()["db"]["Health"] == "healthy", 120)
+    compose("start")
+    assert compose.states() == {"db": "running", "job": "exited", "web": "running"}
+    compose("up --no-start --force-recreate web")
+    assert compose.states() == {"db": "running", "job": "exited", "web": "created"}
+    compose("down -t0")
+
+
+def test_an_update_restarts_the_dependents_that_ask_for_it(compose):
+    web = service("echo ran; exec sleep inf", depends_on=after("db", "started", restart=True))
+    quiet = service("echo ran; exec sleep inf", depends_on=["db"], attach=False)
+    compose.define(db=service(environment=["X"]), web=web, quiet=quiet)
+    compose("up -d")
+    assert "quiet-1 Running" in compose("up -d", "X=1").err
+    until(lambda: compose("logs").lines == ["web-1  | ran"] * 2, 60)
+
+
+def test_dev_does_without_an_optional_dependency_and_restarts_dependents(cluster):
+    compose, folder = with_dev(cluster, "optional")
+    needs = after("db", "started", restart=True) | after("seed", "completed_successfully", required=False)
+    web = service("echo ran >>/out/web; exec sleep inf", volumes=["./out:/out"], depends_on=needs)
+    for runs in (1, 2):
+        compose.define(db=service(environment={"X": runs}), seed=service("exit 3"), web=web)
+        done = folder.dev("--once")
+        assert (done.code, "warning: the optional dependency job/seed failed" in done.err) == (0, True), done.err
+        until(lambda runs=runs: len(folder.lines("web")) == runs, 60)
+    compose("down -t0")
+
+
+def test_a_stopped_service_holds_no_port(compose, other):
+    compose.define(web=server("first", ports=["5091:80"]))
+    other.define(site=server("second", ports=["5091:80"]))
+    compose("up -d")
+    assert "in place of 5091" in other("up -d").err
+    other(f"-p {compose.name} stop web")
+    other("up -d")
+    until(lambda: other.ask(5091) == "second", 60)
+    assert "5091 failed: port is already allocated" in compose("start", code=1).err
+    other("stop")
+    compose("start")
+    until(lambda: other.ask(5091) == "first", 60)
+
+
+def test_dev_keeps_the_pods_of_the_last_release_until_their_service_changes(cluster, last_release):
+    compose, folder = with_dev(cluster, "earlier")
+    services = {"site": server("up", ports=["5092:80"], restart="no"), "worker": service(volumes=["/data"])}
+    compose.define(**services)
+
+    def deploy(**options):
+        done = folder.dev("--once", **options)
+        assert done.code == 0, done.err
+        return {name: row["ID"] for name, row in compose.containers().items()}
+
+    before = deploy(env={"PYTHONPATH": str(last_release / "src")})
+    assert deploy() == before
+    until(lambda: folder.shell("worker", "nslookup -type=a site. 127.0.0.11").code == 0, 60)
+    services["worker"]["ulimits"] = {"core": 0}
+    compose.define(**services)
+    assert [name for name, container in deploy().items() if container != before[name]] == ["worker"]
+    compose("down -t0")

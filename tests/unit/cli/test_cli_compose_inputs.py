@@ -1,0 +1,64 @@
+"""Which of a project's inputs each verb of ``sextant compose`` needs, and when it gives up."""
+
+import json
+from itertools import count
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from sextant.cli._compose import pulling, run
+from sextant.cli._compose.errors import RefusalError
+from sextant.dev._services.definition import Choice, load_definition
+from sextant.dev._services.options import ServiceOptions
+from sextant.dev.errors import DevError
+from tests.unit.cli.test_cli_compose_command import compose, folder  # noqa: F401 - a fixture
+
+
+def define(text):
+    (load_definition(Choice()).directory / "compose.yaml").write_text(text)
+    return load_definition(Choice())
+
+
+@pytest.mark.parametrize(
+    ("keys", "message"), [("env_file: gone", "gone does not exist"), ("container_name: x", '"x" is already in use')]
+)
+def test_only_creating_a_service_needs_its_env_file_and_its_name(keys, message):
+    define(f"services: {{db: {{image: x, container_name: x}}, web: {{image: x, {keys}}}}}")
+    assert [compose(line).exit_code for line in ("down", "config db", "config --services")] == [0, 0, 0]
+    assert [message in compose(line).stderr for line in ("up", "create", "config")] == [True] * 3
+
+
+def test_a_service_starts_without_the_secrets_and_contexts_of_others():
+    definition = define("services: {a: {image: x}, b: {build: gone, secrets: [s]}}\nsecrets: {s: {file: gone}}")
+
+    def contents(name):
+        return ServiceOptions(definition.directory, "shop", define=lambda: definition, services=[name]).contents()
+
+    assert list(contents("a").compose.deferred) == ["a"]
+    with pytest.raises(DevError, match="gone"):
+        contents("b")
+
+
+def test_config_of_a_service_has_only_its_resources():
+    assert list(json.loads(compose("config --format json db").stdout)) == ["name", "services", "networks", "volumes"]
+
+
+async def test_pull_renews_latest_and_fails_for_an_image_that_can_be_built(monkeypatch):
+    definition = define("services: {a: {image: a, build: .}, b: {image: 'b:1'}}")
+    session = AsyncMock(definition=definition, output=Mock(is_quiet=False))
+    monkeypatch.setattr(pulling, "try_pulls", AsyncMock(side_effect=lambda _, images: {one: one for one in images}))
+    switches = dict.fromkeys(("quiet", "include_deps", "ignore_buildable", "ignore_pull_failures"), False)
+    with pytest.raises(RefusalError, match=r"^a$"):
+        await pulling.pull(session, SimpleNamespace(services=(), policy="missing", **switches))
+
+
+async def test_run_gives_up_on_a_container_that_never_starts():
+    status = {"conditions": [{"type": "PodScheduled", "status": "False", "message": "no memory"}]}
+    pod = {"kind": "Pod", "metadata": {"name": "a", "uid": "a"}, "spec": {"containers": [{"name": "web"}]}}
+    session = AsyncMock()
+    session.runtime.call.return_value = {}
+    session.client.get.return_value = pod | {"status": status}
+    session.client.clock.monotonic = count(step=400).__next__
+    with pytest.raises(RefusalError, match="web has not started in time: not scheduled: no memory"):
+        await run._wait_for_start(session, pod)
