@@ -2,43 +2,68 @@
 
 import json
 import shlex
-from collections.abc import Callable, Sequence
+import string
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from sextant.api._projects import EXTERNAL_ANNOTATION
+from sextant.api._projects import EXTERNAL_ANNOTATION, ProjectService
 from sextant.apimachinery import meta
 from sextant.client.lookup import find
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS
 from sextant.client.rest import RestClient
 from sextant.cluster.invocation import to_type
+from sextant.dev._services.removal import mounted_anonymously
 from sextant.dev.compose import volumes
 from sextant.dev.errors import DevError
+from sextant.dev.manifests import render_manifests
 from sextant.dev.options import DevOptions
-from sextant.foundation.errors import one_sentence
+from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 
 if TYPE_CHECKING:
     from sextant.dev.release import Project
 
 
-def possibly_external(options: DevOptions, claims: Sequence[JSONObject], tell: Callable[[str], None]) -> set[str]:
-    """Return the claims that the project's files call external.
+def anonymous_in_use(services: Iterable[ProjectService]) -> set[str]:
+    return {name for service in services for name in mounted_anonymously(service.workload)}
 
-    If those cannot be read, that is all ``claims`` (their metadata) that lack the annotation, as 0.2.0's do.
+
+async def possibly_external(
+    options: DevOptions, claims: Sequence[JSONObject], anonymous: Collection[str], tell: Callable[[str], None]
+) -> set[str]:
+    """Return the claims that the project's files call external, and the doubtful ones of ``claims`` (their metadata).
+
+    A claim without the annotation, as 0.2.0's are, is doubtful unless the files make it or it is ``anonymous``.
     """
+    unmarked = {claim["name"] for claim in claims if EXTERNAL_ANNOTATION not in (claim.get("annotations") or ())}
+    unmarked -= set(anonymous)
+    external: set[str] = set()
+    reason = "the files and profiles in use do not mount it"
     try:
         contents = options.contents()
-    except (DevError, OSError) as error:
+        external = contents.compose.external_claims
+        unmarked -= _made_by(contents.compose.objects, unmarked)
+        if unmarked:
+            places, namespace = contents.manifest_places, claims[0]["namespace"]
+            manifests = await render_manifests(places, options.name, namespace, options.boundary)
+            unmarked -= _made_by([manifest.obj for manifest in manifests], unmarked)
+    except (SextantError, OSError) as error:
         reason = one_sentence(error)
-    else:
-        if contents.compose_file or contents.manifest_places:
-            return contents.compose.external_claims
-        reason = f"none is found in {options.directory}"
-    unmarked = {claim["name"] for claim in claims if EXTERNAL_ANNOTATION not in (claim.get("annotations") or ())}
-    if unmarked:
-        names = ", ".join(sorted(unmarked))
-        tell(f"warning: keeping {names}, as only the project's files tell which volumes are external: {reason}")
-    return unmarked
+    for name in sorted(unmarked):
+        tell(f"warning: keeping {name}, which may be an external volume: {reason}")
+    return external | unmarked
+
+
+def _made_by(objects: Sequence[JSONObject], names: set[str]) -> set[str]:
+    """Return the claims among ``names`` that are one of the ``objects``, or come from a StatefulSet's template."""
+    declared = {meta.name(obj) for obj in objects if obj["kind"] == PERSISTENTVOLUMECLAIMS.kind}
+    prefixes = {
+        f"{meta.name(template)}-{meta.name(obj)}-"
+        for obj in objects
+        if obj["kind"] == "StatefulSet"
+        for template in obj["spec"].get("volumeClaimTemplates") or ()
+    }
+    return {name for name in names if name in declared or name.rstrip(string.digits) in prefixes}
 
 
 async def require_external(client: RestClient, project: "Project", namespace: str) -> None:

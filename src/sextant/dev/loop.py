@@ -11,6 +11,7 @@ from sextant.api._workloads.rollout import is_awaited, is_rolled_out
 from sextant.apimachinery.status import StatusError
 from sextant.cluster.images import NodeImageStore
 from sextant.dev import workloads
+from sextant.dev._written_files import is_data
 from sextant.dev.building import Artifact, input_snapshot
 from sextant.dev.contents import Contents
 from sextant.dev.errors import DevError
@@ -46,6 +47,8 @@ _IDLE_FACTOR = 10
 """A large tree is polled less often, so that polling takes a tenth of a processor at most."""
 _POD_POLL_SECONDS = 0.5
 _CLUSTER_POLL_SECONDS = 1.0
+_DATA_SECONDS = 5.0
+"""The least time between two looks at what the applications have written."""
 _FORESEEN = (SextantError, OSError, TransportError)
 
 
@@ -138,8 +141,16 @@ class WatchLoop:
         self._wake = asyncio.Event()
         self._poll_seconds = _POLL_SECONDS
         self._idle_seconds = 0.0
+        self._data_due = 0.0
 
     async def run(self) -> None:
+        try:
+            await self._watch()
+        except asyncio.CancelledError:
+            await self._copy_data()
+            raise
+
+    async def _watch(self) -> None:
         async with asyncio.TaskGroup() as group:
             group.create_task(self._follow_pods(LogFollower(self._pipeline.client, group, self._output)))
             self._seen = await asyncio.to_thread(self._scan)
@@ -218,6 +229,8 @@ class WatchLoop:
         """Wait until the watched files have changed and writing has paused, a sync has failed, or a failure is over."""
         failed = self._failed()
         while self._failed() <= failed and not self._has_recovered:
+            if self._clock.monotonic() >= self._data_due:
+                await self._copy_data()
             # Even with notifications there is a pause, as a log or a database may be written all the time.
             await self._clock.sleep(min(self._idle_seconds, _NOTIFIED_PAUSE_SECONDS))
             is_notified = await self._is_woken(max(self._poll_seconds, self._idle_seconds))
@@ -228,9 +241,28 @@ class WatchLoop:
             current = await asyncio.to_thread(self._scan, self._seen.contents if is_notified else None)
             self._idle_seconds = _IDLE_FACTOR * (self._clock.monotonic() - began)
             if current != self._seen:
+                files = current.source_files()
+                edited = changed_files(self._seen.source_files(), files) - self._copied(files)
+                if any(is_data(file.name) for file in edited):  # its sync would overwrite the container's version
+                    await self._copy_data()
                 self._poll_seconds = _NOTIFIED_POLL_SECONDS if is_notified else self._poll_seconds
                 self._seen = current if is_notified else await self._settled(current)
                 return
+
+    def _may_have_data(self) -> bool:
+        return self._release is not None and any(one.sources_path for one in self._release.artifacts.values())
+
+    async def _copy_data(self) -> None:
+        began = self._clock.monotonic()
+        if self._may_have_data():
+            await self._pipeline.data.copy_running()
+        ended = self._clock.monotonic()
+        self._data_due = ended + max(_DATA_SECONDS, _IDLE_FACTOR * (ended - began))
+
+    def _copied(self, files: Snapshot) -> set[Path]:
+        """Return those of the ``files`` that are as they came from a container."""
+        copied = self._pipeline.data.copied if self._may_have_data() else {}
+        return {file for file, state in copied.items() if files.get(file) == state}
 
     def _failed(self) -> set[str]:
         return {name for name, edits in self._edits.items() if edits.has_failed}
@@ -321,11 +353,14 @@ class WatchLoop:
         # Beside a kustomization or chart, any YAML file counts as a manifest, but may be the application's own.
         if source.directory not in contents.manifest_places:
             changed -= scan.manifests.keys()
+        copied = self._copied(files) & changed
         if release.has_failed(name):  # only a rollout shows that it works, and starts its dependents
-            edits.has_failed |= self._own_writes.has_edit(changed, files)
+            edits.has_failed |= self._own_writes.has_edit(changed - copied, files)
             return not edits.has_failed
         edits.files |= changed
         plan = await asyncio.to_thread(plan_files, edits.artifact, edits.files)
+        if plan is None and copied:  # only a new pod would need them, which is not worth a rebuild for each write
+            plan = await asyncio.to_thread(plan_files, edits.artifact, edits.files - copied)
         return plan is not None and await self._deliver(release, name, edits.compiled | plan)
 
     async def _sync_compiled(self, release: Release, name: str) -> bool:

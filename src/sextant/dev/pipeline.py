@@ -14,18 +14,20 @@ from sextant.api._projects import EXTERNAL_ANNOTATION
 from sextant.api._workloads.rollout import find_problem
 from sextant.api._workloads.templates import pod_template
 from sextant.api.pod_ports import FIRST_EPHEMERAL_PORT, TOOL_PORTS
+from sextant.client._projects import list_services
 from sextant.client.resources import DEPLOYMENTS, SERVICES
 from sextant.client.rest import RestClient, Selection
 from sextant.cluster.images import NodeImageStore
 from sextant.dev import workloads
 from sextant.dev._advice import migration_commands, replaced_images
+from sextant.dev._application_data import ApplicationData, Writer
 from sextant.dev._earlier_pods import keep_earlier_pods
-from sextant.dev._external_claims import possibly_external
+from sextant.dev._external_claims import anonymous_in_use, possibly_external
 from sextant.dev._generated_secrets import keep_generated
 from sextant.dev.approval import Approver
 from sextant.dev.assembly import assemble
 from sextant.dev.backing_services import wait_for_backing_services
-from sextant.dev.building import Artifact
+from sextant.dev.building import Artifact, input_snapshot
 from sextant.dev.compose.completion import for_review
 from sextant.dev.debugging.session import DebugSession
 from sextant.dev.deploying import Applied, Deployer, is_pruned
@@ -124,6 +126,10 @@ class Pipeline:
         self._instrumenter = Instrumenter(target, client, cache, is_enabled=options.may_instrument)
         self._pulls = LoginPulls(NodeImageStore(target.layout), cache.access, cache.progress)
         self._deployer = Deployer(client, options.name, target.namespace)
+        copies_back = target.is_local and not options.trust.is_strict
+        self.data = ApplicationData(
+            client, options.name, target.namespace, cache.root if copies_back else None, self.progress
+        )
         self._told: set[str] = set()
         root, destination = target.layout.root, f"{target.config.server} {target.namespace}"
         self._approver = Approver(options.trust, options.directory, destination, root, self.progress)
@@ -139,8 +145,33 @@ class Pipeline:
 
         """
         project = await read_project(self.options, self.target.namespace, is_local=self.target.is_local)
-        with ending_with(self.options.alternative(project.contents)):
-            return await self._run(Release(project, {}, {}), last, stale)
+        try:
+            with ending_with(self.options.alternative(project.contents)):
+                return await self._run(Release(project, {}, {}), last, stale)
+        finally:
+            await self.data.resume()
+
+    async def _build_with_data(self, release: Release, last: Release | None, stale: Collection[str]) -> None:
+        """Build the images, with all that the containers which they may replace have written into their sources."""
+
+        def may_end(writer: Writer) -> bool:
+            name = writer.source
+            if name not in release.artifacts:
+                return True
+            if last:
+                return last.project != release.project or last.build_ids.get(name) != release.build_ids[name]
+            has_image = writer.container["image"] == self.target.image_name(name, release.artifacts[name].image)
+            return self.options.may_sync or not (has_image and writer.is_running and writer.token == name)
+
+        await self.data.copy_running()
+        await self._builder.build(release, last, stale)
+        outdated = []
+        for name in await self.data.hand_over(may_end) & release.artifacts.keys():
+            artifact = release.artifacts[name]
+            if await asyncio.to_thread(input_snapshot, artifact.source) != artifact.snapshot:
+                outdated.append(name)
+        if outdated:
+            await self._builder.build(release, release, outdated)
 
     async def _check(self, release: Release, last: Release | None) -> None:
         """Tell what is new to warn of, and raise unless the objects are approved and the node can run them."""
@@ -160,7 +191,7 @@ class Pipeline:
 
     async def _run(self, release: Release, last: Release | None, stale: Collection[str]) -> Release:
         await self._check(release, last)
-        await self._builder.build(release, last, stale)
+        await self._build_with_data(release, last, stale)
         await self._instrumenter.prepare(release)
         record = await read_record(self.client, self.options.name, self.target.namespace)
         attempt = _Attempt(release, record, is_new_run=last is None)
@@ -223,6 +254,7 @@ class Pipeline:
 
         Its record stays while it has volumes or a namespace of its own, so that the next run finds them.
         """
+        await self.data.hand_over(lambda _: True)
         await self._deployer.adopt_claims()
         record = await read_record(self.client, self.options.name, self.target.namespace)
         folder = Path(record.folder) if record and record.folder and self.target.is_local else self.options.directory
@@ -230,7 +262,10 @@ class Pipeline:
         if volumes:
             own = await self._deployer.own_objects(everywhere=False)
             claims = [metadata for resource, metadata in own if resource.kind == "PersistentVolumeClaim"]
-            external = possibly_external(replace(self.options, directory=folder), claims, self.progress)
+            anonymous = anonymous_in_use(await list_services(self.client, self.options.name, self.target.namespace))
+            external = await possibly_external(
+                replace(self.options, directory=folder), claims, anonymous, self.progress
+            )
         deleted, kept = await self._deployer.prune(
             (), everywhere=self.target.is_local, volumes=volumes, external=external
         )

@@ -16,6 +16,7 @@ from sextant.dev._services.one_offs import OneOff
 from sextant.dev.errors import DevError
 from sextant.dev.filesync.planning import SyncedFile
 from sextant.dev.watching import take_snapshot
+from sextant.foundation.clock import SystemClock
 from sextant.foundation.programs import find_program
 from tests.unit.dev.test_dev_supervisor import Sandbox
 
@@ -43,6 +44,9 @@ class Project(Sandbox):
         copier = CopyBack(self.execute, self.sources, self.folder)
         await copier.begin()
         return copier
+
+    async def collect(self, *mounts):
+        return (await CopyBack(self.execute, self.sources, self.folder).collect(mounts))[0]
 
     async def command_writes(self, files):
         copier = await self.begin()
@@ -156,7 +160,63 @@ async def test_a_one_off_is_removed_only_once_the_folder_has_its_files(project, 
         monkeypatch.setattr(f"sextant.cli.{name}", AsyncMock(return_value=result))
     monkeypatch.setattr(run, "replica_of", lambda *_: Mock(pod=pod, container="web"))
     session = AsyncMock()
+    session.client.clock = SystemClock()
     with pytest.raises(RefusalError, match=r"is kept.*-C /app") if fault else contextlib.nullcontext():
         await run._run_on_copy(session, "web", {}, OneOff("once", "1", has_stdin=False))
     assert session.delete_pod.called == (not fault)
     assert (", ".join(files) in capsys.readouterr().err) == (not fault)
+
+
+@pytest.fixture
+def started(project):
+    assert project.run("/bin/true", env={"SEXTANT_SOURCES": str(project.copy)})[2] == 0
+    return project
+
+
+async def test_an_applications_data_is_collected_once_and_its_build_output_never(started):
+    write(started.copy, dict.fromkeys(("db.sqlite3", "media/a.PDF", "dist/logo.png", "a.js", "volume/a.csv"), "new"))
+    started.apply({started.copy / "page.html": SyncedFile(b"synced, then deleted in the folder")})
+    assert started.run("/bin/true", env={"SEXTANT_SOURCES": str(started.copy)})[2] == 0
+    assert await started.collect(started.copy / "volume") == ["db.sqlite3", "media/a.PDF"]
+    (started.folder / "media/a.PDF").unlink()
+    assert await started.collect(started.copy / "volume") == []
+
+
+@pytest.mark.parametrize("edit", [lambda file: file.write_text("mine"), lambda file: file.unlink()])
+async def test_collecting_does_not_undo_an_edit(started, edit):
+    edit(started.folder / "db.sqlite3")
+    for version in ("first", "second"):
+        write(started.copy, {"db.sqlite3": version})
+        assert await started.collect() == ["db.sqlite3.from-container"]
+
+
+async def test_a_repeated_sync_does_not_undo_rows_that_were_collected_since(started):
+    plan = {started.copy / "db.sqlite3": SyncedFile(b"built")}
+    started.apply(plan)
+    write(started.copy, {"db.sqlite3": "rows"})
+    assert await started.collect() == ["db.sqlite3"]
+    started.apply(plan)
+    assert (started.copy / "db.sqlite3").read_text() == "rows"
+
+
+async def test_a_half_written_transaction_does_not_arrive(started):
+    with contextlib.closing(sqlite3.connect(started.copy / "live.db")) as server:
+        server.executescript("pragma cache_size=1; create table t (n, filler)")
+        server.executemany("insert into t values (1, zeroblob(3000))", [()] * 50)
+        server.commit()
+        server.execute("update t set n = 2")
+        assert await started.collect() == ["live.db"]
+    with contextlib.closing(sqlite3.connect(started.folder / "live.db")) as copy:
+        assert copy.execute("select sum(n) from t").fetchall() == [(50,)]
+
+
+async def test_a_file_that_changes_while_it_is_read_waits_for_the_next_time(started):
+    async def execute(arguments, data):
+        with (started.copy / "db.sqlite3").open("a") as file:
+            file.write("more")
+        return await started.execute(arguments, data)
+
+    write(started.copy, {"a.csv": "at rest"})
+    copier = CopyBack(execute, started.sources, started.folder)
+    assert ((await copier.collect())[0], copier.left_behind) == (["a.csv"], ["db.sqlite3"])
+    assert await started.collect() == ["db.sqlite3"]

@@ -16,7 +16,10 @@ from sextant.client.resources import PERSISTENTVOLUMECLAIMS
 from sextant.cluster.layout import Layout
 from sextant.dev import workloads
 from sextant.dev._external_claims import require_external
+from sextant.dev._services.anonymous import mark_disposable
+from sextant.dev._services.one_offs import ANONYMOUS_VOLUMES
 from sextant.dev._services.removal import Remover, mounted_anonymously
+from sextant.dev.compose.volumes import claim as new_claim
 from sextant.dev.deploying import Deployer
 from sextant.dev.errors import DevError
 from sextant.dev.options import DevOptions
@@ -86,6 +89,22 @@ async def test_down_from_another_folder_keeps_the_external_volume_of_an_earlier_
     )
     await _remove_volumes(session, ())
     assert deleted == ["shop-own"]
+
+
+@pytest.mark.parametrize("external", ["shared", "shop_db_202401"])
+async def test_an_earlier_releases_external_volume_stays_when_no_file_mounts_it(pipeline, external):
+    (file := pipeline.options.directory / "compose.yaml").write_text(FILE.replace("shared", external))
+    await deploy_claims(pipeline, is_old_release=True)
+    file.write_text("services: {db: {image: db, volumes: ['own:/a']}}\nvolumes: {own: {}}")
+    assert await pipeline.delete(volumes=True) == [f"persistentvolumeclaim/{external.replace('_', '-')}"]
+
+
+async def test_only_a_new_anonymous_volume_ends_with_its_container(pipeline):
+    old, new = ({**new_claim(name), "metadata": {"name": name, "namespace": "default"}} for name in ("old", "new"))
+    await pipeline.client.create(PERSISTENTVOLUMECLAIMS, old)
+    workload = {"kind": "Deployment", "metadata": {"annotations": {ANONYMOUS_VOLUMES: "old,new"}}}
+    await mark_disposable(pipeline.client, [old, new, workload])
+    assert [meta.annotations(one) for one in (old, new)] == [{}, {"sextant.dev/disposable": "true"}]
 
 
 def test_a_dated_volume_is_not_taken_for_an_anonymous_one(tmp_path):

@@ -16,9 +16,11 @@ from sextant.cli.kubectl._channels import read_input
 from sextant.cli.output import show
 from sextant.client._apply.journal import wait_until_gone
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS
-from sextant.dev._external_claims import possibly_external
+from sextant.dev._application_data import ApplicationData
+from sextant.dev._external_claims import anonymous_in_use, possibly_external
+from sextant.dev._services.anonymous import leave_dangling
 from sextant.dev._services.definition import Definition
-from sextant.dev._services.removal import Remover, anonymous_claims, mounted_anonymously, named_claims
+from sextant.dev._services.removal import Remover, anonymous_claims, named_claims
 from sextant.dev.compose.volumes import object_name
 from sextant.dev.deploying import Deployer
 from sextant.dev.options import DevOptions
@@ -53,7 +55,9 @@ async def _take_down(session: Session, flags: SimpleNamespace) -> None:
     elif not flags.services:
         await Deployer(session.client, *session.place).prune((), everywhere=True)
     if flags.volumes:
-        await _remove_volumes(session, flags.services)
+        await _remove_volumes(session, flags.services, anonymous_in_use(services))
+    else:
+        await leave_dangling(session.client, *session.place, anonymous_in_use(services))
 
 
 async def remove(session: Session, flags: SimpleNamespace) -> None:
@@ -69,9 +73,11 @@ async def remove(session: Session, flags: SimpleNamespace) -> None:
     show(question if flags.force else f"{question} [y/N] ", nl=flags.force)
     if flags.force or (await anext(read_input(sys.stdin.fileno()), b"")).lower().split()[:1] in ([b"y"], [b"yes"]):
         await remove_containers(session, stopped, [], None)
+        anonymous = anonymous_in_use(stopped)
         if flags.volumes:
-            anonymous = {name for service in stopped for name in mounted_anonymously(service.workload)}
-            await _remove_volumes(session, [service.name for service in stopped], only=anonymous)
+            await _remove_volumes(session, [service.name for service in stopped], anonymous, only=anonymous)
+        else:
+            await leave_dangling(session.client, *session.place, anonymous)
 
 
 async def remove_containers(
@@ -89,6 +95,8 @@ async def remove_containers(
         await remover.remove_containers(service, grace_seconds)
         session.report(service, "Removed")
 
+    data = ApplicationData(session.client, *session.place, session.layout.build_cache, partial(show, err=True))
+    await data.hand_over(lambda writer: any(writer.service.name == service.name for service in services))
     await asyncio.gather(*map(remove_one_off, one_offs))
     await stop_in_order(session, services, grace_seconds)
     await Deployer(session.client, *session.place).adopt_claims()
@@ -97,12 +105,17 @@ async def remove_containers(
     await remover.remove_addresses(set(map(meta.name, generated)))
 
 
-async def _remove_volumes(session: Session, services: Collection[str], *, only: Collection[str] | None = None) -> None:
+async def _remove_volumes(
+    session: Session, services: Collection[str], anonymous: Collection[str] = (), *, only: Collection[str] | None = None
+) -> None:
     remover, definition = Remover(session.client, *session.place), session.definition
     own = await remover.own(PERSISTENTVOLUMECLAIMS)
     claims = {meta.name(claim): claim for claim in own if meta.annotations(claim).get(EXTERNAL_ANNOTATION) != "true"}
     if definition:
         names = {name: name for name in anonymous_claims(definition, services or definition.services, claims)}
+        for name in sorted(names.keys() - set(anonymous)):  # a name alone does not show that it is anonymous
+            if EXTERNAL_ANNOTATION not in meta.annotations(claims[name]):
+                session.output.warn(f"keeping {names.pop(name)}, which may be an external volume")
         names |= named_claims(definition, services or definition.services)
     elif services:
         session.output.warn("no volume is removed: without a Compose file, only 'down -v' of all services does that")
@@ -112,7 +125,9 @@ async def _remove_volumes(session: Session, services: Collection[str], *, only: 
         record = session.record
         assert record is not None, "it has been deployed"
         options = DevOptions(Path(record.folder), record.name)
-        external = possibly_external(options, [claim["metadata"] for claim in own], partial(show, err=True))
+        external = await possibly_external(
+            options, [claim["metadata"] for claim in own], anonymous, partial(show, err=True)
+        )
         names = {name: name for name in claims.keys() - external if name.startswith(prefix)}
     for name in sorted(name for name in names if name in claims and (only is None or name in only)):
         is_removed = await remover.remove_claim(claims[name])

@@ -157,6 +157,7 @@ def dev(directory: Path, once: bool, delete: bool, data_dir: Path, connection: C
         raise click.UsageError("--volumes goes with --delete")
     options, layout = _options(directory, once=once, **flags), Layout(data_dir)
     synced: list[str] = []
+    is_local = False
     try:
         if flags["prints"] or flags["print_dockerfile"]:
             _print(options, connection.namespace or "default", flags["registry"], dockerfile=flags["print_dockerfile"])
@@ -167,21 +168,23 @@ def dev(directory: Path, once: bool, delete: bool, data_dir: Path, connection: C
             project = asyncio.run(read_project(options, connection.namespace or "default"))
             options = replace(options, choice=project.contents.choice)
         target = _target(layout, connection, options, **flags)
+        is_local = target.is_local
         is_fixed = bool(connection.namespace)
         asyncio.run(_run(options, target, "".join(given), synced, volumes=flags["volumes"], is_fixed=is_fixed))
     except DevError as error:
         raise click.ClickException(str(error)) from error
     except (KeyboardInterrupt, asyncio.CancelledError):
-        _report_interruption(to_type("dev", "--delete", str(directory), layout=layout), synced)
+        _report_interruption(to_type("dev", "--delete", str(directory), layout=layout), synced, is_local=is_local)
         return exit_codes.INTERRUPTED
     return exit_codes.OK
 
 
-def _report_interruption(remove: str, synced: list[str]) -> None:
+def _report_interruption(remove: str, synced: list[str], *, is_local: bool) -> None:
     click.echo(f"\ninterrupted; what was deployed before keeps running, until: {remove}", err=True)
     if synced:
+        loss = "a new pod" if is_local else "a restart"
         edits = f"the synced edits of {', '.join(synced)}"
-        show(f"note: {edits} are in no image, so a restart loses them; run dev again to build them in", err=True)
+        show(f"note: {edits} are in no image, so {loss} loses them; run dev again to build them in", err=True)
 
 
 def _print(options: "DevOptions", namespace: str, registry: str, *, dockerfile: bool) -> None:

@@ -1,21 +1,18 @@
 """Brings the files that an ``exec`` writes into a project's sources to its folder, by ``dev._copy_back``."""
 
 import contextlib
-import io
 import os
-import tempfile
 from collections.abc import AsyncIterator, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import msgspec
 
 from sextant.api._projects import HOME_LABEL, PROJECT_LABEL, SOURCES_ANNOTATION
 from sextant.apimachinery import meta
-from sextant.cli.kubectl._channels import PROTOCOLS, ExecError, Stdio, converse
+from sextant.cli.kubectl._channels import ExecError
 from sextant.cli.output import show
-from sextant.client.resources import PODS
 from sextant.client.rest import RestClient
 from sextant.cluster.layout import Layout, default_data_dir
 from sextant.dev.records import read_record, run_lock
@@ -26,8 +23,6 @@ from sextant.wire.http.messages import TransportError
 if TYPE_CHECKING:
     from sextant.dev._copy_back import CopyBack
 
-_SUPERVISOR = ("/.sextant/busybox", "sh", "/.sextant/supervisor.sh")
-_MAX_BYTES = 256 << 20
 _NOT_COPIED = "the command's files are not copied to the folder"
 _FAILURES = (SextantError, OSError, TransportError, msgspec.DecodeError)
 
@@ -74,9 +69,12 @@ async def _finish(copier: "CopyBack") -> str:
     return failure
 
 
-async def _begin(client: RestClient, pod: JSONObject, container: str, kubeconfigs: Sequence[Path]) -> "CopyBack":
-    from sextant.dev._copy_back import CopyBack, Sources
+async def _begin(client: RestClient, pod: JSONObject, container: str, kubeconfigs: Sequence[Path]) -> "CopyBack | None":
+    from sextant.dev._container_files import execute
+    from sextant.dev._copy_back import CopyBack, Sources, copy_scope
 
+    if (scope := copy_scope()) == "none":
+        return None
     labels = meta.labels(pod)
     record = await read_record(client, labels.get(PROJECT_LABEL, ""), labels.get(HOME_LABEL, meta.namespace(pod)))
     # A cluster could name any folder, so only a file of this machine shows that the user has deployed that one.
@@ -84,33 +82,10 @@ async def _begin(client: RestClient, pod: JSONObject, container: str, kubeconfig
     if not record or not any(os.access(run_lock(cache, record.name, record.folder), os.W_OK) for cache in caches):
         raise ExecError("its project was deployed from another data directory")
     sources = msgspec.json.decode(meta.annotations(pod)[SOURCES_ANNOTATION + container], type=Sources)
-    if (scope := os.environ.get("SEXTANT_COPY_BACK", "").lower()) not in ("", "all"):
-        raise ExecError("SEXTANT_COPY_BACK must be 'all' or empty")
-    execute = partial(_execute, client, pod, container)
-    copier = CopyBack(execute, sources, Path(record.folder), may_write_code=scope == "all")
+    run = partial(execute, client, pod, container)
+    copier = CopyBack(run, sources, Path(record.folder), may_write_code=scope == "all")
     await copier.begin()
     return copier
-
-
-class _LimitedBuffer(io.BytesIO):
-    def write(self, data: Any, /) -> int:
-        if self.tell() > _MAX_BYTES:
-            raise ExecError(f"they have over {_MAX_BYTES >> 20} MiB")
-        return super().write(data)
-
-
-async def _execute(client: RestClient, pod: JSONObject, container: str, arguments: Sequence[str], data: bytes) -> bytes:
-    query = [("container", container), *(("command", word) for word in (*_SUPERVISOR, *arguments))]
-    query += [(stream, "true") for stream in ("stdin", "stdout", "stderr")]
-    path = PODS.path(meta.namespace(pod), meta.name(pod), "exec")
-    output, complaints = _LimitedBuffer(), _LimitedBuffer()
-    with tempfile.TemporaryFile() as stdin:
-        stdin.write(data)
-        stdin.seek(0)
-        socket = await client.websocket(path, query, subprotocols=PROTOCOLS)
-        if code := await converse(socket, Stdio(stdin.fileno(), output, complaints)):
-            raise ExecError(complaints.getvalue()[:500].decode(errors="replace").strip() or f"exit code {code}")
-    return output.getvalue()
 
 
 def _report(names: list[str], warnings: list[str]) -> None:

@@ -13,6 +13,7 @@ from sextant.client.rest import RestClient
 from sextant.cluster.images import NodeImageStore
 from sextant.dev import workloads
 from sextant.dev._external_claims import require_external
+from sextant.dev._services.anonymous import mark_disposable
 from sextant.dev._services.builder import Building, Event, ServiceBuilder
 from sextant.dev._services.definition import CONFIG_HASH
 from sextant.dev._services.one_offs import ANONYMOUS_VOLUMES
@@ -81,6 +82,7 @@ class ServicePipeline(Pipeline):
             if pod_template(obj):
                 await self._annotate(obj)
         self._mark(release, objects)
+        await mark_disposable(self.client, objects)
         await self._converge(release, self._withhold(objects))
         self._how = replace(self._how, recreated=())
         return release

@@ -25,6 +25,8 @@ def mark_sources(release: Release, objects: Sequence[JSONObject], options: DevOp
                 continue
             folder = artifact.source.directory.relative_to(options.directory)
             mark = msgspec.json.encode(Sources(artifact.sources_path, str(folder), artifact.databases)).decode()
-            for key in [key for key in annotations if key.startswith(workloads.SYNC_ANNOTATION)]:
-                if annotations[key] == token:
-                    annotations[SOURCES_ANNOTATION + key.removeprefix(workloads.SYNC_ANNOTATION)] = mark
+            for container in template["spec"].get("containers") or ():
+                if annotations.get(f"{workloads.SYNC_ANNOTATION}{container.get('name')}") == token:
+                    annotations[f"{SOURCES_ANNOTATION}{container.get('name')}"] = mark
+                    variable = {"name": "SEXTANT_SOURCES", "value": artifact.sources_path}
+                    container["env"] = [*(container.get("env") or ()), variable]

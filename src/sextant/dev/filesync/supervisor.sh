@@ -236,18 +236,28 @@ share() {
     (umask 0; "$box" cat >>"$state/shared") && "$box" cat "$state/shared"
 }
 
-# Succeeds if the file $1 is the version of the path $2 that the container has had last in common with the folder. Each
-# sync sends it again, and would undo what the program has written since. Databases and copied files are tracked.
+# Sets "version" to the last digest that the list $1 has for the path $2.
+find_version() {
+    version=
+    [ ! -s "$1" ] || while read -r listed name; do
+        [ "$name" != "$2" ] || version=$listed
+    done <"$1"
+}
+
+# Succeeds if the file $1 is the version of the path $2 that the container has had last in common with the folder, or
+# was sent last. Each sync sends it again, and would undo what the program has written since. Databases and copied
+# files are tracked.
 is_shared() {
-    shared=
-    [ ! -s "$state/shared" ] || while read -r digest name; do
-        [ "$name" != "$2" ] || shared=$digest
-    done <"$state/shared"
+    find_version "$state/shared" "$2"
+    shared=$version
     is_database=
-    case $2 in *.db | *.sqlite | *.sqlite3) is_database=1 ;; esac
+    case $2 in *.db | *.sqlite | *.sqlite3 | */db.json) is_database=1 ;; esac
     [ -n "$shared$is_database" ] || return 1
     digest=absent
     [ -z "$1" ] || digest=$("$box" sha256sum <"$1")
+    find_version "$state/sent" "$2"
+    [ "${digest%% *}" != "$version" ] || [ "$shared" = edited ] || return 0
+    echo "${digest%% *}  $2" >>"$state/sent"
     [ "${digest%% *}" != "$shared" ] || return 0
     [ -n "$is_database" ] || digest=edited
     [ "$digest" = "$shared" ] || echo "${digest%% *}  $2" | share >/dev/null

@@ -1,0 +1,101 @@
+"""Runs the supervisor's commands on the files of a container, whether that runs or not."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Sequence
+from http import HTTPStatus
+
+import orjson
+
+from sextant.api._projects import State, replica_of
+from sextant.api.docker_annotations import FILES_OF, KEEP_FILES, USER
+from sextant.apimachinery import meta
+from sextant.apimachinery.status import suppress_status
+from sextant.client.resources import PODS
+from sextant.client.rest import DeleteOptions, RestClient
+from sextant.dev.errors import DevError
+from sextant.foundation._waiting import Patience
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+from sextant.wire.http.messages import WebSocket
+
+_BUSYBOX = "/.sextant/busybox"
+_SUPERVISOR = (_BUSYBOX, "sh", "/.sextant/supervisor.sh")
+_STDIN, _STDOUT, _STDERR, _STATUS, _CLOSE = b"\x00", b"\x01", b"\x02", b"\x03", b"\xff"
+_PIECE_BYTES = 32 << 10
+_MAX_BYTES = 256 << 20
+_START_SECONDS = 120
+_READER_SECONDS = 900
+
+
+async def execute(client: RestClient, pod: JSONObject, container: str, arguments: Sequence[str], data: bytes) -> bytes:
+    """Run the supervisor in a running container with ``data`` as its input, and return its output."""
+    query = [("container", container), *(("command", word) for word in (*_SUPERVISOR, *arguments))]
+    query += [(stream, "true") for stream in ("stdin", "stdout", "stderr")]
+    path = PODS.path(meta.namespace(pod), meta.name(pod), "exec")
+    socket = await client.websocket(path, query, subprotocols=["v5.channel.k8s.io"])
+    sending = asyncio.create_task(_send(socket, data))
+    try:
+        return await _receive(socket)
+    finally:
+        sending.cancel()
+        await asyncio.wait([sending])
+        await socket.close()
+
+
+async def _send(socket: WebSocket, data: bytes) -> None:
+    with contextlib.suppress(ConnectionError):  # the command has ended without reading all; its status tells how
+        for start in range(0, len(data), _PIECE_BYTES):
+            await socket.send(_STDIN + data[start : start + _PIECE_BYTES])
+        await socket.send(_CLOSE + _STDIN)
+
+
+async def _receive(socket: WebSocket) -> bytes:
+    output = bytearray()
+    complaint = b""
+    while isinstance(message := await socket.receive(), bytes):
+        channel, content = message[:1], message[1:]
+        if channel == _STDOUT:
+            output += content
+            if len(output) > _MAX_BYTES:
+                raise DevError(f"they have over {_MAX_BYTES >> 20} MiB")
+        elif channel == _STDERR:
+            complaint = (complaint + content)[:500]
+        elif channel == _STATUS and content:
+            if (status := orjson.loads(content)).get("status") != "Success":
+                raise DevError(complaint.decode(errors="replace").strip() or str(status.get("message")))
+            return bytes(output)
+    raise DevError("the container has ended")
+
+
+@contextlib.asynccontextmanager
+async def reader_of(client: RestClient, pod: JSONObject, container: JSONObject) -> AsyncIterator[JSONObject]:
+    """Yield an idle pod whose container has the name, user and kept files of one of ``pod``, and no volumes."""
+    reader = await client.create(PODS, _reader(pod, container))
+    name, namespace = meta.name(reader), meta.namespace(reader)
+    try:
+        patience = Patience(client.clock, _START_SECONDS)
+        while replica_of(await client.get(PODS, name, namespace), name).state is State.CREATED:
+            await patience.sleep_or_raise(DevError(f"the pod {name}, which reads them, has not started"))
+        yield reader
+    finally:
+        with suppress_status(HTTPStatus.NOT_FOUND):
+            await client.delete(PODS, name, namespace, options=DeleteOptions(grace_seconds=0))
+
+
+def _reader(pod: JSONObject, container: JSONObject) -> JSONObject:
+    annotations = {KEEP_FILES: container["name"], FILES_OF: meta.uid(pod)}
+    metadata = {
+        "generateName": f"files-of-{container['name']}-",
+        "namespace": meta.namespace(pod),
+        "annotations": annotations | _only(meta.annotations(pod), USER),
+        "ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": meta.name(pod), "uid": meta.uid(pod)}],
+    }
+    idle = _only(container, "name", "image", "imagePullPolicy", "securityContext", "resources")
+    idle["command"] = [_BUSYBOX, "sh", "-c", f"trap exit TERM; {_BUSYBOX} sleep {_READER_SECONDS} & wait"]
+    spec = _only(pod["spec"], "nodeName", "securityContext", "tolerations", "runtimeClassName", "imagePullSecrets")
+    spec |= {"containers": [idle], "restartPolicy": "Never", "automountServiceAccountToken": False}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
+
+
+def _only(document: JSONMapping, *keys: str) -> JSONObject:
+    return {key: document[key] for key in keys if key in document}

@@ -1,0 +1,103 @@
+"""What containers write outside named volumes, on a real node with and without root."""
+
+import contextlib
+import signal
+import sqlite3
+
+import pytest
+
+from sextant.cluster.layout import Layout
+from sextant.runtime.image.snapshots import KEPT_PREFIX, read_snapshots
+from tests.e2e.test_e2e_compose_meaning import Folder, cluster  # noqa: F401 - a fixture
+from tests.e2e.test_e2e_compose_verbs import Compose, service
+from tests.e2e.test_e2e_dev_compose import FLAGS
+from tests.e2e.test_e2e_rootless import machine  # noqa: F401 - a fixture
+from tests.support.clusters import Lines, needs_node, until
+
+pytestmark = [*needs_node, pytest.mark.long, pytest.mark.xdist_group("compose-data"), pytest.mark.timeout(900)]
+
+NOTES = """\
+import http.server, sqlite3
+db = sqlite3.connect("db.sqlite3", isolation_level=None)
+db.executescript("pragma journal_mode=wal; create table if not exists notes (text)")
+class Notes(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        if self.path.startswith("/add/"):
+            db.execute("insert into notes values (?)", [self.path[5:]])
+            with open(self.path[5:] + ".pdf", "w") as upload:
+                upload.write("uploaded")
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(("v1 " + "".join(text for text, in db.execute("select * from notes"))).encode())
+http.server.HTTPServer(("", 5091), Notes).serve_forever()
+"""
+
+
+def test_a_container_keeps_its_files_until_it_is_recreated(cluster):  # noqa: F811
+    compose, layout = Compose(cluster, cluster.root / "kept"), Layout(cluster.data_dir)
+    script = "printf x >>/runs; printf x >>/v/runs; [ -e /crashed ] || { touch /crashed; exit 1; }; exec sleep inf"
+    compose.define(web=service(script, restart="always", volumes=["/v"]))
+
+    def has_run(in_layer, in_volume):
+        look = compose.command("exec web grep -h x /runs /v/runs")
+        until(lambda: cluster.run(look, timeout=240).lines == ["x" * in_layer, "x" * in_volume], 90)
+
+    compose("up -d")
+    has_run(2, 2)
+    compose("restart")
+    has_run(3, 3)
+    compose("stop")
+    cluster.stop()
+    cluster.start(*FLAGS)
+    compose("up -d")
+    has_run(4, 4)
+    compose("up -d --force-recreate")
+    has_run(2, 6)
+    compose("down")
+    compose("up -d")
+    has_run(2, 2)
+    compose("down -v")
+    until(
+        lambda: not any(key.startswith(KEPT_PREFIX) for key in read_snapshots(layout.runtime / "snapshots", "active"))
+    )
+    until(lambda: [file.read_text() for file in cluster.data_dir.glob("**/pvc-*/runs")] == ["x" * 6], 60)
+
+
+def test_an_applications_rows_and_synced_edits_outlast_its_containers(cluster):  # noqa: F811
+    project = Folder(cluster, "notes", {"main.py": NOTES, "requirements.txt": ""})
+    flags, url = ("--no-instrument", "--port", "5091:5091"), "http://localhost:5091"
+
+    def answers(text):
+        until(lambda: cluster.run(["curl", "-sm5", "--noproxy", "*", url]).out == text, 120)
+
+    def in_folder():
+        with contextlib.closing(sqlite3.connect(f"file:{project.folder}/db.sqlite3?immutable=1", uri=True)) as db:
+            return "".join(text for (text,) in db.execute("select * from notes"))
+
+    with cluster.running([*project.command, *flags]) as dev:
+        output = Lines(dev)
+        until(lambda: any(url in line for line in output.seen), 240)
+        project.ask(f"{url}/add/a")
+        until(lambda: (project.folder / "db.sqlite3").exists() and in_folder() == "a", 120)
+        project.ask(f"{url}/add/b")
+        (project.folder / "main.py").write_text(NOTES.replace("v1", "v2"))
+        answers("v2 ab")
+        project.ask(f"{url}/add/c")
+        dev.send_signal(signal.SIGINT)
+        dev.wait(120)
+    assert in_folder() == "abc"
+    project.ask(f"{url}/add/d")
+    project.sextant("compose", "restart")
+    answers("v2 abcd")
+    (project.folder / "main.py").write_text("raise SystemExit(3)")
+    assert "rolled back" in project.dev("--once", *flags).err
+    answers("v2 abcd")
+    project.ask(f"{url}/add/e")
+    project.sextant("compose", "stop")
+    (project.folder / "main.py").write_text(NOTES.replace("v1", "v3"))
+    project.once(*flags)
+    assert project.ask(f"{url}/add/f") == "v3 abcdef"
+    project.sextant("compose", "down")
+    assert in_folder() == "abcdef"
+    assert [file.read_text() for file in project.folder.glob("*.pdf")] == ["uploaded"] * 6
+    assert not list(project.folder.glob("*.from-container"))
