@@ -17,6 +17,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, TypeVar
 
+from sextant.foundation._timeslices import TimeSlice
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host
 from sextant.store.commit import Entry, GroupCommit, settling
@@ -56,7 +57,7 @@ class Draft:
     def __init__(self, clock: Clock, read: Read) -> None:
         self.state = State()
         self.batch = LogBatch()
-        self._clock = clock
+        self.piece = TimeSlice(clock)
         self._read = read
         self._read_bytes = 0
         # in order, each a put or a sorted slice of deleted keys
@@ -84,7 +85,7 @@ class Draft:
                 rows += tombstones(kvs, self.state.revision, len(rows))
             if request.prev_kv:
                 previous += kvs
-            await self._clock.sleep(0)
+            await self.piece.wait()
         return DeleteRangeResponse(self.revision, len(rows) - rows_before, previous)
 
     async def revoke(self, lease_id: int) -> int:
@@ -102,7 +103,7 @@ class Draft:
             for row in some:
                 if row.kind == TOMBSTONE or row.key not in state.current:
                     state.garbage.add(state.revision + 1, row.id)
-            await self._clock.sleep(0)
+            await self.piece.wait()
         if size > _MAX_ROW_BYTES:
             raise CodedError(Code.RESOURCE_EXHAUSTED, "sextant: the keys of one revision may take at most 4 GiB")
 
@@ -116,7 +117,7 @@ class Draft:
                 commit = Commit(self.revision, [change])
             elif key <= change[-1].key and is_in_range(max(key, change[0].key), key, range_end):
                 commit = deletions(change, self.revision)
-                await self._clock.sleep(0)
+                await self.piece.wait()
             else:
                 continue
             found = select(interest, commit, -1)
@@ -127,11 +128,11 @@ class Draft:
     async def release(self) -> None:
         """Free the memory in slices: freeing millions of objects is a stall too."""
         for _ in self.state.release():
-            await self._clock.sleep(0)
+            await self.piece.wait()
         while self._changes:
             self._changes.pop()
             del self.batch.rows[-SLICE_ROWS:]
-            await self._clock.sleep(0)
+            await self.piece.wait()
 
     async def _do(
         self, operation: Operation, path: dict[int, bool]
@@ -222,7 +223,7 @@ class LargeRevisions:
     async def _make(self, draft: Draft, evaluate: Callable[[Draft], Awaitable[T]]) -> T:
         await self._after_queued_writes()
         for _ in draft.state.copy_from(self._pending.state):
-            await self._hub.clock.sleep(0)
+            await draft.piece.wait()
         response = await evaluate(draft)
         await draft.finish()
         await self._after_queued_writes(partial(self._log.commit, draft.batch))

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple, TypeVar
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host, Status
 from sextant.store._large_revisions import LargeRevisions
+from sextant.store._long_ranges import read_range
 from sextant.store.commit import Changes, Entry, GroupCommit, Settle, settling
 from sextant.store.disk.appender import FULL_DISK
 from sextant.store.engine import (
@@ -171,6 +172,15 @@ class EmbeddedEngine:
         except HistoryInLogError:
             kvs = await self._read_at(request)
             return finish(request, kvs, len(kvs), self._state.revision)
+
+    async def range_in_slices(self, request: RangeRequest) -> RangeResponse:
+        """Like ``range``, but other requests are served while a long one is read."""
+        check_range(request)
+        self._check_open()
+        if self._state.is_long(request) and (response := await read_range(self._state, request)) is not None:
+            self.measures.ranges += 1
+            return response
+        return await self.range(request)
 
     def range_now(self, request: RangeRequest) -> RangeResponse:
         """Serve a range request synchronously, from memory.
@@ -395,6 +405,14 @@ class EmbeddedEngine:
         """Return the keys attached to a lease, including uncommitted ones, which a revocation would also delete."""
         visible = self._state.lease_keys.get(lease_id, set())
         return sorted(visible | {kv.key for kv in self._pending.attached(lease_id)})
+
+    def keys_attached_after(self, lease_id: int, revision: int) -> list[bytes]:
+        """Return at least the keys that were attached to a lease after ``revision``, including uncommitted ones."""
+        if revision < max(self._state.floor, self._state.compact_revision):
+            return self.keys_of_lease(lease_id)
+        committed = [event.kv for commit in self._state.commits_since(revision + 1) for event in commit.events]
+        pending = [kv for _, kv in self._pending.keys.values() if kv is not None]
+        return [kv.key for kv in committed + pending if kv.lease == lease_id]
 
     @property
     def documents(self) -> Mapping[str, bytes]:

@@ -19,9 +19,11 @@ from sextant.store._json_streams import ObjectReader, over_websocket
 from sextant.store.auth.access import Caller
 from sextant.store.engine import StoreError
 from sextant.store.errors import Code, Reason, code_of
+from sextant.store.etcd_api._large_replies import as_json
 from sextant.store.etcd_api.methods import Methods
 from sextant.store.etcd_api.metrics import metrics
 from sextant.store.etcd_proto import convert
+from sextant.store.etcd_proto.encode import is_large
 from sextant.store.etcd_proto.messages import SCHEMA, messages_of
 from sextant.store.health import Health
 from sextant.store.watchstream import JsonWatchStream
@@ -200,9 +202,15 @@ class Gateway:
         path = _PATHS[request.path]
         asked, answered = messages_of(path)
         answer = await self._methods.unary[path](caller, from_json(asked, _only(messages)))
-        if not isinstance(answer, dict):
-            answer = convert.reply_fields(answer, self._api.header(answer.revision))
-        return _json(to_json(answered, answer))
+        if isinstance(answer, dict):
+            return _json(to_json(answered, answer))
+        header = self._api.header(answer.revision)
+        if not is_large(answer):
+            return _json(to_json(answered, convert.reply_fields(answer, header)))
+        chunks = as_json(answered, answer, header)
+        # a WebSocket would make a message of each chunk
+        body = b"".join([chunk async for chunk in chunks]) if request.is_websocket else chunks
+        return Response(200, [("Content-Type", "application/json")], body)
 
     async def _keep_alive(self, caller: Caller, messages: list[Any]) -> Reply:
         lines = [await self._renew(caller, document) for document in messages]

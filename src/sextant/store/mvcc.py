@@ -146,6 +146,20 @@ class State:
         low, high = bounds(self._keys, key, range_end or key + b"\0")
         return high - low
 
+    def is_long(self, request: RangeRequest) -> bool:
+        """Whether a range visits too many keys for one turn of the event loop."""
+        if not request.range_end or request.count_only or (request.limit > 0 and not wants_all(request)):
+            return False
+        return self.count_in(request.key, request.range_end) > _SLICE
+
+    def page(self, key: bytes, range_end: bytes, revision: int, size: int) -> tuple[list[KeyValue], bytes | None]:
+        """Return about ``size`` keys from the start of a range at a revision in memory, and where the rest starts."""
+        low, high = bounds(self._keys, key, range_end)
+        if high - low <= size:
+            return self._kvs_at(key, range_end, revision), None
+        rest = self._keys[low + size]
+        return self._kvs_at(key, rest, revision), rest
+
     def commits_since(self, revision: int) -> Iterator[Commit]:
         """Yield the commits in memory from ``revision`` on."""
         if not self._commits:

@@ -11,6 +11,7 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 from typing import Final, Protocol
 
+from sextant.foundation._timeslices import TimeSlice
 from sextant.foundation.clock import Clock
 from sextant.foundation.tuples import maker
 from sextant.store.engine import (
@@ -23,7 +24,7 @@ from sextant.store.engine import (
     WatchRequest,
 )
 from sextant.store.log import CHANGES_BYTES, Row
-from sextant.store.mvcc import MAX_SUB, Commit, State
+from sextant.store.mvcc import Commit, State
 from sextant.store.ranges import bounds, is_in_range
 from sextant.store.recovery import event_of
 
@@ -295,7 +296,8 @@ class StoreWatch:
             if self._sink is None:
                 self._push(WatchBatch(state.revision, []), 0)
         if not events:
-            await self._hub.clock.sleep(0)
+            if not self._is_synced:
+                await TimeSlice(self._hub.clock).wait()
             return None
         self._is_quiet = False
         return WatchBatch(last, events)
@@ -324,9 +326,10 @@ class StoreWatch:
         if len(rows) >= SLICE_ROWS or sum(len(row.key) + len(row.value) for row in rows) >= CHANGES_BYTES:
             last = rows[-1].revision
         events: list[Event] = []
-        for at, row in enumerate(rows):
-            if at and not at % MAX_SUB:
-                await self._hub.clock.sleep(0)
+        piece = TimeSlice(self._hub.clock)
+        for row in rows:
+            if piece.is_used_up():
+                await piece.wait()
             event = event_of(row, previous.get(row.key))
             if event.type is EventType.PUT:
                 previous[row.key] = event.kv

@@ -2,6 +2,7 @@
 
 import orjson
 
+from sextant.foundation._timeslices import TimeSlice
 from sextant.store.auth.access import Caller
 from sextant.store.engine import CompactedError, StoreError, Watch, WatchBatch, WatchClosedError
 from sextant.store.etcd_api.context import ApiContext
@@ -14,7 +15,7 @@ from sextant.wire.proto.codec import Fields, ProtoError
 from sextant.wire.proto.jsonform import to_json
 
 NO_ID = -1
-_SLICE_EVENTS = 1000
+_SLICE_EVENTS = 100
 
 
 class JsonWatchStream:
@@ -147,9 +148,10 @@ class JsonWatchStream:
     async def _encode_events(self, batch: WatchBatch) -> bytes:
         """Return a batch's events as JSON, joined by commas. A large one takes several turns of the event loop."""
         slices: list[bytes] = []
+        piece = TimeSlice(self._api.engine.clock)
         for start in range(0, len(batch.events), _SLICE_EVENTS):
             if start:
-                await self._api.engine.clock.sleep(0)
+                await piece.next()
             events = batch.events[start : start + _SLICE_EVENTS]
             array = orjson.dumps([to_json(SCHEMA["Event"], convert.event_fields(event)) for event in events])
             slices.append(array[1:-1])

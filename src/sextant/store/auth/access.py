@@ -139,6 +139,10 @@ class AuthStore:
         if self.is_enabled:
             self._check(self.name_of(caller), key, range_end, is_write=False)
 
+    def require_reads(self, caller: Caller, keys: Iterable[bytes]) -> None:
+        for key in keys:
+            self.require_read(caller, key)
+
     def require_writes(self, caller: Caller, keys: Iterable[bytes]) -> None:
         if self.is_enabled:
             name = self.name_of(caller)

@@ -74,7 +74,7 @@ class Elections:
 
     async def _proclaim(self, caller: Caller, key: bytes, create_revision: int, lease: int, value: bytes) -> int:
         request = TxnRequest((wait_queue.is_unchanged(key, create_revision),), (PutRequest(key, value, lease),))
-        self._api.require(caller, request)
+        await self._api.authorize(caller, request)
         response = await self._api.engine.txn(request)
         if not response.succeeded:
             raise CodedError(Code.UNKNOWN, "election: not leader")
@@ -145,7 +145,7 @@ async def join(api: ApiContext, caller: Caller, fields: Fields, value: bytes) ->
     prefix = fields.get("name", b"") + b"/"
     key = prefix + b"%x" % lease
     request = wait_queue.joining(prefix, key, value, lease)
-    api.require(caller, request)
+    await api.authorize(caller, request)
     response = await api.engine.txn(request)
     return key, *wait_queue.joined(response), response.revision
 

@@ -8,9 +8,11 @@ from sextant.foundation.component import Host
 from sextant.store.auth.access import DOCUMENT, TOKEN_SECONDS, AuthStore, Caller
 from sextant.store.auth.directory import UsersAndRoles
 from sextant.store.embedded import EmbeddedEngine
-from sextant.store.engine import Operation
+from sextant.store.engine import Operation, PutRequest, TxnRequest
+from sextant.store.etcd_api._lease_access import LeaseAccess
 from sextant.store.etcd_proto.convert import Reply
 from sextant.store.etcd_proto.encode import Headers
+from sextant.store.transaction import writes_of
 from sextant.store.validation import MAX_REQUEST_BYTES
 from sextant.wire.proto.codec import Fields
 
@@ -62,6 +64,16 @@ class ApiContext:
         """Authorize a request: raise if the caller lacks permission for it."""
         if self.access.is_enabled:
             self.access.require_operation(caller, request, self.keys_of_lease)
+
+    async def authorize(self, caller: Caller, request: PutRequest | TxnRequest) -> None:
+        """Like ``require``, but other requests are served while the keys of a large lease are checked."""
+        if not self.access.is_enabled:
+            return
+        leases = LeaseAccess(self.engine, self.access, caller, self.access.require_writes)
+        for write in writes_of(request) if isinstance(request, TxnRequest) else [request]:
+            if isinstance(write, PutRequest):
+                await leases.check_ahead(write.lease)
+        self.access.require_operation(caller, request, leases.unchecked_keys)
 
     def keys_of_lease(self, lease_id: int) -> Iterable[bytes]:
         return self.engine.keys_of_lease(lease_id)

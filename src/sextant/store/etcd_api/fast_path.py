@@ -3,17 +3,18 @@
 from collections.abc import Awaitable
 from typing import Final
 
-from sextant.store.engine import StoreError
+from sextant.store.engine import RangeRequest, StoreError
 from sextant.store.errors import RefusedError
+from sextant.store.etcd_api._large_replies import as_protobuf
 from sextant.store.etcd_api.context import ApiContext
 from sextant.store.etcd_api.status import status_of
 from sextant.store.etcd_proto import convert
 from sextant.store.etcd_proto.decode import decode_put, decode_txn
-from sextant.store.etcd_proto.encode import long_reply, reply
+from sextant.store.etcd_proto.encode import is_large, long_reply, reply
 from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.store.mvcc import HistoryInLogError
 from sextant.wire.grpc import UnaryCall
-from sextant.wire.grpc.calls import UnaryHandler
+from sextant.wire.grpc.calls import LongReply, UnaryHandler
 from sextant.wire.proto.codec import ProtoError
 
 _RANGE: Final = SCHEMA["RangeRequest"]
@@ -40,7 +41,7 @@ class FastPath:
             return general
         access = self._api.access
 
-        def called(message: bytes, call: UnaryCall) -> bytes | list[bytes] | Awaitable[bytes] | None:
+        def called(message: bytes, call: UnaryCall) -> bytes | list[bytes] | Awaitable[bytes | LongReply] | None:
             if access.is_enabled:
                 return general(message, call)
             try:
@@ -60,13 +61,29 @@ class FastPath:
         response = self._api.engine.begin_put(decode_put(message), settle)
         answer = reply(response, self._api.headers.field(response.revision))
 
-    async def _txn(self, message: bytes, _: UnaryCall) -> bytes:
+    async def _txn(self, message: bytes, _: UnaryCall) -> bytes | LongReply:
         try:
             response = await self._api.engine.txn(decode_txn(message))
         except (StoreError, ProtoError) as exc:
             raise status_of(exc) from exc
-        return reply(response, self._api.headers.field(response.revision))
+        header = self._api.headers.field(response.revision)
+        if is_large(response):
+            return await as_protobuf(response, header)
+        return reply(response, header)
 
-    def _range(self, message: bytes, _: UnaryCall) -> bytes | list[bytes]:
-        response = self._api.engine.range_now(convert.range_request(_RANGE.decode(message)))
-        return long_reply(response, self._api.headers.field(response.revision))
+    def _range(self, message: bytes, _: UnaryCall) -> bytes | list[bytes] | Awaitable[LongReply]:
+        request = convert.range_request(_RANGE.decode(message))
+        if request.range_end and self._api.engine.hub.state.is_long(request):
+            return self._long_range(request)
+        response = self._api.engine.range_now(request)
+        header = self._api.headers.field(response.revision)
+        if is_large(response):
+            return as_protobuf(response, header)
+        return long_reply(response, header)
+
+    async def _long_range(self, request: RangeRequest) -> LongReply:
+        try:
+            response = await self._api.engine.range_in_slices(request)
+        except StoreError as exc:
+            raise status_of(exc) from exc
+        return await as_protobuf(response, self._api.headers.field(response.revision))

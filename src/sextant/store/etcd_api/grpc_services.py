@@ -4,14 +4,15 @@ from collections.abc import AsyncIterator, Awaitable
 
 from sextant.store.auth.access import Caller
 from sextant.store.engine import StoreError
+from sextant.store.etcd_api._large_replies import as_protobuf
 from sextant.store.etcd_api.context import ApiContext, Unary
 from sextant.store.etcd_api.fast_path import FastPath
 from sextant.store.etcd_api.methods import Methods
 from sextant.store.etcd_api.status import status_of
-from sextant.store.etcd_proto.encode import reply
+from sextant.store.etcd_proto.encode import is_large, reply
 from sextant.store.etcd_proto.messages import SCHEMA, messages_of
 from sextant.wire.grpc import AsyncCall, CallCallbacks, ServerCall, Services, StreamCall
-from sextant.wire.grpc.calls import UnaryHandler
+from sextant.wire.grpc.calls import LongReply, UnaryHandler
 from sextant.wire.grpc.health import Health
 from sextant.wire.proto.codec import Fields, Message, ProtoError
 
@@ -41,16 +42,17 @@ class GrpcServices:
     def _unary(self, handler: Unary, request: Message, response: Message) -> UnaryHandler:
         headers = self._api.headers
 
-        async def handled(message: bytes, call: ServerCall) -> bytes:
+        async def handled(message: bytes, call: ServerCall) -> bytes | LongReply:
             try:
                 answer = await handler(self._caller(call), request.decode(message))
             except (StoreError, ProtoError) as exc:
                 raise status_of(exc) from exc
             if isinstance(answer, dict):
                 return response.encode(answer)
-            return reply(answer, headers.field(answer.revision))
+            header = headers.field(answer.revision)
+            return await as_protobuf(answer, header) if is_large(answer) else reply(answer, header)
 
-        def called(message: bytes, call: ServerCall) -> Awaitable[bytes]:
+        def called(message: bytes, call: ServerCall) -> Awaitable[bytes | LongReply]:
             return handled(message, call)
 
         return called

@@ -20,11 +20,11 @@ class KV:
     async def range(self, caller: Caller, fields: Fields) -> Answer:
         request = convert.range_request(fields)
         self._api.require(caller, request)
-        return await self._api.engine.range(request)
+        return await self._api.engine.range_in_slices(request)
 
     async def put(self, caller: Caller, fields: Fields) -> Answer:
         request = convert.put_request(fields)
-        self._api.require(caller, request)
+        await self._api.authorize(caller, request)
         return await self._api.engine.put(request)
 
     async def delete_range(self, caller: Caller, fields: Fields) -> Answer:
@@ -34,7 +34,7 @@ class KV:
 
     async def txn(self, caller: Caller, fields: Fields) -> Answer:
         request = convert.txn_request(fields)
-        self._api.require(caller, request)
+        await self._api.authorize(caller, request)
         return await self._api.engine.txn(request)
 
     async def compact(self, caller: Caller, fields: Fields) -> Answer:

@@ -1,7 +1,9 @@
 """etcd's Lease service."""
 
+from sextant.foundation._timeslices import TimeSlice
 from sextant.store.auth.access import Caller
 from sextant.store.errors import Reason, RefusedError
+from sextant.store.etcd_api._lease_access import LeaseAccess
 from sextant.store.etcd_api.context import Answer, ApiContext, Unary
 from sextant.wire.proto.codec import Fields
 
@@ -23,15 +25,18 @@ class Leases:
 
     async def revoke(self, caller: Caller, fields: Fields) -> Answer:
         lease_id = fields.get("ID", 0)
+        writing = self._writing(caller)
+        await writing.check_ahead(lease_id)
         # first: the writes that wait too may attach keys which the caller must not delete
         await self._api.engine.writable()
-        self._require_writes(caller, lease_id)
+        writing.check_rest(lease_id)
         return {"header": self._api.header(await self._api.engine.lease_revoke(lease_id))}
 
     async def keep_alive(self, caller: Caller, fields: Fields) -> Fields:
         """Handle one LeaseKeepAlive request. A TTL of 0 in the response means that the lease does not exist."""
         lease_id = fields.get("ID", 0)
-        self._require_writes(caller, lease_id)
+        if self._api.access.is_enabled:
+            await self._writing(caller).check(lease_id)
         try:
             ttl = (await self._api.engine.lease_keep_alive(lease_id)).granted_ttl
         except RefusedError as exc:
@@ -44,7 +49,7 @@ class Leases:
         lease_id, keys = fields.get("ID", 0), fields.get("keys", False)
         self._api.access.require_somebody(caller)
         if keys:
-            self._require_reads(caller, [lease_id])
+            await self._require_reads(caller, [lease_id])
         lease = await self._api.engine.lease_time_to_live(lease_id, keys=keys)
         return {
             "header": self._api.header(),
@@ -57,17 +62,16 @@ class Leases:
     async def leases(self, caller: Caller, _: Fields) -> Answer:
         self._api.access.require_somebody(caller)
         found = await self._api.engine.leases()
-        self._require_reads(caller, found)
+        await self._require_reads(caller, found)
         return {"header": self._api.header(), "leases": [{"ID": lease_id} for lease_id in found]}
 
-    def _require_writes(self, caller: Caller, lease_id: int) -> None:
-        if self._api.access.is_enabled:
-            self._api.access.require_somebody(caller)
-            if not self._api.access.directory.is_admin(self._api.access.name_of(caller)):
-                self._api.access.require_writes(caller, self._api.keys_of_lease(lease_id))
+    def _writing(self, caller: Caller) -> LeaseAccess:
+        return LeaseAccess(self._api.engine, self._api.access, caller, self._api.access.require_writes)
 
-    def _require_reads(self, caller: Caller, leases: list[int]) -> None:
+    async def _require_reads(self, caller: Caller, leases: list[int]) -> None:
         if self._api.access.is_enabled:
+            reading = LeaseAccess(self._api.engine, self._api.access, caller, self._api.access.require_reads)
+            piece = TimeSlice()
             for lease_id in leases:
-                for key in self._api.keys_of_lease(lease_id):
-                    self._api.access.require_read(caller, key)
+                await piece.next()
+                await reading.check(lease_id)

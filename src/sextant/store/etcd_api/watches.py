@@ -10,6 +10,7 @@ from collections import deque
 from collections.abc import Container, Coroutine
 from typing import Any, Final
 
+from sextant.foundation._timeslices import TimeSlice
 from sextant.foundation.clock import Clock
 from sextant.store.auth.access import Caller
 from sextant.store.engine import CompactedError, StoreError, WatchBatch, WatchClosedError
@@ -94,7 +95,7 @@ class EventEncoder:
         large.users += 1
         try:
             while large.advance():
-                await clock.sleep(0)
+                await TimeSlice(clock).wait()
         finally:
             large.users -= 1
             if not large.users:

@@ -3,6 +3,7 @@
 The field numbers duplicate those in ``messages``; a test compares them.
 """
 
+from collections.abc import Iterator
 from typing import Final
 
 from sextant.store.engine import (
@@ -19,7 +20,11 @@ from sextant.wire.proto.codec import encode_varint, length_delimited
 
 _FIELD: Final = {number: encode_varint(number << 3 | 2) for number in range(1, 12)}
 SLICE_PIECES: Final = 128
-_KVS: Final = _FIELD[2]
+KVS_TAG: Final = _FIELD[2]
+PREV_KVS_TAG: Final = _FIELD[3]
+_LARGE_BYTES: Final = 2 << 20
+_KEY_WEIGHT: Final = 512
+"""Encoding a KeyValue takes about as long as sending so many bytes."""
 _USUAL: Final = b"\n%c%b\x10%b\x18%b\x20%c*%b"
 
 
@@ -79,19 +84,61 @@ def event_field(event: Event) -> bytes:
     return length_delimited(b"Z", body)
 
 
+def kv_pieces(tag: bytes, kvs: list[KeyValue]) -> list[bytes]:
+    """Encode a repeated field of KeyValues in pieces to be concatenated, without copying the values."""
+    pieces: list[bytes] = []
+    for kv in kvs:
+        head, tail = _around_value(kv)
+        size = len(head) + len(kv.value) + len(tail)
+        pieces += (b"%b%b%b" % (tag, encode_varint(size), head), kv.value)
+        if tail:
+            pieces.append(tail)
+    return pieces
+
+
+def batches(kvs: list[KeyValue], size: int) -> Iterator[list[KeyValue]]:
+    """Yield consecutive parts of ``kvs``, each about as much work as ``size`` bytes."""
+    start = weight = 0
+    for index, kv in enumerate(kvs):
+        if weight >= size:
+            yield kvs[start:index]
+            start, weight = index, 0
+        weight += _weight(kv)
+    if kvs:
+        yield kvs[start:]
+
+
+def is_large(response: Reply) -> bool:
+    """Whether a response is too much work for one turn of the event loop."""
+    return _room_after(response, _LARGE_BYTES) < 0
+
+
+def _room_after(response: Reply, room: int) -> int:
+    """Subtract the weight of a response's keys from ``room``, but stop once nothing is left."""
+    if isinstance(response, PutResponse):
+        return room if response.prev_kv is None else room - _weight(response.prev_kv)
+    if isinstance(response, TxnResponse):
+        for item in response.responses:
+            room = _room_after(item, room)
+        return room
+    for kv in response.kvs if isinstance(response, RangeResponse) else response.prev_kvs:
+        room -= _weight(kv)
+        if room < 0:
+            break
+    return room
+
+
+def _weight(kv: KeyValue) -> int:
+    return _KEY_WEIGHT + len(kv.key) + len(kv.value)
+
+
 def reply_pieces(response: Reply, header: bytes) -> list[bytes]:
     """Encode a response as protobuf, in pieces to be concatenated, so that a large range result is not copied.
 
     ``header`` is the already encoded ResponseHeader field.
     """
     if isinstance(response, RangeResponse):
-        pieces = [header]
-        for kv in response.kvs:
-            head, tail = _around_value(kv)
-            size = len(head) + len(kv.value) + len(tail)
-            pieces += (b"%b%b%b" % (_KVS, encode_varint(size), head), kv.value)
-            if tail:
-                pieces.append(tail)
+        pieces = [header, *kv_pieces(KVS_TAG, response.kvs)]
         if response.more:
             pieces.append(b"\x18\x01")
         if response.count:
@@ -103,7 +150,7 @@ def reply_pieces(response: Reply, header: bytes) -> list[bytes]:
         return [header, length_delimited(b"\x12", kv_body(response.prev_kv))]
     if isinstance(response, DeleteRangeResponse):
         deleted = b"\x10" + encode_varint(response.deleted) if response.deleted else b""
-        return [header, deleted, *(length_delimited(b"\x1a", kv_body(kv)) for kv in response.prev_kvs)]
+        return [header, deleted, *kv_pieces(PREV_KVS_TAG, response.prev_kvs)]
     succeeded = b"\x10\x01" if response.succeeded else b""
     return [header, succeeded, *_operation_fields(response)]
 
@@ -116,7 +163,8 @@ def _operation_fields(response: TxnResponse) -> list[bytes]:
         if isinstance(item, PutResponse) and item == last:
             fields.append(fields[-1])
         else:
-            fields.append(length_delimited(_FIELD[3], length_delimited(_TAGS[type(item)], _inner(item))))
+            inner = reply(item, inner_header(item))
+            fields.append(operation_prefix(item, len(inner)) + inner)
         last = item
     return fields
 
@@ -136,10 +184,15 @@ def long_reply(response: Reply, header: bytes) -> bytes | list[bytes]:
     return [b"".join(pieces[start : start + SLICE_PIECES]) for start in range(0, len(pieces), SLICE_PIECES)]
 
 
-def _inner(response: Reply) -> bytes:
-    # etcd leaves the revision out of a nested transaction's header
-    is_txn = isinstance(response, TxnResponse)
-    return reply(response, b"\n\0" if is_txn else revision_header(response.revision))
+def inner_header(response: Reply) -> bytes:
+    """Encode the header of a response within a transaction's. etcd leaves the revision out of a nested one's."""
+    return b"\n\0" if isinstance(response, TxnResponse) else revision_header(response.revision)
+
+
+def operation_prefix(response: Reply, size: int) -> bytes:
+    """Encode what precedes a response of ``size`` bytes within a transaction's."""
+    inner = _TAGS[type(response)] + encode_varint(size)
+    return _FIELD[3] + encode_varint(len(inner) + size) + inner
 
 
 _TAGS: Final[dict[type, bytes]] = {

@@ -7,9 +7,10 @@ its deadline or a shutdown. Either way, ``_close`` counts it once and ``_release
 import asyncio
 import logging
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from typing import Final, Protocol, cast
 
+from sextant.foundation._timeslices import TimeSlice
 from sextant.foundation.clock import Clock
 from sextant.wire.grpc import framing
 from sextant.wire.grpc.deadlines import Deadlines
@@ -270,13 +271,13 @@ class ServerCall:
         else:
             self._stream.send_headers(encode_plain([*HEAD_FIELDS, *self._initial, *trailers]), end=True)
 
-    def _spawn(self, work: Awaitable[bytes | None]) -> None:
+    def _spawn(self, work: Awaitable[object]) -> None:
         task = self._host.loop.create_task(self._run(work), name=f"grpc {self.method}")
         task.add_done_callback(lambda _: self._on_task_done(work))
         self._task = task
         self._host.own(task)
 
-    async def _run(self, work: Awaitable[bytes | None]) -> None:
+    async def _run(self, work: Awaitable[object]) -> None:
         try:
             await work
         except asyncio.CancelledError:
@@ -285,19 +286,27 @@ class ServerCall:
         except Exception as error:  # noqa: BLE001 - logged there, and told to the client
             self.fail(status_of(error, self.method))
 
-    def _on_task_done(self, work: Awaitable[bytes | None]) -> None:
+    def _on_task_done(self, work: Awaitable[object]) -> None:
         self._stream.release()
         if asyncio.iscoroutine(work):
             work.close()  # a task that was cancelled before its first step has not begun it
 
 
-UnaryHandler = Callable[[bytes, "UnaryCall"], bytes | list[bytes] | Awaitable[bytes] | None]
+class LongReply:
+    """A response message of ``size`` bytes, whose ``chunks`` are taken only as fast as the client reads them."""
+
+    def __init__(self, size: int, chunks: Iterator[bytes]) -> None:
+        self.size = size
+        self.chunks = chunks
+
+
+UnaryHandler = Callable[[bytes, "UnaryCall"], bytes | list[bytes] | Awaitable[bytes | LongReply] | None]
 
 
 class UnaryCall(ServerCall):
     """A unary call. A task is created only if the handler returns an awaitable."""
 
-    __slots__ = ("_handler", "_message")
+    __slots__ = ("_handler", "_message", "_writable")
 
     def __init__(
         self, stream: Stream, head: RequestHead, host: StreamHost, method: Method, handler: UnaryHandler
@@ -305,6 +314,7 @@ class UnaryCall(ServerCall):
         super().__init__(stream, head, host, method)
         self._handler = handler
         self._message: bytes | None = None
+        self._writable: asyncio.Future[None] | None = None
 
     def received(self, data: bytes, *, is_end: bool) -> None:
         if self._is_done:
@@ -378,11 +388,36 @@ class UnaryCall(ServerCall):
         else:
             self._send_reply(reply)
 
-    async def _run(self, work: Awaitable[bytes | None]) -> None:
+    async def _run(self, work: Awaitable[object]) -> None:
         await super()._run(self._answer_with(work))
 
-    async def _answer_with(self, work: Awaitable[bytes | None]) -> None:
-        self._send_reply(cast("bytes", await work))
+    async def _answer_with(self, work: Awaitable[object]) -> None:
+        reply = await work
+        if not isinstance(reply, LongReply):
+            self._send_reply(cast("bytes", reply))
+        elif self.compression:
+            self._send_reply(b"".join(reply.chunks))
+        elif not self._is_done:
+            await self._send_long_reply(reply)
+
+    async def _send_long_reply(self, reply: LongReply) -> None:
+        prefix = framing.PREFIX.pack(0, reply.size)
+        self._sent_head = True
+        self._stream.send_headers(self._head_block())
+        self._stream.send_data(prefix)
+        piece = TimeSlice()
+        for chunk in reply.chunks:
+            self._stream.send_data(chunk)
+            while self._stream.queued > LOW_WATER:
+                self._stream.is_watched = True
+                self._writable = self._host.loop.create_future()
+                await self._writable
+            await piece.next()
+        self._send_status(Status.OK, "", b"", [])
+
+    def drained(self) -> None:
+        if self._writable is not None and not self._writable.done():
+            self._writable.set_result(None)
 
 
 class StreamCall(ServerCall):
