@@ -53,7 +53,8 @@ class NativeBuildHook(BuildHookInterface[Any]):
         except fetcher["FetchError"] as error:
             if _web_setting():
                 raise
-            _say(f"the web pages get no charts, and a plain editor and terminal, because {error}")
+            remedy = "npm_config_registry names another registry"
+            _say(f"the web pages get no charts, and a plain editor and terminal, because {error} ({remedy})")
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         if _web_setting() != "0":
