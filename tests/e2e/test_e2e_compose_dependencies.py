@@ -4,7 +4,8 @@ import pytest
 
 from tests.e2e.test_e2e_compose_meaning import Folder
 from tests.e2e.test_e2e_compose_verbs import UNHEALTHY, Compose, after, cluster, compose, service  # noqa: F401
-from tests.support.clusters import needs_node, until
+from tests.e2e.test_e2e_dev import needs_buildah
+from tests.support.clusters import IMAGE, needs_node, until
 
 # ruff: noqa: F811 - imported fixtures
 pytestmark = [*needs_node, pytest.mark.long, pytest.mark.xdist_group("compose-needs"), pytest.mark.timeout(900)]
@@ -36,7 +37,7 @@ def test_a_service_is_created_until_it_is_started(cluster):
     assert "is unhealthy" in compose("up -d", code=1).err
     assert compose.states() == {"db": "running", "job": "created", "web": "created"}
     diagnosis = folder.sextant("why", ".", code=1).out
-    assert ("healthcheck" in diagnosis, "paused" in diagnosis, "suspend" in diagnosis) == (True, False, False)
+    assert ("healthcheck" in diagnosis, "is paused" in diagnosis, "suspended" in diagnosis) == (True, False, False)
     compose("exec db touch /tmp/well")
     until(lambda: compose.containers()["db"]["Health"] == "healthy", 120)
     compose("start")
@@ -98,3 +99,50 @@ def test_dev_keeps_the_pods_of_the_last_release_until_their_service_changes(clus
     compose.define(**services)
     assert [name for name, container in deploy().items() if container != before[name]] == ["worker"]
     compose("down -t0")
+
+
+def test_projects_share_a_network_and_a_volume_and_keep_their_own_names(compose, other):
+    compose.define(top={"volumes": {"data": {}}}, web=server("first", volumes=["data:/data"]), db=server("db"))
+    top = {
+        "volumes": {"data": {"external": True, "name": f"{compose.name}_data"}},
+        "networks": {"theirs": {"external": True, "name": f"{compose.name}_default"}},
+    }
+    other.define(top=top, web=server("second", volumes=["data:/data"], networks={"theirs": {"aliases": ["guest"]}}))
+    compose("up -d")
+    other("up -d")
+
+    def ask(project, host):
+        return project(f"exec web sh -c 'timeout 5 wget -q -O- http://{host}; true'").out.strip()
+
+    until(lambda: [ask(other, "db"), ask(other, "web"), ask(compose, "guest")] == ["db", "second", "second"], 120)
+    compose("exec web touch /data/kept")
+    assert "still in use" in compose("down -v -t0").err
+    assert other("exec web ls /data").lines == ["kept"]
+    other("down -v -t0")
+    assert "_data Removed" in compose("down -v").err
+    assert "not found" in other("up -d", code=1).err
+
+
+def test_cp_reaches_the_files_and_volumes_of_a_stopped_container(compose):
+    script = "echo report >/tmp/report; cat /tmp/report.in /data/report"
+    compose.define(suite=service(script, volumes=["/data"]))
+    compose("create")
+    assert "has never run" in compose("cp compose.yaml suite:/tmp", code=1).err
+    compose("cp suite:/etc/passwd .")
+    assert "root" in (compose.folder / "passwd").read_text()
+    compose("up")
+    compose("cp suite:/tmp/report .")
+    compose("cp report suite:/tmp/report.in")
+    compose("cp report suite:/data")
+    assert compose("up").lines.count("suite-1  | report") == 2
+
+
+@needs_buildah
+def test_a_build_starts_from_another_service_and_a_bare_variable_is_unset(compose):
+    base = {"dockerfile_inline": f"FROM {IMAGE}\nENV KEPT=kept BARE=image"}
+    build = {"dockerfile_inline": "FROM parent", "additional_contexts": {"parent": "service:base"}}
+    compose.define(
+        base=service(build=base), web=service("echo $$KEPT $${BARE-unset}", build=build, environment=["BARE"])
+    )
+    done = compose("run --rm web")
+    assert (done.lines, "ignoring" in done.err) == (["kept unset"], False)

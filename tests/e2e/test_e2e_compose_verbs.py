@@ -201,7 +201,7 @@ def test_stop_start_restart_kill_and_rm(compose):
     compose("stop foo")
     assert compose.states() == {"foo": "exited", "bar": "running", "once": "running"}
     assert compose("stop foo bar").err.count("-1 Stopped") == 2
-    assert (compose("ls -q").lines, compose("ls -aq").lines) == ([], [compose.name])
+    assert (" running(1) " in compose("ls").out, " exited(2), running(1) " in compose("ls -a").out) == (True, True)
     assert compose("start foo").err.count("-1 Started") == 2
     assert compose("start bar").out == ""
     assert compose("restart bar").err.count("-1 Started") == 2

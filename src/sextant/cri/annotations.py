@@ -19,6 +19,8 @@ The value is the first size of its terminal, as in ``80x24``, or empty.
 """
 TERMINATION_LOG = "io.kubernetes.container.terminationMessagePath"
 """The container path of the termination log, under the key that Kubernetes uses."""
+UNSET_VARIABLES = "SEXTANT_UNSET_VARIABLES"
+"""A container's variable that lists those of its image that it does not get."""
 EXTENDED_VARIABLES = "SEXTANT_EXTENDED_VARIABLES"
 """A container's variable that lists others, in each of which ``$(ITS_NAME)`` stands for the image's value."""
 

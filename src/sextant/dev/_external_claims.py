@@ -13,10 +13,12 @@ from sextant.client.resources import PERSISTENTVOLUMECLAIMS
 from sextant.client.rest import RestClient
 from sextant.cluster.invocation import to_type
 from sextant.dev._services.removal import mounted_anonymously
+from sextant.dev._shared_claims import share_claim
 from sextant.dev.compose import volumes
 from sextant.dev.errors import DevError
 from sextant.dev.manifests import render_manifests
 from sextant.dev.options import DevOptions
+from sextant.dev.records import list_records
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 
@@ -66,10 +68,12 @@ def _made_by(objects: Sequence[JSONObject], names: set[str]) -> set[str]:
     return {name for name in names if name in declared or name.rstrip(string.digits) in prefixes}
 
 
-async def require_external(client: RestClient, project: "Project", namespace: str) -> None:
-    """Raise unless each external volume that the project mounts has a claim."""
+async def require_external(client: RestClient, project: "Project", namespace: str, node: str = "") -> None:
+    """Raise unless each external volume that the project mounts has a claim: here, in ``default``, or of a project."""
     mounted = {meta.name(obj) for obj in project.objects if obj["kind"] == PERSISTENTVOLUMECLAIMS.kind}
     for name in sorted(mounted & project.contents.compose.external_claims):
+        lenders = {"default", *(record.namespace for record in await list_records(client))}
+        await share_claim(client, name, namespace, lenders, node)
         if not await find(client, PERSISTENTVOLUMECLAIMS, name, namespace):
             claim = volumes.claim(name)
             claim["metadata"]["namespace"] = namespace

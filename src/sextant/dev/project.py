@@ -66,6 +66,8 @@ class Source:
     dockerfile_text: str = ""
     """The text of a Dockerfile that is not a file, as Compose's ``dockerfile_inline`` gives it."""
     secrets: BuildSecrets = NO_SECRETS
+    substitutes: Mapping[str, str] = field(default_factory=dict)
+    """Images by the names that its Dockerfile has for them, from Compose's ``additional_contexts``."""
 
 
 def find_sources(root: Path, name: str) -> list[Source]:

@@ -197,4 +197,10 @@ def _build_inputs(source: Source, options: BuildOptions) -> object:
     if arguments and source.kind is BuildKind.DOCKERFILE:
         with contextlib.suppress(InvalidArgumentError, OSError):  # its build reports that
             arguments = parse_dockerfile(source, options).effective_build_args()
-    return _build_files(source), source.target, frozenset(arguments.items()), source.secrets
+    return (
+        _build_files(source),
+        source.target,
+        frozenset(arguments.items()),
+        source.secrets,
+        frozenset(source.substitutes.items()),
+    )

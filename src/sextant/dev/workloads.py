@@ -24,8 +24,7 @@ HOME_LABEL = _projects.HOME_LABEL
 PULLED_ANNOTATION = "sextant.dev/pulled"
 """Marks a workload that keeps its image even if a built one has the same name."""
 PORTS_LEFT_OUT = "ports at localhost are left out: add an Ingress or a LoadBalancer for what others shall reach"
-PUBLISHES_ANNOTATION = "sextant.dev/publishes"
-"""Marks a LoadBalancer that publishes a port of the named Compose service, and may move to a free port."""
+PUBLISHES_ANNOTATION = _projects.PUBLISHES_ANNOTATION
 SERVERS = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet")
 """The kinds whose pods keep running."""
 

@@ -10,6 +10,7 @@ from sextant.dev.compose.completion import LocalNode, complete
 from sextant.dev.options import DevOptions
 from sextant.dev.placement import Placer
 from sextant.dev.records import find_project
+from sextant.node.dns.zone import build_zone
 from sextant.testing.cluster import Cluster, ClusterOptions
 
 
@@ -47,7 +48,8 @@ def test_what_the_node_is_asked_for(tmp_path, keys, annotation, in_dev, in_compo
 def test_a_service_admits_those_of_its_project_that_share_a_network(tmp_path):
     services = "db: {image: x, networks: [back]}, api: {image: x, networks: [back, default]}, web: {image: x}"
     policy = objects_of(options_of(tmp_path, services, "networks: {back: }"))["networkpolicy/db-networks"]
-    (peer,) = policy["spec"]["ingress"][0]["from"]
+    peer, *guests = policy["spec"]["ingress"][0]["from"]
+    assert [list(guest["namespaceSelector"]["matchLabels"].values()) for guest in guests] == [["shared"]] * 2
     assert "namespaceSelector" not in peer
     selector = selector_from_label_selector(peer["podSelector"])
     for label in ("app.kubernetes.io/name", "sextant.dev/one-off"):
@@ -72,7 +74,7 @@ def test_ports_move_while_they_are_taken_and_then_return(tmp_path, monkeypatch):
     assert [port.published for port in deploy("blog", second)[1]] == [5000, 5000]
 
 
-async def test_only_a_new_project_that_shares_nothing_gets_a_namespace_of_its_own(tmp_path):
+async def test_only_a_new_project_that_shares_no_volume_gets_a_namespace_of_its_own(tmp_path):
     async with Cluster(ClusterOptions(controllers=(), scheduler=False)) as cluster:
         client = cluster.client()
 
@@ -85,7 +87,28 @@ async def test_only_a_new_project_that_shares_nothing_gets_a_namespace_of_its_ow
         assert (await find_project(client, tmp_path / "shop")).namespace == "dev-shop"
         assert await find_project(client, tmp_path / "elsewhere/shop") is None
         assert await place("shop", is_exact=False) == "dev-shop"
-        assert await place("proxy", "a: {image: x}", "networks: {default: {name: edge}}") == "default"
+        assert await place("proxy", "a: {image: x}", "networks: {default: {name: edge}}") == "dev-proxy"
+        assert await place("cache", "a: {image: x, volumes: ['db:/v']}", "volumes: {db: {name: v}}") == "default"
         metadata = {"name": "sextant-dev.old", "namespace": "default", "labels": {"sextant.dev/record-of": "old"}}
         await client.create(CONFIGMAPS, {"metadata": metadata, "data": {"version": "1", "folder": f"{tmp_path}/old"}})
         assert await place("old") == "default"
+
+
+@pytest.mark.parametrize(
+    ("home", "asker", "is_found"),
+    [
+        ("shared", "shared", True),
+        ("own", "shared", True),
+        ("own", "own", False),
+        ("", "shared", False),
+        ("shared", "", False),
+    ],
+)
+def test_a_name_crosses_namespaces_only_on_a_network_that_both_are_on(home, asker, is_found):
+    label = "networks.sextant.dev/edge"
+    service = {
+        "metadata": {"name": "db", "namespace": "a", "labels": {label: "shared"}},
+        "spec": {"clusterIP": "10.0.0.9"},
+    }
+    labels = {name: {label: value} if value else {} for name, value in (("a", home), ("b", asker))}
+    assert bool(build_zone("local", 1, [service], [], labels, labels)._find("db.b.svc.local")) == is_found

@@ -11,9 +11,11 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import IO
 
+from sextant.api._projects import State
 from sextant.cli._compose.errors import RefusalError
 from sextant.cli._compose.executing import open_exec
-from sextant.cli._compose.session import Container, Session
+from sextant.cli._compose.session import Container, Session, containers_of
+from sextant.cli._compose.stopped import opened
 from sextant.cli.kubectl._channels import ExecError, Stdio, converse
 
 _IS_FOLDER = 'test -d "$1" && echo yes; true'
@@ -26,15 +28,24 @@ async def copy(session: Session, flags: SimpleNamespace) -> None:
     if not (source and destination):
         raise RefusalError(f"{'destination' if source else 'source'} can not be empty")
     await session.open([origin or target])
-    containers = await session.running(origin or target, flags.index)
+    containers = await _containers(session, origin or target, flags.index)
     if not flags.all:
         containers = [one for one in containers if not one.is_one_off] or containers
     if source == "-" and containers[1:]:
         raise RefusalError("standard input can be copied to one container only: choose it with --index")
     for container in containers[:1] if origin else containers:
-        copier = _Copier(session, container, flags)
-        await (copier.copy_out if origin else copier.copy_in)(source, destination)
+        async with opened(session, container, source if origin else destination, writes=not origin) as running:
+            copier = _Copier(session, running, flags)
+            await (copier.copy_out if origin else copier.copy_in)(source, destination)
         session.output.event(container.name, "Copied", f"{flags.source} to {flags.destination}")
+
+
+async def _containers(session: Session, service: str, index: int) -> list[Container]:
+    every = [*containers_of(await session.all_services()), *await session.one_offs()]
+    own = [one for one in every if one.service == service and one.replica.state is not State.REMOVING]
+    if found := [one for one in own if index in (0, one.number)]:
+        return found
+    raise RefusalError(f'no container{f" #{index}" if index else ""} found for service "{service}"')
 
 
 def _split(argument: str) -> tuple[str, str]:

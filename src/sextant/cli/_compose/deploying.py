@@ -114,6 +114,7 @@ async def build(session: Session, flags: SimpleNamespace) -> None:
     if definition := session.definition:
         named = flags.services or definition.services
         names = definition.with_dependencies(named) if flags.with_dependencies else named
+        names = list(dict.fromkeys([*definition.build_contexts(names), *names]))
         options: DevOptions = service_options(session, lambda: definition, [*filter(definition.builder_of, names)])
         project = await read_project(options, "default")
     else:
@@ -137,7 +138,11 @@ def _base_images(project: Project, options: DevOptions, definition: Definition |
     built = map(definition.image, filter(definition.builder_of, definition.services)) if definition else ()
     own = {name.removesuffix(":latest") for name in built}
     sources = (source for source in project.sources if source.kind in (BuildKind.DOCKERFILE, BuildKind.GENERATED))
-    bases = (name for source in sources for name in parse_dockerfile(source, options.build).images())
+    bases = (
+        source.substitutes.get(name, name)
+        for source in sources
+        for name in parse_dockerfile(source, options.build).images()
+    )
     return [name for name in bases if name.removesuffix(":latest") not in own]
 
 
@@ -168,9 +173,20 @@ async def _run_pipeline(
 ) -> ServicePipeline:
     options = service_options(session, lambda: definition, names)
     async with _placed(session, options) as (target, cache):
+        await _build_contexts(session, options, target, cache, how)
         pipeline = ServicePipeline(options, target, session.client, cache, how, session.output.event)
         await pipeline.clean_up(await pipeline.run())
     return pipeline
+
+
+async def _build_contexts(
+    session: Session, options: ServiceOptions, target: Target, cache: BuildCache, how: Convergence
+) -> None:
+    """Build the services that are not started, but whose images other builds use."""
+    contexts = options.define().build_contexts(options.services)
+    if how.building is not Building.NEVER and not set(contexts) <= set(options.services):
+        options = replace(options, services=contexts, may_sync=False)
+        await ServicePipeline(options, target, session.client, cache, how, session.output.event).build()
 
 
 class _ServiceWatch(WatchLoop):
@@ -190,6 +206,7 @@ async def _watch(session: Session, define: Callable[[], Definition], names: list
     options = replace(service_options(session, define, names), may_sync=True)
     how = replace(how, building=Building.ALWAYS)  # edits are synced on top of an image of the present files
     async with _placed(session, options) as (target, cache):
+        await _build_contexts(session, options, target, cache, how)
         await _ServiceWatch(ServicePipeline(options, target, session.client, cache, how, session.output.event)).run()
 
 

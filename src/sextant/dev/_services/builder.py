@@ -64,7 +64,7 @@ class ServiceBuilder(ReleaseBuilder):
     def _starts_from(self, source: Source, others: list[Source]) -> bool:
         names = {name.removesuffix(":latest") for other in others if other != source for name in self._images(other)}
         bases = parse_dockerfile(source, self.options.build).images() if names else ()
-        return any(base.removesuffix(":latest") in names for base in bases)
+        return any(source.substitutes.get(base, base).removesuffix(":latest") in names for base in bases)
 
     async def _reuse(self, source: Source, release: Release) -> bool:
         """Give the release the image of the source's last build, and return whether that may be and is there."""

@@ -4,6 +4,7 @@ import hashlib
 import os
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
+from itertools import chain
 from pathlib import Path
 
 import orjson
@@ -73,6 +74,16 @@ class Definition:
         found = list(dict.fromkeys(services))
         for service in found:
             found += [name for name in self.dependencies(service) if name not in found]
+        return found
+
+    def build_contexts(self, services: Iterable[str]) -> list[str]:
+        """Return the services whose images the builds of ``services`` use as ``additional_contexts``, at any depth."""
+        found: list[str] = []
+        for service in chain(services, found):
+            for context in self.services[service].get("build", {}).get("additional_contexts", {}).values():
+                kind, _, name = context.partition(":")
+                if kind == "service" and name not in found:
+                    found.append(name)
         return found
 
     def require_complete(self, named: Collection[str]) -> None:

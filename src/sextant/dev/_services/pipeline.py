@@ -11,6 +11,7 @@ from sextant.client._projects import list_services, stop_service
 from sextant.client.resources import DEPLOYMENTS, PERSISTENTVOLUMECLAIMS
 from sextant.client.rest import RestClient
 from sextant.cluster.images import NodeImageStore
+from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.dev import workloads
 from sextant.dev._external_claims import require_external
 from sextant.dev._services.anonymous import mark_disposable
@@ -74,7 +75,8 @@ class ServicePipeline(Pipeline):
         await self._builder.build(release, None, ())
 
     async def _run(self, release: Release, last: Release | None, stale: Collection[str]) -> Release:
-        await require_external(self.client, release.project, self.target.namespace)
+        node = (load_settings(self.target.layout) or ClusterSettings()).effective_node_name
+        await require_external(self.client, release.project, self.target.namespace, node)
         await self._check(release, last)
         await self._builder.build(release, last, stale)
         objects = await self._assemble(release, {})
@@ -95,6 +97,10 @@ class ServicePipeline(Pipeline):
 
     async def _annotate(self, workload: JSONObject) -> None:
         definition, key, template = self._define(), _key(workload), workload["spec"]["template"]
+        if definition.services[key].get("healthcheck", {}).keys() & {"start_interval", "start_period"} == {
+            "start_interval"
+        }:
+            raise DevError(f"service {key}: healthcheck.start_interval requires healthcheck.start_period to be set")
         request = {"image": {"image": definition.node_image(key)}}
         status = await NodeImageStore(self.target.layout).call("ImageStatus", request)
         image_id = (status.get("image") or {}).get("id", "")

@@ -12,6 +12,7 @@ from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS, SERVICES, Res
 from sextant.client.rest import RestClient, Selection
 from sextant.dev._services.definition import Definition
 from sextant.dev._services.one_offs import NAME_LABEL
+from sextant.dev._shared_claims import is_lent
 from sextant.dev.compose.volumes import digest, object_name
 from sextant.dev.errors import DevError
 from sextant.foundation._waiting import Patience
@@ -86,6 +87,8 @@ class Remover:
         """Delete a claim and return True, unless a pod of any project still mounts it."""
         pods = (await self._client.list(PODS, self._namespace))["items"] or ()
         if any(meta.name(claim) in claims_of(pod) for pod in pods):
+            return False
+        if (uid := claim["metadata"].get("uid")) and await is_lent(self._client, uid):
             return False
         await self.delete(PERSISTENTVOLUMECLAIMS, claim)
         return True

@@ -58,7 +58,24 @@ def take_source(service: Service, boundary: Boundary, model: Model | None = None
         watch,
         dockerfile_text=inline or "",
         secrets=secrets,
+        substitutes=_take_image_contexts(service, model) if model and service.is_exact else {},
     )
+
+
+def _take_image_contexts(service: Service, model: Model) -> dict[str, str]:
+    """Return the images that ``additional_contexts`` names, directly or by the services that build them."""
+    contexts, document = service.unread["build"].get("additional_contexts", {}), model.document
+    images = {}
+    for name, context in list(contexts.items()):
+        kind, _, rest = context.partition(":")
+        if kind == "service":
+            images[name] = document["services"][rest].get("image") or f"{document['name']}-{rest}".lower()
+        elif kind == "docker-image":
+            images[name] = rest.removeprefix("//")
+        else:
+            continue
+        del contexts[name]
+    return images
 
 
 def _watch_rules(service: Service, boundary: Boundary) -> Iterator[WatchRule]:

@@ -5,6 +5,7 @@ import math
 from sextant.api import docker_annotations
 from sextant.apiserver.podsecurity.standards import SAFE_SYSCTLS
 from sextant.cri._ulimits import parse_ulimits
+from sextant.cri.annotations import UNSET_VARIABLES
 from sextant.cri.sysctls import dotted
 from sextant.dev import workloads
 from sextant.dev.compose.service import Service
@@ -48,6 +49,8 @@ def _command(service: Service) -> None:
         service.warn("ignoring the empty entrypoint or command, so the image's own is used")
     variables = service.take("environment", {}).items()
     env = [{"name": name, "value": workloads.literal(value)} for name, value in variables if name and value is not None]
+    if service.is_exact and (unset := [name for name, value in variables if value is None]):
+        env.append({"name": UNSET_VARIABLES, "value": ",".join(unset)})
     fields = {"command": program, "args": arguments, "env": env, "workingDir": service.take("working_dir")}
     service.container.update({key: value for key, value in fields.items() if value})
 

@@ -7,10 +7,11 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from sextant.api import _projects
+from sextant.api.docker_annotations import OWN_NETWORK
 from sextant.dev import workloads
 from sextant.dev.boundary import UNBOUNDED, Boundary
 from sextant.dev.compose import lifecycle, network, volumes
-from sextant.dev.compose._isolation import network_policies, shared_keys
+from sextant.dev.compose._isolation import network_labels, network_policies, shared_keys
 from sextant.dev.compose.builds import take_source
 from sextant.dev.compose.health import add_health_probes
 from sextant.dev.compose.mounts import Mounter
@@ -68,7 +69,9 @@ class Translation:
     """The Compose files that were read."""
     is_exact: bool = False
     is_shared: bool = False
-    """Whether it has a network or volume that other projects may use too."""
+    """Whether it has a volume that other projects may use too."""
+    namespace_labels: dict[str, str] = field(default_factory=dict)
+    """What its namespace needs to be on its networks."""
 
     @property
     def pulled_images(self) -> list[str]:
@@ -118,11 +121,13 @@ class _Translator:
             service.warn_of_unread(service.unread)
         for key, definition in self._model.document.get("networks", {}).items():
             ignored = {name: value for name, value in definition.items() if name != "name" and value != "bridge"}
+            if self._is_local:
+                ignored.pop("external", None)
             if keys := list(unread_keys(ignored)):
                 result.warnings.append(f"network {key}: ignoring {', '.join(keys)}")
         result.sources = [self._with_bind_mounts(source, services) for source in result.sources]
         result.objects += self._mounter.objects
-        result.is_shared = any(shared_keys(self._model.document, section) for section in ("networks", "volumes"))
+        result.is_shared = bool(shared_keys(self._model.document, "volumes"))
         if result.is_exact:
             result.objects += network_policies(self._model.document, services)
         result.env_files = list(dict.fromkeys([*self._model.files, *self._mounter.files]))
@@ -225,6 +230,18 @@ class _Translator:
             workloads.section(own, "metadata", "annotations").update(_announcement(service, workload))
         result.objects += [workload, own, *synonyms]
         result.objects += network.load_balancers(service, ports)
+        if self._is_local:
+            self._join_networks(service, own)
+
+    def _join_networks(self, service: Service, address: JSONObject) -> None:
+        document = self._model.document
+        keys = set(document["services"][service.key].get("networks", ()))
+        shared = network_labels(document, keys & shared_keys(document, "networks"))
+        labels = network_labels(document, keys, OWN_NETWORK) | shared
+        workloads.section(address, "metadata", "labels").update(labels)
+        self._result.namespace_labels |= labels
+        if service.is_exact:
+            workloads.section(service.template, "metadata", "labels").update(shared)
 
     def _compose_names(self, service: Service) -> dict[str, str]:
         names = {_projects.SERVICE_ANNOTATION: service.key, _projects.COMPOSE_PROJECT_ANNOTATION: self._result.name}

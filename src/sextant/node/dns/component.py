@@ -5,6 +5,7 @@ import contextlib
 import logging
 from collections.abc import Collection, Sequence
 
+from sextant.apimachinery import meta
 from sextant.client.cache.factory import CacheSyncTimeoutError, InformerFactory
 from sextant.client.cache.informer import EventHandler, SharedInformer
 from sextant.client.events import EventRecorder
@@ -126,9 +127,11 @@ class ClusterDNS:
         self._changed.clear()
         namespaces = None
         if self._namespaces is not None and self._namespaces.has_synced:
-            namespaces = [namespace["metadata"]["name"] for namespace in self._namespaces.lister.list()]
+            namespaces = {meta.name(one): meta.labels(one) for one in self._namespaces.lister.list()}
         services, slices = self._services.lister.list(), self._slices.lister.list()
-        self._zone = build_zone(self._zone.domain, int(host.clock.now()), services, slices, namespaces)
+        self._zone = build_zone(
+            self._zone.domain, int(host.clock.now()), services, slices, namespaces, labels=namespaces
+        )
         node_hosts = _node_hosts(self._nodes.lister.list() if self._nodes is not None else ())
         for server in self._servers:
             server.resolver.node_hosts = node_hosts

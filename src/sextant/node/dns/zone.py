@@ -5,12 +5,12 @@ for. Upstream counterpart: CoreDNS's kubernetes plug-in with ``pods insecure``, 
 and ``ttl 30``.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from ipaddress import ip_address
 from typing import NamedTuple
 
-from sextant.api.docker_annotations import DNS_ALIASES, listed_names
+from sextant.api.docker_annotations import DNS_ALIASES, NETWORK_LABEL, SHARED_NETWORK, listed_names
 from sextant.foundation.jsonio import JSONMapping
 from sextant.node.dns import message as dns
 from sextant.node.services.model import SERVICE_NAME_LABEL, takes_traffic
@@ -68,10 +68,23 @@ class _Service:
 class Zone:
     """The cluster DNS zone: the records under ``domain``, and their reverse (PTR) records.
 
-    ``namespaces`` are those that exist; without them, a pod's name resolves in any namespace.
+    ``namespaces`` are those that exist; without them, a pod's name resolves in any namespace. Their ``labels`` say
+    which of Compose's shared networks they are on. A Service's own label is not enough, as any tenant can set that.
     """
 
-    def __init__(self, domain: str, serial: int, namespaces: Iterable[str] | None = None) -> None:
+    def __init__(
+        self,
+        domain: str,
+        serial: int,
+        namespaces: Iterable[str] | None = None,
+        labels: Mapping[str, Mapping[str, str]] | None = None,
+    ) -> None:
+        self._networks = {
+            namespace: {key: value for key, value in own.items() if key.startswith(NETWORK_LABEL)}
+            for namespace, own in (labels or {}).items()
+        }
+        self._on_networks: dict[tuple[str, str], list[tuple[str, str]]] = {}
+        """By host name and network, the names and namespaces of the Services."""
         self.domain = domain
         self._serial = serial
         self._soa = dns.soa_record(domain, serial, TTL)
@@ -87,6 +100,10 @@ class Zone:
         self._services[name, namespace] = _Service(f"{name}.{namespace}.svc.{self.domain}", service["spec"], slices)
         for alias in listed_names(service, DNS_ALIASES):
             self._aliases.setdefault((alias.lower(), namespace), self._services[name, namespace])
+        for network in self._networks.get(namespace, ()):
+            if network in (service["metadata"].get("labels") or ()):
+                for host in (name, *listed_names(service, DNS_ALIASES)):
+                    self._on_networks.setdefault((host.lower(), network), []).append((name, namespace))
 
     def answer(self, query: dns.Query) -> dns.Answer | None:
         """Return the authoritative answer to a DNS query, or None if the name is for other servers to answer.
@@ -174,8 +191,16 @@ class Zone:
         service = self._services.get((labels[-1], namespace))
         if service and ((targets := _find_in_service(service, labels[:-1])) or len(labels) == 1):
             return targets
-        aliased = self._aliases.get((".".join(labels), namespace))
-        return _find_in_service(aliased, []) if aliased else []
+        host = ".".join(labels)
+        if aliased := self._aliases.get((host, namespace)):
+            return _find_in_service(aliased, [])
+        return [
+            target
+            for network, membership in self._networks.get(namespace, {}).items()
+            for name, home in self._on_networks.get((host, network), ())
+            if SHARED_NETWORK in (membership, self._networks[home][network])
+            for target in self._services[name, home].targets
+        ]
 
     def _name_servers(self) -> list[_Target]:
         service = self._services.get(_NAME_SERVER)
@@ -239,17 +264,18 @@ def build_zone(
     services: Iterable[JSONMapping],
     slices: Iterable[JSONMapping],
     namespaces: Iterable[str] | None = None,
+    labels: Mapping[str, Mapping[str, str]] | None = None,
 ) -> Zone:
     """Build the DNS zone of the cluster ``domain`` from all Services and EndpointSlices, and the namespaces' names.
 
-    ``serial`` is its SOA serial.
+    ``serial`` is its SOA serial. ``labels`` has each namespace's labels.
     """
     by_service: dict[tuple[str, str], list[JSONMapping]] = {}
     for endpoint_slice in slices:
         meta = endpoint_slice["metadata"]
         service = (meta.get("labels") or {}).get(SERVICE_NAME_LABEL, "")
         by_service.setdefault((meta["namespace"], service), []).append(endpoint_slice)
-    zone = Zone(domain, serial, namespaces)
+    zone = Zone(domain, serial, namespaces, labels)
     for service in services:
         meta = service["metadata"]
         zone.add_service(service, by_service.get((meta["namespace"], meta["name"]), ()))

@@ -5,6 +5,7 @@ import os
 from collections.abc import Callable
 from pathlib import Path
 
+from sextant.api.docker_annotations import SAME_VOLUME, annotation
 from sextant.apimachinery.node_affinity import fits_node
 from sextant.foundation.files import fsync_dir
 from sextant.foundation.jsonio import JSONMapping
@@ -62,6 +63,10 @@ async def bound_claim(
         raise ClaimError(
             f'failed to fetch PV from API server: persistentvolumes "{claim["spec"]["volumeName"]}" not found'
         )
+    if original := annotation(persistent, SAME_VOLUME):
+        persistent = await context.objects.get("PersistentVolume", "", original)
+        if persistent is None:
+            raise ClaimError(f'the volume "{original}", which the claim "{name}" shares, has been deleted')
     _check_affinity(persistent, context.node)
     if not any_type:
         _check_type(persistent)

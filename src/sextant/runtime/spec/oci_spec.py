@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from sextant.cri._ulimits import ULIMITS, parse_ulimits
-from sextant.cri.annotations import EXTENDED_VARIABLES
+from sextant.cri.annotations import EXTENDED_VARIABLES, UNSET_VARIABLES
 from sextant.runtime.errors import InvalidArgumentError
 from sextant.runtime.spec import apparmor, seccomp
 from sextant.runtime.spec import capabilities as caps
@@ -168,6 +168,8 @@ def environment(given: SpecInput) -> list[str]:
     own = {str(pair["key"]): str(pair.get("value") or "") for pair in given.config.get("envs") or []}
     for name in own.keys() & own.pop(EXTENDED_VARIABLES, "").split(","):
         own[name] = own[name].replace(f"$({name})", values.get(name, "")).strip(": ")
+    for name in own.pop(UNSET_VARIABLES, "").split(","):
+        values.pop(name, None)
     values |= own
     lines = [f"{key}={value}" for key, value in values.items()]
     return lines if "PATH" in values else [DEFAULT_PATH, *lines]

@@ -1,0 +1,74 @@
+"""Reaches the files of a container that does not run, through an idle twin with its writable layer and volumes."""
+
+import contextlib
+import posixpath
+from collections.abc import AsyncIterator
+
+from sextant.api import docker_annotations as docker
+from sextant.api._projects import State, replica_of
+from sextant.api._workloads.rollout import find_problem
+from sextant.apimachinery import meta
+from sextant.cli._compose.errors import RefusalError
+from sextant.cli._compose.session import Container, Session
+from sextant.client._projects import CREATION_SECONDS
+from sextant.client.resources import PODS
+from sextant.cri.annotations import KEPT_LAYER
+from sextant.foundation._waiting import Patience
+from sextant.foundation.jsonio import JSONObject
+
+_INHERITED = (docker.KEEP_FILES, docker.FILL_VOLUMES, docker.SHARED_FOLDERS, docker.USER)
+_FIELDS = ("name", "image", "imagePullPolicy", "securityContext", "resources", "volumeMounts")
+_LIFETIME_SECONDS = 3600
+"""Ends a twin whose command was killed."""
+
+
+@contextlib.asynccontextmanager
+async def opened(session: Session, container: Container, path: str, *, writes: bool) -> AsyncIterator[Container]:
+    """Yield a running container that has the files of ``container`` at ``path``."""
+    if container.replica.state is State.RUNNING:
+        yield container
+        return
+    await _require_files(session, container, posixpath.normpath(posixpath.join("/", path)), writes=writes)
+    pod = await session.client.create(PODS, _twin(container))
+    try:
+        patience = Patience(session.client.clock, CREATION_SECONDS)
+        while (replica := replica_of(pod, container.name)).state is not State.RUNNING:
+            problem = find_problem(pod, [pod])
+            failure = RefusalError(f"cp needs to run sh on the files of {container.name}: {problem.text}")
+            if problem.is_fatal or replica.state is not State.CREATED:
+                raise failure
+            await patience.sleep_or_raise(failure)
+            pod = await session.client.get(PODS, meta.name(pod), meta.namespace(pod))
+        yield container._replace(replica=replica)
+    finally:
+        await session.delete_pod(pod)
+
+
+async def _require_files(session: Session, container: Container, path: str, *, writes: bool) -> None:
+    if not container.id:
+        if writes:
+            raise RefusalError(f"{container.name} has never run, so it cannot keep files: start it first")
+        return
+    status = (await session.runtime.call("ContainerStatus", {"containerId": container.id}))["status"]
+    if KEPT_LAYER not in (status.get("annotations") or ()):
+        raise RefusalError(f"{container.name} is not running, and has not kept its files")
+    spec = container.replica.pod["spec"]
+    private = {volume["name"] for volume in spec.get("volumes") or () if "emptyDir" in volume}
+    for mount in spec["containers"][0].get("volumeMounts") or ():
+        if mount["name"] in private and f"{path}/".startswith(f"{mount['mountPath'].rstrip('/')}/"):
+            raise RefusalError(f"the volume at {mount['mountPath']} can be reached only while {container.name} runs")
+
+
+def _twin(container: Container) -> JSONObject:
+    pod = container.replica.pod
+    annotations = {key: value for key, value in meta.annotations(pod).items() if key in _INHERITED}
+    metadata: JSONObject = {"generateName": "cp-", "namespace": meta.namespace(pod), "annotations": annotations}
+    if container.id:
+        annotations[docker.FILES_OF] = meta.uid(pod)
+        owner = {"apiVersion": "v1", "kind": "Pod", "name": meta.name(pod), "uid": meta.uid(pod)}
+        metadata["ownerReferences"] = [owner]
+    idle = {key: value for key, value in pod["spec"]["containers"][0].items() if key in _FIELDS}
+    idle |= {"command": ["sh", "-c", "trap exit TERM; read line"], "stdin": True}
+    spec = pod["spec"] | {"containers": [idle], "initContainers": [], "ephemeralContainers": []}
+    spec |= {"restartPolicy": "Never", "activeDeadlineSeconds": _LIFETIME_SECONDS}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
