@@ -93,6 +93,7 @@ KUBECTL_VERBS = frozenset(
     }
 )  # fmt: skip
 """Verbs that are passed to the real kubectl."""
+_COMPOSE_VERBS = ("ps", "restart", "kill")
 OWN_NAMES = frozenset({"sextant", "__main__.py"})
 COMMANDS = {name: entry for group in GROUPS.values() for name, entry in group.items()}
 
@@ -113,6 +114,10 @@ class RootGroup(LazyGroup):
 
             run_kubectl(ctx.params, args)
         self.verb = args[0] if args else ""
+        if self.verb in _COMPOSE_VERBS and not ctx.resilient_parsing:
+            ctx.fail(
+                f'unknown command "{self.verb}" for "{ctx.command_path}"\n\nDid you mean this?\n\tcompose {self.verb}'
+            )
         return super().resolve_command(ctx, args)
 
 

@@ -9,9 +9,11 @@ import pytest
 
 from sextant.cli._compose import pulling, run
 from sextant.cli._compose.errors import RefusalError
+from sextant.cli.main import cli
 from sextant.dev._services.definition import Choice, load_definition
 from sextant.dev._services.options import ServiceOptions
 from sextant.dev.errors import DevError
+from tests.support.cli_runner import CliRunner
 from tests.unit.cli.test_cli_compose_command import compose, folder  # noqa: F401 - a fixture
 
 
@@ -62,3 +64,7 @@ async def test_run_gives_up_on_a_container_that_never_starts():
     session.client.clock.monotonic = count(step=400).__next__
     with pytest.raises(RefusalError, match="web has not started in time: not scheduled: no memory"):
         await run._wait_for_start(session, pod)
+
+
+def test_a_verb_that_only_compose_has_is_suggested():
+    assert "\tcompose restart" in CliRunner().invoke(cli, ["restart", "web"]).stderr
