@@ -2,7 +2,9 @@
 
 import os
 from collections.abc import Iterable, Mapping
+from pathlib import Path
 
+from sextant.dev.boundary import Boundary
 from sextant.dev.errors import DevError
 from sextant.dev.sandbox import BuildSandbox
 from sextant.images.building.dockerfile_builders import find_builder
@@ -33,6 +35,19 @@ async def granted_ssh(
         if name not in given and (sandbox is None or await sandbox.approver.permits(f"log in with {what}")):
             granted[name] = paths
     return granted
+
+
+def with_copied_keys(sources: Mapping[str, str], boundary: Boundary, work: Path) -> dict[str, str]:
+    """Replace the keys that lie in the project with copies in ``work``, as a builder would follow a link to others."""
+
+    def private(path: str) -> str:
+        if path == os.environ.get("SSH_AUTH_SOCK") or not Path(path).is_relative_to(boundary.root):
+            return path
+        copy = work / Path(path).relative_to(boundary.root)
+        boundary.copy(Path(path), copy)
+        return str(copy)
+
+    return {name: ",".join(map(private, paths.split(","))) for name, paths in sources.items()}
 
 
 def parse_ssh(entries: Iterable[str]) -> dict[str, str]:

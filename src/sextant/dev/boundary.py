@@ -3,10 +3,12 @@
 import errno
 import os
 import shlex
+import shutil
 import stat
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
+from typing import BinaryIO
 
 from sextant.dev.errors import DevError
 
@@ -48,7 +50,12 @@ class Boundary:
         return path
 
     def read(self, path: Path, limit: int = -1) -> bytes:
-        """Read up to ``limit`` bytes of a regular file within the boundary.
+        """Read up to ``limit`` bytes of a regular file within the boundary, as ``open`` finds it."""
+        with self.open(path) as file:
+            return file.read(limit)
+
+    def open(self, path: Path) -> BinaryIO:
+        """Open a regular file within the boundary for reading.
 
         The file is checked once it is open, since a container with a bind mount can put a link in its way at any time.
 
@@ -57,6 +64,8 @@ class Boundary:
             OSError: it is no regular file, or cannot be read.
 
         """
+        if self is UNBOUNDED and path.is_file():
+            return path.open("rb")
         descriptor = os.open(path, os.O_PATH | os.O_CLOEXEC)
         try:
             real = (handle := Path(f"/proc/self/fd/{descriptor}")).readlink()
@@ -64,10 +73,21 @@ class Boundary:
                 raise self._refusal(path, real, "the file")
             if not stat.S_ISREG(os.fstat(descriptor).st_mode):
                 raise OSError(errno.EINVAL, "Not a regular file", str(path))
-            with handle.open("rb") as file:
-                return file.read(limit)
+            return handle.open("rb")
         finally:
             os.close(descriptor)
+
+    def copy(self, source: Path, destination: Path) -> None:
+        """Copy a file, or the files below a folder, as ``open`` finds them: links are followed within the boundary."""
+        if source.is_dir():
+            if _real(self.check(source, "the folder")) in map(_real, source.parents) and source.is_symlink():
+                raise DevError(f"the link {source} leads to a folder that contains it")
+            for child in source.iterdir():
+                self.copy(child, destination / child.name)
+        elif source.is_file():
+            destination.parent.mkdir(parents=True, exist_ok=True)
+            with self.open(source) as original, destination.open("wb") as copy:
+                shutil.copyfileobj(original, copy)
 
     def _refusal(self, path: Path, real: Path, role: str) -> OutsideProjectError:
         where = "is" if real == path else f"leads to {real},"

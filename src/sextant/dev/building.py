@@ -13,7 +13,7 @@ from pathlib import Path
 
 from sextant import __version__
 from sextant.dev import python_project
-from sextant.dev._build_grants import granted_ssh, may_use_logins
+from sextant.dev._build_grants import granted_ssh, may_use_logins, with_copied_keys
 from sextant.dev._copy_back import database_digests
 from sextant.dev._credentials import holds_credentials, withheld_files
 from sextant.dev.boundary import UNBOUNDED, Boundary
@@ -34,12 +34,12 @@ from sextant.images.building.dockerfile import FILE_NAMES, Dockerfile, find_dock
 from sextant.images.building.dockerfile_builders import build_dockerfile, has_triggers
 from sextant.images.building.dockerignore import DockerIgnore, find_ignore_file
 from sextant.images.building.host import shared_libraries
-from sextant.images.building.layers import Entry, Tree
+from sextant.images.building.layers import Entry, Tree, opened_by
 from sextant.images.building.leftovers import WORK_PREFIX
 from sextant.images.building.python import PACKAGES, bytecode_of, pip_command, site_tree
 from sextant.images.building.recipe import SCRATCH, FromHost, Recipe, load_recipe
 from sextant.images.building.steps import UNCONFINED, BuildError, Launcher, run_step
-from sextant.images.local import LocalImage
+from sextant.images.local import LocalImage, load_image
 from sextant.images.oci.documents import as_utf8
 from sextant.wire.trust import system_roots
 
@@ -214,8 +214,9 @@ async def build_artifact(
     elif source.kind is BuildKind.GENERATED:
         image, destinations, sources_path = await _build_generated(source, snapshot, options, cache, sandbox)
     else:
-        recipe, directory = load_recipe(source.directory)
-        base = None if recipe.base == SCRATCH or recipe.base_is_archive else await cache.base_image(recipe.base)
+        recipe, directory = load_recipe(source.directory, boundary.read)
+        await asyncio.to_thread(check_recipe, recipe, directory, boundary)  # it may have been rewritten meanwhile
+        base = await _recipe_base(recipe, directory, cache, boundary)
         await launcher.seek_approval()
         image = await build_image(recipe, directory, cache.content, cache.access, base, launcher)
         return Artifact(source, image, image.config().process, snapshot, lambda _: None, recipe_port(recipe))
@@ -223,6 +224,18 @@ async def build_artifact(
     return Artifact(
         source, image, image.config().process, snapshot, destinations, sources_path=sources_path, databases=databases
     )
+
+
+async def _recipe_base(recipe: Recipe, directory: Path, cache: BuildCache, boundary: Boundary) -> LocalImage | None:
+    if not recipe.base_is_archive:
+        return None if recipe.base == SCRATCH else await cache.base_image(recipe.base)
+    archive = directory / recipe.base
+    with work_directory(cache.root, prefix=WORK_PREFIX) as work:
+        copy = Path(work, archive.resolve().name)
+        await asyncio.to_thread(boundary.copy, archive, copy)
+        if not await asyncio.to_thread(copy.exists):
+            raise DevError(f"the recipe's base {archive} is missing or empty")
+        return await asyncio.to_thread(load_image, copy, cache.content)
 
 
 def _roots(sandbox: BuildSandbox | None) -> tuple[Path, ...]:
@@ -233,8 +246,10 @@ async def _build_dockerfile(
     source: Source, dockerfile: Dockerfile, options: BuildOptions, cache: BuildCache, sandbox: BuildSandbox | None
 ) -> tuple[LocalImage, Destinations]:
     path = _dockerfile_of(source)
-    secrets = replace(source.secrets, ssh=await granted_ssh(source.secrets.ssh, options.ssh, sandbox))
-    image = await build_dockerfile(dockerfile, source.directory, cache, secrets=secrets, roots=_roots(sandbox))
+    ssh = await granted_ssh(source.secrets.ssh, options.ssh, sandbox)
+    with work_directory() as keys:
+        secrets = replace(source.secrets, ssh=with_copied_keys(ssh, sandbox.boundary, Path(keys)) if sandbox else ssh)
+        image = await build_dockerfile(dockerfile, source.directory, cache, secrets=secrets, roots=_roots(sandbox))
     if await has_triggers(dockerfile, cache):
         return image, lambda _: None
     workdir = image.config().process.get("WorkingDir") or "/"
@@ -315,7 +330,7 @@ def _source_tree(project: PythonProject, files: Snapshot) -> Tree:
         text = f"Metadata-Version: 2.1\nName: {project.name}\nVersion: {project.version}\n"
         distribution = re.sub(r"[^A-Za-z0-9]+", "_", project.name).lower()
         tree[f"{PACKAGES}/{distribution}.dist-info/METADATA"] = Entry(text.encode(), 0o644)
-    return tree
+    return opened_by(project.boundary.open, tree)
 
 
 async def _host_python(cache: BuildCache) -> LocalImage:

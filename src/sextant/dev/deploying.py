@@ -18,6 +18,7 @@ from sextant.client.discovery import Discovery
 from sextant.client.lookup import ensure, find
 from sextant.client.resources import NAMESPACES, PERSISTENTVOLUMECLAIMS, PODS, STATEFULSETS, ResourceType
 from sextant.client.rest import RestClient, Selection
+from sextant.dev._hibernation import hibernate, wake
 from sextant.dev.errors import DevError
 from sextant.dev.ordering import DEPENDS_ON_ANNOTATION
 from sextant.dev.workloads import (
@@ -64,13 +65,19 @@ class Deployer:
         self._selection = Selection(labels=f"{PROJECT_LABEL}={project}")
 
     async def apply(
-        self, objects: Sequence[JSONObject], applied: list[Applied], *, is_retry: bool = False, is_new_run: bool = False
+        self,
+        objects: Sequence[JSONObject],
+        applied: list[Applied],
+        *,
+        is_retry: bool = False,
+        is_new_run: bool = False,
+        repeated: Sequence[JSONObject] = (),
     ) -> None:
         """Apply a project's Kubernetes objects, workloads last.
 
         Each result is appended to ``applied`` at once, so that the caller can roll back after a failure partway.
         With ``is_retry``, what an earlier attempt left unready starts afresh. With ``is_new_run``, so do the one-off
-        services of a Compose file, as with each ``compose up``.
+        services of a Compose file, as with each ``compose up``. The Jobs and Pods in ``repeated`` always do.
         """
         used = {self._namespace, *(obj["metadata"].get("namespace") or self._namespace for obj in objects)}
         for namespace in sorted(used - {obj["metadata"]["name"] for obj in objects if obj["kind"] == "Namespace"}):
@@ -79,7 +86,9 @@ class Deployer:
             try:
                 resource = await self._applier.resource_of(obj)
                 unready = await self._unready_pods(resource, obj) if is_retry else []
-                await self._apply(resource, obj, applied, is_retry=is_retry, is_new_run=is_new_run)
+                is_one_off = DEPENDS_ON_ANNOTATION in meta.annotations(obj)
+                is_repeated = (is_new_run and is_one_off) or any(obj is other for other in repeated)
+                await self._apply(resource, obj, applied, is_retry=is_retry, is_repeated=is_repeated)
                 for pod in unready:  # they would sit out their back-off, and be taken for a new failure
                     await delete_object(self._client, PODS, pod["metadata"]["name"], pod["metadata"]["namespace"])
             except DevError:
@@ -99,7 +108,7 @@ class Deployer:
         return [pod for pod in current if not condition(pod, "Ready", "True")]
 
     async def _apply(
-        self, resource: ResourceType, obj: JSONObject, applied: list[Applied], *, is_retry: bool, is_new_run: bool
+        self, resource: ResourceType, obj: JSONObject, applied: list[Applied], *, is_retry: bool, is_repeated: bool
     ) -> None:
         if not resource.namespaced:
             obj["metadata"].pop("namespace", None)
@@ -116,15 +125,14 @@ class Deployer:
                 f"{describe(obj)} in the namespace {namespace} belongs to the project {owner}: "
                 f"choose another namespace with -n, or remove that project with 'dev --delete --name {owner}'"
             )
-        runs_again = resource in RUNS_ONCE and (
-            (is_retry and before and not is_rolled_out(before))
-            or (is_new_run and DEPENDS_ON_ANNOTATION in (obj["metadata"].get("annotations") or {}))
-        )
+        runs_again = resource in RUNS_ONCE and ((is_retry and before and not is_rolled_out(before)) or is_repeated)
         if before and (owner or resource in RUNS_ONCE) and (runs_again or _must_be_replaced(resource, before, obj)):
             applied.append(Applied(resource, await self._applier.replace(resource, obj, before), None, before))
             return
         if before and resource.kind == "Deployment" and _selector(before) == _selector(obj):
             obj["spec"]["selector"] = before["spec"]["selector"]  # it is immutable, and may be older than that label
+        if before:
+            before = await wake(self._client, resource, before)
         await self._write(resource, obj, before, applied)
 
     async def _write(
@@ -169,6 +177,7 @@ class Deployer:
         """Delete the project's objects that are not in ``keep``: in its namespace or, with ``everywhere``, in all.
 
         Without ``volumes``, volume claims are spared, and so are the objects whose deletion would take one along.
+        If nothing is kept, their operators are asked to stop those.
         A claim that is annotated as external, or named in ``external``, is always spared.
         Return the names of the deleted and of the spared objects.
         """
@@ -197,9 +206,20 @@ class Deployer:
                 await delete_object(self._client, resource, metadata["name"], metadata["namespace"])
             elif await pruner.prune(resource, metadata):
                 kept.append(name)
+                if not uids and resource.kind != _CLAIM:
+                    await self._stop(name, resource, metadata)
                 continue
             deleted.append(name)
         return deleted, kept
+
+    async def _stop(self, name: str, resource: ResourceType, metadata: JSONObject) -> None:
+        try:
+            if await hibernate(self._client, resource, metadata):
+                logger.warning("%s is not deleted: its operator is asked to stop it until the next deployment", name)
+            else:
+                logger.warning("%s keeps running: no way is known to stop it that is safe for its volumes", name)
+        except StatusError as error:
+            logger.warning("%s keeps running: %s", name, one_sentence(error))
 
     async def own_objects(self, *, everywhere: bool) -> list[tuple[ResourceType, JSONObject]]:
         """Return the type and metadata of the project's namespaced objects."""

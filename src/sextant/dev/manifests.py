@@ -1,17 +1,21 @@
 """Finding and rendering a project's manifests: a Helm chart, a kustomization, or plain files."""
 
+import asyncio
 import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from sextant.api._helm_hooks import hook_events
 from sextant.client._apply.manifests import SUFFIXES, Manifest, parse_manifests
-from sextant.dev._generated_secrets import mark_generated
+from sextant.dev._charts.rendering import ChartManifest
+from sextant.dev._private_copies import copy_chart, copy_kustomization
 from sextant.dev.boundary import UNBOUNDED, Boundary
 from sextant.dev.errors import DevError
 from sextant.dev.named_paths import KUSTOMIZATIONS, check_chart, check_kustomization
 from sextant.dev.python_metadata import text_of
 from sextant.dev.watching import Snapshot, snapshot_of_files, take_snapshot
 from sextant.foundation import yamlio
+from sextant.foundation._temporary import work_directory
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.programs import find_program, run_program
 from sextant.images.oci.documents import as_utf8
@@ -161,13 +165,8 @@ async def render_manifests(
     manifests: list[Manifest] = []
     for place in places:
         boundary.check(place, "the manifest")
-        if (place / "Chart.yaml").is_file():
-            check_chart(place, boundary)
-            manifests += await _render_chart(place, release, namespace)
-        elif _is_rendered(place):
-            check_kustomization(place, boundary)
-            command = ["kustomize", "build"] if find_program("kustomize") else ["kubectl", "kustomize"]
-            manifests += await _render(place, [*command, str(place)])
+        if _is_rendered(place):
+            manifests += await _render_folder(place, release, namespace, boundary)
         elif place.is_dir():
             manifests += await render_manifests(list(_below(place)), release, namespace, boundary)
         else:
@@ -176,21 +175,40 @@ async def render_manifests(
     return manifests
 
 
-async def _render_chart(chart: Path, release: str, namespace: str) -> list[Manifest]:
-    values = [f"--values={file}" for name in _OVERLAYS if (file := chart / f"values-{name}.yaml").is_file()][:1]
+async def _render_folder(place: Path, release: str, namespace: str, boundary: Boundary) -> list[Manifest]:
+    with work_directory() as name:
+        work = await asyncio.to_thread(Path(name).resolve)
+        try:
+            if (place / "Chart.yaml").is_file():
+                check_chart(place, boundary)
+                copy = place if boundary is UNBOUNDED else await asyncio.to_thread(copy_chart, place, boundary, work)
+                return await _render_chart(place, copy, release, namespace)
+            copy = (
+                place if boundary is UNBOUNDED else await asyncio.to_thread(copy_kustomization, place, boundary, work)
+            )
+            command = ["kustomize", "build"] if find_program("kustomize") else ["kubectl", "kustomize"]
+            return await _render(place, [*command, str(copy)])
+        except DevError as error:  # name the user's files
+            error.args = (str(error).replace(f"{work}/", "/"),)
+            raise
+
+
+async def _render_chart(chart: Path, copy: Path, release: str, namespace: str) -> list[Manifest]:
+    values = [f"--values={file}" for name in _OVERLAYS if (file := copy / f"values-{name}.yaml").is_file()][:1]
     options = [f"--namespace={namespace}", "--include-crds", "--skip-tests", *values]
-    command = ["helm", "template", release, str(chart), *options]
+    command = ["helm", "template", release, str(copy), *options]
     manifests = await _render(chart, command)
-    if any(manifest.obj["kind"] == "Secret" for manifest in manifests):
-        again = await _render(chart, command)
-        mark_generated([one.obj for one in manifests], [one.obj for one in again])
-    return [manifest for manifest in manifests if _is_installed(manifest)]
+    again = await _render(chart, command)
+    if [one.obj["kind"] for one in manifests] != [one.obj["kind"] for one in again]:  # they cannot be compared
+        again = manifests
+    pairs = zip(manifests, again, strict=True)
+    return [ChartManifest(one.source, one.obj, other.obj) for one, other in pairs if _is_installed(one)]
 
 
 def _is_installed(manifest: Manifest) -> bool:
     """Whether ``helm install`` would create the object; hooks for deletion and rollback must not run."""
-    hooks = (manifest.obj["metadata"].get("annotations") or {}).get("helm.sh/hook")
-    return hooks is None or "-install" in hooks
+    events = hook_events(manifest.obj)
+    return not events or any(event.endswith("-install") for event in events)
 
 
 async def _render(place: Path, command: list[str]) -> list[Manifest]:

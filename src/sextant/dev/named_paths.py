@@ -66,14 +66,21 @@ def _path_words(line: str) -> Iterator[str]:
 
 def check_chart(chart: Path, boundary: Boundary) -> None:
     """Check the symbolic links of a chart: Helm follows them, and templates can print any file of the chart."""
-    rules = [rule.strip("/") for rule in lines_of(text_of(boundary.check(chart / ".helmignore", "the file")))]
-    has_exceptions = any(rule.startswith("!") for rule in rules)
+    boundary.check_links(chart.iterdir())
+    for entry in chart_entries(chart, boundary):
+        boundary.check_links(entry.rglob("*"))
+
+
+def chart_entries(chart: Path, boundary: Boundary) -> Iterator[Path]:
+    """Yield the files and folders at the top of a chart, except those that ``.helmignore`` surely hides."""
+    rules = lines_of(text_of(boundary.check(chart / ".helmignore", "the file")))
+    if any(rule.startswith("!") for rule in rules):
+        rules = []
     for entry in chart.iterdir():
-        is_ignored = not has_exceptions and any(fnmatch.fnmatchcase(entry.name, rule) for rule in rules)
-        if entry.is_symlink() or entry.name.startswith("values"):
-            boundary.check_links([entry])
-        elif not is_ignored:
-            boundary.check_links(entry.rglob("*"))
+        patterns = (rule.strip("/") for rule in rules if entry.is_dir() or not rule.endswith("/"))
+        is_ignored = any(fnmatch.fnmatchcase(entry.name, pattern) for pattern in patterns)
+        if not is_ignored or entry.name.startswith(("values", ".helmignore")):
+            yield entry
 
 
 def check_kustomization(folder: Path, boundary: Boundary) -> list[Path]:

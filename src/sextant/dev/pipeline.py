@@ -21,9 +21,10 @@ from sextant.cluster.images import NodeImageStore
 from sextant.dev import workloads
 from sextant.dev._advice import migration_commands, replaced_images
 from sextant.dev._application_data import ApplicationData, Writer
+from sextant.dev._charts.generated import GeneratedValues
+from sextant.dev._charts.hooks import Hooks
 from sextant.dev._earlier_pods import keep_earlier_pods
 from sextant.dev._external_claims import anonymous_in_use, possibly_external
-from sextant.dev._generated_secrets import keep_generated
 from sextant.dev.approval import Approver
 from sextant.dev.assembly import assemble
 from sextant.dev.backing_services import wait_for_backing_services
@@ -80,6 +81,7 @@ class _Attempt:
 
     release: Release
     record: Record | None
+    hooks: Hooks
     is_new_run: bool
     has_good_version: bool = False
     """Whether there is a version to roll back to; known once the first objects are applied."""
@@ -94,7 +96,7 @@ class _Attempt:
         applied = self.release.applied
         was_there = any(is_pruned(change.resource) and (change.before or change.replaced) for change in applied)
         is_adopted = any(change.is_adopted and pod_template(change.obj) for change in applied)
-        self.has_good_version = is_adopted or (was_there and not self.is_retry)
+        self.has_good_version = is_adopted or (was_there and not self.is_retry) or bool(self.hooks.upgraded)
         self.has_applied = True
 
 
@@ -130,6 +132,7 @@ class Pipeline:
         self.data = ApplicationData(
             client, options.name, target.namespace, cache.root if copies_back else None, self.progress
         )
+        self._generated = GeneratedValues(client, self._deployer.discovery, options.name, target.namespace)
         self._told: set[str] = set()
         root, destination = target.layout.root, f"{target.config.server} {target.namespace}"
         self._approver = Approver(options.trust, options.directory, destination, root, self.progress)
@@ -194,7 +197,10 @@ class Pipeline:
         await self._build_with_data(release, last, stale)
         await self._instrumenter.prepare(release)
         record = await read_record(self.client, self.options.name, self.target.namespace)
-        attempt = _Attempt(release, record, is_new_run=last is None)
+        self._warn_once(await self._generated.keep(release.project.chart_manifests), "note")
+        hooks = Hooks(self.client, self._deployer.discovery, release.project.chart_manifests)
+        attempt = _Attempt(release, record, hooks, is_new_run=last is None)
+        await hooks.find_installed(self.target.namespace, has_worked=not attempt.is_retry)
         try:
             await self._instrumenter.deploy(release, lambda: self._deploy(attempt), is_new_run=attempt.is_new_run)
         except (Exception, asyncio.CancelledError):
@@ -206,8 +212,13 @@ class Pipeline:
         if self._debugging:
             self._debugging.announce()
         if release.failures:
-            raise await explain_failed_start(self.client, release, self.target.namespace, is_local=self.target.is_local)
+            error = await explain_failed_start(
+                self.client, release, self.target.namespace, is_local=self.target.is_local
+            )
+            self._warn_once(await hooks.delete_by_policy(release.applied, release.failures))
+            raise error
         await self._remember(attempt, has_worked=True)
+        self._warn_once(await hooks.delete_by_policy(release.applied, ()))
         if self.target.is_local and not last:
             self._warn_once(migration_commands(release.project, self.target.namespace), "note")
         for warning in () if last else unused_options(self.options, release):
@@ -275,7 +286,9 @@ class Pipeline:
             self.progress(f"{self.options.name} has nothing in the namespace {self.target.namespace}")
         if record and not (kept or record.instead_of):
             await delete_record(self.client, record)
-        return kept
+        if volumes and not kept:
+            await self._generated.forget()
+        return kept if volumes else [*kept, *await self._generated.stored_in()]
 
     async def cluster_wide_objects(self) -> list[str]:
         """Return the names of the project's cluster-wide objects, which are never deleted."""
@@ -433,7 +446,6 @@ class Pipeline:
         objects, servers = assemble(release, ports, self.options, self.target)
         self._warn_once(release.warnings)
         self._warn_once(release.notes, "note")
-        self._warn_once(await keep_generated(self.client, objects), "note")
         if self.target.is_local:
             self._warn_once(await check_node_support(self.client, objects, self.target.layout))
             built = [self.target.image_name(name, artifact.image) for name, artifact in release.artifacts.items()]
@@ -465,13 +477,16 @@ class Pipeline:
         await keep_earlier_pods(self.client, objects, self.options.name, self.target.namespace)
         names = [workloads.describe(obj) for obj in objects if pod_template(obj)]
         self.progress(f"deploying {', '.join(names) or 'the manifests'}")
-        queue = StartQueue(objects)
+        queue = StartQueue(*attempt.hooks.arrange(objects))
+        repeated = [] if attempt.has_applied else attempt.hooks.repeated
         self._warn_once(queue.warnings(release.project.manifest_names))
         is_retry, is_new_run = attempt.is_retry, attempt.is_new_run and not attempt.has_applied
 
         async def apply(due: list[JSONObject]) -> list[Applied]:
             first = len(release.applied)
-            await self._deployer.apply(due, release.applied, is_retry=is_retry, is_new_run=is_new_run)
+            await self._deployer.apply(
+                due, release.applied, is_retry=is_retry, is_new_run=is_new_run, repeated=repeated
+            )
             for name in (workloads.describe(change.obj) for change in release.applied[first:] if change.is_adopted):
                 self.progress(f"warning: {name} existed, and now belongs to {self.options.name}")
             borrowed = (change.name for change in release.applied[first:] if change.is_borrowed)

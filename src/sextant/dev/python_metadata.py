@@ -13,6 +13,7 @@ from typing import Any
 
 from packaging.markers import default_environment
 
+from sextant.dev.boundary import UNBOUNDED, Boundary
 from sextant.dev.errors import DevError
 from sextant.images.building.recipe import read_toml
 from sextant.images.oci.documents import as_utf8
@@ -21,9 +22,9 @@ _PYPI = re.compile(r"https://pypi\.(python\.)?org/")
 _COMMENT = re.compile(r"(^|\s)#.*")
 
 
-def text_of(file: Path) -> str:
+def text_of(file: Path, boundary: Boundary = UNBOUNDED) -> str:
     """Return a file's text whatever its Unicode encoding; "" if it does not exist."""
-    return as_utf8(file.read_bytes()).decode(errors="replace") if file.is_file() else ""
+    return as_utf8(boundary.read(file)).decode(errors="replace") if file.is_file() else ""
 
 
 def lines_of(value: Any) -> list[str]:
@@ -32,10 +33,10 @@ def lines_of(value: Any) -> list[str]:
     return [entry for line in lines if (entry := _COMMENT.sub("", str(line)).strip())]
 
 
-def project_table(directory: Path) -> dict[str, Any]:
+def project_table(directory: Path, boundary: Boundary = UNBOUNDED) -> dict[str, Any]:
     """Return the metadata of a project that has no table ``[project]``; empty if no other file has any."""
-    if pipfile := read_toml(directory / "Pipfile"):
-        lock = _pipfile_lock(directory)
+    if pipfile := read_toml(directory / "Pipfile", boundary.read):
+        lock = _pipfile_lock(directory, boundary)
         indexes = [source.get("url", "") for source in pipfile.get("source", ())]
         if len(indexes) > 1:  # pip would take any package from any of them
             return {"dynamic": ["dependencies"]}
@@ -46,7 +47,7 @@ def project_table(directory: Path) -> dict[str, Any]:
                 "dev": _pipfile_requirements(pipfile.get("dev-packages", {}), lock.get("develop", {}))
             },
         }
-    given = _setup_cfg(directory / "setup.cfg") | _setup_py(directory / "setup.py")
+    given = _setup_cfg(directory / "setup.cfg", boundary) | _setup_py(directory / "setup.py", boundary)
     points = given.get("entry_points")
     scripts = lines_of(points.get("console_scripts")) if isinstance(points, dict) else []
     table = {
@@ -61,9 +62,9 @@ def project_table(directory: Path) -> dict[str, Any]:
     return {key: value for key, value in table.items() if value}
 
 
-def _pipfile_lock(directory: Path) -> dict[str, Any]:
+def _pipfile_lock(directory: Path, boundary: Boundary) -> dict[str, Any]:
     try:
-        return dict(json.loads(text_of(directory / "Pipfile.lock") or "{}"))
+        return dict(json.loads(text_of(directory / "Pipfile.lock", boundary) or "{}"))
     except (ValueError, TypeError) as problem:
         raise DevError(f"{directory}/Pipfile.lock: {problem}") from problem
 
@@ -87,11 +88,11 @@ def _pipfile_requirements(packages: dict[str, Any], locked: dict[str, Any]) -> l
     return requirements
 
 
-def _setup_cfg(file: Path) -> dict[str, Any]:
+def _setup_cfg(file: Path, boundary: Boundary) -> dict[str, Any]:
     """Return the settings under the names of ``setup()``'s arguments; None for one that is read from elsewhere."""
     parser = configparser.ConfigParser(interpolation=None)
     try:
-        parser.read_string(text_of(file), str(file))
+        parser.read_string(text_of(file, boundary), str(file))
     except configparser.Error as problem:
         raise DevError(str(problem)) from problem
     given: dict[str, Any] = {}
@@ -103,10 +104,10 @@ def _setup_cfg(file: Path) -> dict[str, Any]:
     return given
 
 
-def _setup_py(file: Path) -> dict[str, Any]:
+def _setup_py(file: Path, boundary: Boundary) -> dict[str, Any]:
     """Return the arguments of ``setup()``; None for one that is neither a literal nor a variable that holds one."""
     try:
-        module = ast.parse(text_of(file), file)
+        module = ast.parse(text_of(file, boundary), file)
     except (SyntaxError, ValueError):
         return {"install_requires": None}
     names = [node.id for node in ast.walk(module) if isinstance(node, ast.Name)]

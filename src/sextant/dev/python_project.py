@@ -90,13 +90,13 @@ class PythonProject:
         self.directory, self._command, self.boundary = directory, list(command), boundary
         self.python_version = platform.python_version()
         self._specifiers: dict[str, SpecifierSet] | None = None
-        pyproject = read_toml(directory / "pyproject.toml")
+        pyproject = read_toml(directory / "pyproject.toml", boundary.read)
         self._project: dict[str, Any] = pyproject.get("project", {})
         self._poetry: dict[str, Any] = pyproject.get("tool", {}).get("poetry", {})
         self._uv: dict[str, Any] = pyproject.get("tool", {}).get("uv", {})
         self._setuptools: dict[str, Any] = pyproject.get("tool", {}).get("setuptools", {})
         if not (self._project.get("dependencies") or self._poetry or self.requirements_file()):
-            self._project = project_table(directory) | self._project
+            self._project = project_table(directory, boundary) | self._project
 
     @staticmethod
     def is_at(directory: Path) -> bool:
@@ -323,7 +323,8 @@ class PythonProject:
 
     def _pins(self) -> list[str]:
         """Return the packages of ``uv.lock`` or ``poetry.lock`` as pip's constraints."""
-        lock = read_toml(self.directory / "uv.lock") or read_toml(self.directory / "poetry.lock")
+        read = self.boundary.read
+        lock = read_toml(self.directory / "uv.lock", read) or read_toml(self.directory / "poetry.lock", read)
         packages, indexes = defaultdict(list), set()
         for package in lock.get("package", ()):
             packages[canonicalize_name(package["name"])].append(package)
@@ -356,7 +357,7 @@ class PythonProject:
         return DevError(f"{self.directory}: {what}, which pip cannot follow: add a Dockerfile")
 
     def _text(self, name: str) -> str:
-        return text_of(self.boundary.check(self.directory / name, "the file"))
+        return text_of(self.boundary.check(self.directory / name, "the file"), self.boundary)
 
 
 def _prepares_and_runs(text: str) -> bool:

@@ -10,6 +10,7 @@ from pathlib import Path
 from sextant.addons.instrumentation.distributions import Distribution
 from sextant.api._workloads.templates import pod_template
 from sextant.dev import workloads
+from sextant.dev._charts.rendering import ChartManifest
 from sextant.dev.boundary import Boundary
 from sextant.dev.building import Artifact, BuildOptions, check_source, parse_dockerfile
 from sextant.dev.compose_builds import prefer_compose_builds
@@ -35,6 +36,8 @@ class Project:
     objects: list[JSONObject]
     local_files: dict[str, dict[str, bytes]] = field(default_factory=dict, repr=False)
     """By source, the files that stay out of its image and are mounted into its containers."""
+    chart_manifests: list[ChartManifest] = field(default_factory=list, repr=False)
+    """Those of ``objects`` that come from charts."""
 
     @property
     def manifest_names(self) -> set[str]:
@@ -131,7 +134,8 @@ async def _read_contents(options: DevOptions, namespace: str, contents: Contents
         with contextlib.suppress(InvalidArgumentError):  # the build checks again, and reports a malformed recipe
             await asyncio.to_thread(check_source, source, boundary)
     local_files = {source.name: await asyncio.to_thread(read_local_files, source, boundary) for source in sources}
-    return Project(sources, contents, objects, local_files)
+    of_charts = [manifest for manifest in manifests if isinstance(manifest, ChartManifest)]
+    return Project(sources, contents, objects, local_files, of_charts)
 
 
 def _own_sources(root: Path, contents: Contents, objects: list[JSONObject], boundary: Boundary) -> list[Source]:

@@ -13,6 +13,7 @@ from sextant.apimachinery.status import StatusError
 from sextant.client._projects import WORKLOAD_TYPES, ServiceControlError, restart_service, start_service
 from sextant.client.resources import CORE_EVENTS, NODES, PODS
 from sextant.client.rest import RestClient, Selection
+from sextant.dev._charts.rendering import is_hook_task
 from sextant.dev.deploying import Applied, revision_of
 from sextant.dev.errors import Cause, DevError
 from sextant.dev.excerpts import excerpt
@@ -77,6 +78,9 @@ class Rollout:
         self._track(applied)
 
     def _track(self, applied: Sequence[Applied]) -> None:
+        for name in (describe(change.obj) for change in applied if is_hook_task(change.obj)):  # it may run twice
+            self._workloads = [change for change in self._workloads if describe(change.obj) != name]
+            self._stages.pop(name, None)
         self._workloads += [change for change in applied if is_awaited(change.obj)]
         for change in applied:
             previous = change.before or change.replaced
@@ -246,7 +250,7 @@ class Rollout:
             if (name := describe(change.obj)) in (self._failures or ()) or name in self.given_up:
                 continue
             obj = await self._client.get(change.resource, change.name, change.namespace)
-            if is_rolled_out(obj):
+            if _is_done(obj):
                 self._stages[name], ready[name] = Stage.DONE, obj
                 continue
             pods = await self.pods_of(obj)
@@ -361,6 +365,12 @@ class Rollout:
         except StatusError:  # this run of the container has not started, or there was no earlier one
             return []
         return without_sequences(body.decode(errors="replace")).splitlines()
+
+
+def _is_done(obj: JSONObject) -> bool:
+    if obj["kind"] == "Pod" and is_hook_task(obj):
+        return bool((obj.get("status") or {}).get("phase") == "Succeeded")
+    return is_rolled_out(obj)
 
 
 def _in_dockers_terms(problem: Problem) -> Problem:

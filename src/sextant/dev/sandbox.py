@@ -3,12 +3,12 @@
 import asyncio
 import os
 import re
-import shutil
 import sys
 import tempfile
 from collections.abc import Iterable, Sequence
 from functools import cached_property
 from pathlib import Path
+from typing import BinaryIO
 
 from sextant.client.kubeconfig import default_paths
 from sextant.cluster.confinement.launcher import PASSED_VARIABLES, launch_command
@@ -21,6 +21,8 @@ from sextant.dev.python_metadata import text_of
 from sextant.dev.watching import take_snapshot
 from sextant.foundation._children.blocking import run_blocking
 from sextant.foundation._temporary import work_directory
+from sextant.images.building._context_copy import copy_visible
+from sextant.images.building.dockerignore import DockerIgnore
 from sextant.images.building.steps import Launcher, Progress
 
 _PATH_SETTINGS = re.compile(r"PIP_(?!CACHE_DIR|LOG|SRC|TARGET)\w+|\w+_CA_?(BUNDLE|INFO)")
@@ -88,8 +90,16 @@ class BuildSandbox(Launcher):
                 raise DevError(f"the build code of a package has left a link to {path.readlink()}, outside its sandbox")
 
     def check_library(self, library: Path, work: Path) -> None:
-        visible = self.boundary.allowing(work, *(grant.path for grant in self._software))
-        visible.check(library, "the shared library")
+        self._visible(work).check(library, "the shared library")
+
+    def open_source(self, file: Path) -> BinaryIO:
+        return self.boundary.open(file)
+
+    def open_library(self, library: Path, work: Path) -> BinaryIO:
+        return self._visible(work).open(library)
+
+    def _visible(self, work: Path) -> Boundary:
+        return self.boundary.allowing(work, *(grant.path for grant in self._software))
 
     @cached_property
     def _software(self) -> set[Grant]:
@@ -110,12 +120,15 @@ class BuildSandbox(Launcher):
 
     def _with_copy(self, folder: Path, grants: set[Grant], work: Path) -> set[Grant]:
         """Return ``grants`` with a writable copy in place of ``folder``: build backends write beside the sources."""
+        if not any(map(folder.is_relative_to, (self.boundary.root, *self.boundary.allowed))):
+            raise DevError(f"a package's folder leads to {folder}, outside the project")
         copy = Path(tempfile.mkdtemp(dir=work, prefix="sources-"))
         for file in take_snapshot(folder):
             if not any(map(file.is_relative_to, self._hidden)):
-                (target := copy / file.relative_to(folder)).parent.mkdir(parents=True, exist_ok=True)
-                shutil.copy2(file, target, follow_symlinks=False)
-        below = {grant for grant in (*grants, Grant(folder / ".git")) if grant.path.is_relative_to(folder)}
+                copy_visible(file, copy / file.relative_to(folder), DockerIgnore(folder), may_be_link=True)
+        below = {
+            grant for grant in (*grants, Grant(folder / ".git", is_resolved=True)) if grant.path.is_relative_to(folder)
+        }
         mounted = {grant for grant in below if grant.path.is_dir() and grant.path.resolve() == grant.path != folder}
         for grant in mounted:
             (copy / grant.path.relative_to(folder)).mkdir(parents=True, exist_ok=True)

@@ -1,13 +1,10 @@
 """What ``dev`` keeps, refuses or mentions where a deployment would otherwise surprise its user."""
 
-from unittest.mock import Mock
-
 import pytest
 
-from sextant.client.resources import CONFIGMAPS, PERSISTENTVOLUMECLAIMS, SECRETS
-from sextant.dev import listening, manifests, workloads
+from sextant.client.resources import CONFIGMAPS, PERSISTENTVOLUMECLAIMS
+from sextant.dev import listening, workloads
 from sextant.dev._advice import migration_commands, replaced_images
-from sextant.dev._generated_secrets import keep_generated
 from sextant.dev.compose import volumes
 from sextant.dev.debugging.runtimes import Runtime, add_debugger
 from sextant.dev.debugging.session import _inherited_variables
@@ -31,27 +28,6 @@ def folder(root, files):
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         (root / name).write_text(text)
     return DevOptions(root, root.name)
-
-
-async def test_a_chart_keeps_its_generated_password_unless_another_object_has_it_too(client, tmp_path, monkeypatch):
-    passwords = iter("abcdef")
-
-    async def deploy(user, *, is_copied=False):
-        async def helm(*_):
-            password = next(passwords)
-            metadata = {"name": "db", "namespace": "default"}
-            secret = {"kind": "Secret", "metadata": metadata, "stringData": {"user": user, "password": password}}
-            other = {"kind": "ConfigMap", "metadata": {"name": password}, "data": {"copy": password * is_copied}}
-            return [Mock(obj={"apiVersion": "v1", **obj}) for obj in (secret, other)]
-
-        monkeypatch.setattr(manifests, "_render", helm)
-        objects = [one.obj for one in await manifests._render_chart(tmp_path, "shop", "default")]
-        await keep_generated(client, objects)
-        return (await client.apply(SECRETS, objects[0], field_manager="test", force=True))["data"]
-
-    first, second, third = await deploy("one"), await deploy("two"), await deploy("two", is_copied=True)
-    assert first["password"] == second["password"] != third["password"]
-    assert first["user"] != second["user"]
 
 
 async def test_a_project_that_names_its_service_with_the_namespace_does_not_move(client, tmp_path):

@@ -1,6 +1,7 @@
 """Builds whose result with plain buildah is not BuildKit's: secrets, hidden files, mount targets, volumes, owners."""
 
 import gzip
+import json
 import subprocess
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
@@ -98,6 +99,33 @@ RUN echo = $(find /inherited/* /copied/* /made/* /new)
     first = await site.build(text, roots=[tmp_path])
     assert site.said() == ["empty file below cached", "/inherited/input /copied/input /made/input"]
     assert (await site.build(text, roots=[tmp_path])).top == first.top
+
+
+@pytest.mark.long
+@needs_peer("buildah", "busybox")
+@pytest.mark.parametrize("ending", ["", "; true"], ids=["fails", "succeeds"])
+async def test_a_mount_keeps_what_a_step_has_made_without_naming_it(site, ending):
+    text = f"""FROM base AS first
+WORKDIR /shop
+RUN mkdir -p made real/below && ln -s real link && echo = 1 >made/a && echo = 2 >real/below/a
+FROM first
+RUN --mount=type=tmpfs,target=made --mount=type=tmpfs,target=new printf unended
+RUN --mount=type=cache,target=link/below true
+RUN cat made/a real/below/a && echo = $(ls){ending}
+"""
+    await site.build(text)
+    assert site.said() == ["1", "2", "link made real"]
+
+
+@pytest.mark.long
+@needs_peer("buildah", "busybox")
+async def test_yarns_login_reaches_a_step_and_no_blob(site, monkeypatch):
+    monkeypatch.delenv("NPM_CONFIG_REGISTRY", raising=False)
+    monkeypatch.setenv("npm_config_registry", "https://me:word@n.example")
+    await site.build("FROM base\nWORKDIR /yarn\nUSER 7\nRUN echo = $(cat ../.yarn*)", with_logins=True)
+    assert "bWU6d29yZA==" in site.said()[0]
+    for blob in map(site.cache.content.read, site.cache.content.digests()):
+        assert b"bWU6d29yZA==" not in (gzip.decompress(blob) if blob.startswith(b"\x1f\x8b") else blob)
 
 
 @pytest.mark.long
@@ -217,6 +245,60 @@ def test_yarn_and_gradle_get_the_mirror_and_the_proxy(tmp_path):
     for other in ({"NO_PROXY": ".example"}, {"HTTPS_PROXY": "http://me:word@p.example"}):
         variables = tool_settings("yarn; cat ~/.npmrc", machine | other, with_logins=True).variables
         assert variables.keys().isdisjoint({"YARN_HTTPS_PROXY", "NPM_CONFIG_USERCONFIG"})
+
+
+def test_later_yarns_get_scopes_logins_and_a_proxy_with_its_exceptions(tmp_path):
+    (tmp_path / ".npmrc").write_text("@own:registry=https://n.example/npm/\n//n.example/:_authToken=hush")
+    machine = {"HOME": str(tmp_path), "HTTPS_PROXY": "http://me:word@p.example", "NO_PROXY": "n.example"}
+    machine["npm_config_globalconfig"] = str(tmp_path / "absent")
+    settings = tool_settings("WORKDIR /app\nRUN yarn", machine, with_logins=True)
+    assert json.loads(settings.files[".yarnrc.yml"]) == {
+        "npmScopes": {"own": {"npmRegistryServer": "https://n.example/npm"}},
+        "npmRegistries": {"https://n.example/npm": {"npmAlwaysAuth": True, "npmAuthToken": "hush"}},
+        "httpsProxy": "http://me:word@p.example",
+        "networkSettings": {"n.example": {"httpsProxy": ""}},
+    }
+    assert b"hush" not in tool_settings("WORKDIR /app\nRUN yarn", machine, with_logins=False).files[".yarnrc.yml"]
+    assert ".yarnrc.yml" not in tool_settings("COPY . .\nRUN yarn", machine, with_logins=True).files
+
+
+@pytest.mark.parametrize(
+    ("mirrored", "expected"), [(["central"], "null"), (["*"], "m0"), (["*", "gradle-plugins"], "m1")]
+)
+def test_gradle_gets_the_mirror_of_its_plugin_portal(tmp_path, mirrored, expected):
+    (tmp_path / ".m2").mkdir()
+    mirrors = (f"<mirror><mirrorOf>{one}</mirrorOf><url>m{index}</url></mirror>" for index, one in enumerate(mirrored))
+    (tmp_path / ".m2/settings.xml").write_text(f"<settings><mirrors>{''.join(mirrors)}</mirrors></settings>")
+    settings = tool_settings("gradle $GRADLE_INIT_SCRIPT", {"HOME": str(tmp_path)}, with_logins=False)
+    central, portal, *_ = settings.files["mirror.gradle"].decode().splitlines()
+    assert "m0" in central
+    assert expected in portal
+
+
+@pytest.mark.parametrize(("options", "cause"), [("id=a,require=true", "unexpected key 'require'"), ("env=A", "an id")])
+def test_a_secret_mount_that_buildkit_refuses_is_not_left_out(context, options, cause):
+    with pytest.raises(InvalidArgumentError, match=cause):
+        dialect(context, f"FROM a\nRUN --mount=type=Secret,{options} true")
+
+
+@pytest.mark.parametrize(("triggers", "more"), [(b"null", []), (b'[ "COPY . /"]', [".dockerignore", "input"])])
+async def test_docker_gets_a_copy_of_an_untrusted_context(context, tmp_path, monkeypatch, triggers, more):
+    async def run_step(_title, command, *_):
+        if command[1] == "build":
+            seen.extend(str(path.relative_to(command[-1])) for path in (tmp_path / command[-1]).rglob("*"))
+
+    seen, inspected = [], SimpleNamespace(code=0, out=b'"OnBuild": ' + triggers)
+    monkeypatch.setenv("SEXTANT_BUILDER", "docker")
+    monkeypatch.setattr(builders, "find_program", str)
+    monkeypatch.setattr(builders, "run_program", AsyncMock(return_value=inspected))
+    monkeypatch.setattr(builders, "run_step", run_step)
+    monkeypatch.setattr(builders, "load_image", lambda *_: None)
+    cache = BuildCache(tmp_path / "cache", tmp_path / "runtime", Access(), print)
+    cache.root.mkdir(parents=True)
+    dockerfile = Dockerfile(context, text="FROM a\nCOPY sub /")
+    await builders.build_dockerfile(dockerfile, context, cache, roots=[context])
+    assert sorted(seen) == [*more, "sub", "sub/empty", "sub/file"]
+    assert await builders.has_triggers(dockerfile, cache) == bool(more)
 
 
 def test_several_writers_may_store_one_blob_at_once(tmp_path):

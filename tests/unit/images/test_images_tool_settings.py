@@ -85,13 +85,17 @@ async def test_a_yarn_project_keeps_its_own_registry(tmp_path, monkeypatch, yarn
     monkeypatch.setattr(builders, "storage_drivers", lambda _storage: {"vfs"})
     monkeypatch.setattr(builders, "ulimit_options", AsyncMock(return_value=[]))
     monkeypatch.setattr(builders, "_version_of", lambda _program: (1, 28))
-    monkeypatch.setattr(builders, "run_step", AsyncMock(side_effect=BuildError("not run")))
+
+    async def show_dockerfile(*_, **_options):
+        raise BuildError(next(work.rglob("Dockerfile")).read_text())
+
+    monkeypatch.setattr(builders, "run_step", show_dockerfile)
     builder = builders._Buildah(
         BuildCache(tmp_path / "cache", tmp_path / "runtime", Access(), print), with_logins=False
     )
-    with pytest.raises(BuildError, match="not run"):
+    with pytest.raises(BuildError) as shown:
         await builder.build(Dockerfile(context / "Dockerfile", text="FROM scratch\nRUN yarn\n"), context, work)
-    text = (work / "Dockerfile").read_text()
+    text = str(shown.value)
     assert "COREPACK_NPM_REGISTRY" in text
     assert ("YARN_NPM_REGISTRY_SERVER" in text) == is_overridden
 

@@ -36,7 +36,11 @@ def launch_command(
 
     With ``grants`` None, only the environment is restricted. ``scratch`` is any directory.
     """
-    mounts = None if grants is None else [[str(grant.path), grant.is_writable, grant.source] for grant in grants]
+    mounts = (
+        None
+        if grants is None
+        else [[str(grant.path), grant.is_writable, grant.source, grant.is_resolved] for grant in grants]
+    )
     settings = json.dumps({"mounts": mounts, "env": dict(env), "scratch": str(scratch)})
     return [sys.executable, "-I", "-c", _BOOTSTRAP, str(Path(sextant.__path__[0]).parent), settings, *argv]
 

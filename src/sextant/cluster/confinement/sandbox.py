@@ -55,12 +55,13 @@ class UnavailableError(OSError):
 class Grant:
     """A host file or directory that is bind-mounted into a sandbox at ``path``.
 
-    ``source`` is the host path, if different.
+    ``source`` is the host path, if different. If it ``is_resolved``, a link that has since come into it is refused.
     """
 
     path: Path
     is_writable: bool = False
     source: str = ""
+    is_resolved: bool = False
 
     @property
     def host_path(self) -> Path:
@@ -204,7 +205,7 @@ def _clone_all(grants: Iterable[Grant], stack: contextlib.ExitStack) -> dict[Gra
     trees = {}
     for grant in sorted(grants, key=lambda grant: (grant.path.resolve() != grant.path, grant)):
         try:
-            tree = _open_tree(grant.host_path, _AT_RECURSIVE)
+            tree = _clone(grant)
         except (FileNotFoundError, NotADirectoryError):
             continue
         stack.callback(os.close, tree)
@@ -212,6 +213,19 @@ def _clone_all(grants: Iterable[Grant], stack: contextlib.ExitStack) -> dict[Gra
         _set_attributes(tree, b"", _AT_EMPTY_PATH | _AT_RECURSIVE, add=attributes, propagation=_MS_SLAVE)
         trees[grant] = tree
     return trees
+
+
+def _clone(grant: Grant) -> int:
+    if not grant.is_resolved:
+        return _open_tree(grant.host_path, _AT_RECURSIVE)
+    descriptor = os.open(grant.host_path, os.O_PATH | os.O_CLOEXEC)
+    try:
+        handle = Path(f"/proc/self/fd/{descriptor}")
+        if handle.readlink() != grant.host_path:
+            raise OSError(f"{grant.host_path} has become a link")
+        return _open_tree(handle, _AT_RECURSIVE)
+    finally:
+        os.close(descriptor)
 
 
 def _attach_all(trees: dict[Grant, int], revoked: Collection[Path]) -> None:

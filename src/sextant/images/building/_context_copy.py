@@ -6,9 +6,11 @@ to its open parent, and a link is copied as a link or ends the copy, but is neve
 
 import contextlib
 import os
+import posixpath
+import re
 import shutil
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from sextant.images.building.dockerignore import DockerIgnore
@@ -16,7 +18,33 @@ from sextant.images.building.leftovers import WORK_PREFIX
 from sextant.images.building.steps import BuildError
 
 
-def copy_visible(source: Path, destination: Path, ignore: DockerIgnore) -> None:
+def copy_sources(context: Path, sources: Iterable[str], destination: Path, ignore: DockerIgnore) -> None:
+    """Copy what a Dockerfile's ``sources`` name. If one leads through a link, the whole context is copied."""
+    paths = {context / path for source in sources for path in paths_matching(context, source)}
+    if any(path.resolve() != path for path in paths):
+        paths = {context}
+    destination.mkdir()
+    for path in paths:
+        if paths.isdisjoint(path.parents):
+            copy_visible(path, destination / path.relative_to(context), ignore)
+
+
+def paths_matching(context: Path, source: str) -> list[str]:
+    """Return the paths of the context that a source names; in doubt, the whole context."""
+    if re.search(r"""[$\\"']|\*\*""", source) or not from_root(source):
+        return ["."]
+    matches = sorted(context.glob(from_root(source).replace("[^", "[!")))
+    if not all(path.resolve().is_relative_to(context) for path in matches):
+        return ["."]
+    return [str(path.relative_to(context)) for path in matches]
+
+
+def from_root(path: str) -> str:
+    """Return a source's path from the root of its context or stage; "" for the root."""
+    return posixpath.normpath(f"/{path}").lstrip("/")
+
+
+def copy_visible(source: Path, destination: Path, ignore: DockerIgnore, *, may_be_link: bool = False) -> None:
     """Copy the file or folder at the resolved path ``source``, with its modes and times."""
     destination.parent.mkdir(parents=True, exist_ok=True)
     try:
@@ -27,7 +55,7 @@ def copy_visible(source: Path, destination: Path, ignore: DockerIgnore) -> None:
             _copy(source, parent, destination, ignore)
     except (PermissionError, NotADirectoryError, FileNotFoundError, RecursionError) as error:
         raise BuildError(f"{source} cannot be copied for the build: {error}") from error
-    if destination.is_symlink():
+    if destination.is_symlink() and not may_be_link:
         raise BuildError(f"{source} was replaced with a link during the build")
 
 

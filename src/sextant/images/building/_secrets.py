@@ -15,6 +15,7 @@ from sextant.images.errors import InvalidArgumentError
 _ID = re.compile(r"(?!.*\.\.)[\w./@+-]+")  # buildah makes a path of it
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _VARIABLE_FILE = "/run/secret-variable."
+_KEYS = frozenset({"type", "id", "source", "target", "env", "required", "uid", "gid", "mode", "ro", "rw"})
 _REMEDIES = {"secret": "a Compose file's build.secrets gives one", "ssh": "a Compose file's build.ssh gives one"}
 
 
@@ -47,8 +48,12 @@ class BuildSecrets:
         buildah knows no ``env``, so such a secret is mounted as a file, which ``with_variables`` reads.
         """
         kind = mount["type"]
+        if unknown := sorted(mount.keys() - _KEYS):
+            raise InvalidArgumentError(f"{place}: unexpected key {unknown[0]!r} in a {kind} mount")
         implied = "default" if kind == "ssh" else posixpath.basename(mount.get("target", ""))
         name = mount.get("source") or mount.get("id") or implied
+        if not name:
+            raise InvalidArgumentError(f"{place}: a secret mount needs an id or a target")
         if name not in (self.ssh if kind == "ssh" else self.values):
             if mount.get("required", "false").lower() not in ("false", "f", "0"):
                 raise InvalidArgumentError(f"{place}: the {kind} mount {name} is required: {_REMEDIES[kind]}")

@@ -14,8 +14,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from sextant.foundation.jsonio import JSONObject
-from sextant.images.building._context_copy import copy_visible
-from sextant.images.building._mount_targets import link_option, through_link
+from sextant.images.building._context_copy import copy_sources, copy_visible, from_root, paths_matching
+from sextant.images.building._mount_targets import KEEPS_MOUNT_TARGETS, link_option, through_link
 from sextant.images.building._secrets import NO_SECRETS, BuildSecrets, with_variables
 from sextant.images.building._stage_mounts import StageMount
 from sextant.images.building.dockerfile import Dockerfile, Instruction, Scope, context_paths, paths_of
@@ -25,7 +25,6 @@ from sextant.images.errors import InvalidArgumentError
 
 KEEPS_VOLUME_WRITES = (1, 38)
 """Older buildah may undo what ``RUN`` writes below a ``VOLUME``, so it is not told of any."""
-_KEEPS_MOUNT_TARGETS = (1, 31)
 _HAS_CACHE_MOUNTS = (1, 24)
 _HEREDOCS = "sextant-heredocs"
 _HINTS = re.compile(r"--(network=(default|host)|security=sandbox|start-interval=.*)")
@@ -53,6 +52,7 @@ class BuildahDialect:
     Afterwards ``context`` is the folder to build from, ``options`` are further flags of ``buildah build``, and
     ``warnings`` say where this ``version`` of buildah may differ from BuildKit. ``volumes`` are to be added to the
     image. ``base_has`` tells whether a base image has a path. With ``needs_copy``, buildah gets a copy of the context.
+    ``is_occupied`` tells whether an earlier build has found a path before the ``RUN`` in a line.
     """
 
     def __init__(
@@ -68,7 +68,9 @@ class BuildahDialect:
         secrets: BuildSecrets = NO_SECRETS,
         base_has: Callable[[str, str], bool] = lambda _image, _path: False,
         needs_copy: bool = False,
+        is_occupied: Callable[[int, str], bool] = lambda _line, _path: False,
     ) -> None:
+        self._is_occupied = is_occupied
         self._secrets, self._base_has = secrets, base_has
         self._needs_copy, self._needs_link = needs_copy, False
         self._sources: set[str] = set()
@@ -99,19 +101,9 @@ class BuildahDialect:
             self.options.append(link_option(work))
         triggers = dockerfile.own_triggers()
         if self._needs_copy or any("--mount" in trigger for trigger in triggers):
-            self._copy_context({"."} if triggers else self._sources)
-
-    def _copy_context(self, sources: set[str]) -> None:
-        """Build from a copy of what ``sources`` name. If one leads through a link, the whole context is copied."""
-        paths = {self._original / path for source in sources for path in self._paths_matching(source)}
-        if any(path.resolve() != path for path in paths):
-            paths = {self._original}
-        self.context = self._work / "context"
-        self.context.mkdir()
-        self._as_written[str(self.context)] = str(self._original)
-        for path in paths:
-            if paths.isdisjoint(path.parents):
-                copy_visible(path, self.context / path.relative_to(self._original), self._ignore)
+            self.context = work / "context"
+            self._as_written[str(self.context)] = str(context)
+            copy_sources(context, {"."} if triggers else self._sources, self.context, ignore)
 
     def as_written(self, line: str) -> str:
         """Return a line of buildah's output without the mount options that were added."""
@@ -152,8 +144,8 @@ class BuildahDialect:
         adapted = with_variables(run, mounts, shell)
         if adapted is not run:
             self._as_written[adapted.arguments] = run.arguments
-        if self._version < _KEEPS_MOUNT_TARGETS:
-            linked = through_link(mounts, lambda path: self._exists(path, scope))
+        if self._version < KEEPS_MOUNT_TARGETS:
+            linked = through_link(mounts, lambda path: self._is_occupied(run.line, path) or self._exists(path, scope))
             self._needs_link |= linked != mounts
             mounts = linked
         flags = [*(flag for flag in flags if not flag.startswith("--mount=")), *map(_mount_flag, mounts)]
@@ -180,7 +172,7 @@ class BuildahDialect:
     def _is_unmatched_wildcard(self, source: str) -> bool:
         if not set(source) & set("*?[") or set(source) & set(":\\$"):  # a path, a URL, or in doubt
             return False
-        pattern = re.sub(r"\*+", "*", _relative(source)).replace("[^", "[!")
+        pattern = re.sub(r"\*+", "*", from_root(source)).replace("[^", "[!")
         matches = self._original.glob(pattern) if pattern else [self._original]
         return all(self._ignore.excludes(path) and not self._ignore.may_include_below(path) for path in matches)
 
@@ -189,6 +181,7 @@ class BuildahDialect:
         pairs = (field.strip('"').partition("=") for field in flag.removeprefix("--mount=").split(","))
         options = {_MOUNT_KEYS.get(key.lower(), key.lower()): value if has else "true" for key, has, value in pairs}
         mount = {"type": "bind"} | {key: expand(value.strip("\"'"), scope.variables) for key, value in options.items()}
+        mount |= {key: mount[key].lower() for key in ("type", "sharing") if key in mount}
         if not mount.get("target", "/").startswith("/"):
             workdir = posixpath.join(self._base_workdir(scope), scope.workdir)
             mount["target"] = posixpath.normpath(posixpath.join(workdir, mount["target"]))
@@ -206,7 +199,7 @@ class BuildahDialect:
         return [mount]
 
     def _adapt_context_mount(self, mount: dict[str, str], line: int) -> None:
-        source = _relative(mount.get("source", ""))
+        source = from_root(mount.get("source", ""))
         path = self._original / source
         if self._ignore.excludes(path) and not self._ignore.may_include_below(path):
             raise InvalidArgumentError(f"{self._path}:{line}: the mount's source {source} is excluded by .dockerignore")
@@ -226,7 +219,7 @@ class BuildahDialect:
         name = _mount_name(mount, line) if self._version < (1, 39) else origin
         if name != origin and self._bases.get(origin, {}).get("OnBuild"):
             raise InvalidArgumentError(f"{self._path}: this buildah cannot mount {origin} with rw, as it has ONBUILD")
-        source = _relative(mount.get("source", ""))
+        source = from_root(mount.get("source", ""))
         self._stage_mounts[line, mount.get("target", "")] = StageMount(line, origin, source, name)
         return name
 
@@ -245,7 +238,7 @@ class BuildahDialect:
 
         buildah 1.39, and some patch releases after 1.28, discard the writes in an overlay, which hides a single file.
         """
-        where, source = f"{self._path}:{line}", _relative(mount.get("source", ""))
+        where, source = f"{self._path}:{line}", from_root(mount.get("source", ""))
         is_file = "from" not in mount and (self._original / source).is_file()
         if is_file and self._version >= (1, 39):
             self.warnings.add(f"{where}: {source} is mounted read-only, as this buildah would mount it empty")
@@ -258,7 +251,7 @@ class BuildahDialect:
         patterns = [flag.removeprefix("--exclude=").strip("\"'") for flag in flags if flag.startswith("--exclude=")]
         if not patterns or any(flag.startswith("--parents") for flag in flags):  # then BuildKit does so too
             return []
-        sources = [_relative(expand(path, scope.variables)) for path in paths_of(instruction)[:-1]]
+        sources = [from_root(expand(path, scope.variables)) for path in paths_of(instruction)[:-1]]
         if not any(sources):
             return []
         # buildah would let an exception override .dockerignore, and it garbles flags beyond ASCII.
@@ -284,7 +277,7 @@ class BuildahDialect:
             mount["id"] = "-".join(filter(None, parts)).replace("..", "__")
 
     def _resolved(self, source: str, line: int) -> Path:
-        path = (self._original / _relative(source)).resolve()
+        path = (self._original / from_root(source)).resolve()
         if not path.is_relative_to(self._original):
             raise InvalidArgumentError(f"{self._path}:{line}: the mount's source {source} leads out of the context")
         return path
@@ -303,17 +296,8 @@ class BuildahDialect:
         for instruction in self._written.inputs_of(origin):
             parts.append(str(instruction))
             for source in context_paths(instruction):
-                parts += [self._fingerprint(path, instruction.line) for path in self._paths_matching(source)]
+                parts += [self._fingerprint(path, instruction.line) for path in paths_matching(self._original, source)]
         return hashlib.sha256(ascii(parts).encode()).hexdigest()[:16]
-
-    def _paths_matching(self, source: str) -> list[str]:
-        """Return the paths of the context that a source names; in doubt, the whole context."""
-        if re.search(r"""[$\\"']|\*\*""", source) or not _relative(source):
-            return ["."]
-        matches = sorted(self._original.glob(_relative(source).replace("[^", "[!")))
-        if not all(path.resolve().is_relative_to(self._original) for path in matches):
-            return ["."]
-        return [str(path.relative_to(self._original)) for path in matches]
 
     def _files(self, path: Path) -> Iterator[Path]:
         if path.is_dir() and not path.is_symlink():
@@ -329,7 +313,7 @@ class BuildahDialect:
         option = f"--build-context={name}={self._work / name}"
         if option not in self.options:
             self.options.append(option)
-            relative = _relative(mount.get("source", ""))
+            relative = from_root(mount.get("source", ""))
             copy_visible(self._resolved(relative, line), self._work / name / relative, self._ignore)
         return name
 
@@ -361,11 +345,6 @@ class BuildahDialect:
             file.chmod(0o644)
         flags = (f"--from={_HEREDOCS}", *instruction.flags)
         return Instruction(instruction.line, "COPY", flags, " ".join([*names, destination]))
-
-
-def _relative(path: str) -> str:
-    """Return a source's path from the root of its context or stage; "" for the root."""
-    return posixpath.normpath(f"/{path}").lstrip("/")
 
 
 def _mount_name(mount: dict[str, str], line: int) -> str:

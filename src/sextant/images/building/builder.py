@@ -13,7 +13,7 @@ from sextant.foundation._temporary import work_directory
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.dockerignore import DockerIgnore
 from sextant.images.building.host import host_layer, shared_libraries
-from sextant.images.building.layers import Tree, store_layer, tree_of
+from sextant.images.building.layers import Tree, opened_by, store_layer, tree_of
 from sextant.images.building.python import PACKAGES, project_tree
 from sextant.images.building.recipe import SCRATCH, FromHost, Recipe
 from sextant.images.building.steps import UNCONFINED, Launcher
@@ -117,8 +117,9 @@ class _Draft:
         if recipe.project and recipe.base == SCRATCH:
             host = FromHost(host.programs, host.python or ()) if host else FromHost(python=())
         if host:
-            tree, env = host_layer(host)
-            self.add(tree, "host")
+            with work_directory() as work:
+                tree, env = host_layer(host, self._launcher, Path(work))
+                self.add(tree, "host")
             self._env |= env
         self._env |= {name: str(value) for name, value in recipe.env.items()}
         if recipe.project:
@@ -131,7 +132,7 @@ class _Draft:
             trees = (
                 tree_of(directory / copy.source, copy.to, copy.exclude, copy.owner, ignore) for copy in recipe.files
             )
-            entries = (pair for tree in trees for pair in tree.items())
+            entries = (pair for tree in trees for pair in opened_by(self._launcher.open_source, tree).items())
             self.add({path: entry for path, entry in entries if not is_output(entry.content, output)}, "files")
         if not self._layers:
             raise InvalidArgumentError("the image would be empty: give base, host, project or files")

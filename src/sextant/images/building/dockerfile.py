@@ -203,6 +203,10 @@ class Dockerfile:
         references = ((name, stage) for stage in self._needed_stages() for name in self._references(stage))
         return sorted({name for name, stage in references if name != "scratch" and not self._stage(name, stage)})
 
+    def context_sources(self) -> set[str]:
+        """Return what the build copies or mounts of the context, as it is written. ``ONBUILD`` may read more."""
+        return {path for stage in self._needed_stages() for step in stage.instructions for path in context_paths(step)}
+
     def own_triggers(self) -> list[str]:
         """Return the ``ONBUILD`` instructions of its own stages that the build runs."""
         parents = filter(None, (self._stage(stage.base, stage) for stage in self._needed_stages()))
@@ -503,7 +507,7 @@ def context_paths(instruction: Instruction) -> list[str]:
     if instruction.keyword in ("COPY", "ADD"):
         return [] if instruction.sources else paths_of(instruction)[:-1]
     mounts = [flag for flag in instruction.flags if flag.startswith("--mount=") and not _SOURCE_FLAG.search(flag)]
-    binds = [mount for mount in mounts if "type=bind" in mount or "type=" not in mount]
+    binds = [mount for mount in mounts if not re.search(r"""(?i)type=["']?(cache|tmpfs|secret|ssh)""", mount)]
     return [match[1] if (match := re.search(r"[=,](?:source|src)=([^,]+)", bind)) else "." for bind in binds]
 
 

@@ -22,10 +22,12 @@ from sextant.foundation._temporary import work_directory
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.programs import find_program, run_program
 from sextant.foundation.trees import remove_tree
-from sextant.images.building._mount_targets import layers_have
+from sextant.images.building._context_copy import copy_sources
+from sextant.images.building._mount_targets import KEEPS_MOUNT_TARGETS, OccupiedTargets, layers_have
 from sextant.images.building._secrets import NO_SECRETS, BuildSecrets, short_path
 from sextant.images.building._size_limit import remove_build_cache
 from sextant.images.building._unknown_owners import UNKNOWN_OWNER, with_known_owner
+from sextant.images.building._yarn_settings import YARN_FILE
 from sextant.images.building.buildah_dialect import KEEPS_VOLUME_WRITES, BuildahDialect
 from sextant.images.building.cache import BuildCache, link_or_copy
 from sextant.images.building.dockerfile import Dockerfile
@@ -59,6 +61,8 @@ _RUN_BUNDLE = "/run/ca-bundle.pem"
 """Where ``RUN`` finds this machine's CAs. The image gets at most the empty mount point."""
 _STORAGE_RACE = re.compile(r"checking if cached image exists|layer not known|image not known")
 """How buildah fails when it comes upon an image that a build beside it is still writing."""
+_ENGINE_TRIGGER = re.compile(rb'"OnBuild":\s*\[\s*"|\bONBUILD ')
+"""In the output of ``image inspect``. Docker shows the setting, and Podman only the image's history."""
 _ATTEMPTS = 3
 _NEWER_SYNTAX = re.compile(r"(COPY|ADD|RUN) only supports|invalid mount type|unknown flag: --build-context")
 _OLDEST_COMPLETE = (1, 27)
@@ -100,7 +104,8 @@ async def build_dockerfile(
 
     The caller holds the cache's lock. ``ignored`` are rules to use in place of the context's ignore file.
     ``with_logins`` lets ``RUN`` use this machine's logins for its package mirrors. ``roots`` are the folders of
-    an untrusted project. A container may replace a context below one with a link, so buildah gets a copy of that.
+    an untrusted project. A container may replace a context below one with a link, so buildah gets a copy of that,
+    and the other builders a copy of any.
     """
     builder = await find_builder()
     if not builder:
@@ -123,7 +128,9 @@ async def build_dockerfile(
             return await buildah.build(
                 dockerfile, context, work, needs_copy=any(root in context.parents for root in roots)
             )
-        return await _build_with_engine(find_program(builder), dockerfile, context, cache, work, secrets)
+        return await _build_with_engine(
+            find_program(builder), dockerfile, context, cache, work, secrets, needs_copy=bool(roots)
+        )
 
 
 async def has_triggers(dockerfile: Dockerfile, cache: BuildCache) -> bool:
@@ -134,8 +141,9 @@ async def has_triggers(dockerfile: Dockerfile, cache: BuildCache) -> bool:
         if image := await cache.base_image(name) if builder == "buildah" else cache.node_image(name):
             triggers += image.config().process.get("OnBuild") or ()
         elif builder:
-            found = await run_program(find_program(builder), "image", "inspect", "--format={{.Config.OnBuild}}", name)
-            triggers.append(found.out.decode(errors="replace"))
+            found = await run_program(find_program(builder), "image", "inspect", name)
+            if _ENGINE_TRIGGER.search(found.out):
+                return True
     return any(re.search(r"(?i)\b(COPY|ADD) |--mount", trigger) for trigger in triggers)
 
 
@@ -215,7 +223,17 @@ class _Buildah:
             await self._create_storage()
         image_ids = {name: await self._import(name, dockerfile, work) for name in dockerfile.images()}
         dockerfile = dockerfile.with_triggers({name: base.get("OnBuild") or () for name, base in self._bases.items()})
-        ignore = DockerIgnore.load(context, ignore_file := work / _IGNORE_FILE)
+        while True:
+            with work_directory(work) as attempt:
+                if image := await self._attempt(dockerfile, context, Path(attempt), image_ids, needs_copy=needs_copy):
+                    return image
+
+    async def _attempt(
+        self, dockerfile: Dockerfile, context: Path, work: Path, image_ids: dict[str, str], *, needs_copy: bool
+    ) -> LocalImage | None:
+        """Build once. Return None if buildah has deleted the target of a mount, which the next attempt keeps."""
+        ignore = DockerIgnore.load(context, ignore_file := work.parent / _IGNORE_FILE)
+        targets = OccupiedTargets(self._home / "storage", dockerfile)
         version = await asyncio.to_thread(_version_of, self._command[0])
         dialect = await asyncio.to_thread(
             BuildahDialect,
@@ -229,6 +247,7 @@ class _Buildah:
             secrets=self._secrets,
             base_has=self._base_has,
             needs_copy=needs_copy,
+            is_occupied=targets.has,
         )
         for warning in sorted(dialect.warnings):
             self._cache.progress(f"warning: {warning}")
@@ -243,7 +262,9 @@ class _Buildah:
         options += [] if self._cache.reuses_steps else ["--no-cache"]
         options += await ulimit_options(self._command[0])
         options += [f"--ignorefile={ignore_file}"] if ignore_file.exists() else []
-        options += [f"--file={work}/Dockerfile", f"--iidfile={work}/id", *_build_arguments(dockerfile)]
+        options += [f"--file={work}/Dockerfile", *_build_arguments(dockerfile)]
+        may_delete = version < KEEPS_MOUNT_TARGETS and "--mount=" in text
+        options += [] if may_delete else [f"--iidfile={work}/id"]
         options += self._secrets.options(work)
         adapted = dialect.dockerfile
         added = [adapted.added_arguments(stage, variables, is_joined=is_joined) for stage in adapted.stages]
@@ -256,20 +277,40 @@ class _Buildah:
         command = [*self._command, "build", *options, str(dialect.context)]
         with short_path(self._home / "tmp") if self._secrets.ssh else contextlib.nullcontext(self._home / "tmp") as tmp:
             self._env["TMPDIR"] = str(tmp)
-            await self._run_until_built(f"building {dockerfile.path}", command, work, added, as_written)
-            image_id = (work / "id").read_text().strip()
+            try:
+                await self._run_until_built(f"building {dockerfile.path}", command, work, added, as_written, targets)
+            except BuildError:
+                if may_delete and await self._has_deleted(targets, adapted):
+                    return None
+                raise
+            if may_delete and await self._has_deleted(targets, adapted):
+                return None
+            image_id = targets.last_image if may_delete else (work / "id").read_text().strip()
             settings = await self._docker_settings(image_id, dockerfile)
             return await self._export(image_id, work / "export", settings, dialect.volumes)
+
+    async def _has_deleted(self, targets: OccupiedTargets, built: Dockerfile) -> bool:
+        deleted = await asyncio.to_thread(targets.find_deleted, built)
+        if deleted:
+            self._cache.progress(f"note: building again, as this buildah has deleted {deleted[0]} after a mount")
+        return bool(deleted)
 
     def _base_has(self, image: str, path: str) -> bool:
         return layers_have(self._home / "storage", self._diff_ids.get(image, ()), path)
 
     async def _run_until_built(
-        self, title: str, command: list[str], work: Path, added: list[list[str]], as_written: Callable[[str], str]
+        self,
+        title: str,
+        command: list[str],
+        work: Path,
+        added: list[list[str]],
+        as_written: Callable[[str], str],
+        targets: OccupiedTargets,
     ) -> None:
         """Run ``buildah build``, and again after a failure that BuildKit would not have had."""
 
         def show(line: str) -> None:
+            line = targets.follow(line)
             if (line := steps.renumber(as_written(line))) and not UNKNOWN_OWNER.search(line):
                 self._cache.progress(line)
 
@@ -325,6 +366,8 @@ class _Buildah:
         if settings.files:
             settings.write(work / "settings")
             volumes.append(f"--volume={work}/settings:{MOUNT_POINT}:ro")
+        if YARN_FILE in settings.files:
+            volumes.append(f"--volume={work}/settings/{YARN_FILE}:/{YARN_FILE}:ro")
         if bundle := bundle_file(os.environ) if names_roots(os.environ) else None:
             variables = dict.fromkeys(BUNDLE_VARIABLES, _RUN_BUNDLE) | variables
             volumes.append(f"--volume={bundle}:{_RUN_BUNDLE}:ro")
@@ -440,8 +483,29 @@ async def _pull_into_podman(podman: str, image: str, progress: Progress) -> None
         await run_step(f"pulling {full_name}", [podman, "pull", full_name])
 
 
+async def _engine_sources(program: str, dockerfile: Dockerfile, progress: Progress) -> set[str]:
+    """Return what Podman or Docker reads of the context: all of it, if there may be an ``ONBUILD``."""
+    for name in (dockerfile.substitutes.get(name, name) for name in dockerfile.images()):
+        inspect = (program, "image", "inspect", name)
+        found = await run_program(*inspect)
+        if found.code:
+            progress(f"pulling {name}")
+            await run_program(program, "pull", name)  # the build reports a failure
+            found = await run_program(*inspect)
+        if found.code or _ENGINE_TRIGGER.search(found.out):
+            return {"."}
+    return {"."} if dockerfile.own_triggers() else dockerfile.context_sources()
+
+
 async def _build_with_engine(
-    program: str, dockerfile: Dockerfile, context: Path, cache: BuildCache, work: Path, secrets: BuildSecrets
+    program: str,
+    dockerfile: Dockerfile,
+    context: Path,
+    cache: BuildCache,
+    work: Path,
+    secrets: BuildSecrets,
+    *,
+    needs_copy: bool,
 ) -> LocalImage:
     name, archive = Path(program).name, work / "image.tar"
     for base in dockerfile.images():
@@ -466,6 +530,11 @@ async def _build_with_engine(
     proxies = (spelling for name in (*PROXY_VARIABLES, "NO_PROXY") for spelling in (name, name.lower()))
     options[:0] = [f"--build-arg={variable}" for variable in proxies if os.environ.get(variable)]
     options += [f"--build-context={base}=docker-image://{other}" for base, other in dockerfile.substitutes.items()]
+    if needs_copy:
+        sources = await _engine_sources(program, dockerfile, cache.progress)
+        ignore = DockerIgnore.load(context, work / _IGNORE_FILE)
+        await asyncio.to_thread(copy_sources, context, sources, work / "context", ignore)
+        context = work / "context"
     await run_step(f"building {dockerfile.path}", [program, "build", *options, str(context)], cache.progress)
     await run_step(f"{name} save", [program, "save", f"--output={archive}", tag])
     return await asyncio.to_thread(load_image, archive, cache.content)

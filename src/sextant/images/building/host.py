@@ -7,6 +7,7 @@ import shutil
 import sys
 import sysconfig
 import zoneinfo
+from functools import partial
 from pathlib import Path
 
 from sextant.foundation._children.blocking import run_blocking
@@ -42,16 +43,25 @@ _SKELETON = {
 }
 
 
-def host_layer(wanted: FromHost) -> tuple[Tree, dict[str, str]]:
-    """Return a layer of the wanted host programs with their shared libraries, and the environment that they need."""
+def host_layer(wanted: FromHost, launcher: Launcher = UNCONFINED, work: Path = Path()) -> tuple[Tree, dict[str, str]]:
+    """Return a layer of the wanted host programs with their shared libraries, and the environment that they need.
+
+    A program that is named by its path may be the project's own, so only the ``launcher`` runs and opens it.
+    """
+    own = Tree()
     tree, env = dict(_SKELETON), {"LD_LIBRARY_PATH": _LIBRARIES}
     for name in wanted.programs:
         found = shutil.which(name, path=f"{os.environ.get('PATH', os.defpath)}:/usr/lib/git-core:/usr/libexec/git-core")
         if found is None:
             raise InvalidArgumentError(f"host.programs: {name!r} is not installed on this machine")
-        if Path(name).name == "busybox":
-            tree = {f"/usr/bin/{applet}": Entry(link="busybox") for applet in _output(found, "--list").split()} | tree
-        tree[f"/usr/bin/{Path(name).name}"] = _portable_ldd() if name == "ldd" else Entry(Path(found))
+        program = Path(found).absolute()
+        if program.name == "busybox":
+            listing = (launcher if "/" in name else UNCONFINED).command([str(program), "--list"], work)
+            tree = {f"/usr/bin/{applet}": Entry(link="busybox") for applet in _output(*listing).split()} | tree
+        if "/" in name:
+            own[f"/usr/bin/{program.name}"] = Entry(program, opener=launcher.open_source)
+        else:
+            tree[f"/usr/bin/{name}"] = _portable_ldd() if name == "ldd" else Entry(program)
     if wanted.python is not None:
         stdlib = Path(sysconfig.get_path("stdlib"))
         tree |= {_PYTHON: Entry(Path(sys.executable)), "/usr/local/bin/python": Entry(link="python3")}
@@ -61,7 +71,7 @@ def host_layer(wanted: FromHost) -> tuple[Tree, dict[str, str]]:
         env["PYTHON_VERSION"] = platform.python_version()
         if bundle := ca_bundle():
             tree[CA_BUNDLE], env["SSL_CERT_FILE"] = Entry(bundle, 0o644), CA_BUNDLE
-    return with_parents(tree | shared_libraries(tree)), env
+    return with_parents(tree | shared_libraries(tree) | own | shared_libraries(own, launcher, work)), env
 
 
 def _time_zones() -> Tree:
@@ -89,8 +99,9 @@ def shared_libraries(tree: Tree, launcher: Launcher = UNCONFINED, work: Path = P
     needed = set(_NEEDED.findall(_output(*launcher.command(["ldd", *map(str, binaries)], work)))) if binaries else set()
     for _, path in needed:
         launcher.check_library(Path(path), work)
+    opener = partial(launcher.open_library, work=work)
     return {
-        os.path.join(_LIBRARIES, name or path): Entry(Path(path))  # noqa: PTH118 - the loader keeps its absolute path
+        os.path.join(_LIBRARIES, name or path): Entry(Path(path), opener=opener)  # noqa: PTH118 - the loader keeps its absolute path
         for name, path in sorted(needed)
         if Path(path).resolve() not in binaries
     }

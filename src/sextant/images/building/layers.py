@@ -6,9 +6,10 @@ import io
 import posixpath
 import tarfile
 import tempfile
-from collections.abc import Collection, Iterator
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
+from typing import BinaryIO
 
 from isal import isal_zlib
 
@@ -30,6 +31,13 @@ class Entry:
     mode: int = 0o755
     link: str = ""
     owner: int = 0
+    opener: Callable[[Path], BinaryIO] | None = field(default=None, compare=False, repr=False)
+    """Opens a source path that is not trusted to lead where it did when it was checked."""
+
+    def open(self) -> BinaryIO:
+        if not isinstance(self.content, Path):
+            return io.BytesIO(self.content or b"")
+        return self.opener(self.content) if self.opener else self.content.open("rb")
 
     @classmethod
     def of(cls, file: Path, owner: int = 0) -> "Entry":
@@ -82,6 +90,10 @@ def _entries_below(source: Path, target: str, patterns: list[str], owner: int, i
     return tree
 
 
+def opened_by(opener: Callable[[Path], BinaryIO], tree: Tree) -> Tree:
+    return {path: replace(entry, opener=opener) for path, entry in tree.items()}
+
+
 def with_parents(tree: Tree) -> Tree:
     return {str(parent): Entry() for path in tree for parent in PurePosixPath(path).parents} | tree
 
@@ -108,7 +120,7 @@ def _tar(tree: Tree) -> Iterator[bytes]:
             info.type = tarfile.SYMTYPE if entry.link else tarfile.DIRTYPE
             yield info.tobuf()
             continue
-        with entry.content.open("rb") if isinstance(entry.content, Path) else io.BytesIO(entry.content) as file:
+        with entry.open() as file:
             info.size = file.seek(0, io.SEEK_END)
             file.seek(0)
             yield info.tobuf()

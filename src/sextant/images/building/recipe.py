@@ -1,6 +1,7 @@
 """The image recipe: ``image.yaml``, or ``[tool.sextant.image]`` in ``pyproject.toml``."""
 
 import tomllib
+from collections.abc import Callable
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -67,22 +68,22 @@ def has_recipe(directory: Path) -> bool:
     return "image" in read_toml(directory / "pyproject.toml").get("tool", {}).get("sextant", {})
 
 
-def read_toml(file: Path) -> dict[str, Any]:
+def read_toml(file: Path, read: Callable[[Path], bytes] = Path.read_bytes) -> dict[str, Any]:
     """Parse a TOML file; return an empty dict if it does not exist."""
     try:
-        return tomllib.loads(as_utf8(file.read_bytes()).decode()) if file.exists() else {}
+        return tomllib.loads(as_utf8(read(file)).decode()) if file.exists() else {}
     except (tomllib.TOMLDecodeError, UnicodeError) as problem:
         raise InvalidArgumentError(f"{file}: {problem}") from problem
 
 
-def load_recipe(place: Path) -> tuple[Recipe, Path]:
+def load_recipe(place: Path, read: Callable[[Path], bytes] = Path.read_bytes) -> tuple[Recipe, Path]:
     """Load the image recipe from a file or directory; also return the directory that its paths are relative to."""
     candidates = [place / "image.yaml", place / "pyproject.toml"] if place.is_dir() else [place]
     file = next((candidate for candidate in candidates if candidate.exists()), None)
     if file is None:
         raise InvalidArgumentError(f"{place} has no Dockerfile, image.yaml or pyproject.toml")
     try:
-        text = as_utf8(file.read_bytes()).decode()
+        text = as_utf8(read(file)).decode()
         document = _of_project(tomllib.loads(text)) if file.suffix == ".toml" else yamlio.load(text)
         return msgspec.convert(document, Recipe), file.parent
     except (msgspec.ValidationError, tomllib.TOMLDecodeError, yamlio.YAMLError, UnicodeError) as problem:

@@ -7,6 +7,7 @@ import signal
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
+from typing import BinaryIO
 
 from sextant.foundation.lines import LineSplitter
 from sextant.foundation.terminal import without_sequences
@@ -37,6 +38,15 @@ class Launcher:
         """
         del writable, built
         return list(argv)
+
+    def open_source(self, file: Path) -> BinaryIO:
+        """Open a file of the project that goes into the image."""
+        return file.open("rb")
+
+    def open_library(self, library: Path, work: Path) -> BinaryIO:
+        """Open a file that has passed ``check_library``."""
+        del work
+        return library.open("rb")
 
     def check_output(self, directory: Path, work: Path) -> None:
         """Raise if reading the tool's output ``directory`` would follow a link out of the writable ``work``."""

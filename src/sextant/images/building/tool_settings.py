@@ -5,15 +5,18 @@ A build argument is recorded in the image's history, so logins travel only in fi
 
 import fnmatch
 import hashlib
+import json
 import os
 import re
 import struct
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import product
 from pathlib import Path
 from urllib.parse import SplitResult, quote, unquote, urlsplit
 from xml.etree import ElementTree as ET
 
+from sextant.images.building._yarn_settings import YARN_FILE, may_mount_yarn_file, proxy_settings, registry_settings
 from sextant.images.building.dockerignore import DockerIgnore
 from sextant.images.errors import InvalidArgumentError
 from sextant.images.oci.documents import as_utf8
@@ -28,29 +31,61 @@ _HAS_USER_NPMRC = re.compile(
     r"(~|HOME\S?|/root|/home/[^\s/]+)/\.npmrc|npmrc\s+(/root|/home|\$)|(npm|yarn) (config|set|login)|(?i:userconfig)"
 )
 _GRADLE_SCRIPT = """\
+def point = { repository, mirror ->
+    repository.url = mirror.url
+    if (repository.hasProperty('allowInsecureProtocol')) {
+        repository.allowInsecureProtocol = mirror.url.startsWith('http:')
+    }
+    if (mirror.username) {
+        repository.credentials.username = mirror.username
+        repository.credentials.password = mirror.password
+    }
+}
 def redirect = { repositories ->
     repositories.withType(MavenArtifactRepository).all { repository ->
-        if (repository.url?.host in ['repo.maven.apache.org', 'repo1.maven.org']) {
-            repository.url = mirror.url
-            if (repository.hasProperty('allowInsecureProtocol')) {
-                repository.allowInsecureProtocol = mirror.url.startsWith('http:')
-            }
-            if (mirror.username) {
-                repository.credentials.username = mirror.username
-                repository.credentials.password = mirror.password
-            }
+        if (central && repository.url?.host in ['repo.maven.apache.org', 'repo1.maven.org']) {
+            point(repository, central)
         }
     }
 }
+// The portal stays behind its mirror, since a mirror of "*" need not have Gradle's plugins.
+def prefer = { repositories ->
+    if (portal) {
+        def mirror = repositories.maven { point(it, portal) }
+        repositories.remove(mirror)
+        repositories.addFirst(mirror)
+    }
+}
+def preferIfUsed = { repositories ->
+    if (repositories.withType(MavenArtifactRepository).any { it.url?.host == 'plugins.gradle.org' }) {
+        prefer(repositories)
+    }
+}
+def preparePlugins = { settings ->
+    def repositories = settings.pluginManagement.repositories
+    def isDefault = repositories.isEmpty()
+    prefer(repositories)
+    if (portal && isDefault) {  // the portal is the default only until the project names a repository
+        def implied = repositories.gradlePluginPortal()
+        repositories.whenObjectAdded { implied.content { it.excludeGroupByRegex('.*') } }
+    }
+    redirect(repositories)
+}
+if (gradle.metaClass.respondsTo(gradle, 'beforeSettings')) {
+    beforeSettings(preparePlugins)
+} else {
+    settingsEvaluated(preparePlugins)
+}
 settingsEvaluated { settings ->
-    redirect(settings.pluginManagement.repositories)
     if (settings.hasProperty('dependencyResolutionManagement')) {
         redirect(settings.dependencyResolutionManagement.repositories)
     }
 }
 allprojects { project ->
+    prefer(project.buildscript.repositories)
     redirect(project.buildscript.repositories)
     redirect(project.repositories)
+    project.afterEvaluate { preferIfUsed(project.repositories) }
 }
 """
 _USES_NODE = re.compile(r"\b(node|npm|npx|pnpm|yarn|corepack)\b")
@@ -164,25 +199,39 @@ def _add_yarn(settings: ToolSettings, environment: Mapping[str, str], dockerfile
         settings.variables[_YARN_1_SETTINGS] = settings.add_file("user-npmrc", npmrc)  # npm loads no file twice
     proxies, direct = _proxies(environment)
     hosts = [urlsplit(url).hostname or "" for url in re.findall(r"registry=(.*)", npmrc.decode())] or _PUBLIC_NPM
-    if not any(fnmatch.filter(hosts, pattern) for pattern in direct.split("|")):
-        without_login = {scheme: proxy for scheme, proxy in proxies.items() if "@" not in proxy.netloc}
-        settings.variables |= {_YARN_PROXIES[scheme]: proxy.geturl() for scheme, proxy in without_login.items()}
+    direct_hosts = [host for pattern in direct.split("|") for host in fnmatch.filter(hosts, pattern)]
+    of_file = registry_settings(dict(re.findall(r"(.+?)=(.*)", npmrc.decode())))
+    if direct_hosts or any("@" in proxy.netloc for proxy in proxies.values()):
+        of_file |= proxy_settings(proxies, direct_hosts)
+    else:
+        settings.variables |= {_YARN_PROXIES[scheme]: proxy.geturl() for scheme, proxy in proxies.items()}
+    if of_file and may_mount_yarn_file(dockerfile):
+        settings.add_file(YARN_FILE, json.dumps(of_file).encode())
 
 
 def _add_gradle(settings: ToolSettings) -> None:
-    """Add an init script that puts Maven's mirror of Maven Central in that repository's place."""
+    """Add an init script with Maven's mirrors of Maven Central and of Gradle's plugin portal."""
     maven = ET.fromstring(settings.files["settings.xml"])  # noqa: S314 - written here
-    for mirror in maven.findall("mirrors/mirror"):
-        mirrored = set(re.split(r"[\s,]+", mirror.findtext("mirrorOf", "")))
-        if mirrored & {"central", "*", "external:*"} and "!central" not in mirrored:
+    central = _groovy_mirror(maven, "central")
+    portal = _groovy_mirror(maven, r"(?i:[\w.-]*gradle[\w.-]*)")
+    if central or portal:
+        script = f"def central = {central or 'null'}\ndef portal = {portal or 'null'}\n{_GRADLE_SCRIPT}"
+        settings.variables["GRADLE_INIT_SCRIPT"] = settings.add_file("mirror.gradle", script.encode())
+
+
+def _groovy_mirror(maven: ET.Element, repository: str) -> str:
+    """Return the mirror of the ids that match ``repository`` as a Groovy map, or "". A name beats a wildcard."""
+    for pattern, mirror in product((repository, r"(external:)?\*"), maven.findall("mirrors/mirror")):
+        mirrored = re.split(r"[\s,]+", mirror.findtext("mirrorOf", ""))
+        is_excepted = any(re.fullmatch(f"!{repository}", entry) for entry in mirrored)
+        if any(re.fullmatch(pattern, entry) for entry in mirrored) and not is_excepted:
             values = {"url": mirror.findtext("url", "").strip()}
             for server in maven.findall("servers/server"):
                 if server.findtext("id") == mirror.findtext("id"):
                     values |= {key: server.findtext(key, "") for key in ("username", "password")}
             entries = (f"{key}: URLDecoder.decode('{quote(value)}', 'UTF-8')" for key, value in values.items())
-            script = f"def mirror = [{', '.join(entries)}]\n{_GRADLE_SCRIPT}"
-            settings.variables["GRADLE_INIT_SCRIPT"] = settings.add_file("mirror.gradle", script.encode())
-            return
+            return f"[{', '.join(entries)}]"
+    return ""
 
 
 def _add_go(settings: ToolSettings, environment: Mapping[str, str], home: Path, *, with_logins: bool) -> None:

@@ -12,6 +12,7 @@ from typing import Literal, NamedTuple
 import orjson
 
 from sextant._diagnosis.findings import ObjectRef
+from sextant.api._helm_hooks import delete_policies, hook_events, in_hook_order
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan._gitops import files
@@ -39,7 +40,6 @@ from sextant.plan.report import Unchecked
 
 GROUP = "helm.toolkit.fluxcd.io"
 _MANAGER = "helm-controller"
-_HOOK = "helm.sh/hook"
 _RELEASE_NAME = "meta.helm.sh/release-name"
 _LONGEST_NAME = 53
 _LOOKUP = "it calls lookup, so the values that it generates were assumed to stay; a restart by a checksum may be false"
@@ -161,8 +161,8 @@ class HelmReleases:
 
     async def _render(self, given: HelmInput, ref: ObjectRef, spec: ReleaseSpec) -> Rendered:
         manifests = await self._renderer.helm(given)
-        objects = await self._post_render([obj for obj in manifests.objects if not _listed(obj, _HOOK)], ref, spec)
-        hooks = [obj for obj in manifests.objects if _listed(obj, _HOOK)]
+        objects = await self._post_render([obj for obj in manifests.objects if not hook_events(obj)], ref, spec)
+        hooks = [obj for obj in manifests.objects if hook_events(obj)]
         if spec.post_render_strategy != "nohooks":
             hooks = await self._post_render(hooks, ref, spec, needs_targets=True)
         labels = {"app.kubernetes.io/managed-by": "Helm"}
@@ -253,19 +253,10 @@ def _preparation(crds: list[JSONObject], namespace: str, spec: ReleaseSpec) -> I
 
 
 def _hooks(hooks: list[JSONObject], phase: str, on: Literal["install", "upgrade"], action: Action) -> Iterator[Step]:
-    due = [hook for hook in hooks if f"{phase}-{on}" in _listed(hook, _HOOK) and not action.disable_hooks]
-    for hook in sorted(due, key=lambda hook: (_weight(hook), str(meta.name(hook)))):
+    due = [hook for hook in hooks if f"{phase}-{on}" in hook_events(hook) and not action.disable_hooks]
+    for hook in in_hook_order(due):
         yield Step([hook], is_hook=True, on=on, is_temporary=_is_temporary)
 
 
 def _is_temporary(hook: JSONObject) -> bool:
-    return "hook-succeeded" in _listed(hook, f"{_HOOK}-delete-policy")
-
-
-def _weight(hook: JSONObject) -> int:
-    text = str(meta.annotations(hook).get(f"{_HOOK}-weight"))
-    return int(text) if re.fullmatch(r"[-+]?[0-9]{1,18}", text) else 0
-
-
-def _listed(obj: JSONObject, annotation: str) -> list[str]:
-    return str(meta.annotations(obj).get(annotation) or "").lower().replace(",", " ").split()
+    return "hook-succeeded" in delete_policies(hook)

@@ -1,0 +1,1 @@
+"""What a Helm release gives a chart and ``helm template`` does not: hooks in their order, and lasting passwords."""

@@ -1,0 +1,203 @@
+"""Charts under ``dev``: lasting random values, hooks in Helm's order, and an operator's database."""
+
+import base64
+import copy
+import random
+import string
+import uuid
+from types import SimpleNamespace
+
+import pytest
+
+from sextant.client._apply.manifests import Manifest
+from sextant.client.discovery import Discovery
+from sextant.client.lookup import find
+from sextant.client.resources import CONFIGMAPS, JOBS, PERSISTENTVOLUMECLAIMS, PODS, SECRETS
+from sextant.cluster.layout import Layout
+from sextant.dev import failures, manifests, rollout
+from sextant.dev._charts.random_parts import Difference
+from sextant.dev.compose import volumes
+from sextant.dev.errors import DevError
+from sextant.dev.options import DevOptions
+from sextant.dev.pipeline import Pipeline
+from sextant.dev.target import Target
+from sextant.images.building.cache import BuildCache
+from sextant.images.remote.access import Access
+from sextant.testing.cluster import Cluster, ClusterOptions
+from tests.support.peers import needs_peer
+
+
+@pytest.fixture
+async def site(tmp_path, monkeypatch):
+    """Deploys what a function renders. ``log`` has what was applied, and when a task ended."""
+    (tmp_path / "shop/templates").mkdir(parents=True)
+    (tmp_path / "shop/Chart.yaml").write_text("{apiVersion: v2, name: shop, version: 1.0.0}")
+    async with Cluster(ClusterOptions(controllers=(), scheduler=False)) as cluster:
+        client, layout = cluster.client(), Layout(tmp_path / "data")
+        target = Target(layout, SimpleNamespace(server="in-process"), "default", is_local=False)
+        cache = BuildCache(layout.build_cache, layout.runtime, Access(), print)
+        pipeline = Pipeline(DevOptions(tmp_path / "shop", "shop"), target, client, cache)
+        site = SimpleNamespace(client=client, pipeline=pipeline, log=[], failing=set(), ended={})
+        track, get = rollout.Rollout._track, type(client).get
+
+        def log_applied(self, applied):
+            site.log += [change.name for change in applied]
+            track(self, applied)
+
+        async def get_ended(self, resource, name, *arguments, **options):
+            obj = await get(self, resource, name, *arguments, **options)
+            if resource == JOBS:
+                if obj["metadata"]["uid"] not in site.ended:
+                    site.ended[obj["metadata"]["uid"]] = "Failed" if name in site.failing else "Complete"
+                    site.log.append(f"{name} ended")
+                obj["status"] = {"conditions": [{"type": site.ended[obj["metadata"]["uid"]], "status": "True"}]}
+            return obj
+
+        async def no_diagnosis(*_, **_options):
+            return []
+
+        async def deploy(render):
+            async def helm(*_):
+                return [Manifest("chart", copy.deepcopy(obj)) for obj in render()]
+
+            monkeypatch.setattr(manifests, "_render", helm)
+            site.log.clear()
+            await pipeline.run()
+            return ", ".join(site.log)
+
+        monkeypatch.setattr(rollout.Rollout, "_track", log_applied)
+        monkeypatch.setattr(type(client), "get", get_ended)
+        monkeypatch.setattr(failures, "diagnosis_lines", no_diagnosis)
+        site.deploy = deploy
+        yield site
+
+
+def plain(kind, name, **fields):
+    return {"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, **fields}
+
+
+def job(name):
+    pod = {"restartPolicy": "Never", "containers": [{"name": "main", "image": "task"}]}
+    return plain("Job", name, apiVersion="batch/v1", spec={"template": {"spec": pod}})
+
+
+def hook(obj, events, weight=0, policy=""):
+    annotations = {"helm.sh/hook": events, "helm.sh/hook-weight": str(weight), "helm.sh/hook-delete-policy": policy}
+    obj["metadata"]["annotations"] = annotations
+    return obj
+
+
+async def test_random_values_last_as_long_as_the_volumes_and_the_text_around_them_is_edited(site):
+    async def deploy(database):
+        def render():
+            password, name = uuid.uuid4().hex, f"once-{uuid.uuid4()}"
+            data = {"url": f"pg://app:{password}@db/{database}", "key": f"k{uuid.uuid4()}", "reference": name}
+            secret = plain("Secret", "db", stringData={"password": password})
+            return [secret, plain("ConfigMap", "app", data=data), plain("ConfigMap", name)]
+
+        applied = await site.deploy(render)
+        password = base64.b64decode((await site.client.get(SECRETS, "db", "default"))["data"]["password"]).decode()
+        data = (await site.client.get(CONFIGMAPS, "app", "default"))["data"]
+        assert data["url"] == f"pg://app:{password}@db/{database}"
+        assert data["reference"] in applied
+        return {password, data["key"]}
+
+    first = await deploy("one")
+    await site.client.delete(SECRETS, "sextant-dev.shop", "default")  # as 0.2.0 leaves a project
+    assert await deploy("two?ssl=off") == first
+    assert await site.pipeline.delete() == ["secret/sextant-dev.shop"]
+    assert await deploy("three") == first
+    assert await site.pipeline.delete(volumes=True) == []
+    assert first.isdisjoint(await deploy("three"))
+
+
+@pytest.mark.parametrize("alphabet", [string.ascii_letters + "+/", string.ascii_letters + string.punctuation * 2])
+def test_the_parts_of_one_rendering_turn_another_into_it(alphabet):
+    chance = random.Random(1)
+    for template in ["{}", "a: 1\nb: '{}'\nc: {}\n", "x://u:{}@h?{}"] * 20:
+        texts = [template.format(*("".join(chance.choices(alphabet, k=16)) for _ in "12")) for _ in "1234"]
+        old, new = Difference.between(*texts[:2]), Difference.between(*texts[2:])
+        assert new.replaced({value: old.parts[name] for name, value in new.parts.items()}) == texts[0]
+
+
+@pytest.mark.long
+@needs_peer("helm")
+async def test_each_of_helms_random_functions_keeps_its_value(site, tmp_path):
+    calls = ["randAlphaNum 12", "randAscii 24", "randNumeric 12", "uuidv4", "randBytes 32", "randBytes 32 | b64dec"]
+    calls += ['genPrivateKey "ecdsa"', '(genCA "ca" 9).Cert', 'htpasswd "me" (randAlpha 9)']
+    data = "".join(f"\n  k{number}: {{{{ {call} | b64enc | quote }}}}" for number, call in enumerate(calls))
+    (tmp_path / "shop/templates/a.yaml").write_text(f"apiVersion: v1\nkind: Secret\nmetadata: {{name: a}}\ndata:{data}")
+    first = (await site.pipeline.run()).applied[0].obj["data"]
+    assert (await site.pipeline.run()).applied[0].obj["data"] == first
+    await site.pipeline.delete()
+    assert (await site.pipeline.run()).applied[0].obj["data"] == first
+
+
+async def test_hooks_run_in_helms_order_and_are_deleted_by_their_policy(site):
+    chart = [
+        plain("ConfigMap", "app"),
+        hook(job("seed"), "post-install", 10, "hook-succeeded"),
+        hook(job("migrate"), "post-install, Pre-Upgrade", 9),
+        hook(job("check"), "pre-install,post-install", 0, "hook-succeeded"),
+        hook(plain("ConfigMap", "app"), "pre-install", -1, "hook-succeeded"),
+        hook(volumes.claim("rows"), "pre-install", -2, "hook-succeeded"),
+        hook(job("wipe"), "pre-delete"),
+    ]
+    installation = "rows, app, check, check ended, app, check, check ended, migrate, migrate ended, seed, seed ended"
+    assert await site.deploy(lambda: chart) == installation
+    assert [obj["metadata"]["name"] for obj in (await site.client.list(JOBS))["items"]] == ["migrate"]
+    assert await find(site.client, CONFIGMAPS, "app", "default")
+    assert await find(site.client, PERSISTENTVOLUMECLAIMS, "rows", "default")
+    assert await site.deploy(lambda: chart) == "rows, app, migrate, migrate ended, app"
+
+
+async def test_a_failed_hook_holds_back_the_rest_and_a_completed_one_is_not_repeated(site):
+    chart = [
+        plain("ConfigMap", "app"),
+        hook(job("first"), "pre-install", policy="hook-succeeded,hook-failed"),
+        hook(job("second"), "pre-install,pre-upgrade", policy="hook-succeeded,hook-failed"),
+    ]
+    site.failing = {"second"}
+    with pytest.raises(DevError, match="job/second failed"):
+        await site.deploy(lambda: chart)
+    assert "app" not in site.log
+    assert not await find(site.client, JOBS, "second", "default")
+    site.failing = set()
+    assert await site.deploy(lambda: chart) == "first, second, second ended, app"
+    site.failing = {"second"}
+    with pytest.raises(DevError, match="job/second failed"):
+        await site.deploy(lambda: chart)
+    site.failing = set()
+    assert await site.deploy(lambda: chart) == "second, second ended, app", "a failed upgrade is no first start"
+
+
+def test_a_pod_that_is_a_hook_has_to_end():
+    status = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+    pod = hook(plain(PODS.kind, "task", spec={"restartPolicy": "Never"}, status=status), "pre-install")
+    assert not rollout._is_done(pod)
+    assert rollout._is_done(pod | {"status": {"phase": "Succeeded"}})
+
+
+async def test_an_operators_database_hibernates_while_its_project_is_deleted(site):
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    spec = {"group": "postgresql.cnpg.io", "scope": "Namespaced", "names": {"kind": "Cluster", "plural": "clusters"}}
+    spec["versions"] = [{"name": "v1", "served": True, "storage": True, "schema": schema}]
+    name = "clusters.postgresql.cnpg.io"
+    definition = plain("CustomResourceDefinition", name, apiVersion="apiextensions.k8s.io/v1", spec=spec)
+    database = plain("Cluster", "db", apiVersion="postgresql.cnpg.io/v1", spec={"instances": 2})
+    await site.deploy(lambda: [definition, database])
+    resource = (await Discovery(site.client).resource_of(database)).type
+    uid, claim = (await site.client.get(resource, "db", "default"))["metadata"]["uid"], volumes.claim("db-1")
+    owner = {"apiVersion": database["apiVersion"], "kind": "Cluster", "name": "db", "uid": uid}
+    claim["metadata"]["ownerReferences"] = [owner]
+    await site.client.create(PERSISTENTVOLUMECLAIMS, claim, "default")
+
+    async def annotations():
+        live = await site.client.get(resource, "db", "default")
+        assert (live["metadata"]["uid"], live["spec"]) == (uid, database["spec"])
+        return live["metadata"].get("annotations")
+
+    assert await site.pipeline.delete() == ["cluster/db"]
+    assert await annotations() == {"cnpg.io/hibernation": "on"}
+    await site.deploy(lambda: [definition, database])
+    assert not await annotations()
