@@ -151,7 +151,8 @@ def parse_dockerfile(source: Source, options: BuildOptions, boundary: Boundary =
         return Dockerfile(source.directory, arguments, text=generated_dockerfile(source, options).text)
     path = _dockerfile_of(source)
     text = source.dockerfile_text or as_utf8(boundary.read(path)).decode(errors="surrogateescape")
-    return Dockerfile(path, arguments, options.target or source.target, text=text or "\n")  # "" would read it again
+    target = options.target or source.target
+    return Dockerfile(path, arguments, target, source.substitutes, text=text or "\n")  # "" would read it again
 
 
 def recipe_port(recipe: Recipe) -> int:

@@ -19,6 +19,7 @@ from sextant.client.lookup import ensure, find
 from sextant.client.resources import NAMESPACES, PERSISTENTVOLUMECLAIMS, PODS, STATEFULSETS, ResourceType
 from sextant.client.rest import RestClient, Selection
 from sextant.dev._hibernation import hibernate, wake
+from sextant.dev._shared_claims import is_lent
 from sextant.dev.errors import DevError
 from sextant.dev.ordering import DEPENDS_ON_ANNOTATION
 from sextant.dev.workloads import (
@@ -202,6 +203,7 @@ class Deployer:
             name = f"{resource.kind.lower()}/{metadata['name']}"
             mark = (metadata.get("annotations") or {}).get(EXTERNAL_ANNOTATION)
             is_external = metadata["name"] in external or mark == "true"
+            is_external |= volumes and resource.kind == _CLAIM and await is_lent(self._client, metadata["uid"])
             if volumes and not (resource.kind == _CLAIM and is_external):
                 await delete_object(self._client, resource, metadata["name"], metadata["namespace"])
             elif await pruner.prune(resource, metadata):
