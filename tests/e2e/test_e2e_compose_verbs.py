@@ -299,7 +299,7 @@ def test_down_keeps_volumes_and_with_v_removes_only_the_projects_own(compose, cl
         assert other(f"{flags} run --rm db ls /v/named").out == ""
         assert "_data Removed" in other(f"{flags} down -v").err
     for line, left in (
-        ("down", "anonymous external named"),
+        ("up -d --force-recreate", "anonymous external named"),
         ("up -dV --no-deps db", "external named"),
         ("down -v", "external"),
     ):
