@@ -1,14 +1,66 @@
-"""Vectorized encoding of XOR (Gorilla) chunks."""
+"""Vectorized encoding of XOR (Gorilla) chunks.
 
-from typing import Final
+A batch of chunks is a matrix with a row per sample and a column per chunk. Short chunks repeat their last sample, and
+those cells take no bits. A sample is a timestamp code followed by a value code, each of one or more bit fields. The
+widths of all codes give their offsets, and the fields are then added to zeroed memory. So the usual code, a single zero
+bit for "as before", is never written.
+"""
+
+from typing import Final, NamedTuple
 
 import numpy as np
 
 from sextant.metrics.tsdb.core.series_set import Times, Values
-from sextant.metrics.tsdb.prometheus.parallel_bitstreams import Int64Array, Numbers, ParallelBitWriter, shifted
+from sextant.metrics.tsdb.prometheus.parallel_bitstreams import Int64Array, Numbers
 
-_TIME_BITS: Final = (14, 17, 20, 64)
-"""Bit widths of a timestamp's delta of deltas, by the number of leading one bits."""
+_CHUNKS_AT_ONCE: Final = 512
+"""The matrices of so many chunks stay in the processor's cache."""
+_TIME_BITS: Final = np.array([14, 17, 20, 64])
+"""The bit widths that a timestamp's delta of deltas can have, and below, the prefix that announces each."""
+_TIME_PREFIXES: Final = np.array([0b10, 0b110, 0b1110, 0b1111], np.uint64)
+_TIME_PREFIX_BITS: Final = np.array([2, 3, 4, 4])
+_TIME_LIMITS: Final = 1 << (_TIME_BITS[:-1] - 1)
+_MAX_LEADING_ZEROS: Final = 31
+
+
+class _Field(NamedTuple):
+    """The lowest ``bits`` bits of ``numbers``, which begin ``offsets`` bits into the codes of some cells."""
+
+    cells: Int64Array
+    offsets: Int64Array | int
+    numbers: Numbers
+    bits: Int64Array | int
+
+
+class _Codes:
+    """The timestamp codes or the value codes of a batch. Cells are numbered row by row."""
+
+    def __init__(self, cell_count: int) -> None:
+        self.fields: list[_Field] = []
+        self.widths = np.ones(cell_count, np.int64)
+
+    def put(self, cells: Int64Array, offsets: Int64Array | int, numbers: Numbers, bits: Int64Array | int) -> None:
+        """Add a field, with which the codes of ``cells`` end for now."""
+        self.fields.append(_Field(cells, offsets, numbers, bits))
+        self.widths[cells] = offsets + bits
+
+    def put_varints(self, cells: Int64Array, numbers: Numbers) -> None:
+        offset = 0
+        while len(cells):
+            has_more = numbers > 0x7F
+            self.put(cells, offset, np.where(has_more, numbers | 0x80, numbers), 8)
+            cells, numbers = cells[has_more], numbers[has_more] >> 7
+            offset += 8
+
+    def write(self, words: Numbers, starts: Int64Array) -> None:
+        """Add the fields to big-endian ``words``. ``starts`` has the bit offset of each cell's code."""
+        for cells, offsets, numbers, bits in self.fields:
+            positions = starts.take(cells) + offsets
+            indexes = positions >> 6
+            shifts = (positions & 63).view(np.uint64)
+            aligned = numbers << np.asarray(64 - bits, np.uint64)
+            np.add.at(words, indexes, aligned >> shifts)
+            np.add.at(words[1:], indexes, aligned << (64 - shifts))  # numpy's shift by 64 gives 0
 
 
 def encode_xor(times: Times, values: Values, counts: Int64Array) -> tuple[bytes, Int64Array]:
@@ -16,92 +68,83 @@ def encode_xor(times: Times, values: Values, counts: Int64Array) -> tuple[bytes,
 
     Return the concatenated chunks, and the offset at which each ends.
     """
-    ends = np.cumsum(counts)
-    chunk_starts = ends - counts
-    writer = ParallelBitWriter(len(counts))
-    all_chunks = np.arange(len(counts))
-    bits = values.view(np.uint64)
-    _put_varint(writer, all_chunks, (times[chunk_starts] << 1 ^ times[chunk_starts] >> 63).view(np.uint64))
-    writer.put(all_chunks, bits[chunk_starts], 64)
-    window_leading, window_bits = np.full(len(counts), 64, np.int64), np.zeros(len(counts), np.int64)
-    # All chunks advance together: each iteration writes one sample of every chunk that is long enough.
-    for sample_index in range(1, int(counts.max())):
-        chunk_indexes = np.flatnonzero(counts > sample_index)
-        samples = chunk_starts[chunk_indexes] + sample_index
-        delta = times[samples] - times[samples - 1]
-        if sample_index == 1:
-            _put_varint(writer, chunk_indexes, delta.astype(np.uint64))
-        else:
-            _put_delta_of_deltas(writer, chunk_indexes, delta - (times[samples - 1] - times[samples - 2]))
-        _put_value(writer, chunk_indexes, bits[samples] ^ bits[samples - 1], window_leading, window_bits)
-    return writer.pack()
+    firsts = counts.cumsum() - counts
+    parts = []
+    sizes = np.zeros(len(counts), np.int64)
+    for start in range(0, len(counts), _CHUNKS_AT_ONCE):
+        batch = slice(start, start + _CHUNKS_AT_ONCE)
+        data, sizes[batch] = _encode_batch(times, values.view(np.uint64), firsts[batch], counts[batch])
+        parts.append(data)
+    return b"".join(parts), sizes.cumsum()
 
 
-def _put_varint(writer: ParallelBitWriter, chunk_indexes: Int64Array, values: Numbers) -> None:
-    while len(chunk_indexes):
-        rest = values >> np.uint64(7)
-        writer.put(chunk_indexes, (values & np.uint64(0x7F)) | np.where(rest > 0, np.uint64(0x80), np.uint64(0)), 8)
-        chunk_indexes, values = chunk_indexes[rest > 0], rest[rest > 0]
+def _encode_batch(times: Times, values: Numbers, firsts: Int64Array, counts: Int64Array) -> tuple[bytes, Int64Array]:
+    """Return the concatenated chunks whose samples begin at ``firsts``, and the size of each."""
+    rows = np.arange(max(2, counts.max()))[:, np.newaxis]
+    samples = np.minimum(firsts + rows, firsts + counts - 1)
+    time_codes = _time_codes(times.take(samples), counts)
+    value_codes = _value_codes(values.take(samples))
+    widths = (time_codes.widths + value_codes.widths).reshape(samples.shape)
+    ends = widths.cumsum(axis=0)
+    sizes = (ends[counts - 1, np.arange(len(counts))] + 7) // 8
+    ends += (sizes.cumsum() - sizes) * 8
+    size = int(sizes.sum())
+    words = np.zeros(size // 8 + 2, np.uint64)
+    time_codes.write(words, (ends - widths).ravel())
+    value_codes.write(words, ends.ravel() - value_codes.widths)
+    return words.astype(">u8").tobytes()[:size], sizes
 
 
-def _put_delta_of_deltas(writer: ParallelBitWriter, chunk_indexes: Int64Array, delta_of_deltas: Int64Array) -> None:
-    is_pending = delta_of_deltas != 0
-    writer.put(chunk_indexes[~is_pending], np.zeros(int((~is_pending).sum()), np.uint64), 1)
-    for prefix_ones, bits in enumerate(_TIME_BITS, 1):
-        fits = (
-            is_pending
-            if bits == 64
-            else is_pending & (delta_of_deltas > -(1 << (bits - 1))) & (delta_of_deltas <= 1 << (bits - 1))
-        )
-        fitting_chunks = chunk_indexes[fits]
-        prefix = (1 << (prefix_ones + 1)) - 2 if prefix_ones < 4 else 15
-        writer.put(fitting_chunks, np.full(len(fitting_chunks), prefix, np.uint64), min(prefix_ones + 1, 4))
-        writer.put(fitting_chunks, delta_of_deltas[fits].view(np.uint64), bits)
-        is_pending &= ~fits
+def _time_codes(times: Times, counts: Int64Array) -> _Codes:
+    """Encode the first timestamp and the first delta as varints, and then the deltas of deltas."""
+    codes, chunk_count = _Codes(times.size), len(counts)
+    zigzag = (times[0] << 1) ^ (times[0] >> 63)
+    codes.put_varints(np.arange(chunk_count), zigzag.view(np.uint64))
+    deltas = np.diff(times, axis=0)
+    longer = np.flatnonzero(counts > 1)
+    codes.put_varints(longer + chunk_count, deltas[0, longer].view(np.uint64))
+    is_sample = np.arange(2, len(times))[:, np.newaxis] < counts
+    irregular = np.flatnonzero((deltas[1:] != deltas[:-1]) & is_sample)
+    changes = deltas[1:].take(irregular) - deltas.take(irregular)
+    magnitudes = np.where(changes > 0, changes - 1, -changes)  # n bits hold -(2^(n-1) - 1) to 2^(n-1)
+    classes = _TIME_LIMITS.view(np.uint64).searchsorted(magnitudes.view(np.uint64), side="right")
+    cells, prefix_bits = irregular + 2 * chunk_count, _TIME_PREFIX_BITS[classes]
+    codes.put(cells, 0, _TIME_PREFIXES[classes], prefix_bits)
+    codes.put(cells, prefix_bits, changes.view(np.uint64), _TIME_BITS[classes])
+    return codes
 
 
-def _put_value(
-    writer: ParallelBitWriter,
-    chunk_indexes: Int64Array,
-    xor: Numbers,
-    window_leading: Int64Array,
-    window_bits: Int64Array,
-) -> None:
-    """Write the next value of the XOR chunks ``chunk_indexes``.
-
-    ``xor`` is the value XORed with the previous one. ``window_leading`` and ``window_bits`` hold each chunk's
-    previous window, as its leading zeros and its significant bits, and are updated in place.
-    """
-    is_same = xor == 0
-    writer.put(chunk_indexes[is_same], np.zeros(int(is_same.sum()), np.uint64), 1)
-    chunk_indexes, xor = chunk_indexes[~is_same], xor[~is_same]
-    leading_zeros = np.minimum(64 - _bit_length(xor), 31)
-    trailing_zeros = _bit_length(xor & (~xor + np.uint64(1))) - 1
-    previous_leading, previous_bits = window_leading[chunk_indexes], window_bits[chunk_indexes]
-    fits_window = (
-        (previous_leading <= leading_zeros)
-        & (64 - previous_leading - previous_bits <= trailing_zeros)
-        & (previous_bits > 0)
-    )
-    new_window_chunks = chunk_indexes[~fits_window]
-    window_leading[new_window_chunks] = leading_zeros[~fits_window]
-    window_bits[new_window_chunks] = 64 - leading_zeros[~fits_window] - trailing_zeros[~fits_window]
-    writer.put(chunk_indexes, np.where(fits_window, np.uint64(2), np.uint64(3)), 2)
-    writer.put(new_window_chunks, window_leading[new_window_chunks].astype(np.uint64), 5)
-    writer.put(new_window_chunks, (window_bits[new_window_chunks] & 63).astype(np.uint64), 6)
-    writer.put(
-        chunk_indexes,
-        shifted(xor, 64 - window_leading[chunk_indexes] - window_bits[chunk_indexes]),
-        window_bits[chunk_indexes],
-    )
+def _value_codes(values: Numbers) -> _Codes:
+    """Encode the first value in full, and of each other one the window in which it differs from the previous one."""
+    codes, chunk_count = _Codes(values.size), values.shape[1]
+    codes.put(np.arange(chunk_count), 0, values[0], 64)
+    xors = values[1:] ^ values[:-1]
+    all_windows = _windows(xors)
+    changed = np.flatnonzero(xors != 0)
+    cells = changed + chunk_count
+    windows = all_windows.take(cells)
+    bits = np.bitwise_count(windows).astype(np.int64)
+    trailing_zeros = np.bitwise_count(~windows & (windows - 1))
+    # "10" keeps the window. "11" announces another, by 5 bits for its leading zeros and 6 for its width.
+    headers, header_bits = np.full(len(cells), 0b10), np.full(len(cells), 2)
+    new = np.flatnonzero(windows != all_windows.take(changed))
+    leading_zeros = 64 - bits[new] - trailing_zeros[new]
+    headers[new] = (0b11 << 11) | (leading_zeros << 6) | (bits[new] & 63)
+    header_bits[new] = 13
+    codes.put(cells, 0, headers.view(np.uint64), header_bits)
+    codes.put(cells, header_bits, xors.take(changed) >> trailing_zeros, bits)
+    return codes
 
 
-def _bit_length(numbers: Numbers) -> Int64Array:
-    """Return the bit length of each number, not counting leading zeros."""
-    length = np.zeros(len(numbers), np.int64)
-    remaining = numbers.copy()
-    for bits in (32, 16, 8, 4, 2, 1):
-        is_long = remaining >> np.uint64(bits) > 0
-        length += np.where(is_long, bits, 0)
-        remaining = np.where(is_long, remaining >> np.uint64(bits), remaining)
-    return length + (remaining > 0)
+def _windows(xors: Numbers) -> Numbers:
+    """Return the mask of each sample's window. It is the previous sample's if that covers all bits that differ."""
+    up_to_highest = xors.copy()
+    for shift in (1, 2, 4, 8, 16):
+        up_to_highest |= up_to_highest >> shift
+    up_to_highest |= (1 << (64 - _MAX_LEADING_ZEROS)) - 1
+    from_lowest = xors | -xors
+    windows = np.zeros((len(xors) + 1, xors.shape[1]), np.uint64)
+    np.bitwise_and(up_to_highest, from_lowest, out=windows[1:])
+    for previous, window, xor in zip(windows[:-1], windows[1:], xors, strict=True):
+        np.putmask(window, (xor & previous) == xor, previous)
+    return windows
