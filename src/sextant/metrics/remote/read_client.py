@@ -11,6 +11,7 @@ from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host, Status
 from sextant.foundation.errors import one_sentence
 from sextant.metrics.config.sections import RemoteRead
+from sextant.metrics.model._sorting import sorted_series
 from sextant.metrics.model.samples import SeriesGroup
 from sextant.metrics.model.storage import PartialResult, Queryable
 from sextant.metrics.remote.compression import pack, unpack
@@ -182,11 +183,11 @@ class MergedStorage:
         readers, loop = self.readers, self._loop
         if not readers or loop is None:
             return local
-        found = set(local)
+        found = list(local)
         for matchers in matcher_sets:
             others, _ = asyncio.run_coroutine_threadsafe(self._ask(readers, matchers, start, end), loop).result()
-            found.update(labels for group in others for labels in group.labels)
-        return sorted(found)[: limit or None]
+            found.extend(labels for group in others for labels in group.labels)
+        return sorted_series(found, limit)
 
     def label_names(self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int, limit: int = 0) -> list[str]:
         return self._local.label_names(matcher_sets, start, end, limit)

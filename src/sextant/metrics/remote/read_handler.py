@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from google.protobuf.message import DecodeError
 
+from sextant.metrics._streaming import stream_of
 from sextant.metrics.model.samples import SeriesGroup
 from sextant.metrics.model.storage import Queryable
 from sextant.metrics.remote.compression import LARGEST_BODY, pack, unpack
@@ -14,7 +15,8 @@ from sextant.metrics.remote.read_response import (
     STREAMED_CHUNKS,
     TooManySamplesError,
     encode_result,
-    stream,
+    encode_series,
+    sorted_frames,
 )
 from sextant.prometheus.model.labels import Matcher, MatchOp
 from sextant.prometheus.prompb import V1
@@ -80,8 +82,8 @@ class ReadHandler:
     ) -> AsyncIterator[bytes]:
         async with self._gate:
             for number, (matchers, query) in enumerate(queries):
-                pieces = stream(self._select(matchers, query), external, number)
-                while piece := await asyncio.to_thread(next, pieces, b""):
+                series = await asyncio.to_thread(encode_series, self._select(matchers, query), external)
+                async for piece in stream_of(sorted_frames(series, number)):
                     yield piece
 
     def _select(self, matchers: Sequence[Matcher], query: Any) -> Iterable[SeriesGroup]:

@@ -1,33 +1,35 @@
 """Encoding and decoding of the two remote read response types: samples and streamed chunks."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import lru_cache
 from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
 
+from sextant.metrics.model._sorting import sort_key, sorted_steps
 from sextant.metrics.model.samples import ABSENT, SeriesGroup, is_absent
+from sextant.metrics.remote import _chunk_encoder
 from sextant.metrics.remote.chunked import frame, frames
 from sextant.metrics.remote.histograms import to_message, value_of
 from sextant.metrics.remote.rows import Row, grouped
 from sextant.metrics.remote.write_request import LATEST_TIME, TIME_WIDTH, encode_labels
-from sextant.metrics.tsdb.prometheus.chunks import Encoding, decode_chunks
-from sextant.metrics.tsdb.prometheus.histograms import encode_histograms
-from sextant.metrics.tsdb.prometheus.xor_writer import encode_xor
+from sextant.metrics.tsdb.prometheus.chunks import decode_chunks
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels, labels_of
 from sextant.prometheus.prompb import V1
-from sextant.wire.proto.codec import length_delimited
+from sextant.wire.proto.codec import encode_varint, length_delimited
 
 SAMPLES: Final = 0
 STREAMED_CHUNKS: Final = 1
-CHUNK_SAMPLES: Final = 120
+CHUNK_SAMPLES: Final = _chunk_encoder.CHUNK_SAMPLES
 LARGEST_FRAME: Final = 1 << 20
 """Target frame size in bytes. A single chunk may exceed it."""
 _WIDEST_TIME: Final = 10
+_CACHED_FIELDS: Final = 4096
+"""How many encoded labels and chunk headers one response remembers."""
 
-Chunk = tuple[int, int, int, bytes]
-"""A chunk as its first timestamp, last timestamp, encoding and data."""
+Chunk = _chunk_encoder.Chunk
 
 
 class TooManySamplesError(ValueError):
@@ -36,6 +38,10 @@ class TooManySamplesError(ValueError):
 
 def _with(labels: Labels, external: Mapping[str, str]) -> Labels:
     return labels_of({**external, **dict(labels)}) if external else labels
+
+
+def _label_encoder() -> Callable[[tuple[str, str]], bytes]:
+    return lru_cache(_CACHED_FIELDS)(lambda pair: encode_labels((pair,)))
 
 
 def encode_result(groups: Iterable[SeriesGroup], external: Mapping[str, str], max_samples: int) -> bytes:
@@ -47,6 +53,7 @@ def encode_result(groups: Iterable[SeriesGroup], external: Mapping[str, str], ma
     """
     pieces: list[bytes] = []
     count = 0
+    encode_label = _label_encoder()
     for group in groups:
         count += int((~is_absent(group.values)).sum()) + sum(map(len, group.histograms.values()))
         if count > max_samples:
@@ -55,7 +62,7 @@ def encode_result(groups: Iterable[SeriesGroup], external: Mapping[str, str], ma
         for place, labels in enumerate(group.labels):
             values = np.ascontiguousarray(group.values[place], "<f8")
             records[:, 3:11] = values.view(np.uint8).reshape(-1, 8)
-            series = encode_labels(_with(labels, external)) + records[~is_absent(values)].tobytes()
+            series = b"".join(map(encode_label, _with(labels, external))) + records[~is_absent(values)].tobytes()
             for at, histogram in sorted(group.histograms.get(place, {}).items()):
                 message = V1["Histogram"]()
                 to_message(histogram, int(group.times[at]), message)
@@ -80,36 +87,7 @@ def _records(times: NDArray[np.int64]) -> NDArray[np.uint8]:
 
 def chunks_of(group: SeriesGroup) -> list[list[Chunk]]:
     """Encode each series of a group as Prometheus chunks, in time order."""
-    found: list[list[Chunk]] = [[] for _ in group.labels]
-    rows, columns = np.nonzero(~is_absent(group.values))
-    runs = np.zeros(len(rows), np.int64)
-    for row, by_time in group.histograms.items():
-        first, last = np.searchsorted(rows, [row, row + 1])
-        floats, own = columns[first:last], sorted(by_time)
-        # chunks of floats and of histograms must not overlap
-        runs[first:last] = np.searchsorted(own, floats)
-        before = np.searchsorted(floats, own)
-        for run in np.unique(before).tolist():
-            part = [(int(group.times[at]), by_time[at]) for at, mine in zip(own, before, strict=True) if mine == run]
-            found[row] += [(begin, end, Encoding.FLOAT_HISTOGRAM, data) for begin, end, data in encode_histograms(part)]
-    if len(rows):
-        times, values = group.times[columns], group.values[rows, columns]
-        is_edge = np.append(True, (np.diff(rows) != 0) | (np.diff(runs) != 0))
-        starts = np.flatnonzero(is_edge)
-        sizes = np.diff(np.append(starts, len(rows)))
-        parts = -(-sizes // CHUNK_SAMPLES)
-        within = np.arange(parts.sum()) - np.repeat(np.cumsum(parts) - parts, parts)
-        firsts = np.repeat(starts, parts) + within * CHUNK_SAMPLES
-        counts = np.diff(np.append(firsts, len(rows)))
-        data, ends = encode_xor(times, values, counts)
-        begin = 0
-        for first, size, end in zip(firsts.tolist(), counts.tolist(), ends.tolist(), strict=True):
-            chunk = size.to_bytes(2, "big") + data[begin:end]
-            found[rows[first]].append((int(times[first]), int(times[first + size - 1]), Encoding.XOR, chunk))
-            begin = end
-    for row in group.histograms:
-        found[row].sort(key=lambda chunk: chunk[0])
-    return found
+    return [chunks for _, chunks in _chunk_encoder.chunked_series([group])]
 
 
 def stream(groups: Iterable[SeriesGroup], external: Mapping[str, str], query: int) -> Iterator[bytes]:
@@ -118,23 +96,43 @@ def stream(groups: Iterable[SeriesGroup], external: Mapping[str, str], query: in
     The ``external`` labels are added to each series, and ``query`` is the query's index in the request. Only compressed
     samples are buffered.
     """
-    found = [
-        (_with(labels, external), chunks)
-        for group in groups
-        for labels, chunks in zip(group.labels, chunks_of(group), strict=True)
-    ]
-    found.sort(key=lambda one: one[0])
-    for labels, chunks in found:
-        names = [{"name": name, "value": value} for name, value in labels]
-        part: list[dict[str, Any]] = []
-        size = 0
-        for number, (begin, end, encoding, data) in enumerate(chunks, 1):
-            part.append({"min_time_ms": begin, "max_time_ms": end, "type": encoding, "data": data})
+    yield from filter(None, sorted_frames(encode_series(groups, external), query))
+
+
+def encode_series(groups: Iterable[SeriesGroup], external: Mapping[str, str]) -> dict[str, tuple[bytes, ...]]:
+    """Encode each series as a ``prometheus.ChunkedSeries`` for each of its frames. The keys sort as the labels do."""
+    encode_label, chunk_header = _label_encoder(), lru_cache(_CACHED_FIELDS)(_chunk_header)
+    found = {}
+    for stored_labels, chunks in _chunk_encoder.chunked_series(groups):
+        labels = _with(stored_labels, external)
+        encoded_labels = b"".join(map(encode_label, labels))
+        messages, fields, size = [], [encoded_labels], 0
+        for begin, end, encoding, data in chunks:
+            if size >= LARGEST_FRAME:
+                messages.append(b"".join(fields))
+                fields, size = [encoded_labels], 0
+            fields += (chunk_header(begin, end, encoding, len(data)), data)
             size += len(data)
-            if size >= LARGEST_FRAME or number == len(chunks):
-                series = {"labels": names, "chunks": part}
-                yield frame(V1["ChunkedReadResponse"](chunked_series=[series], query_index=query).SerializeToString())
-                part, size = [], 0
+        if chunks:
+            found[sort_key(labels)] = (*messages, b"".join(fields))
+    return found
+
+
+def _chunk_header(begin: int, end: int, encoding: int, size: int) -> bytes:
+    """Encode an item of ``ChunkedSeries.chunks`` up to the ``size`` bytes of its data."""
+    fields: bytes = V1["Chunk"](min_time_ms=begin, max_time_ms=end, type=encoding).SerializeToString()
+    fields += b"\x22" + encode_varint(size)
+    return b"\x12" + encode_varint(len(fields) + size) + fields
+
+
+def sorted_frames(series: dict[str, tuple[bytes, ...]], query: int) -> Iterator[bytes]:
+    """Consume the result of ``encode_series``. Yield its frames, and an empty string after each step of sorting."""
+    query_index = V1["ChunkedReadResponse"](query_index=query).SerializeToString()
+    for keys in sorted_steps(series):
+        yield b""
+        for key in keys:
+            for message in series.pop(key):
+                yield frame(length_delimited(b"\x0a", message) + query_index)
 
 
 def read_result(data: bytes) -> list[SeriesGroup]:

@@ -10,6 +10,7 @@ from itertools import chain
 from typing import Final
 
 from sextant.metrics.model._namespace_labels import SINCE_PARAMETER, namespace_label
+from sextant.metrics.model._sorting import sorted_series, sorted_texts
 from sextant.metrics.model.samples import SeriesGroup
 from sextant.metrics.model.storage import PartialResult, Queryable
 from sextant.metrics.web.form import FIRST, Form, parse_time
@@ -71,7 +72,7 @@ class _Since:
             for part, since in split_selector(matchers, self.starts):
                 if since <= end:
                     found |= self._series_since(part, since, max(start, since), end)
-        return sorted(found)[: limit or None]
+        return sorted_series(found, limit)
 
     def _series_since(self, matchers: Sequence[Matcher], since: int, start: int, end: int) -> set[Labels]:
         """List series. The index knows times roughly, so samples decide about those it also has before ``since``."""
@@ -93,4 +94,4 @@ class _Since:
         self, name: str, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int, limit: int = 0
     ) -> list[str]:
         pairs = chain.from_iterable(self.series(matcher_sets, start, end))
-        return sorted({value for key, value in pairs if key == name})[: limit or None]
+        return sorted_texts({value for key, value in pairs if key == name}, limit)

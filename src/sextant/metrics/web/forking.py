@@ -7,6 +7,7 @@ runs on another core and does not delay the server. An idle server has no extra 
 
 import contextlib
 import gc
+import io
 import logging
 import os
 import pickle
@@ -14,10 +15,11 @@ import select
 import signal
 import sys
 import traceback
+from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
-from typing import Final, NoReturn, TypeVar
+from typing import Any, Final, NoReturn, TypeVar
 
 from sextant.metrics.promql import Limits, QueryError
 from sextant.metrics.promql.values.source import Guard
@@ -66,7 +68,7 @@ class QueryForker:
         if (output := query.wait()) is None:
             _logger.warning("the process of a query did not get a lock; the query runs again in the server")
             return work(limits)
-        outcome: _T | Exception = pickle.loads(output)  # noqa: S301 - written by our own child
+        outcome: _T | Exception = pickle.load(io.BufferedReader(output))  # noqa: S301 - written by our own child
         if isinstance(outcome, Exception):
             raise outcome
         return outcome
@@ -74,6 +76,24 @@ class QueryForker:
 
 class _Forked(BaseException):
     """Unwinds a query in the parent, after its child has taken over."""
+
+
+class _Output(io.RawIOBase):
+    """What a child has written. It is kept and unpickled in pieces, as one large copy would stall the event loop."""
+
+    def __init__(self) -> None:
+        self.pieces: deque[bytes] = deque()
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        piece = self.pieces.popleft() if self.pieces else b""
+        size = min(len(piece), len(buffer))
+        buffer[:size] = piece[:size]
+        if size < len(piece):
+            self.pieces.appendleft(piece[size:])
+        return size
 
 
 class _Query:
@@ -127,7 +147,7 @@ class _Query:
         finally:
             os._exit(status)
 
-    def wait(self) -> bytearray | None:
+    def wait(self) -> _Output | None:
         """In the parent, return the child's output, or None if it is stuck. The child is gone afterwards."""
         output = None
         try:
@@ -142,15 +162,15 @@ class _Query:
             raise QueryError(f"the query's process {reason}; it may have run out of memory")
         return output
 
-    def _read(self) -> bytearray | None:
-        output, guard, poll, asleep = bytearray(), Guard(self._limits), select.poll(), 0.0
+    def _read(self) -> _Output | None:
+        output, guard, poll, asleep = _Output(), Guard(self._limits), select.poll(), 0.0
         poll.register(self._pipe, select.POLLIN)
         while asleep < STUCK_SECONDS:
             guard.check()
             if not poll.poll(_POLL_SECONDS * 1000):
                 asleep = asleep + _POLL_SECONDS if _is_asleep(self._child) else 0.0
             elif data := os.read(self._pipe, 1 << 16):
-                output += data
+                output.pieces.append(data)
             else:
                 return output
         return None

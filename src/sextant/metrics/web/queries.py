@@ -37,13 +37,14 @@ from sextant.metrics.promql.values.source import Guard
 from sextant.metrics.querycost import Budget, CostEstimator
 from sextant.metrics.querylog import QueryLog
 from sextant.metrics.tsdb.storage import Storage
+from sextant.metrics.web._large_json import EncodedJson
 from sextant.metrics.web._namespace_since import namespace_starts, split_selector, visible_part
 from sextant.metrics.web.explain import MAX_NODES, explain
 from sextant.metrics.web.forking import QueryForker
 from sextant.metrics.web.form import FIRST, LAST, Form
 from sextant.metrics.web.light_queries import LightQueries
 from sextant.metrics.web.responses import TRUNCATED, Answer, ApiError, ErrorType, invalid
-from sextant.metrics.web.result_json import render, seconds, value_text
+from sextant.metrics.web.result_json import render_pieces, seconds, value_text
 from sextant.prometheus.model.labels import Matcher
 
 MAX_POINTS: Final = 11_000
@@ -60,7 +61,7 @@ _T = TypeVar("_T")
 class _Encoded(NamedTuple):
     """A query's result as the JSON ``data`` of a response, with its annotations and statistics."""
 
-    data: bytes
+    pieces: list[bytes]
     warnings: list[str]
     infos: list[str]
     stats: JSONObject
@@ -180,20 +181,21 @@ class QueryEndpoints:
         def work(source: Queryable, limits: Limits) -> _Encoded:
             result = self._evaluate(form, times, source, limits)
             stats = _statistics(result, self._clock.monotonic() - began)
-            data, is_cut = render(result, limit, Guard(limits).check)
+            pieces, is_cut = render_pieces(result, limit, Guard(limits).check)
             if form.text("stats"):
-                data = b'%s,"stats":%s}' % (data[:-1], orjson.dumps(stats))
+                pieces[-1] = b'%s,"stats":%s}' % (pieces[-1][:-1], orjson.dumps(stats))
             if self._estimate and form.text("cost").lower() in ("1", "t", "true"):
                 cost = {"estimated": self._cost(form, times, limits), "actual": _actual_cost(result)}
-                data = b'%s,"cost":%s}' % (data[:-1], orjson.dumps(cost))
+                pieces[-1] = b'%s,"cost":%s}' % (pieces[-1][:-1], orjson.dumps(cost))
             warnings, infos = result.notes()
-            return _Encoded(data, [*warnings, TRUNCATED] if is_cut else warnings, infos, stats)
+            return _Encoded(pieces, [*warnings, TRUNCATED] if is_cut else warnings, infos, stats)
 
         self._log.running.add(1)
         try:
             found = await self._run_by_weight(form, (form.text("query"), times.end - times.start, times.step), work)
             details["stats"] = found.stats
-            return Answer(orjson.Fragment(found.data), found.warnings, found.infos)
+            data = EncodedJson(found.pieces) if len(found.pieces) > 1 else orjson.Fragment(found.pieces[0])
+            return Answer(data, found.warnings, found.infos)
         except ApiError as error:
             details["error"] = str(error)
             raise

@@ -1,6 +1,6 @@
 """The success and error envelopes of API v1."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from typing import Any, Final
@@ -8,6 +8,7 @@ from typing import Any, Final
 import orjson
 
 from sextant.foundation.errors import SextantError
+from sextant.metrics.web._large_json import encode_data
 from sextant.wire.http.messages import Response
 
 JSON: Final = ("content-type", "application/json")
@@ -41,7 +42,10 @@ def invalid(parameter: str, text: object) -> ApiError:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """A successful API response. ``data`` is plain data, a pre-encoded ``orjson.Fragment``, or None for no content."""
+    """A successful API response. ``data`` is plain data, a pre-encoded ``orjson.Fragment``, or None for no content.
+
+    Large data may have one of the forms in ``_large_json``.
+    """
 
     data: Any
     warnings: Sequence[str] = ()
@@ -56,12 +60,17 @@ def valid_utf8(text: str) -> str:
 def reply(answer: Answer) -> Response:
     if answer.data is None:
         return Response(204)
-    document: dict[str, Any] = {"status": "success", "data": answer.data}
+    return Response(200, [JSON], b"".join(encode_answer(answer)))
+
+
+def encode_answer(answer: Answer) -> Iterator[bytes]:
+    yield b'{"status":"success","data":'
+    yield from encode_data(answer.data)
     if answer.warnings:
-        document["warnings"] = [valid_utf8(text) for text in answer.warnings]
+        yield b',"warnings":' + orjson.dumps([valid_utf8(text) for text in answer.warnings])
     if answer.infos:
-        document["infos"] = [valid_utf8(text) for text in answer.infos]
-    return Response(200, [JSON], orjson.dumps(document))
+        yield b',"infos":' + orjson.dumps([valid_utf8(text) for text in answer.infos])
+    yield b"}"
 
 
 def refusal(error: ApiError) -> Response:

@@ -8,6 +8,7 @@ import numpy as np
 import orjson
 
 from sextant.foundation.go.floats import format_float, format_sample
+from sextant.metrics._streaming import PIECE_BYTES
 from sextant.metrics.promql import Result, ValueType
 from sextant.metrics.promql.histograms.buckets import Bucket, all_buckets, is_custom
 from sextant.metrics.promql.values.frames import Floats
@@ -59,21 +60,36 @@ def render(result: Result, limit: int = 0, check: Callable[[], None] = lambda: N
 
     Also return whether ``limit`` truncated the series. ``check`` is called regularly, and may raise to abort.
     """
+    pieces, is_cut = render_pieces(result, limit, check)
+    return b"".join(pieces), is_cut
+
+
+def render_pieces(result: Result, limit: int, check: Callable[[], None]) -> tuple[list[bytes], bool]:
+    """Return the same as ``render``, in pieces of about ``PIECE_BYTES`` that consist of whole series."""
     if result.type is ValueType.STRING:
         text = orjson.dumps(valid_utf8(result.text)).decode()
-        return f'{{"resultType":"string","result":[{seconds(int(result.times[0]))},{text}]}}'.encode(), False
+        return [f'{{"resultType":"string","result":[{seconds(int(result.times[0]))},{text}]}}'.encode()], False
     if result.type is ValueType.SCALAR:
         value = format_float(float(result.values[0, 0]))
-        return f'{{"resultType":"scalar","result":[{seconds(int(result.times[0]))},"{value}"]}}'.encode(), False
+        return [f'{{"resultType":"scalar","result":[{seconds(int(result.times[0]))},"{value}"]}}'.encode()], False
     count = len(result.labels)
     is_cut = 0 < limit < count
     rows = range(limit if is_cut else count)
-    series: list[str] = []
-    for text in _vector(result, rows) if result.type is ValueType.VECTOR else _matrix(result, rows):
-        series.append(text)
-        if not len(series) % _SERIES_PER_CHECK:
+    pieces: list[bytes] = []
+    texts, size = [f'{{"resultType":"{_NAMES[result.type]}","result":['], 0
+    for number, text in enumerate(
+        _vector(result, rows) if result.type is ValueType.VECTOR else _matrix(result, rows), 1
+    ):
+        if size >= PIECE_BYTES:
+            pieces.append("".join(texts).encode())
+            texts, size = [], 0
+        texts += ("," if number > 1 else "", text)
+        size += len(text)
+        if not number % _SERIES_PER_CHECK:
             check()
-    return f'{{"resultType":"{_NAMES[result.type]}","result":[{",".join(series)}]}}'.encode(), is_cut
+    texts.append("]}")
+    pieces.append("".join(texts).encode())
+    return pieces, is_cut
 
 
 def _metric(result: Result, row: int) -> str:

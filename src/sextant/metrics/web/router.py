@@ -1,18 +1,23 @@
 """The HTTP router of the metrics server, and the handling common to all responses."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import aclosing
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 from urllib.parse import unquote
 
 from isal import igzip as gzip
+from isal import isal_zlib
 
 from sextant.foundation.regex import Regex
+from sextant.metrics._streaming import body_of
+from sextant.metrics.remote.read_handler import STREAM_TYPE
+from sextant.metrics.web._large_json import is_large
 from sextant.metrics.web.form import Form
-from sextant.metrics.web.responses import Answer, ApiError, ErrorType, refusal, reply
+from sextant.metrics.web.responses import JSON, Answer, ApiError, ErrorType, encode_answer, refusal, reply
 from sextant.wire._tolerance import clean_path_redirect
-from sextant.wire.http.dispatch import plain
+from sextant.wire.http.dispatch import closable, plain
 from sextant.wire.http.messages import Reply, Request, Response
 
 Endpoint: TypeAlias = Callable[[Form], Awaitable[Answer]]
@@ -25,6 +30,7 @@ _VALUES: Final = "/values"
 _SMALL: Final = 1400
 """Shorter replies fit into one packet and are not compressed."""
 _LONG: Final = 64 * 1024
+_GZIP: Final = 31
 _CORS: Final = (
     ("access-control-allow-headers", "Accept, Authorization, Content-Type, Origin"),
     ("access-control-allow-methods", "GET, POST, OPTIONS"),
@@ -95,7 +101,8 @@ class WebRouter:
             return plain(404, "404 page not found")
         if request.method not in methods:
             return _not_allowed(methods)
-        return reply(await endpoint(await Form.of(request)))
+        answer = await endpoint(await Form.of(request))
+        return Response(200, [JSON], await body_of(encode_answer(answer))) if is_large(answer.data) else reply(answer)
 
     def _redirect_to_route(self, request: Request, path: str) -> Response | None:
         """Redirect a path that differs from a route by a trailing slash, letter case or escapes."""
@@ -112,12 +119,27 @@ def _not_allowed(methods: tuple[str, ...]) -> Response:
 
 async def _compressed(request: Request, response: Response) -> Response:
     body = response.body
-    is_wanted = "gzip" in request.headers.get("accept-encoding").lower()
-    if not isinstance(body, bytes) or len(body) < _SMALL or not is_wanted:
+    if (isinstance(body, bytes) and len(body) < _SMALL) or "gzip" not in request.headers.get("accept-encoding").lower():
         return response
-    if any(name.lower() == "content-encoding" for name, _ in response.headers):
+    headers = {name.lower(): value for name, value in response.headers}
+    if "content-encoding" in headers:
         return response
-    packed = await asyncio.to_thread(gzip.compress, body, 1) if len(body) > _LONG else gzip.compress(body, 1)
+    packed: bytes | AsyncIterator[bytes]
+    if isinstance(body, bytes):
+        packed = await asyncio.to_thread(gzip.compress, body, 1) if len(body) > _LONG else gzip.compress(body, 1)
+    elif headers.get("content-type") == STREAM_TYPE:  # chunks are compressed already
+        return response
+    else:
+        packed = _compressed_stream(body)
     return Response(
         response.status, [*response.headers, ("content-encoding", "gzip"), ("vary", "Accept-Encoding")], packed
     )
+
+
+async def _compressed_stream(body: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    compressor = isal_zlib.compressobj(1, wbits=_GZIP)
+    async with aclosing(closable(body)) as pieces:
+        async for piece in pieces:
+            if packed := compressor.compress(piece):
+                yield packed
+    yield compressor.flush()

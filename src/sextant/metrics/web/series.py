@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any, Final
 
 from sextant.metrics.model.storage import Queryable
+from sextant.metrics.web._large_json import LabelObjects, is_large
 from sextant.metrics.web._namespace_since import visible_part
 from sextant.metrics.web.form import FIRST, LAST, Form
 from sextant.metrics.web.responses import TRUNCATED, Answer, ApiError, ErrorType
@@ -24,7 +25,8 @@ class Series:
     async def series(self, form: Form) -> Answer:
         form.matchers(must_have_any=True, names_parameter=True)
         answer = await self._listed(form, visible_part(self._source, form).series)
-        return Answer([dict(labels) for labels in answer.data], answer.warnings)
+        objects = LabelObjects(answer.data)
+        return Answer(objects if is_large(answer.data) else objects[:], answer.warnings)
 
     async def names(self, form: Form) -> Answer:
         return await self._listed(form, visible_part(self._source, form).label_names)

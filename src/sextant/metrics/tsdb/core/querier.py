@@ -3,15 +3,19 @@
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 from functools import cached_property, partial
+from typing import Final
 
 import numpy as np
 
+from sextant.metrics.model._sorting import sorted_series, sorted_texts
 from sextant.metrics.model.samples import SeriesGroup
 from sextant.metrics.tsdb.core.merge import answer
 from sextant.metrics.tsdb.core.scan import SelectedSeries
 from sextant.metrics.tsdb.core.selection_cache import SelectionCache
 from sextant.metrics.tsdb.core.series_set import Source
 from sextant.prometheus.model.labels import Labels, Matcher
+
+_SERIES_AT_ONCE: Final = 4096
 
 
 class Querier(ABC):
@@ -34,14 +38,18 @@ class Querier(ABC):
 
     def series(self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int, limit: int = 0) -> list[Labels]:
         """Return the series that match any matcher set and may have samples in the range, without reading samples."""
-        label_sets: set[Labels] = set()
+        return sorted_series(self._label_sets(matcher_sets, start, end), limit)
+
+    def _label_sets(self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int) -> Iterator[Labels]:
         for source in self.sources(start, end):
             for matchers in matcher_sets or [()]:
                 refs = source.select(matchers)
-                members = [refs[piece.members] for piece in source.pieces(refs, start, end)]
-                if members:
-                    label_sets.update(source.labels(np.unique(np.concatenate(members))))
-        return sorted(label_sets)[: limit or None]
+                is_in_range = np.zeros(len(refs), np.bool_)
+                for piece in source.pieces(refs, start, end):
+                    is_in_range[piece.members] = True
+                refs = refs[is_in_range]
+                for first in range(0, len(refs), _SERIES_AT_ONCE):
+                    yield from source.labels(refs[first : first + _SERIES_AT_ONCE])
 
     def label_names(self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int, limit: int = 0) -> list[str]:
         sources = self.sources(start, end)
@@ -53,7 +61,7 @@ class Querier(ABC):
     ) -> list[str]:
         sources = self.sources(start, end)
         value_sets = [source.label_values(name, matchers) for source in sources for matchers in matcher_sets or [()]]
-        return sorted(set().union(*value_sets))[: limit or None]
+        return sorted_texts({value for values in value_sets for value in values}, limit)
 
 
 class CachedQuerier(Querier):

@@ -47,12 +47,16 @@ def label_sets(
     """Build the labels of ``count`` series from the symbols that ``Source.rows`` gives. They share equal pairs."""
     labels: list[Labels] = [()] * count
     for names, indexes, rows in tables:
-        columns = []
-        for name, values in zip(map(text, names), rows.T.tolist(), strict=True):
-            pairs = {value: (name, text(value)) for value in set(values)}
-            columns.append(map(pairs.__getitem__, values))
-        for index, label_set in zip(indexes.tolist(), zip(*columns, strict=True), strict=bool(names)):
-            labels[index] = label_set
+        pairs_by_name: list[tuple[str, dict[int, tuple[str, str]]]] = [(text(name), {}) for name in names]
+        for first in range(0, len(rows), _ROWS_AT_ONCE):  # no single call may keep the interpreter's lock for long
+            part = slice(first, first + _ROWS_AT_ONCE)
+            columns = []
+            for (name, pairs), values in zip(pairs_by_name, rows[part].T.tolist(), strict=True):
+                for value in set(values).difference(pairs):
+                    pairs[value] = name, text(value)
+                columns.append(map(pairs.__getitem__, values))
+            for index, label_set in zip(indexes[part].tolist(), zip(*columns, strict=True), strict=bool(names)):
+                labels[index] = label_set
     return labels
 
 

@@ -1,0 +1,63 @@
+"""Sorts many series in short steps.
+
+One call of ``sorted`` keeps the interpreter's lock until it returns, so it stalls the event loop even from a thread.
+"""
+
+import random
+from bisect import bisect_left
+from collections.abc import Collection, Iterable, Iterator
+from itertools import chain, islice
+from typing import Final
+
+from sextant.prometheus.model.labels import Labels
+
+_STEP: Final = 128
+"""The number of strings in an average step."""
+_SEPARATOR: Final = "\0\0"
+_ESCAPED_NUL: Final = "\0\1"
+_RANDOM: Final = random.Random(0)  # noqa: S311 - it picks pivots, which do not change the result
+
+
+def sort_key(labels: Labels) -> str:
+    """Return a string that compares as the label set does, and several times faster."""
+    key = _SEPARATOR.join(map(_SEPARATOR.join, labels))
+    if key.count("\0") == len(_SEPARATOR) * (2 * len(labels) - 1):
+        return key
+    return _SEPARATOR.join(text.replace("\0", _ESCAPED_NUL) for text in chain.from_iterable(labels))
+
+
+def sorted_steps(texts: Collection[str]) -> Iterator[list[str]]:
+    """Yield distinct strings in order, a few at a time. This is a sample sort, whose first steps yield none."""
+    if len(texts) <= 4 * _STEP:
+        yield sorted(texts)
+        return
+    unsorted = list(texts)
+    pivots: list[str] = []
+    for step in sorted_steps(_RANDOM.choices(unsorted, k=len(unsorted) // _STEP)):
+        pivots += step
+        yield []
+    buckets: list[list[str]] = [[] for _ in range(len(pivots) + 1)]
+    while unsorted:
+        for text in unsorted[-_STEP:]:
+            buckets[bisect_left(pivots, text)].append(text)
+        del unsorted[-_STEP:]
+        yield []
+    for bucket in buckets:
+        yield sorted(bucket)
+        bucket.clear()
+
+
+def sorted_texts(texts: Collection[str], limit: int = 0) -> list[str]:
+    """Return the first ``limit`` of some distinct strings, or all for 0."""
+    return list(islice(chain.from_iterable(sorted_steps(texts)), min(limit, len(texts)) or None))
+
+
+def sorted_series(label_sets: Iterable[Labels], limit: int = 0) -> list[Labels]:
+    """Return the first ``limit`` distinct label sets, or all for 0."""
+    by_key = {sort_key(labels): labels for labels in label_sets}
+    found: list[Labels] = []
+    for keys in sorted_steps(by_key):
+        found += map(by_key.pop, keys)
+        if 0 < limit <= len(found):
+            return found[:limit]
+    return found
