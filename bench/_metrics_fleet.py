@@ -230,14 +230,16 @@ async def _evaluations(server: Server) -> float:
     return sum(float(line.split()[-1]) for line in lines if line.startswith("prometheus_rule_evaluations_total"))
 
 
-async def evaluate_rules(command: Sequence[str], file: Path, groups: Sequence[Any]) -> tuple[list[float], list[bytes]]:
+async def evaluate_rules(
+    command: Sequence[str], file: Path, groups: Sequence[Any], rounds: int = 6
+) -> tuple[list[float], list[bytes]]:
     """Return a server's CPU milliseconds for the first and a later round of rules, its memory, and what they wrote.
 
     A query offset moves the rules to ``NOW``. It is a multiple of the interval, so all servers use the same times.
     """
     count = sum(len(group["rules"]) for group in groups)
     async with serving_fleet(command) as (server, config):
-        pods = [await _new_pod(server, number, '__name__!~".*:.*"') for number in range(2, 8)]
+        pods = [await _new_pod(server, number, '__name__!~".*:.*"') for number in range(2, 2 + rounds)]
         await CLOCK.sleep((NOW - CLOCK.now()) % ROUND_SECONDS)
         offset = round((CLOCK.now() - NOW) / ROUND_SECONDS) * ROUND_SECONDS
         timing = {"interval": f"{ROUND_SECONDS}s", "query_offset": f"{offset}s"}
@@ -256,15 +258,21 @@ async def evaluate_rules(command: Sequence[str], file: Path, groups: Sequence[An
         written = f'count by (__name__) (last_over_time({{__name__=~".*:.*|ALERTS"}}[{ROUND_SECONDS}s]))'
         values = f'{{__name__=~"{"|".join(first_level_records())}"}}[{ROUND_SECONDS}s]'
         return figures, [
-            await ask(server, {"query": text, "time": NOW + 5 * ROUND_SECONDS}) for text in (written, values)
+            await ask(server, {"query": text, "time": NOW + (rounds - 1) * ROUND_SECONDS}) for text in (written, values)
         ]
 
 
-def fleet_rules() -> Iterable[Result]:
+def first_rules() -> Iterable[Result]:
+    return [found for found in fleet_rules(3) if found.scenario == "rules, first run"]
+
+
+def fleet_rules(rounds: int = 6) -> Iterable[Result]:
     groups = rule_groups()
     count = sum(len(group["rules"]) for group in groups)
     with scratch() as root:
-        ours, peer = (asyncio.run(evaluate_rules(command, root / "rules", groups)) for command in (OURS, PROMETHEUS))
+        ours, peer = (
+            asyncio.run(evaluate_rules(command, root / "rules", groups, rounds)) for command in (OURS, PROMETHEUS)
+        )
     assert not any(found := list(map(difference, ours[1], peer[1]))), found
     series = sum(int(one["value"][1]) for one in orjson.loads(peer[1][0])["data"]["result"])
     compared = len(orjson.loads(peer[1][1])["data"]["result"])
@@ -272,4 +280,4 @@ def fleet_rules() -> Iterable[Result]:
     how = f"a round of {count} rules with a new pod; {series:,} series written, {compared:,} compared by value"
     yield result("rules", usual, "CPU ms", how, f"CPU time of a round of a fleet's {count} rules")
     yield result("rules, first run", first, "CPU ms", "with empty caches", "The first round of a fleet's rules")
-    yield result("rules, memory", sizes, "MiB", "resident after six rounds", "Memory after a fleet's rules")
+    yield result("rules, memory", sizes, "MiB", f"resident after {rounds} rounds", "Memory after a fleet's rules")

@@ -50,7 +50,7 @@ def main() -> None:
 
     async def start_and_scrape(storage: Storage, host: Host) -> None:
         await start(storage, host)
-        scrape(storage, load(file), HEAD_START, END)
+        scrape(storage, load(file), HEAD_START, sys.maxsize)
 
     with patch.object(Storage, "start", start_and_scrape):
         runpy.run_module("sextant", run_name="__main__")

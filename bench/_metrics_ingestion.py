@@ -1,10 +1,12 @@
 """The cost of ingestion. All servers get the same samples, and our results must equal those of Prometheus."""
 
 import asyncio
+import os
 import re
 import shutil
+import signal
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from urllib.parse import parse_qs
 
@@ -23,6 +25,8 @@ from bench._metrics_servers import (
     scrape_job,
     serving,
 )
+from bench._metrics_wal import write_wal
+from sextant.prometheus.model.batch import Batch
 from sextant.prometheus.model.labels import NAME, Labels
 from sextant.wire.http.messages import Request, Response
 
@@ -209,12 +213,35 @@ async def _adopt(command: Sequence[str], data: Path, start: int, scrapes: int) -
         return server.cpu, (server.peak_mib, await _summary(server, start, scrapes))
 
 
+async def _replay(data: Path) -> None:
+    """Let Prometheus write the head chunks that it keeps beside a WAL, which shorten its next start."""
+    async with serving(PROMETHEUS, data, {}) as server:
+        os.kill(server.pid, signal.SIGTERM)
+        while (data / "lock").exists():
+            await CLOCK.sleep(0.05)
+
+
 def adoption() -> Iterable[Result]:
+    """Measure the start on a WAL that Prometheus has filled by remote write."""
+    return _adoption(lambda data, scrapes: asyncio.run(_fill(data, write_requests(scrapes))))
+
+
+def adoption_of_scrapes() -> Iterable[Result]:
+    """Measure the start on a generated WAL of the same samples, which takes seconds to make instead of minutes."""
+
+    def fill(data: Path, scrapes: Iterable[tuple[Labels, Batch]]) -> None:
+        write_wal(data / "wal", scrapes)
+        asyncio.run(_replay(data))
+
+    return _adoption(fill)
+
+
+def _adoption(fill: Callable[[Path, Iterable[tuple[Labels, Batch]]], None]) -> Iterable[Result]:
     """Start both servers on copies of a directory with almost three hours of samples in Prometheus' WAL."""
     sources, hosts, scrapes = exporters(), scaled(14), 700
     start = _start_of(scrapes)
     with scratch() as root:
-        asyncio.run(_fill(root / "peer", write_requests(fleet(sources, hosts, start, scrapes))))
+        fill(root / "peer", fleet(sources, hosts, start, scrapes))
         shutil.copytree(root / "peer", root / "ours")
         size = sum(file.stat().st_size for file in (root / "peer" / "wal").iterdir())
         ours = asyncio.run(_adopt(OURS, root / "ours", start, scrapes))

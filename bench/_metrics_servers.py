@@ -167,7 +167,8 @@ async def serving(
         yield server
     finally:
         await server.client.close()
-        process.kill()
+        with contextlib.suppress(ProcessLookupError):  # the block has stopped it
+            process.kill()
         await process.wait()
 
 

@@ -1,13 +1,15 @@
 """Bulk decoding of the float sample records in Prometheus' WAL."""
 
 from collections.abc import Sequence
+from itertools import accumulate, pairwise
 
 import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.tsdb.core.series_set import Times, Values
+from sextant.metrics.tsdb.prometheus._sample_offsets import sample_offsets
 from sextant.metrics.tsdb.prometheus.decoding import Decoder
-from sextant.metrics.tsdb.prometheus.parallel_bitstreams import PADDING, ParallelBitReader
+from sextant.metrics.tsdb.prometheus.parallel_bitstreams import PADDING
 
 _HEADER_BYTES = 17
 """The record type, then the base series reference and timestamp that the samples are relative to."""
@@ -18,42 +20,31 @@ def decode_samples(records: Sequence[bytes]) -> tuple[NDArray[np.int64], Times, 
     records = [record for record in records if len(record) > _HEADER_BYTES]
     if not records:
         return np.zeros(0, np.int64), np.zeros(0, np.int64), np.zeros(0)
-    data = np.frombuffer(b"".join([*records, bytes(PADDING)]), np.uint8)
-    ends = np.cumsum([len(record) for record in records])
-    starts, counts = _sample_offsets(data, (ends - [len(record) for record in records]).tolist(), ends.tolist())
-    streams = ParallelBitReader(data, starts * 8)
-    all_streams = np.arange(len(starts))
-    bases = np.array(
-        [[int.from_bytes(record[1:9], "big"), int.from_bytes(record[9:17], "big")] for record in records]
-    ).T
-    refs = streams.varint(all_streams) + np.repeat(bases[0].astype(np.int64), counts)
-    times = streams.varint(all_streams) + np.repeat(bases[1].astype(np.int64), counts)
-    return refs, times, streams.take(all_streams, 64).view(np.float64)
+    joined = b"".join([*records, bytes(PADDING)])
+    edges = pairwise(accumulate(map(len, records), initial=0))
+    by_record = [sample_offsets(joined, start + _HEADER_BYTES, end) for start, end in edges]
+    counts = [len(offsets) // 8 for offsets in by_record]
+    offsets = np.frombuffer(bytearray().join(by_record), "<i8")
+    bases = np.frombuffer(b"".join(record[1:_HEADER_BYTES] for record in records), ">i8").astype(np.int64)
+    data = np.frombuffer(joined, np.uint8)
+    refs = _read_varints(data, offsets) + bases[0::2].repeat(counts)
+    times = _read_varints(data, offsets) + bases[1::2].repeat(counts)
+    words = np.ndarray(len(data) - 7, ">u8", joined, strides=(1,))  # one begins at each byte
+    return refs, times, words[offsets].astype(np.uint64).view(np.float64)
 
 
-def _sample_offsets(
-    data: NDArray[np.uint8], firsts: list[int], ends: list[int]
-) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-    """Locate the samples, each two varints and 8 bytes, in the WAL records from ``firsts`` to ``ends``.
-
-    Return each sample's offset in ``data``, and the number of samples in each record.
-    """
-    # For every offset: where a varint that starts there ends, and then where a sample that starts there ends.
-    final_bytes = np.where(data < 0x80, np.arange(len(data)), len(data) - 1)
-    varint_ends = np.minimum.accumulate(final_bytes[::-1])[::-1] + 1
-    sample_ends = (varint_ends[np.minimum(varint_ends, len(data) - 1)] + 8).data
-    starts: list[int] = []
-    counts = []
-    for first, end in zip(firsts, ends, strict=True):
-        offset = first + _HEADER_BYTES
-        previous_count = len(starts)
-        while offset < end:
-            starts.append(offset)
-            offset = sample_ends[offset]
-        if offset != end:
-            raise ValueError("a record of samples ends within a sample")
-        counts.append(len(starts) - previous_count)
-    return np.array(starts, np.int64), np.array(counts, np.int64)
+def _read_varints(data: NDArray[np.uint8], offsets: NDArray[np.int64]) -> NDArray[np.int64]:
+    """Read a signed varint at each of ``offsets``, and move those past them."""
+    zigzag = np.zeros(len(offsets), np.uint64)
+    is_open = np.ones(len(offsets), np.bool_)
+    for shift in range(0, 70, 7):
+        digits = data.take(offsets) * is_open
+        offsets += is_open
+        zigzag |= (digits & 0x7F).astype(np.uint64) << shift
+        is_open = digits >= 0x80
+        if not is_open.any():
+            return (zigzag >> 1).view(np.int64) ^ -(zigzag & 1).view(np.int64)
+    raise ValueError("a number has too many bytes")
 
 
 class SampleHeaderDecoder:
