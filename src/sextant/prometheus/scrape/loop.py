@@ -33,6 +33,12 @@ CLOCK_STEP_SECONDS: Final = 0.5
 """A wall clock jump of this size (clock set, or machine suspended) realigns the scrape timestamps."""
 TOLERANCE_SECONDS: Final = 0.002
 """A scrape late by less than this keeps its scheduled timestamp, as regular timestamps compress better."""
+_TICK_SECONDS: Final = 0.1
+_MIN_TICKS: Final = 100
+"""Scrapes begin on ticks, of which an interval has at least this many.
+
+Waking up with cold caches costs more than the scrape of a small target, so those of one tick share that cost.
+"""
 
 
 @dataclass(slots=True)
@@ -69,6 +75,7 @@ def offset_of(target: Target, interval: float, now: float, seed: str) -> float:
     """
     digest = hashlib.blake2b(f"{seed}\0{target.all_labels}\0{target.url}".encode(), digest_size=8).digest()
     place = int.from_bytes(digest, "big") / 2**64 * interval
+    place -= place % min(_TICK_SECONDS, interval / _MIN_TICKS)
     return (place - now) % interval
 
 

@@ -137,8 +137,11 @@ class Head:
     def spans(self, length: int) -> list[int]:
         """Divide time into aligned ranges of ``length``, and return the start of each range that contains samples."""
         times = [column_block.times for column_block in self.column_blocks] + self.loose.times()
-        range_numbers = [np.unique(part // length) for part in times]
-        return [int(number) * length for number in np.unique(np.concatenate(range_numbers))] if range_numbers else []
+        range_numbers: set[int] = set()
+        for part in filter(len, times):
+            first, last = int(part.min()) // length, int(part.max()) // length
+            range_numbers.update((first, last) if last - first < 2 else np.unique(part // length).tolist())
+        return [number * length for number in sorted(range_numbers)]
 
     @property
     def size(self) -> int:

@@ -50,6 +50,12 @@ class _Span(NamedTuple):
     times: memoryview
     values: memoryview
 
+    def is_within(self, wanted: Refs, start: int, end: int) -> bool:
+        """Whether all samples are in the time range, and the sorted ``wanted`` has every series up to the last one."""
+        last_ref: int = self.run.refs.item(-1)
+        has_all = last_ref < len(wanted) and wanted.item(last_ref) == last_ref
+        return has_all and start <= self.first_time and self.last_time <= end
+
 
 _EMPTY: Final = Run(np.zeros(0, np.int32), np.zeros(0, np.int64), np.zeros(0))
 
@@ -81,8 +87,9 @@ def merged(runs: Sequence[Run]) -> Run:
 
 
 def _sorted(refs: Refs, times: Times, values: Values) -> Run:
-    order = refs.argsort(kind="stable")  # takes linear time for sorted runs
-    refs, times, values = refs[order], times[order], values[order]
+    if np.count_nonzero(refs[1:] < refs[:-1]):
+        order = refs.argsort(kind="stable")  # takes linear time for sorted runs
+        refs, times, values = refs[order], times[order], values[order]
     if not np.count_nonzero((times[1:] <= times[:-1]) & (refs[1:] == refs[:-1])):
         return Run(refs, times, values)
     order = np.lexsort((times, refs))
@@ -167,7 +174,10 @@ class SampleBuffer:
             self._by_series.setdefault(int(refs[index]), {})[int(times[index])] = histogram
         self.count += len(refs)
         new_run = Run(refs.copy(), times.astype(np.int64), values.astype(np.float64))
-        runs = [*(span.run for span in self._spans), new_run if (refs[1:] > refs[:-1]).all() else merged([new_run])]
+        runs = [
+            *(span.run for span in self._spans),
+            new_run if (refs[1:] > refs[:-1]).all() else _sorted(new_run.refs, new_run.times, new_run.values),
+        ]
         while len(runs) > 1 and len(runs[-2].refs) < min(2 * len(runs[-1].refs), FULL_RUN):
             runs[-2:] = [merged(runs[-2:])]
         newest = runs[-1]
@@ -179,7 +189,10 @@ class SampleBuffer:
 
     def of(self, wanted: Refs, start: int, end: int) -> Run:
         """Return the samples of the sorted series ``wanted`` within the time range."""
-        runs = [span.run for span in self._spans if span.first_time <= end and span.last_time >= start]
+        spans = [span for span in self._spans if span.first_time <= end and span.last_time >= start]
+        runs = [span.run for span in spans]
+        if spans and all(span.is_within(wanted, start, end) for span in spans):  # as when the head is flushed
+            return runs[0] if len(runs) == 1 else merged(runs)
         if runs and 0 < len(wanted) <= _FEW_SERIES:
             return _looked_up(runs, wanted, start, end)
         return merged([_EMPTY, *(run.of(wanted, start, end) for run in runs)])

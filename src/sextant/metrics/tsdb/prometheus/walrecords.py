@@ -15,6 +15,7 @@ from sextant.metrics.tsdb.core.series_set import Times, Values
 from sextant.metrics.tsdb.core.shapes import Refs
 from sextant.metrics.tsdb.head.head import NEVER, Head
 from sextant.metrics.tsdb.head.index import UNKNOWN
+from sextant.metrics.tsdb.prometheus._series_refs import SeriesRefs
 from sextant.metrics.tsdb.prometheus.blockfiles import PART_CHUNKS
 from sextant.metrics.tsdb.prometheus.chunks import decode_chunks
 from sextant.metrics.tsdb.prometheus.decoding import Decoder
@@ -25,12 +26,13 @@ from sextant.prometheus.model.labels import NAME, Labels
 
 MAX_WAITING_BYTES: Final = 256 << 10
 """Bytes of sample records that are buffered and then decoded together."""
-PART_SAMPLES: Final = 300_000
+PART_SAMPLES: Final = 500_000
 PART_SAMPLES_PER_SERIES: Final = 16
 """A streaming replay hands over its head once the samples in it exceed both numbers."""
 MAX_EXEMPLARS: Final = 100_000
 """How many of the newest exemplars are kept: Prometheus' default for ``max_exemplars``."""
 
+_SERIES_AT_ONCE: Final = 8192
 _EVICTION: Final = (NEVER, -NEVER - 1)
 """The tombstone that Prometheus logs for a series that it has moved from the head to a block."""
 _EVICTED: Final = UNKNOWN - 1
@@ -80,8 +82,11 @@ class WalReplayer:
         self._exemplar_ring: deque[tuple[Labels, Exemplar]] = deque(maxlen=MAX_EXEMPLARS)
         self._report = report
         self._spill = spill
-        self._refs: dict[int, int] = {}
-        """Maps the WAL's series references to the head's."""
+        self._refs = SeriesRefs()
+        self._pending_series: dict[int, Labels] = {}
+        self._unsorted: list[tuple[Refs, Times, Values]] = []
+        """Decoded floats in the order of the log. Sorting a whole part by series is much cheaper than merging."""
+        self._unsorted_count = 0
         self._pending_records: list[bytes] = []
         self._pending_bytes = 0
 
@@ -101,18 +106,24 @@ class WalReplayer:
 
     def _spill_if_full(self) -> None:
         full = self.head
-        if self._spill and full.sample_count > max(PART_SAMPLES, PART_SAMPLES_PER_SERIES * full.index.count):
+        held = self._unsorted_count + (full.sample_count if self._spill else 0)
+        if held <= max(PART_SAMPLES, PART_SAMPLES_PER_SERIES * full.index.count):
+            return
+        self._sort_into_head()
+        if self._spill:
             self.head = Head()
             self.head.index, self.head.deletions = full.index, full.deletions
             self._spill(full)
 
     def _replay_record(self, record: bytes) -> None:
         kind = Kind(record[0])
+        if kind is not Kind.SERIES or len(self._pending_series) >= _SERIES_AT_ONCE:
+            self._add_pending_series()
         if kind is Kind.SAMPLES:
             self._pending_records.append(record)
             self._pending_bytes += len(record)
             if self._pending_bytes > MAX_WAITING_BYTES:
-                self.flush()
+                self._decode_pending()
         elif kind is Kind.SAMPLES_2:
             self._add_samples(*decode_samples_2(record), {})
         elif kind is Kind.SERIES:
@@ -129,6 +140,26 @@ class WalReplayer:
             self.min_valid_time = max(self.min_valid_time, Decoder(record, 1).signed(8))
 
     def flush(self) -> None:
+        """Add everything that was read to the head."""
+        self._add_pending_series()
+        self._decode_pending()
+        self._sort_into_head()
+
+    def _sort_into_head(self) -> None:
+        if not self._unsorted:
+            return
+        refs, times, values = map(np.concatenate, zip(*self._unsorted, strict=True))
+        self._unsorted, self._unsorted_count = [], 0
+        # A stable argsort, but numpy sorts plain numbers several times faster.
+        order = (refs.astype(np.int64) << 32) | np.arange(len(refs))
+        order.sort()
+        refs = (order >> 32).astype(np.int32)
+        order &= 0xFFFF_FFFF
+        times = times.take(order)
+        values = values.take(order)
+        self.head.add_loose(refs, times, values, {})
+
+    def _decode_pending(self) -> None:
         waiting, self._pending_records, self._pending_bytes = self._pending_records, [], 0
         try:
             self._add_samples(*decode_samples(waiting), {})
@@ -145,14 +176,21 @@ class WalReplayer:
         while not decoder.is_at_end:
             wal_ref = decoder.number(8)
             labels_by_wal_ref[wal_ref] = decoder.labels()
+        self._pending_series |= labels_by_wal_ref
+
+    def _add_pending_series(self) -> None:
+        if not self._pending_series:
+            return
+        labels_by_wal_ref, self._pending_series = self._pending_series, {}
         unique = list(dict.fromkeys(labels_by_wal_ref.values()))
         refs, _ = self.head.index.resolve(unique)
         ref_of = dict(zip(unique, refs.tolist(), strict=True))
-        self._refs.update({wal_ref: ref_of[labels] for wal_ref, labels in labels_by_wal_ref.items()})
+        for wal_ref, labels in labels_by_wal_ref.items():
+            self._refs.set(wal_ref, ref_of[labels])
 
     def _labels(self, wal_ref: int) -> Labels:
         """Return the labels of the WAL's series ``wal_ref``, or none if it is unknown or evicted."""
-        ref = self._refs.get(wal_ref, UNKNOWN)
+        ref = self._refs.get(wal_ref)
         return self.head.labels(np.array([ref], np.int32))[0] if ref > UNKNOWN else ()
 
     def _add_samples(
@@ -164,16 +202,20 @@ class WalReplayer:
         """
         if not len(wal_refs):
             return
-        unique, inverse = np.unique(wal_refs, return_inverse=True)
-        refs: Refs = np.array([self._refs.get(wal_ref, UNKNOWN) for wal_ref in unique.tolist()], np.int32)[inverse]
+        refs = self._refs.get_all(wal_refs)
         is_valid = times >= self.min_valid_time
         if orphans := np.count_nonzero(is_valid & (refs == UNKNOWN)):
             self._report(f"{orphans} samples belong to series that are not in the log")
         accepted = np.flatnonzero(is_valid & (refs > UNKNOWN))
         if histograms:
             histograms = {new: histograms[old] for new, old in enumerate(accepted.tolist()) if old in histograms}
-        if len(accepted):
-            self.head.add_loose(refs[accepted], times[accepted], values[accepted], histograms)
+        if len(accepted) < len(refs):
+            refs, times, values = refs[accepted], times[accepted], values[accepted]
+        if histograms:
+            self.head.add_loose(refs, times, values, histograms)
+        elif len(refs):
+            self._unsorted.append((refs, times, values))
+            self._unsorted_count += len(refs)
 
     def _replay_histograms(self, record: bytes, kind: Kind) -> None:
         decoder = Decoder(record, 1)
@@ -197,7 +239,7 @@ class WalReplayer:
 
     def add_chunks(self, chunks: Iterable[tuple[int, int, memoryview]]) -> None:
         """Add head chunks, each given as WAL series reference, encoding and data."""
-        known_chunks = (chunk for chunk in chunks if chunk[0] in self._refs)
+        known_chunks = (chunk for chunk in chunks if self._refs.get(chunk[0]) != UNKNOWN)
         while part := list(islice(known_chunks, PART_CHUNKS)):
             samples = decode_chunks(
                 [(chunk_index, encoding, data) for chunk_index, (_, encoding, data) in enumerate(part)]
@@ -205,6 +247,7 @@ class WalReplayer:
             samples.values[list(samples.histograms)] = ABSENT
             wal_refs = np.array([wal_ref for wal_ref, _, _ in part], np.int64)
             self._add_samples(wal_refs[samples.refs], samples.times, samples.values, samples.histograms)
+            self._sort_into_head()
             self._spill_if_full()
 
     def _replay_tombstones(self, decoder: Decoder) -> None:
@@ -213,9 +256,9 @@ class WalReplayer:
         while not decoder.is_at_end:
             wal_ref, interval = decoder.number(8), (decoder.varint(), decoder.varint())
             if interval == _EVICTION:
-                self._refs[wal_ref] = _EVICTED  # the same labels may come back under a new reference
-            elif self._refs.get(wal_ref, UNKNOWN) > UNKNOWN:
-                deleted.setdefault(interval, set()).add(self._refs[wal_ref])
+                self._refs.set(wal_ref, _EVICTED)  # the same labels may come back under a new reference
+            elif self._refs.get(wal_ref) > UNKNOWN:
+                deleted.setdefault(interval, set()).add(self._refs.get(wal_ref))
         for (start, end), refs in deleted.items():
             self.head.delete(np.array(sorted(refs), np.int32), start, end)
 
