@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
+from sextant.metrics.model._sorting import sort_key
 from sextant.metrics.model.keyed import KeyedSamples, append_keyed
 from sextant.metrics.model.storage import Appendable, Refusal, Sample
 from sextant.prometheus.model.histogram import Histogram
@@ -32,7 +33,7 @@ class RecordedSeries:
                 by_key[key] = self.by_key[key]
             else:
                 output = tuple(sorted([pair for pair in labels if pair[1] and pair[0] not in rule_labels] + own_pairs))
-                key = repr(output).encode()
+                key = b"(" + sort_key(output).encode(errors="surrogatepass")  # unlike any key of remote write
                 by_key[key] = output
             keys.append(key)
         return RecordedSeries(inputs, keys, by_key, set(by_key.values()))

@@ -7,6 +7,7 @@ from typing import ClassVar, Final, TypeAlias, cast
 
 import numpy as np
 
+from sextant.metrics.model._label_sets import names_and_types
 from sextant.metrics.promql.evaluation import (
     aggregation,
     custom,
@@ -565,19 +566,7 @@ def _absent_over_time(argument: Expr, operands: Sequence[DenseValue], grid: Grid
 
 @reusable
 def _names_and_types(series: list[Labels]) -> set[tuple[str, str]]:
-    return set(map(_name_and_type, series))
-
-
-def _name_and_type(labels: Labels) -> tuple[str, str]:
-    name = kind = ""
-    for label, value in labels:
-        if label == "__name__":
-            name = value
-        elif label == "__type__":
-            kind = value
-        elif label > "__type__":
-            break
-    return name, kind
+    return names_and_types(series)
 
 
 def _string_value(expr: Expr) -> str:

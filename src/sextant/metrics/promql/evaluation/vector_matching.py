@@ -8,6 +8,7 @@ from typing import NamedTuple
 import numpy as np
 
 from sextant.foundation.go.quoting import quote
+from sextant.metrics.model._label_sets import replaced
 from sextant.metrics.model.arrays import ranges
 from sextant.metrics.promql.evaluation.operators import ARITHMETIC, CHANGES_MEANING, Note, Operand, of_operands
 from sextant.metrics.promql.syntax.ast import SET_OPERATORS, Binary, Cardinality, VectorMatching, label_text
@@ -299,10 +300,7 @@ class VectorOperation:
 
 @per_series
 def _with_included(series: list[Labels], included: list[Labels], dropped: frozenset[str]) -> list[Labels]:
-    return [
-        tuple(sorted([*[pair for pair in labels if pair[0] not in dropped], *added]))
-        for labels, added in zip(series, included, strict=True)
-    ]
+    return [replaced(labels, dropped, added) for labels, added in zip(series, included, strict=True)]
 
 
 def _operand(frame: Frame, rows: Ints | None) -> Operand:

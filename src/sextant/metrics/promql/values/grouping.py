@@ -7,6 +7,7 @@ from typing import Any, Final, TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
+from sextant.metrics.model._label_sets import filtered
 from sextant.metrics.promql.values.label_cache import per_series, reusable
 from sextant.prometheus.model.labels import NAME, Labels
 
@@ -107,14 +108,9 @@ def grouping_keys(series: list[Labels], names: Sequence[str], *, is_without: boo
 
 @per_series
 def keep_labels(series: list[Labels], names: frozenset[str]) -> list[Labels]:
-    return _shared([tuple([pair for pair in labels if pair[0] in names]) for labels in series])
+    return filtered(series, names, keeps=True)
 
 
 @per_series
 def drop_labels(series: list[Labels], names: frozenset[str]) -> list[Labels]:
-    return _shared([tuple([pair for pair in labels if pair[0] not in names]) for labels in series])
-
-
-def _shared(keys: list[Labels]) -> list[Labels]:
-    """Use one object for equal keys, which saves memory and comparisons."""
-    return list(map(dict[Labels, Labels]().setdefault, keys, keys))
+    return filtered(series, names, keeps=False)

@@ -87,11 +87,13 @@ class MergedSeriesSet:
         references in it.
         """
         source_of = self._source_of[numbers]
-        for source_index in np.unique(source_of).tolist():
+        for source_index in np.bincount(source_of).nonzero()[0].tolist():
             indexes = np.flatnonzero(source_of == source_index)
             yield self.sources[source_index], indexes, self.refs[source_index][self._index_in_source[numbers[indexes]]]
 
     def labels(self, numbers: NDArray[np.intp]) -> list[Labels]:
+        if self.sources and not np.count_nonzero(self._source_of[numbers]):
+            return self.sources[0].labels(self.refs[0][numbers])  # the newest source's series are numbered first
         labels: list[Labels] = [()] * len(numbers)
         for source, indexes, refs in self.origins(numbers):
             for index, series_labels in zip(indexes.tolist(), source.labels(refs), strict=True):

@@ -47,13 +47,15 @@ class MatcherCache:
         if literals is not None:
             return _equals_any(column, literals, self._symbols, is_wanted=matcher.op is MatchOp.REGEX)
         verdicts = self._verdicts(matcher)
-        is_undecided = np.zeros(len(verdicts), np.bool_)
-        is_undecided[column] = True
-        is_undecided &= verdicts == _UNKNOWN
-        matches = _predicate(matcher)
-        for symbol_id in np.flatnonzero(is_undecided).tolist():
-            verdicts[symbol_id] = _YES if matches(self._symbols.text(symbol_id)) else _NO
-        result: NDArray[np.bool_] = verdicts[column] == _YES
+        known = verdicts.take(column)
+        if np.count_nonzero(known) < len(known):
+            is_undecided = np.zeros(len(verdicts), np.bool_)
+            is_undecided[column[known == _UNKNOWN]] = True
+            matches = _predicate(matcher)
+            for symbol_id in np.flatnonzero(is_undecided).tolist():
+                verdicts[symbol_id] = _YES if matches(self._symbols.text(symbol_id)) else _NO
+            known = verdicts.take(column)
+        result: NDArray[np.bool_] = known == _YES
         return result
 
     def _verdicts(self, matcher: Matcher) -> NDArray[np.uint8]:
@@ -103,6 +105,7 @@ def select(shapes: Iterable[ShapeView], verdicts: MatcherCache, matchers: Sequen
 
     ``shapes`` are the index tables, one per set of label names. ``verdicts`` caches regular expression results.
     """
+    matchers = sorted(matchers, key=_cost)
     refs_by_shape = [refs for shape in shapes if len(refs := _matching_refs(shape, verdicts, matchers))]
     if not refs_by_shape:
         return np.zeros(0, np.int32)
@@ -115,6 +118,7 @@ def label_names(shapes: Iterable[ShapeView], verdicts: MatcherCache, matchers: S
     ``shapes`` are the index tables, one per set of label names. ``verdicts`` caches regular expression results.
     """
     names: set[str] = set()
+    matchers = sorted(matchers, key=_cost)
     for shape in shapes:
         if len(_matching_rows(shape, verdicts, matchers)):
             names.update(shape.names)
@@ -129,6 +133,7 @@ def label_values(
     ``shapes`` are the index tables, one per set of label names. ``verdicts`` caches regular expression results.
     """
     value_ids = [np.zeros(0, np.uint32)]
+    matchers = sorted(matchers, key=_cost)
     for shape in shapes:
         if name in shape.names:
             rows = _matching_rows(shape, verdicts, matchers)
@@ -145,14 +150,14 @@ def _matching_rows(shape: ShapeView, verdicts: MatcherCache, matchers: Sequence[
     rows, _ = shape.view()
     no_rows: NDArray[np.intp] = np.zeros(0, np.intp)
     candidates: NDArray[np.intp] | None = None
-    for matcher in sorted(matchers, key=_cost):
+    for matcher in matchers:
         if matcher.name not in shape.names:
             if matcher.matches(""):
                 continue
             return no_rows
         column = rows[:, shape.names.index(matcher.name)]
         if candidates is None:
-            candidates = np.flatnonzero(verdicts.column(matcher, column))
+            candidates = verdicts.column(matcher, column).nonzero()[0]
         else:
             candidates = candidates[verdicts.column(matcher, column[candidates])]
         if not len(candidates):

@@ -14,7 +14,7 @@ from isal.isal_zlib import crc32
 from numpy.typing import NDArray
 
 from sextant.foundation.files import write_atomic
-from sextant.metrics.model.arrays import ranges
+from sextant.metrics.model.arrays import ranges, run_starts
 from sextant.metrics.model.samples import ABSENT
 from sextant.metrics.tsdb.core.errors import Corruption, CorruptionError
 from sextant.metrics.tsdb.core.postings import MatcherCache, ShapeView, label_names, label_values, metric_name, select
@@ -164,8 +164,10 @@ class Block:
         """The index tables that have series of a metric, by the symbol of its name."""
         by_metric: dict[int | None, list[BlockShape]] = {}
         for shape in self._shapes:
-            for metric in np.unique(shape.values[:, shape.names.index(NAME)]).tolist() if NAME in shape.names else ():
-                by_metric.setdefault(metric, []).append(shape)
+            if NAME in shape.names:
+                metrics = np.sort(shape.values[:, shape.names.index(NAME)])
+                for metric in metrics[run_starts(metrics)].tolist():
+                    by_metric.setdefault(metric, []).append(shape)
         return by_metric
 
     def _candidates(self, matchers: Sequence[Matcher]) -> list[BlockShape]:
@@ -190,7 +192,7 @@ class Block:
     def rows(self, refs: Refs) -> Iterator[tuple[tuple[int, ...], NDArray[np.intp], Ids]]:
         shape_of, row_of = self._series_rows
         shape_indexes = shape_of[refs]
-        for shape_index in np.unique(shape_indexes).tolist():
+        for shape_index in np.bincount(shape_indexes).nonzero()[0].tolist():
             indexes = np.flatnonzero(shape_indexes == shape_index)
             shape = self._shapes[shape_index]
             yield shape.name_ids, indexes, shape.values[row_of[refs[indexes]]]

@@ -189,6 +189,10 @@ class Head:
         return not self.deletions and self.index.is_unaffected(matchers, version)
 
     def histogram_members(self, refs: Refs) -> NDArray[np.intp]:
+        if len(self._histogram_refs) < len(refs):
+            wanted = np.array(list(self._histogram_refs), np.int32)
+            members = refs.searchsorted(wanted)
+            return members[refs.take(members, mode="clip") == wanted]
         return refs.searchsorted(np.fromiter(self._histogram_refs.intersection(refs.tolist()), np.int32))
 
     def locate(self, refs: Refs, start: int, end: int) -> Locations:  # noqa: ARG002 - any column block may yet get samples

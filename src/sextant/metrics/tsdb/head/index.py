@@ -4,7 +4,7 @@ from array import array
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, cast
 
 import numpy as np
 from numpy.typing import NDArray
@@ -241,6 +241,8 @@ class HeadIndex:
 
     def labels(self, refs: Refs) -> list[Labels]:
         kept = [self._labels[ref] for ref in refs.tolist()]
+        if all(kept):
+            return cast("list[Labels]", kept)
         missing = refs[[index for index, labels in enumerate(kept) if labels is None]]
         built = iter(label_sets(self.rows(missing), len(missing), self.symbols.text) if len(missing) else ())
         return [next(built) if labels is None else labels for labels in kept]
@@ -252,7 +254,7 @@ class HeadIndex:
         per series.
         """
         shape_indexes = self._shape_of[refs]
-        for shape_index in np.unique(shape_indexes).tolist():
+        for shape_index in np.bincount(shape_indexes).nonzero()[0].tolist():
             indexes = np.flatnonzero(shape_indexes == shape_index)
             shape = self._shapes[shape_index]
             yield shape.name_ids, indexes, shape.view()[0][self._row_of[refs[indexes]]]
