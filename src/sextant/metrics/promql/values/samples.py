@@ -276,7 +276,7 @@ def _by_length(labels: list[Labels], counts: Ints, times: Ints, values: Floats, 
     classes = np.frexp(counts)[1]
     of_sample = classes.repeat(counts)
     blocks = []
-    for size in np.unique(classes[counts > 0]).tolist():
+    for size in np.bincount(classes[counts > 0]).nonzero()[0].tolist():
         rows, is_mine = (classes == size).nonzero()[0], of_sample == size
         chosen = [labels[row] for row in rows.tolist()]
         blocks.append(
