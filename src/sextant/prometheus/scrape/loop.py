@@ -9,6 +9,7 @@ from typing import Final
 
 import numpy as np
 
+from sextant.foundation._timeslices import TimeSlice
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.prometheus.httpclient.errors import BodyTooLargeError
@@ -216,13 +217,14 @@ class ScrapeLoop:
         if not fetched.body:
             return Columns((), np.zeros(0))
         reading = self._reader_for(fetched).reading(fetched.body)
+        time_slice = TimeSlice(self._clock)
         while True:
             try:
                 next(reading)
             except StopIteration as end:
                 columns: Columns = end.value
                 break
-            await self._clock.sleep(0)
+            await time_slice.next()
         outcome.scraped, outcome.kept = columns.scraped, columns.kept
         self._admit.trim(columns.kept)
         if columns.histograms:
@@ -260,7 +262,7 @@ class ScrapeLoop:
         try:
             for start in range(0, len(new), SERIES_AT_ONCE):
                 sink.expect(new[start : start + SERIES_AT_ONCE])
-                await self._clock.sleep(0)
+                await TimeSlice(self._clock).wait()
         except OSError as error:
             self._refused(error, outcome)
             return None

@@ -98,7 +98,7 @@ async def test_the_server_works_while_a_query_never_yields_its_interpreter(clien
 
     server = os.getpid()
     with monkeypatch.context() as patch:
-        patch.setattr(queries, "render", hold_the_interpreter)
+        patch.setattr(queries, "render_pieces", hold_the_interpreter)
         heavy = asyncio.create_task(client.get("/api/v1/query", query="up"))
         while not (tmp_path / "pid").exists():
             assert (await client.get("/-/healthy"))[0] == 200
