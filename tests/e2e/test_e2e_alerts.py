@@ -104,7 +104,7 @@ async def test_a_stopped_workload_is_reported_by_mail_and_to_a_webhook(cluster, 
     kubectl.ok("rollout status deployment/shop --timeout=90s", timeout=100)
 
     async with page_in_network(cluster, tmp_path) as page:
-        await page.goto(cluster.sextant("console", "--print-url", timeout=90).out.strip())
+        await page.goto(cluster.sextant("console", "--print-url", timeout=90).out.strip().replace("/#", "/overview#"))
         notice = page.locator(".undelivered")
         await expect(notice).to_contain_text("Alerts go nowhere: Alertmanager has no destination", timeout=90_000)
         await page.screenshot(path=tmp_path / "overview.png", full_page=True)

@@ -92,7 +92,7 @@ async def page(shop, tmp_path):
 async def sign_in(page, shop, *flags):
     printed = shop.cluster.sextant("console", "--print-url", *flags, timeout=90)
     assert printed.code == 0, printed.err
-    await page.goto(printed.out.strip())
+    await page.goto(printed.out.strip().replace("/#", "/overview#"))
     await expect(page.get_by_role("heading", name="Overview")).to_be_visible()
 
 

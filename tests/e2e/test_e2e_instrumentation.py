@@ -159,7 +159,7 @@ def test_a_failing_request_has_a_trace_with_its_sql_statement(project, machine, 
     assert json.loads(project.ask(f"http://127.0.0.1:16686/api/v1/traces?service={name}")) == {"traces": []}
 
 
-async def test_three_clicks_lead_from_the_overview_to_the_error_its_statement_and_its_log(project, machine, tmp_path):  # noqa: F811
+async def test_three_clicks_lead_from_the_projects_to_the_error_its_statement_and_its_log(project, machine, tmp_path):  # noqa: F811
     write_python(project.folder)
     assert "500 Internal Server Error" in project.ask(f"{deploy(project, machine, 'songs')}/songs")
     until(lambda: stored(project.cluster, "failures?service=songs&query=kind:server")["failures"], 60)
@@ -169,7 +169,7 @@ async def test_three_clicks_lead_from_the_overview_to_the_error_its_statement_an
         await page.goto(project.cluster.sextant("console", "--print-url", timeout=90).out.strip())
         failure = page.locator(".failed-requests tbody tr", has=page.get_by_text("songs", exact=True))
         await expect(failure).to_contain_text("1 of 1")
-        await page.screenshot(path=tmp_path / "overview.png")
+        await page.screenshot(path=tmp_path / "projects.png")
         await failure.get_by_role("link", name=missing).click()
         error = page.get_by_role("region", name="Error")
         await expect(error.get_by_role("heading")).to_contain_text(missing)

@@ -340,6 +340,7 @@ class WatchLoop:
                     stale.add(name)
             except DevError as error:
                 errors.append(str(error))
+                await self._pipeline.updates.note_failed_sync(release.artifacts[name].source, error)
         if errors:
             raise DevError("\n".join(errors))
         return {name for name in sorted(stale) if not await self._sync_compiled(release, name)}
@@ -388,12 +389,15 @@ class WatchLoop:
 
     async def _deliver(self, release: Release, name: str, plan: SyncPlan) -> bool:
         edits = self._edits[name]
+        earlier = self._syncer.plan_of(release, name)
         while plan and plan != self._syncer.plan_of(release, name) and not edits.has_failed:
             try:
                 edits.has_failed = not await self._syncer.sync(release, name, plan, await self._pods())
             except UnreachableError as error:
                 logger.debug("waiting to sync %s: %s", name, error)
                 await self._clock.sleep(_POD_POLL_SECONDS)
+        if not edits.has_failed:
+            await self._pipeline.updates.note_sync(edits.artifact.source, has_copied=bool(plan) and plan != earlier)
         return not edits.has_failed
 
     async def _notice_recovery(self, release: Release) -> None:

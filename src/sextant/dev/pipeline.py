@@ -25,6 +25,7 @@ from sextant.dev._charts.generated import GeneratedValues
 from sextant.dev._charts.hooks import Hooks
 from sextant.dev._earlier_pods import keep_earlier_pods
 from sextant.dev._external_claims import anonymous_in_use, possibly_external
+from sextant.dev._updates import UpdateRecorder
 from sextant.dev.approval import Approver
 from sextant.dev.assembly import assemble
 from sextant.dev.backing_services import wait_for_backing_services
@@ -124,7 +125,8 @@ class Pipeline:
         self._debugging = debugging
         self.options, self.target, self.client = options, target, client
         self.progress = cache.progress
-        self._builder = ReleaseBuilder(options, target, cache)
+        self.updates = UpdateRecorder(client, options, target.namespace)
+        self._builder = ReleaseBuilder(options, target, cache, self.updates)
         self._instrumenter = Instrumenter(target, client, cache, is_enabled=options.may_instrument)
         self._pulls = LoginPulls(NodeImageStore(target.layout), cache.access, cache.progress)
         self._deployer = Deployer(client, options.name, target.namespace)
@@ -310,6 +312,7 @@ class Pipeline:
         if (changed := replace(record, has_worked=has_worked)) != attempt.record:
             await write_record(self.client, changed)
             attempt.record = changed
+            await self.updates.flush()
 
     async def _deploy(self, attempt: _Attempt) -> None:
         """Apply a release and wait for its rollout.

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
 
+from sextant.api import _project_updates
 from sextant.api._projects import RECORD_PREFIX, resource_name
 from sextant.apimachinery.status import suppress_status
 from sextant.client.lookup import find
@@ -14,7 +15,7 @@ from sextant.client.rest import RestClient, Selection
 from sextant.dev.errors import DevError
 from sextant.foundation.jsonio import JSONObject
 
-RECORD_LABEL = "sextant.dev/record-of"
+RECORD_LABEL = _project_updates.RECORD_LABEL
 _VERSION = "1"
 _FIELD_MANAGER = "sextant-dev-record"  # not the deployer's, which prunes what the project no longer has
 

@@ -12,6 +12,7 @@ from itertools import takewhile
 from pathlib import Path
 
 from sextant.cluster.supervision import preflight
+from sextant.dev._updates import UpdateRecorder
 from sextant.dev.building import (
     Artifact,
     BuildOptions,
@@ -53,9 +54,12 @@ _BOILERPLATE = re.compile(
 class ReleaseBuilder:
     """Builds the sources of one project, and reuses the images of those that did not change."""
 
-    def __init__(self, options: DevOptions, target: Target, cache: BuildCache) -> None:
+    def __init__(
+        self, options: DevOptions, target: Target, cache: BuildCache, updates: UpdateRecorder | None = None
+    ) -> None:
         self.options, self.target, self.progress = options, target, cache.progress
         self._cache = cache
+        self._updates = updates
         self._may_install = options.may_install
         """Whether a builder may yet be installed. That is tried once in a run."""
         self._busybox: asyncio.Task[Path | None] | None = None
@@ -113,8 +117,12 @@ class ReleaseBuilder:
 
     async def prepare(self, source: Source) -> Artifact:
         """Build a source without delivering it. The next release takes this image, unless the files have changed."""
-        artifact = self._prepared[source.name] = await self._build_image([source], is_alone=True)
+        async with self._recorded([source]):
+            artifact = self._prepared[source.name] = await self._build_image([source], is_alone=True)
         return artifact
+
+    def _recorded(self, sources: list[Source]) -> contextlib.AbstractAsyncContextManager[None]:
+        return self._updates.building(sources) if self._updates else contextlib.nullcontext()
 
     async def _build(self, sources: list[Source], *, is_alone: bool) -> list[Artifact]:
         """Build the one image of ``sources``, and deliver it under the name of each."""
@@ -123,7 +131,8 @@ class ReleaseBuilder:
             sources[0],
             await asyncio.to_thread(input_snapshot, sources[0]),
         ):
-            built = await self._build_image(sources, is_alone=is_alone)
+            async with self._recorded(sources):
+                built = await self._build_image(sources, is_alone=is_alone)
         with explain_full_disk(self.target.layout):
             async with (
                 self._delivery,

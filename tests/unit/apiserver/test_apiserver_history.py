@@ -102,6 +102,15 @@ async def test_writes_are_recorded_with_their_author_and_churn_is_not(engine, tm
     assert "- spec.replicas: 3" in diff_lines(changes[3])
 
 
+async def test_the_builds_in_a_projects_record_are_no_changes(engine, tmp_path):
+    async with serving(engine, tmp_path) as server:
+        client = alice(server)
+        for name, labels in {"record": {"sextant.dev/record-of": "shop"}, "other": {}}.items():
+            await client.create(CONFIGMAPS, {"metadata": {"name": name, "labels": labels}}, "default")
+            await client.patch(CONFIGMAPS, name, {"data": {"build.web": "{}", "sync.web": "{}"}}, "default")
+        assert await names(client) == ["record", "other", "other"]
+
+
 async def test_no_secret_or_encrypted_value_reaches_the_disk_or_a_shared_store(engine, tmp_path):
     provider = f"{{aesgcm: {{keys: [{{name: k, secret: {base64.b64encode(b'k' * 32).decode()}}}]}}}}"
     (file := tmp_path / "encryption.yaml").write_text(

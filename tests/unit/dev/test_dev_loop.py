@@ -6,16 +6,20 @@ from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
+from sextant.api._project_updates import updates_in
 from sextant.cli.commands.dev import dev
 from sextant.client.resources import PODS
+from sextant.dev._updates import UpdateRecorder
 from sextant.dev.building import Artifact, source_snapshot
 from sextant.dev.deploying import Applied
+from sextant.dev.errors import DevError
 from sextant.dev.failures import FailedStartError
 from sextant.dev.filesync.transfer import Container, Outcome
 from sextant.dev.loop import WatchLoop
 from sextant.dev.options import DevOptions
 from sextant.dev.release import Release, read_project
 from sextant.dev.workloads import SYNC_ANNOTATION
+from sextant.foundation.clock import SystemClock
 from sextant.wire.http.messages import ClientResponse, Headers, UpgradeRefusedError
 from tests.support.cli_runner import CliRunner
 
@@ -33,6 +37,7 @@ class Session:
             (folder / name).write_text(text)
         self.options, self.target, self.clean_up = DevOptions(folder, "shop"), Mock(is_local=True), AsyncMock()
         self.progress, self.client = self.said.append, SimpleNamespace(clock=self)
+        self.updates = AsyncMock()
         self.loop = WatchLoop(self, print)
 
     def monotonic(self):
@@ -154,3 +159,22 @@ def test_the_end_of_dev_names_the_edits_that_no_image_has(tmp_path, monkeypatch,
     note = "note: the synced edits of web are in no image, so a restart loses them; run dev again to build them in"
     assert said.stderr.partition("interrupted; ")[2].splitlines()[1:] == [note] * is_told
     assert "interrupted; " in said.stderr
+
+
+async def test_a_broken_edit_and_its_repair_are_recorded(tmp_path, monkeypatch):
+    session, client = Session(tmp_path, COPIED), Mock(clock=SystemClock(), patch=AsyncMock())
+    session.updates = UpdateRecorder(client, session.options, "default")
+    await session.settle()
+    running = {"name": "web", "containerID": "1", "state": {"running": {}}}
+    metadata = {"name": "web", "namespace": "a", "annotations": {f"{SYNC_ANNOTATION}web": "token"}}
+    pod = {"metadata": metadata, "spec": {"containers": [{"name": "web"}]}, "status": {"containerStatuses": [running]}}
+    session.loop._pods = AsyncMock(return_value=[pod])
+    monkeypatch.setattr(Container, "syntax_error", AsyncMock(side_effect=["invalid syntax", ""]))
+    monkeypatch.setattr(Container, "sync", AsyncMock(return_value=Outcome([])))
+    (tmp_path / "app.js").write_text("broken")
+    with pytest.raises(DevError):
+        await session.settle()
+    (tmp_path / "app.js").write_text("repaired")
+    await session.settle()
+    syncs = [updates_in(call.args[2]["data"], "sync")["web"] for call in client.patch.await_args_list]
+    assert [(one.outcome, "invalid syntax" in one.error) for one in syncs] == [("failed", True), ("succeeded", False)]

@@ -6,20 +6,23 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from sextant.api._project_updates import updates_in
 from sextant.cluster.layout import Layout
 from sextant.dev import building, release_builder
+from sextant.dev._updates import UpdateRecorder
 from sextant.dev.building import Artifact
 from sextant.dev.errors import DevError
 from sextant.dev.options import DevOptions
 from sextant.dev.project import BuildKind, Source
 from sextant.dev.release import Project, Release
+from sextant.foundation.clock import SystemClock
 from sextant.images.building.cache import BuildCache
 from sextant.images.building.dockerignore import DockerIgnore
 from sextant.images.building.steps import BuildError
 from sextant.images.remote.access import Access
 
 
-async def build(tmp_path, monkeypatch, build_artifact, sources=()):
+async def build(tmp_path, monkeypatch, build_artifact, sources=(), updates=None):
     """Return the release, output and deliveries. By default web and worker, which share a folder, and api are built."""
     lines, delivered = [], []
 
@@ -33,7 +36,7 @@ async def build(tmp_path, monkeypatch, build_artifact, sources=()):
     sources = sources or [Source(name, tmp_path / folder, BuildKind.RECIPE) for name, folder in folders.items()]
     release = Release(Project(sources, None, []), {}, {})
     options = DevOptions(tmp_path, "shop", may_sync=False, may_install=False)
-    await release_builder.ReleaseBuilder(options, target, cache).build(release, None, ())
+    await release_builder.ReleaseBuilder(options, target, cache, updates).build(release, None, ())
     return release, lines, delivered
 
 
@@ -141,3 +144,13 @@ async def test_a_generated_build_gets_no_secrets_unasked(tmp_path, monkeypatch):
     given = sorted(file.name for file in tmp_path.iterdir() if file.is_file() and not ignore.excludes(file))
     assert given == [".dockerignore", ".env.local", "ca.pem", "index.html"]
     assert lines[-1].startswith("note: tls.pem may hold secrets and stays out")
+
+
+async def test_a_failed_build_is_recorded(tmp_path, monkeypatch):
+    client = SimpleNamespace(clock=SystemClock(), patch=AsyncMock())
+    updates = UpdateRecorder(client, DevOptions(tmp_path, "shop"), "default")
+    sources = [Source(name, tmp_path, BuildKind.RECIPE) for name in ("web", "worker")]
+    with pytest.raises(BuildError):
+        await build(tmp_path, monkeypatch, AsyncMock(side_effect=BuildError("no luck")), sources, updates)
+    builds = updates_in(client.patch.await_args.args[2]["data"], "build")
+    assert {name: one.error for name, one in builds.items()} == {"web": "no luck", "worker": "no luck"}

@@ -54,6 +54,7 @@ async def test_an_applications_yaml_file_beside_a_kustomization_causes_a_rebuild
         target=SimpleNamespace(is_local=True),
         options=DevOptions(tmp_path, "shop"),
         client=SimpleNamespace(clock=SystemClock()),
+        updates=AsyncMock(),
     )
     pipeline.run, pipeline.clean_up, pipeline.progress = run, AsyncMock(), print
     watching = asyncio.create_task(WatchLoop(pipeline, print).run())

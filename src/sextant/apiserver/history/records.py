@@ -4,6 +4,7 @@ from typing import Final, NamedTuple
 
 import orjson
 
+from sextant.api._project_updates import without_updates
 from sextant.api._workloads.diff import diff, mask
 from sextant.api.changes import Change, EventSummary, Operation
 from sextant.apimachinery import meta
@@ -71,6 +72,8 @@ def record_of(write: Write) -> Change | None:
     obj: JSONObject = new or old or {}
     if (commit.resource.group, commit.resource.plural) in _EVENTS:
         return _event(write, obj)
+    if (commit.resource.group, commit.resource.plural) == ("", "configmaps"):
+        old, new = (without_updates(one) if one else None for one in (old, new))
     operation = _operation(old, new)
     is_automatic = author.user.startswith(_CONTROL_PLANE) and author.subresource != "scale"
     if author.user.startswith("system:serviceaccount:"):  # an add-on in kube-system also edits what it does not own

@@ -24,6 +24,7 @@ from sextant.dev._services.definition import Definition, load_definition
 from sextant.dev._services.options import ServiceOptions
 from sextant.dev._services.overrides import for_one_off, scaled
 from sextant.dev._services.pipeline import Convergence, ServicePipeline
+from sextant.dev._updates import UpdateRecorder
 from sextant.dev.building import BuildOptions, parse_dockerfile
 from sextant.dev.compose._starting import wait_for
 from sextant.dev.errors import DevError
@@ -131,7 +132,8 @@ async def build(session: Session, flags: SimpleNamespace) -> None:
             how = Convergence(Building.ALWAYS)
             await ServicePipeline(options, target, session.client, cache, how, session.output.event).build()
         else:
-            await ReleaseBuilder(options, target, cache).build(Release(project, {}, {}), None, ())
+            updates = UpdateRecorder(session.client, options, target.namespace)
+            await ReleaseBuilder(options, target, cache, updates).build(Release(project, {}, {}), None, ())
 
 
 def _base_images(project: Project, options: DevOptions, definition: Definition | None) -> list[str]:

@@ -21,11 +21,12 @@ export function leadingTo(object, services) {
   return services.filter((service) => service.namespace === object.metadata.namespace && leads(service));
 }
 
-/** An object's addresses outside the cluster. A URL opens in a new tab. @param {Service[]} services */
-export function addressLinks(object, services) {
-  return [...new Set(leadingTo(object, services).flatMap(({ outside }) => outside))].map((href) =>
-    /^https?:\/\//.test(href)
-      ? element("a", { href, target: "_blank", rel: "noreferrer" }, href, " ", icon("outside"))
-      : code(href),
-  );
-}
+/** A URL opens in a new tab; any other address is text. @param {string} href */
+export const addressLink = (href) =>
+  /^https?:\/\//.test(href)
+    ? element("a", { href, target: "_blank", rel: "noreferrer" }, href, " ", icon("outside"))
+    : code(href);
+
+/** An object's addresses outside the cluster. @param {Service[]} services */
+export const addressLinks = (object, services) =>
+  [...new Set(leadingTo(object, services).flatMap(({ outside }) => outside))].map(addressLink);

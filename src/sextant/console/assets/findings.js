@@ -45,8 +45,9 @@ const keyOf = (reference) => `${reference?.kind}/${reference?.namespace}/${refer
 /**
  * The current problems of a namespace, or of one object.
  * @param {{namespace?: string, kind?: string, group?: string, name?: string}} subject @param {AbortSignal} signal
+ * @param {(findings: any[]) => void} [listener] Gets them each time that they are read.
  */
-export function problems(subject, signal) {
+export function problems(subject, signal, listener) {
   const isOverview = !subject.name;
   const node = element(
     "section",
@@ -56,9 +57,11 @@ export function problems(subject, signal) {
   async function load() {
     const { findings, unreadable, health } = await json(address("findings", subject), { signal }).catch((error) => {
       if (!signal.aborted) setHealth([]);
+      listener?.([]);
       throw error;
     });
     setHealth(health);
+    listener?.(findings);
     const roots = new Set(findings.filter((one) => !one.caused_by).map((one) => keyOf(one.object)));
     const causes = findings.filter((one) => !one.caused_by || !roots.has(keyOf(one.caused_by)));
     const symptomsOf = ({ object }) => findings.filter((one) => keyOf(one.caused_by) === keyOf(object));

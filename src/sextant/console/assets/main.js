@@ -1,6 +1,7 @@
 // The console's entry point: signing in, the navigation, and which module shows which path.
 import { ifAbsent, json, kubernetes, may, request, session } from "./api.js";
 import { discover } from "./kinds.js";
+import { projectsOf } from "./projects.js";
 import { currentQuery, here, listen, navigate } from "./router.js";
 import { address, button, choice, code, element, empty, fill, quiet } from "./ui/dom.js";
 import { icon } from "./ui/icons.js";
@@ -8,7 +9,6 @@ import { shell } from "./ui/shell.js";
 
 /** The views by the first segment of their path. A module's default export takes a `View` and returns its content. */
 const VIEWS = {
-  "": () => import("./views/overview.js"),
   alerts: () => import("./views/alerts.js"),
   create: () => import("./views/create.js"),
   d: () => import("./views/dashboards.js"),
@@ -17,7 +17,9 @@ const VIEWS = {
   kinds: () => import("./views/kinds.js"),
   logs: () => import("./views/telemetry.js"),
   models: () => import("./views/models.js"),
+  overview: () => import("./views/overview.js"),
   pipelines: () => import("./views/pipelines.js"),
+  projects: () => import("./views/projects.js"),
   query: () => import("./views/query.js"),
   resources: (/** @type {string[]} */ path) =>
     path.length > 1 ? import("./views/object.js") : import("./views/list.js"),
@@ -27,7 +29,8 @@ const VIEWS = {
 
 const NAVIGATION = {
   "": [
-    ["/", "Overview", "home"],
+    ["/projects", "Projects", "home"],
+    ["/overview", "Overview", "grid"],
     ["/dashboards", "Dashboards", "chart"],
     ["/query", "Query", "search"],
     ["/graph", "Service graph", "graph"],
@@ -153,9 +156,16 @@ async function namespaceChoice(chosen) {
   return choice("Namespace", [["", "All namespaces"], ...list.items.map((one) => [one.metadata.name])], chosen, choose);
 }
 
+/** The view at "/". The overview also says why a cluster cannot be read. @param {AbortSignal} signal */
+const firstView = (/** @type {string} */ namespace, signal) =>
+  projectsOf(namespace, signal).then(
+    ({ projects }) => (projects.length ? "projects" : "overview"),
+    () => "overview",
+  );
+
 async function start() {
   const [, seesAll] = await Promise.all([discover(), may({ verb: "list", resource: "pods" })]);
-  const frame = shell("console", NAVIGATION);
+  const frame = shell("console", NAVIGATION, "/");
   const user = element("span", { class: "user", title: session.server }, quiet("Signed in as "), session.user);
   const namespaces = element("span");
   frame.setTools(namespaces, user, button("Sign out", signOut));
@@ -172,7 +182,9 @@ async function start() {
     /** @type {import("./ui/dom.js").Content} */
     let content;
     try {
-      const [first = "", ...path] = location.pathname.split("/").filter(Boolean).map(decodeURIComponent);
+      const [named, ...path] = location.pathname.split("/").filter(Boolean).map(decodeURIComponent);
+      const first = named ?? (await firstView(namespace, signal));
+      if (signal.aborted) return;
       frame.mark(
         first === "resources" ? `/${first}/${path[0]}` : `/${SECTIONS.get(first) ?? first}`,
         address("", { namespace: query.namespace }),

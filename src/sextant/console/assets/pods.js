@@ -1,6 +1,7 @@
 // Which pods belong to an object, and its revisions.
 import { ifAbsent, kubernetes } from "./api.js";
 import { pathTo } from "./kinds.js";
+import { hasCharts } from "./ui/chart.js";
 import { address } from "./ui/dom.js";
 
 const RANDOM = "[bcdfghjklmnpqrstvwxz2456789]";
@@ -31,9 +32,16 @@ export async function podsOf(object, /** @type {AbortSignal} */ signal) {
   return (await kubernetes(address(pathTo("pods", object.metadata.namespace), podSelectors(object)), { signal })).items;
 }
 
+const escaped = (/** @type {string} */ name) => name.replaceAll(".", "[.]");
+
+/** The pattern of the pods whose usage is shown. Without charts only latest values are, which past pods have none of. */
+export async function chartedPods(object, pods) {
+  if (await hasCharts()) return podPattern(object, pods);
+  return pods.map((pod) => escaped(pod.metadata.name)).join("|") || "-"; // an empty pattern matches what is no pod
+}
+
 /** A regular expression for the names of a workload's pods, those of the past too. */
 export function podPattern({ kind, metadata }, pods) {
-  const escaped = (/** @type {string} */ name) => name.replaceAll(".", "[.]");
   const usual = escaped(metadata.name) + (NAME_ENDS[kind] ?? `-${RANDOM}{5}`);
   const others = pods.map((pod) => pod.metadata.name).filter((name) => !new RegExp(`^${usual}$`).test(name));
   return [usual, ...others.slice(0, 50).map(escaped)].join("|");
@@ -78,6 +86,7 @@ export async function revisionsOf(object, /** @type {AbortSignal} */ signal) {
     delete template.metadata?.labels?.["pod-template-hash"];
     return {
       number: Number(revision ?? metadata.annotations?.["deployment.kubernetes.io/revision"]),
+      metadata,
       created: metadata.creationTimestamp,
       images: template.spec.containers.map((one) => one.image).join(", "),
       patch: spec

@@ -10,6 +10,8 @@ from sextant.apimachinery.status import failure
 from sextant.client.debug_container import DebugContainerError, image_for, start_debug_container
 from sextant.client.resources import PODS
 from sextant.console.web import kubernetes, manifests
+from sextant.console.web._projects import list_projects
+from sextant.console.web._service_actions import act_on_service
 from sextant.console.web.addresses import service_addresses
 from sextant.console.web.backends import BACKENDS, Backends
 from sextant.console.web.replies import UPSTREAM_ERRORS, document, refusal
@@ -124,6 +126,8 @@ _WITH_OWN_RIGHTS: Final = {
     ("POST", "debug-container"): _debug_container,
     ("GET", "addresses"): _addresses,
     ("POST", "manifests"): _manifests,
+    ("GET", "projects"): list_projects,
+    ("POST", "service"): act_on_service,
 }
 """The routes that need only the user's client of the API server."""
 

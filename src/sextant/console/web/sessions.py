@@ -4,6 +4,7 @@ A session has two secrets. Browsers send cookies to every port of a host, so any
 see the cookie. The token is kept in the storage of the console's origin and sent as a header, which also stops CSRF.
 """
 
+import asyncio
 import hashlib
 import hmac
 import secrets
@@ -47,11 +48,19 @@ class Session:
     server: str
     expires: float
     token: str = field(default_factory=secrets.token_urlsafe, repr=False)
-    _reviews: dict[tuple[str, str], tuple[float, bool]] = field(default_factory=dict)
+    _reviews: dict[tuple[str, str, str], tuple[float, bool]] = field(default_factory=dict)
     diagnoses: Diagnoses = field(default_factory=Diagnoses, repr=False, compare=False)
     toolbox: Toolbox | None = None
     """The image for debug containers that ``sextant console`` has given the local node."""
     _log_access: tuple[float, LogAccess | None] = (0.0, None)
+    actions: set[asyncio.Task[None]] = field(default_factory=set, repr=False, compare=False)
+    """The actions on services that are under way. They outlive their requests, but not the session."""
+
+    async def close(self) -> None:
+        for action in self.actions:
+            action.cancel()
+        await asyncio.gather(*self.actions, return_exceptions=True)
+        await self.client.close()
 
     async def log_access(self) -> LogAccess | None:
         """Return what the cluster says the user may see of its telemetry; None if nothing, or if it does not say.
@@ -68,14 +77,19 @@ class Session:
             self._log_access = (now + _REVIEW_SECONDS, access)
         return self._log_access[1]
 
-    async def may(self, verb: str, resource: str) -> bool:
-        """Whether the user has a right on a core resource in all namespaces. The answer is cached for ten seconds."""
-        now, known = self.client.clock.monotonic(), self._reviews.get((verb, resource))
+    async def may(self, verb: str, resource: str, namespace: str = "") -> bool:
+        """Whether the user has a right on ``PLURAL[.GROUP][/SUBRESOURCE]``, by default in all namespaces.
+
+        The answer is cached for ten seconds.
+        """
+        now, known = self.client.clock.monotonic(), self._reviews.get((verb, resource, namespace))
         if known is None or known[0] <= now:
             name, _, subresource = resource.partition("/")
-            spec = {"resourceAttributes": {"verb": verb, "resource": name, "subresource": subresource}}
+            plural, _, group = name.partition(".")
+            target = {"group": group, "resource": plural, "subresource": subresource, "namespace": namespace}
+            spec = {"resourceAttributes": {"verb": verb, **target}}
             status = await _review(self.client, "authorization", "SelfSubjectAccessReview", {"spec": spec})
-            known = self._reviews[verb, resource] = (now + _REVIEW_SECONDS, status.get("allowed") is True)
+            known = self._reviews[verb, resource, namespace] = (now + _REVIEW_SECONDS, status.get("allowed") is True)
         return known[1]
 
 
@@ -145,7 +159,7 @@ class Sessions:
 
 async def _end(table: dict[bytes, Session], key: bytes) -> None:
     if session := table.pop(key, None):
-        await session.client.close()
+        await session.close()
 
 
 def _digest(secret: str) -> bytes:

@@ -8,6 +8,7 @@ from dataclasses import replace
 from sextant.api._projects import resource_name
 from sextant.cluster.images import NodeImageStore
 from sextant.dev._services.options import ServiceOptions
+from sextant.dev._updates import UpdateRecorder
 from sextant.dev.building import Artifact, parse_dockerfile
 from sextant.dev.errors import DevError
 from sextant.dev.project import Source
@@ -33,9 +34,15 @@ class ServiceBuilder(ReleaseBuilder):
     """Builds the images of a Compose project's services, and names them on the node."""
 
     def __init__(
-        self, options: ServiceOptions, target: Target, cache: BuildCache, policy: Building, event: Event
+        self,
+        options: ServiceOptions,
+        target: Target,
+        cache: BuildCache,
+        policy: Building,
+        event: Event,
+        updates: UpdateRecorder,
     ) -> None:
-        super().__init__(options, target, cache)
+        super().__init__(options, target, cache, updates)
         self._options, self._policy, self._event = options, policy, event
         self._definition = options.define()
         self._node = NodeImageStore(target.layout)

@@ -62,7 +62,7 @@ class ServicePipeline(Pipeline):
         event: Event,
     ) -> None:
         super().__init__(options, target, client, cache)
-        self._builder = ServiceBuilder(options, target, cache, how.building, event)
+        self._builder = ServiceBuilder(options, target, cache, how.building, event, self.updates)
         self._define, self._how, self._event = options.define, how, event
         self._remover = Remover(client, options.name, target.namespace)
         self._revisions: dict[str, str] = {}

@@ -3,7 +3,8 @@ import { kubernetes, prometheus, request, session, telemetry } from "../api.js";
 import { changeList, changesOf, summaryOf } from "../changes.js";
 import { problems } from "../findings.js";
 import { pathTo } from "../kinds.js";
-import { containersOf, podPattern, podsOf, revisionsOf } from "../pods.js";
+import { chartedPods, containersOf, podPattern, podsOf } from "../pods.js";
+import { rolloutsOf } from "../rollouts.js";
 import { here, navigate } from "../router.js";
 import { Chart, fromMatrix, grid, MARGINS, onGrid } from "../ui/chart.js";
 import { address, choice, element, link, poll, quiet, refill, show } from "../ui/dom.js";
@@ -60,7 +61,8 @@ export default async function timeline(tab) {
   let requests = Promise.resolve(/** @type {any} */ ({}));
   const window = Math.max(90, 2 * times.step);
   const pattern = () => podPattern(object, pods);
-  const selector = () => `namespace=${JSON.stringify(namespace)},pod=~${JSON.stringify(pattern())}`;
+  let charted = "";
+  const selector = () => `namespace=${JSON.stringify(namespace)},pod=~${JSON.stringify(charted)}`;
   const period = (end = times.end, length = seconds) => ({
     namespace,
     pods: pattern(),
@@ -195,9 +197,9 @@ export default async function timeline(tab) {
   const rollouts = async () =>
     marks(
       times,
-      (await revisionsOf(object, signal)).map((one) => ({
-        time: unixTime(one.created),
-        title: `revision ${one.number}, ${one.images}`,
+      (await rolloutsOf(object, signal)).map((one) => ({
+        time: one.time,
+        title: `revision ${one.number}, ${one.images}${one.isReturn ? " (a return to an earlier template, by this time)" : ""}`,
         text: `#${one.number}`,
       })),
     );
@@ -253,6 +255,7 @@ export default async function timeline(tab) {
 
   poll(15, signal, async () => {
     [times, pods] = [gridNow(), await podsOf(object, signal).catch(() => pods)];
+    charted = await chartedPods(object, pods);
     requests = measureRequests();
     await Promise.all(lanes.map(({ node, load }) => show(node, load, refill)));
   });

@@ -50,6 +50,39 @@ async function backedServices(signal) {
   );
 }
 
+/**
+ * Returns NAME.NAMESPACE of the Service behind each IP address, if a span names its peer by one.
+ * @param {{host: string}[]} peers @param {string} namespace @param {AbortSignal} signal
+ */
+async function servicesByAddress(peers, namespace, signal) {
+  if (!peers.some(({ host }) => /^[\d.]+$|:/.test(host))) return new Map();
+  const list = (id) => kubernetes(pathTo(id, namespace), { signal }).catch(ifAbsent({ items: [] }));
+  const [services, slices] = await Promise.all(["services", "endpointslices.discovery.k8s.io"].map(list));
+  const own = services.items.flatMap(({ metadata, spec }) =>
+    (spec.clusterIPs ?? []).map((ip) => [ip, `${metadata.name}.${metadata.namespace}`]),
+  );
+  const ofPods = slices.items.flatMap(({ metadata, endpoints }) => {
+    const id = `${metadata.labels?.["kubernetes.io/service-name"] ?? metadata.name}.${metadata.namespace}`;
+    return (endpoints ?? []).flatMap(({ addresses }) => addresses.map((ip) => [ip, id]));
+  });
+  // The shortest name wins: a pod's further Services, as for its published ports, add to that of the first.
+  return new Map([...own, ...ofPods].sort((a, b) => b[1].length - a[1].length));
+}
+
+/** Adds up the edges with the same ends, as of a database that is called by its name and by its address. */
+function merged(/** @type {any[]} */ edges) {
+  return [...Map.groupBy(edges, ({ from, to }) => `${from} ${to}`).values()].map((same) => {
+    const total = (part) => same.reduce((sum, edge) => sum + part(edge), 0);
+    const rate = total((edge) => edge.rate);
+    return {
+      ...same[0],
+      rate,
+      errors: total((edge) => edge.errors),
+      mean: total((edge) => edge.mean * edge.rate) / rate,
+    };
+  });
+}
+
 /** Names a series' client by Istio's labels, or else by the scraped pod. */
 function clientOf({ namespace, pod, source_workload, source_workload_namespace }, services) {
   const [name, place] = [source_workload ?? workloadOf(pod), source_workload_namespace ?? namespace];
@@ -136,7 +169,7 @@ function tracedEdges({ edges: calls = [], peers = [] }, known, withCluster) {
       source: "traces",
     }))
     .filter(({ from, to }) => from !== to && !known.some((edge) => edge.from === from && edge.to === to));
-  return { edges, links };
+  return { edges: merged(edges), links };
 }
 
 /** @param {string} id @param {any[]} edges @param {Map<string, string>} links */
@@ -163,7 +196,12 @@ async function readSource(/** @type {string} */ name, /** @type {string} */ obst
 
 /** @param {string} namespace @param {boolean} withCluster @param {AbortSignal} signal */
 async function load(namespace, withCluster, signal) {
-  const calls = () => telemetry("calls", { lookback: `${SECONDS}s`, namespace, hide_cluster: !withCluster }, signal);
+  async function calls() {
+    const search = { lookback: `${SECONDS}s`, namespace, hide_cluster: !withCluster };
+    const { edges, peers = [] } = await telemetry("calls", search, signal);
+    const names = await servicesByAddress(peers, namespace, signal);
+    return { edges, peers: peers.map((peer) => ({ ...peer, host: names.get(peer.host) ?? peer.host })) };
+  }
   const [mesh, traces] = await Promise.all([
     readSource("mesh metrics", session.obstacles.prometheus, () => meshEdges(signal)),
     readSource("traces", session.obstacles.traces, calls),

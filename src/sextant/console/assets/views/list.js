@@ -1,9 +1,10 @@
 // All objects of a kind in a live table, with the columns that the API server gives kubectl.
 import { linkTo, pageOf, pathOf, requireKind, titleOf } from "../kinds.js";
+import { inProject, projectChoice, projectOf } from "../projects.js";
 import { remember } from "../router.js";
 import { isShort, selfTestStatus, statusText } from "../status.js";
 import { VirtualTable } from "../table.js";
-import { element, fill, heading, link, poll, problem, quiet, state } from "../ui/dom.js";
+import { element, fill, heading, link, poll, problem, quiet, refill, state } from "../ui/dom.js";
 import { age, unixTime } from "../ui/format.js";
 import { watch } from "../watch.js";
 
@@ -63,11 +64,16 @@ export default async function list({ path: [id = ""], query, namespace, signal }
   const [total, notice] = [quiet(), element("div", { role: "status" })];
   let [definitions, layout, isWhole, isWide] = [/** @type {any[]} */ ([]), "", false, Boolean(query.wide)];
 
+  const filter = element("span");
+  let hasProjects = false;
+
   function update(items = table.items) {
-    if (layout !== JSON.stringify([definitions, isWide])) {
-      table.setColumns(columnsOf(kind, definitions, kind.isNamespaced && !namespace, isWide));
+    const wanted = JSON.stringify([definitions, isWide, hasProjects]);
+    if (layout !== wanted) {
+      const columns = columnsOf(kind, definitions, kind.isNamespaced && !namespace, isWide);
+      table.setColumns(hasProjects ? columns.toSpliced(1, 0, { name: "Project", text: projectOf }) : columns);
     }
-    layout = JSON.stringify([definitions, isWide]);
+    layout = wanted;
     table.setItems(items);
     const all = `${items.length.toLocaleString()}${isWhole ? "" : "+"}`;
     total.textContent = table.words.length ? `${table.shown.length.toLocaleString()} of ${all}` : all;
@@ -98,7 +104,9 @@ export default async function list({ path: [id = ""], query, namespace, signal }
     { asTable: true, includeObject, labelSelector: query.labels, signal },
     (collection) => {
       ({ columns: definitions, isWhole } = collection);
-      update(collection.items);
+      hasProjects = collection.items.some(projectOf);
+      refill(filter, projectChoice(collection.items.map(projectOf), query.project));
+      update(inProject(collection.items, query.project));
       const where = kind.isNamespaced && namespace ? ` in the namespace ${namespace}` : "";
       const none =
         isWhole &&
@@ -110,5 +118,9 @@ export default async function list({ path: [id = ""], query, namespace, signal }
     },
   );
   poll(10, signal, () => table.refresh());
-  return [heading([titleOf(kind), " ", total], element("label", {}, wide, "More columns"), search), notice, table.node];
+  return [
+    heading([titleOf(kind), " ", total], element("label", {}, wide, "More columns"), filter, search),
+    notice,
+    table.node,
+  ];
 }

@@ -2,6 +2,7 @@
 import { actions } from "../actions.js";
 import { addressLinks, servicesOf } from "../addresses.js";
 import { kubernetes, session } from "../api.js";
+import { problems } from "../findings.js";
 import { pageOf, pathOf, requireKind, titleOf } from "../kinds.js";
 import { podSelectors, podTemplateOf } from "../pods.js";
 import { objectStatus, onHealth } from "../status.js";
@@ -67,6 +68,9 @@ export default async function objectPage({ path, query, signal }) {
   const listeners = [(now) => refill(status, objectStatus(kind.kind, now))];
   let isDeleted = false;
   onHealth(() => isDeleted || listeners[0](object), signal);
+  if (isWorkload && !["timeline", "details"].includes(chosen)) {
+    problems({ namespace, kind: kind.kind, group: kind.group, name }, signal); // not shown here, but the status needs them
+  }
   const fieldSelector = `metadata.name=${name.replace(/[\\,=]/g, "\\$&")}`; // the names of roles may have these
   watch(pathOf(kind, namespace), { fieldSelector, signal }, ({ items, error }) => {
     if (error) return; // the user may get the object but not list it: the page stays as it was loaded

@@ -6,6 +6,7 @@ import { cpu, memory } from "../dashboards/bundled.js";
 import { failedRequests } from "../failures.js";
 import { problems } from "../findings.js";
 import { linkTo, pageOfReference, pathTo } from "../kinds.js";
+import { inProject, projectChoice, projectOf } from "../projects.js";
 import { isHealthy, objectStatus, onHealth, replicas, rowStatus, workloadStatus } from "../status.js";
 import { Chart, fromMatrix, grid } from "../ui/chart.js";
 import { card, element, fill, heading, link, poll, problem, quiet, refill, show, table, value } from "../ui/dom.js";
@@ -19,14 +20,17 @@ const ROWS = 10;
 
 const quantity = (text = "") => Number.parseFloat(text) * (SUFFIXES[text.replace(/^[\d.]+/, "")] ?? 1);
 
-/** @param {string} namespace @param {AbortSignal} signal */
-function workloads(namespace, signal) {
+/** @param {string} namespace @param {string | undefined} project @param {AbortSignal} signal */
+function workloads(namespace, project, signal) {
+  const filter = element("div", { class: "project-filter" });
+  let hasProjects = false;
   const [summary, content] = [quiet(), element("div", { class: "stacked" })];
   const collections = new Map();
   let [services, servicesError] = [/** @type {import("../addresses.js").Service[]} */ ([]), ""];
   const lacks = (object) => replicas(object)[0] < replicas(object)[1];
   const cells = (object) => [
     linkTo({ ...object.metadata, kind: object.kind, group: "apps" }, object.metadata.name),
+    ...(hasProjects ? [projectOf(object)] : []),
     quiet(object.kind),
     object.metadata.namespace,
     workloadStatus(object),
@@ -36,17 +40,17 @@ function workloads(namespace, signal) {
     value(replicas(object).join("/")),
   ];
   function update() {
-    const all = [...collections].flatMap(([kind, { items }]) => items.map((one) => ({ ...one, kind })));
+    const listed = [...collections].flatMap(([kind, { items }]) => items.map((one) => ({ ...one, kind })));
+    const all = inProject(listed, project);
+    hasProjects = listed.some(projectOf);
+    refill(filter, projectChoice(listed.map(projectOf), project));
+    const head = ["Name", ...(hasProjects ? ["Project"] : []), "Kind", "Namespace", "Status", "Address", "Pods"];
     const rank = (object) => Number(lacks(object) || isHealthy(object) === false);
     all.sort((a, b) => rank(b) - rank(a) || a.metadata.name.localeCompare(b.metadata.name));
     summary.textContent = all.length ? `${all.filter((one) => !lacks(one)).length} of ${all.length} ready` : "";
     const error = [...collections.values()].find((one) => one.error)?.error;
     const none = !error && quiet('None yet. "sextant dev" or "sextant apply" starts one.');
-    refill(
-      content,
-      problem(error || servicesError),
-      all.length ? table(["Name", "Kind", "Namespace", "Status", "Address", "Pods"], all, cells, ROWS) : none,
-    );
+    refill(content, problem(error || servicesError), all.length ? table(head, all, cells, ROWS) : none);
   }
   for (const [kind, id] of Object.entries(WORKLOADS)) {
     watch(pathTo(id, namespace), { signal }, (collection) => {
@@ -62,7 +66,7 @@ function workloads(namespace, signal) {
     if (collections.size) update();
   });
   onHealth(() => collections.size && update(), signal);
-  return card(["Workloads ", summary], content);
+  return card(["Workloads ", summary], filter, content);
 }
 
 /** The pods that are neither ready nor completed, live, each with a link to its log. @param {AbortSignal} signal */
@@ -148,14 +152,14 @@ function usage(title, metric, format, namespace, signal) {
 }
 
 /** @param {import("../router.js").View} view */
-export default function overview({ namespace, signal }) {
+export default function overview({ namespace, query, signal }) {
   const columns = (...cards) => element("div", { class: "columns" }, cards);
   const top = [
     heading("Overview"),
     !session.obstacles.traces && failedRequests(namespace, signal),
     problems({ namespace }, signal),
     unreadyPods(namespace, signal),
-    workloads(namespace, signal),
+    workloads(namespace, query.project, signal),
     nodes(signal),
   ];
   if (session.obstacles.prometheus)

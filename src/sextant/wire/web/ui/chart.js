@@ -46,6 +46,8 @@ let loading;
 const load = () =>
   (loading ??= Promise.all([library("uplot"), libraryStyle("uplot")]).then(([module]) => module?.default));
 
+export const hasCharts = async () => Boolean(await load());
+
 /** The parameters of a range query of at most `steps` steps, the last of them at `end`. @returns {Grid} */
 export function grid(/** @type {number} */ end, /** @type {number} */ seconds, steps = 250) {
   const step = Math.ceil(seconds / steps);
@@ -136,17 +138,28 @@ export class Chart {
     for (const [place, one] of this.series.entries()) {
       this.legend.children[place].ariaPressed = String(!this.hidden.has(one.label));
     }
-    if (!Plot) {
-      this.legend.className = "legend list";
-      this.area.replaceWith(missingLibrary("charts, so only the latest values are shown"));
-      return;
-    }
+    if (!Plot) return this.listLatest();
     this.plot?.destroy();
     this.plot = undefined;
     if (!this.area.clientWidth) return; // not on the page, or no longer
     const data = [timesOf(this.times), ...stacked(this.shown, this.seriesBelow())];
     this.plot = new Plot(this.configuration(Plot), /** @type {any} */ (data), this.area);
     this.plot?.over.addEventListener("click", (event) => this.options.pick?.(this.timeAt(event.offsetX)));
+  }
+
+  /** Stands in for the plot. It leaves out series that have ended, as a deleted pod's has. A page gets one notice. */
+  listLatest() {
+    this.node.classList.add("plain");
+    this.area.ariaHidden = "true"; // it stays, as its width tells when the chart has come onto the page
+    this.legend.className = "legend list";
+    for (const [place, { values }] of this.series.entries()) {
+      const hasEnded = values.slice(-2).every((sample) => sample === null);
+      this.legend.children[place].toggleAttribute("hidden", hasEnded);
+    }
+    const main = this.node.closest("main");
+    if (main && !main.querySelector(".missing-library")) {
+      main.prepend(missingLibrary("charts, so only the latest values are shown"));
+    }
   }
 
   /** For each series that is shown, the place of the one that it is stacked on, or -1. */

@@ -1,5 +1,5 @@
 // Loads the libraries in `lib`. A build without access to npm's registry has none: each user has a plain fallback.
-import { element } from "./dom.js";
+import { code, element } from "./dom.js";
 
 /** @param {string} name The package's name. @param {string} extension */
 export const libraryUrl = (name, extension) =>
@@ -26,4 +26,13 @@ export function libraryStyle(name, target = document) {
 
 /** @param {string} what */
 export const missingLibrary = (what) =>
-  element("p", { class: "note" }, `This installation was built without the library for ${what}.`);
+  element(
+    "p",
+    { class: "note missing-library" },
+    `This installation was built without the library for ${what}. `,
+    "To get it, install Sextant again with ",
+    code("SEXTANT_WEB_LIBRARIES=1"),
+    " and without the installer's cache. If npm's registry is out of reach, name a mirror in ",
+    code("npm_config_registry"),
+    ".",
+  );

@@ -34,8 +34,9 @@ async function addOtherSystems(system, parent) {
 /**
  * Puts the frame around the page's `main` element.
  * @param {keyof typeof SYSTEMS} system @param {Navigation} navigation
+ * @param {string} home Where the name leads; by default, to the first entry.
  */
-export function shell(system, navigation) {
+export function shell(system, navigation, home = Object.values(navigation)[0][0][0]) {
   const main = /** @type {HTMLElement} */ (document.querySelector("main"));
   const links = new Map();
   const groups = Object.entries(navigation).map(([title, entries]) => {
@@ -55,7 +56,6 @@ export function shell(system, navigation) {
   function expand(/** @type {boolean} */ isOpen) {
     menu.ariaExpanded = String(isOpen);
   }
-  const [home] = links.keys();
   const brand = element("a", { class: "brand", href: home }, icon("sextant"), "Sextant", element("span", {}, system));
   const tools = element("div", { class: "tools" });
   const skip = button("Skip to content", () => main.focus(), { class: "skip" });

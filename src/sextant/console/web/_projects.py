@@ -1,0 +1,158 @@
+"""The projects of ``dev`` and ``compose``, each with the rows of its services, read with the user's own rights."""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from http import HTTPStatus
+
+import msgspec
+
+from sextant.api._project_updates import RECORD_LABEL, Update, updates_in
+from sextant.api._projects import HOME_LABEL, PROJECT_LABEL, Health, ProjectService, Replica, State, services_of
+from sextant.api._workloads.rollout import condition
+from sextant.api.docker_annotations import STOPPED
+from sextant.apimachinery import meta
+from sextant.apimachinery.status import suppress_status
+from sextant.client._projects import WORKLOAD_TYPES
+from sextant.client.resources import CONFIGMAPS, PODS, SERVICES, ResourceType
+from sextant.client.rest import RestClient, Selection
+from sextant.console.web._service_actions import offered_actions
+from sextant.console.web.addresses import service_addresses
+from sextant.console.web.replies import document
+from sextant.console.web.sessions import Session
+from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.messages import Request, Response
+
+_BUILT_IMAGE = re.compile(r"/([^/:]+):[0-9a-f]{12}$")
+
+
+@dataclass(slots=True)
+class _Project:
+    """The data of a project's record, and its objects by kind."""
+
+    record: dict[str, str] = field(default_factory=dict)
+    objects: defaultdict[str, list[JSONObject]] = field(default_factory=lambda: defaultdict(list))
+
+    def services(self) -> list[ProjectService]:
+        workloads = [obj for kind in WORKLOAD_TYPES for obj in self.objects[kind]]
+        return services_of(workloads, self.objects[PODS.kind], self.objects[SERVICES.kind])
+
+
+async def list_projects(request: Request, session: Session) -> Response:
+    """Answer with the projects that have a service or an unfinished build, and the resources that are forbidden."""
+    namespace = request.query().get("namespace", [""])[0]
+    projects, forbidden = await _read(session.client, namespace)
+    addresses = await service_addresses(session.client, namespace) if projects else []
+    described = []
+    for (name, home), project in sorted(projects.items()):
+        services = project.services()
+        rows = [_row(service, project, addresses) for service in services]
+        for service, row in zip(services, rows, strict=True):
+            if PODS.plural not in forbidden:
+                row.update(states=_states(service), actions=await offered_actions(session, service))
+        if rows := [*rows, *_undeployed_rows(project, services)]:
+            title = project.record.get("composeName") or name
+            folder = project.record.get("folder", "")
+            described.append({"name": name, "namespace": home, "title": title, "folder": folder, "services": rows})
+    return document({"projects": msgspec.to_builtins(described), "forbidden": forbidden})
+
+
+async def _read(client: RestClient, namespace: str) -> tuple[dict[tuple[str, str], _Project], list[str]]:
+    """Return the projects by name and namespace, and the resources that the user may not list."""
+    projects: defaultdict[tuple[str, str], _Project] = defaultdict(_Project)
+    forbidden = []
+
+    async def labelled(resource: ResourceType, label: str) -> list[JSONObject]:
+        with suppress_status(HTTPStatus.FORBIDDEN):
+            listed = await client.list(resource, namespace, selection=Selection(labels=label))
+            return [{"apiVersion": resource.api_version, "kind": resource.kind, **obj} for obj in listed["items"] or ()]
+        forbidden.append(resource.plural)
+        return []
+
+    for record in await labelled(CONFIGMAPS, RECORD_LABEL):
+        projects[meta.labels(record)[RECORD_LABEL], meta.namespace(record)].record = record.get("data") or {}
+    homes: dict[tuple[str, str], str] = {}  # a project may reach into other namespaces, and its pods do not say so
+    for resource in (*WORKLOAD_TYPES.values(), SERVICES, PODS):
+        if resource == SERVICES and not projects:
+            break
+        for obj in await labelled(resource, PROJECT_LABEL):
+            name = meta.labels(obj)[PROJECT_LABEL]
+            home = homes.setdefault((name, meta.namespace(obj)), meta.labels(obj).get(HOME_LABEL, meta.namespace(obj)))
+            projects[name, home].objects[resource.kind].append(obj)
+    return projects, forbidden
+
+
+def _row(service: ProjectService, project: _Project, addresses: Sequence[JSONObject]) -> JSONObject:
+    workload = service.workload
+    return {
+        "name": service.name,
+        "workload": {"kind": workload["kind"], "namespace": meta.namespace(workload), "name": meta.name(workload)},
+        "image": service.image,
+        "addresses": list(dict.fromkeys(_addresses(service, addresses))),
+        "states": ["Unknown"],
+        "since": max((one.finished_at or one.started_at for one in service.current_replicas), default=""),
+        "actions": [],
+        "build": _update_of(service, updates_in(project.record, "build")),
+        "sync": _update_of(service, updates_in(project.record, "sync")),
+    }
+
+
+def _undeployed_rows(project: _Project, services: Sequence[ProjectService]) -> list[JSONObject]:
+    """Return the rows of what has no workload yet. A project that is down, and is not being built, has none."""
+    builds = updates_in(project.record, "build")
+    unfinished = {source for source, build in builds.items() if build.outcome in ("running", "failed")}
+    if not services and not unfinished:
+        return []
+    reserved = (line.partition("/") for line in project.record.get("objects", "").splitlines())
+    names = {name for kind, _, name in reserved if kind in map(str.lower, WORKLOAD_TYPES)}
+    # Another source is either new or, if others have been built since, no longer in the project.
+    newest = max((build.time for build in builds.values() if build.outcome != "interrupted"), default=0)
+    names |= {source for source in unfinished if builds[source].time == newest or not services}
+    names -= {name for service in services for name in (meta.name(service.workload), *_sources(service))}
+    return [
+        {"name": name, "addresses": [], "states": ["Not created"], "actions": [], "build": builds.get(name)}
+        for name in sorted(names)
+    ]
+
+
+def _sources(service: ProjectService) -> set[str]:
+    """Return the sources that a service runs. A built image is called ``REGISTRY/SOURCE:DIGEST``."""
+    pod = service.workload["spec"]["template"]["spec"]
+    images = (container.get("image", "") for container in (*pod["containers"], *(pod.get("initContainers") or ())))
+    return {match[1] for image in images if (match := _BUILT_IMAGE.search(image))}
+
+
+def _update_of(service: ProjectService, updates: dict[str, Update]) -> Update | None:
+    """Return the update of a service's source; of several, the newest, and a failure before others."""
+    own = (updates[source] for source in _sources(service) if source in updates)
+    return max(own, key=lambda update: (update.outcome == "failed", update.time), default=None)
+
+
+def _addresses(service: ProjectService, addresses: Sequence[JSONObject]) -> Iterator[str]:
+    labels = meta.labels(service.workload["spec"]["template"])
+    for entry in addresses:
+        selects = entry["selector"] and entry["selector"].items() <= labels.items()
+        if selects and entry["namespace"] == meta.namespace(service.workload):
+            yield from entry["outside"]
+    yield from (f"localhost:{port.published}/udp" for port in service.ports if port.protocol == "udp")
+
+
+def _states(service: ProjectService) -> list[str]:
+    """Return the state of each replica, or else one that says why there is none."""
+    replicas = service.current_replicas or service.replicas
+    if condition(service.workload, "Complete", "True"):  # its failed attempts no longer count
+        return ["Exited (0)"]
+    if not replicas:
+        return ["Stopped" if service.workload["spec"].get("replicas") == 0 else "Not created"]
+    return list(map(_state, replicas))
+
+
+def _state(replica: Replica) -> str:
+    if STOPPED in meta.annotations(replica.pod):
+        return "Stopping" if replica.state is State.RUNNING else "Stopped"
+    if replica.state is not State.RUNNING:
+        return replica.state.capitalize() + ("" if replica.exit_code is None else f" ({replica.exit_code})")
+    if replica.health is not Health.NONE:
+        return replica.health.capitalize()
+    return "Running" if condition(replica.pod, "Ready", "True") else "Not ready"

@@ -1,0 +1,82 @@
+"""Starts, stops and restarts a project's service as ``sextant compose`` does, with the user's own rights."""
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from typing import Any, Final
+
+from sextant.api._projects import PROJECT_LABEL, ProjectService, State
+from sextant.api.docker_annotations import STOPPED
+from sextant.apimachinery import meta
+from sextant.apimachinery.status import failure
+from sextant.client._projects import (
+    WORKLOAD_TYPES,
+    ServiceControlError,
+    list_services,
+    restart_service,
+    start_service,
+    stop_service,
+)
+from sextant.client.resources import JOBS, PODS, SERVICES
+from sextant.client.rest import RestClient
+from sextant.console.web.replies import document
+from sextant.console.web.sessions import Session
+from sextant.wire.http.messages import Request, Response
+
+_ACTIONS: Final[dict[str, Callable[[RestClient, ProjectService], Coroutine[Any, Any, None]]]] = {
+    "start": start_service,
+    "stop": stop_service,
+    "restart": restart_service,
+}
+
+
+async def offered_actions(session: Session, service: ProjectService) -> list[str]:
+    """Return the actions that would change something, if the user may take them."""
+    if await _missing_right(session, service):
+        return []
+    if service.is_only_created:
+        return ["start"]
+    idle = [one.state is State.EXITED or STOPPED in meta.annotations(one.pod) for one in service.current_replicas]
+    actions = ["start"] if service.is_scaled_down or any(idle) else []
+    return actions if all(idle) else [*actions, "stop", "restart"]
+
+
+async def act_on_service(request: Request, session: Session) -> Response:
+    """Take the ``action`` on the service whose workload the query names, and answer once it is done."""
+    query = request.query()
+    action, kind, namespace, name = (query.get(key, [""])[0] for key in ("action", "kind", "namespace", "name"))
+    if action not in _ACTIONS or kind not in WORKLOAD_TYPES or not (namespace and name):
+        raise failure(400, "BadRequest", "name a workload's kind, namespace and name, and start, stop or restart")
+    service = await _find_service(session.client, kind, namespace, name)
+    if right := await _missing_right(session, service):
+        raise failure(403, "Forbidden", f"to {action} {service.name}, you need the right to {right} in {namespace}")
+    # A page that is reloaded in the middle of a restart must not leave the service stopped.
+    task = asyncio.create_task(_ACTIONS[action](session.client, service))
+    session.actions.add(task)
+    task.add_done_callback(session.actions.discard)
+    try:
+        await asyncio.shield(task)
+    except ServiceControlError as error:
+        raise failure(409, "Conflict", str(error)) from error
+    return document({})
+
+
+async def _find_service(client: RestClient, kind: str, namespace: str, name: str) -> ProjectService:
+    workload = await client.get(WORKLOAD_TYPES[kind], name, namespace)
+    for service in await list_services(client, meta.labels(workload).get(PROJECT_LABEL, ""), namespace):
+        if meta.uid(service.workload) == meta.uid(workload):
+            return service
+    raise failure(404, "NotFound", f"{kind} {name} is no service of a project")
+
+
+async def _missing_right(session: Session, service: ProjectService) -> str:
+    """Name a right that the actions need and the user lacks. Else a Job could be deleted, and not created again."""
+    own = WORKLOAD_TYPES[service.workload["kind"]]
+    patched = own if service.is_scaled_down or service.is_only_created else PODS
+    rights = [("patch", patched), ("get", PODS), ("get", own)]
+    rights += [("list", resource) for resource in (*WORKLOAD_TYPES.values(), SERVICES)]
+    if own == JOBS:
+        rights += [(verb, JOBS) for verb in ("patch", "delete", "create")]
+    for verb, resource in rights:
+        if not await session.may(verb, resource.group_resource, meta.namespace(service.workload)):
+            return f"{verb} {resource.plural}"
+    return ""

@@ -1,0 +1,75 @@
+"""What a project's record keeps of builds and syncs."""
+
+import asyncio
+from pathlib import Path
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from sextant.api._project_updates import updates_in
+from sextant.apimachinery.status import failure
+from sextant.dev._updates import UpdateRecorder
+from sextant.dev.errors import DevError
+from sextant.dev.options import DevOptions
+from sextant.dev.project import BuildKind, Source
+from sextant.foundation.clock import SystemClock
+from sextant.images.building._secrets import BuildSecrets
+
+SECRETS = BuildSecrets({"env": b"LICENCE='plum tree'\n"})
+WEB = Source("web", Path(), BuildKind.DOCKERFILE, build_args={"NPM_TOKEN": "quince", "MODE": "test"}, secrets=SECRETS)
+
+
+@pytest.fixture
+def client():
+    return Mock(clock=SystemClock(), patch=AsyncMock())
+
+
+@pytest.fixture
+def recorder(client, tmp_path):
+    return UpdateRecorder(client, DevOptions(tmp_path, "shop"), "default")
+
+
+def written(client, kind):
+    patches = (call.args[2]["data"] for call in client.patch.await_args_list)
+    return [update for data in patches for update in updates_in(data, kind).values()]
+
+
+async def fail_build(recorder, error):
+    with pytest.raises(type(error)):
+        async with recorder.building([WEB]):
+            raise error
+
+
+async def test_an_error_is_kept_without_secrets_and_colours(client, recorder):
+    await fail_build(recorder, DevError("\x1b[31mtest\x1b[0m of quince, plum tree\nat https://me:pear@host/\udcff"))
+    assert [(one.outcome, one.error) for one in written(client, "build")] == [
+        ("running", ""),
+        ("failed", "test of ***, ***\nat https://me:***@host/\\udcff"),
+    ]
+
+
+async def test_a_long_error_keeps_both_ends(client, recorder):
+    await fail_build(recorder, DevError(f"first {'word ' * 2000}last"))
+    text = written(client, "build")[-1].error
+    assert (text[:5], text[-4:], len(text)) == ("first", "last", 4003)
+
+
+async def test_a_cancelled_build_does_not_stay_running(client, recorder):
+    await fail_build(recorder, asyncio.CancelledError())
+    assert written(client, "build")[-1].outcome == "interrupted"
+
+
+@pytest.mark.parametrize("code", [403, 404, 500])
+async def test_a_refused_write_fails_no_build_and_is_made_up_for(client, recorder, code):
+    client.patch.side_effect = failure(code, "Refused", "no")
+    async with recorder.building([WEB]):
+        pass
+    client.patch = AsyncMock()
+    await recorder.flush()
+    await recorder.flush()
+    assert [one.outcome for one in written(client, "build")] == ["succeeded"]
+
+
+@pytest.mark.parametrize("text", ["", "[]", '{"version": 2, "outcome": "succeeded", "time": 1}'])
+def test_an_unreadable_update_is_no_success(text):
+    assert updates_in({"build.web": text}, "build")["web"].outcome == "unknown"
