@@ -61,7 +61,7 @@ docs: $(VENV)/.stamp ## regenerate the reference pages, the measured figures and
 site: $(VENV)/.site ## the manual as a web site, in build/site; search needs a web server
 	$(BIN)/python -m mkdocs build
 
-dist: $(VENV)/.dist ## the source archive and the compiled wheel built from it, in dist; needs a C compiler and npm
+dist: $(VENV)/.dist ## the source archive and the compiled wheel built from it, in dist; needs a C compiler
 	rm -rf dist
 	SEXTANT_NATIVE=1 SEXTANT_WEB_LIBRARIES=1 $(BIN)/python -m build
 	$(BIN)/python -m twine check --strict dist/*
