@@ -132,7 +132,7 @@ class Pipeline:
         self._deployer = Deployer(client, options.name, target.namespace)
         copies_back = target.is_local and not options.trust.is_strict
         self.data = ApplicationData(
-            client, options.name, target.namespace, cache.root if copies_back else None, self.progress
+            client, options.name, target.namespace, target.layout.build_cache if copies_back else None, self.progress
         )
         self._generated = GeneratedValues(client, self._deployer.discovery, options.name, target.namespace)
         self._told: set[str] = set()
