@@ -15,7 +15,7 @@ from sextant.wire.http.h2_server import H2ServerConnection
 from sextant.wire.http.messages import BodyReadError, Peer
 from sextant.wire.http.outbound import WriteBuffer
 from sextant.wire.http.raw import RawConnection
-from sextant.wire.http.sockets import chosen_protocol, keep_alive, peer_of
+from sextant.wire.http.sockets import chosen_protocol, keep_alive, peer_of, reset_on_close
 from sextant.wire.http.state import ServerState
 
 BODY_BYTES_PER_SECOND: Final = 1024
@@ -200,6 +200,8 @@ class Connection(asyncio.Protocol):
 
     def abort(self) -> None:
         if self._transport is not None:
+            if self._exchange is not None and self._exchange.is_close_delimited and not self._is_lost:
+                reset_on_close(self._transport)
             self._transport.abort()
 
     # for the server

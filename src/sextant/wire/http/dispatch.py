@@ -5,6 +5,7 @@ import logging
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import aclosing
 
+from sextant.foundation._timeslices import TimeSlice
 from sextant.wire.http import ws
 from sextant.wire.http.messages import (
     BodyReadError,
@@ -111,7 +112,7 @@ async def send_pieces(body: AsyncIterator[bytes], length: int | None, send: Call
             await send(piece)
             if sent >= turn_end:
                 turn_end = sent + TURN_BYTES
-                await asyncio.sleep(0)  # noqa: TID251 - yields to the loop, waits for no time
+                await TimeSlice().wait()
     if length is not None and sent != length:
         raise ValueError(f"the body does not have the {length} bytes its Content-Length says")
 

@@ -69,6 +69,7 @@ class Exchange:
         "_stream",
         "body_ended",
         "body_received",
+        "is_close_delimited",
         "keep_alive",
         "raw",
         "request",
@@ -87,6 +88,8 @@ class Exchange:
         self.keep_alive = head.keep_alive
         self.body_ended = not head.has_body
         self.body_received = 0
+        self.is_close_delimited = False
+        """Whether only the end of the connection marks the end of the response, as for an HTTP/1.0 client."""
         self.raw: RawConnection | None = None
         self.task: asyncio.Task[None] | None = None
         body = RequestBody(self.next_piece) if head.has_body else NO_BODY
@@ -270,6 +273,7 @@ class Exchange:
         is_chunked = not has_length and not self._head.is_http10
         if has_body and not (has_length or is_chunked):
             self.keep_alive = False
+            self.is_close_delimited = True
         lines, given = self._lines(status, headers)
         if given is not None:
             lines.append(b"content-length: %d\r\n" % given)

@@ -2,6 +2,8 @@
 
 import asyncio
 import socket
+import struct
+from contextlib import suppress
 
 from sextant.wire.http.messages import Peer
 from sextant.wire.tls import identity_of
@@ -18,6 +20,14 @@ def keep_alive(transport: asyncio.BaseTransport) -> None:
     for option, value in _ANSWERS:
         if hasattr(socket, option):  # Linux has all of them
             sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)
+
+
+def reset_on_close(transport: asyncio.BaseTransport) -> None:
+    """Make closing send a TCP reset, which the peer cannot take for the end of a body."""
+    sock = None if transport.is_closing() else transport.get_extra_info("socket")
+    if sock is not None:
+        with suppress(OSError):  # the peer may be gone
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
 
 def peer_address(transport: asyncio.BaseTransport) -> str:
