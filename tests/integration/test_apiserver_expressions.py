@@ -177,7 +177,7 @@ async def test_costly_work_lets_others_run_and_ends_with_its_caller():
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task
-    assert not [one for one in threading.enumerate() if one.name.startswith("cel")]
+    assert not [one for one in threading.enumerate() if one.name.startswith("timeslices")]
     assert await run_in_slices(lambda: program.evaluate({})) is True
     with pytest.raises(CostLimitError):
         await run_in_slices(lambda: program.evaluate({}, Budget(20_000)))

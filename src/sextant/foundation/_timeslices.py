@@ -25,6 +25,8 @@ from sextant.foundation.clock import Clock
 _T = TypeVar("_T")
 
 SLICE_SECONDS: Final = 0.001
+LONG_SLICE_SECONDS: Final = 0.005
+"""For ``run_in_slices`` where throughput matters more than latency: each slice costs two switches of threads."""
 _MAX_SLICE_SECONDS: Final = 0.01
 _BUSY_SLICE_RATIO: Final = 0.5
 """On a busy loop, the length of a slice relative to the time that other work took before it."""
@@ -47,11 +49,12 @@ class TimeSlice:
     a ``clock`` is given: on a virtual one a slice never ends, which keeps the order of events reproducible.
     """
 
-    __slots__ = ("_end", "_now")
+    __slots__ = ("_end", "_now", "_seconds")
 
-    def __init__(self, clock: Clock | None = None) -> None:
+    def __init__(self, clock: Clock | None = None, *, seconds: float = SLICE_SECONDS) -> None:
         self._now: Callable[[], float] = perf_counter if clock is None else clock.monotonic
-        self._end = self._now() + SLICE_SECONDS
+        self._seconds = seconds
+        self._end = self._now() + seconds
 
     def is_used_up(self) -> bool:
         return self._now() >= self._end
@@ -67,7 +70,7 @@ class TimeSlice:
         async with queue:
             busy_seconds = await self._give_way()
         earned_seconds = min(busy_seconds * _BUSY_SLICE_RATIO, _MAX_SLICE_SECONDS)
-        self._end = self._now() + max(earned_seconds, SLICE_SECONDS)
+        self._end = self._now() + max(earned_seconds, self._seconds)
 
     async def _give_way(self) -> float:
         """Yield until the loop is idle or has had its share, and return the seconds that this took."""
@@ -103,17 +106,19 @@ def checkpoint() -> None:
             interrupt()
 
 
-async def run_in_slices(function: Callable[[], _T], *, is_repeatable: bool = True) -> _T:
+async def run_in_slices(
+    function: Callable[[], _T], *, is_repeatable: bool = True, seconds: float = SLICE_SECONDS
+) -> _T:
     """Run a synchronous function that calls ``checkpoint()``, and let other tasks run at those calls.
 
     A thread serves as a stack that can be suspended. The loop stands still while it runs, so no locks are needed.
     To spare small work the thread, the function is first called directly, and **started again** if it outlasts one
     slice. Pass ``is_repeatable=False`` if that is not safe. Cancellation unwinds the function from its checkpoint.
     """
-    piece = TimeSlice()
+    piece = TimeSlice(seconds=seconds)
     if is_repeatable:
         outer = _THREAD.job
-        _THREAD.job = (piece, _abandon)
+        _THREAD.job = (TimeSlice(), _abandon)
         try:
             return function()
         except _Abandoned:

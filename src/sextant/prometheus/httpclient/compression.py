@@ -6,6 +6,7 @@ from typing import Final, cast
 
 from isal import isal_zlib
 
+from sextant.foundation._timeslices import TimeSlice
 from sextant.foundation.clock import Clock
 from sextant.prometheus.httpclient.errors import BodyTooLargeError, RequestError
 
@@ -41,7 +42,7 @@ async def unpacked(body: bytes, encoding: str, largest: int, clock: Clock) -> by
             if piece:
                 pieces.append(piece)
             if step % _STEPS_AT_ONCE == 0:
-                await clock.sleep(0)
+                await TimeSlice(clock).wait()
     except _DAMAGE as error:
         raise RequestError(f"gzip: {error}") from error
     return b"".join(pieces)
