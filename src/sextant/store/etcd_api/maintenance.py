@@ -120,4 +120,5 @@ class Maintenance:
                 left = max(0, left - len(chunk))
                 yield {"remaining_bytes": left, "blob": chunk, "version": version}
         finally:
-            snapshot.close()
+            # the kernel takes a while to free a large file
+            await asyncio.shield(asyncio.get_running_loop().run_in_executor(None, snapshot.close))
