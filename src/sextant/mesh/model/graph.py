@@ -28,6 +28,10 @@ class _Node:
         self.verified_at = -1
 
 
+class _Outdated(BaseException):
+    """Unwinds a computation whose graph has changed during a pause."""
+
+
 class Graph:
     """A dependency graph of memoized values. The values are shared and must not be mutated."""
 
@@ -39,6 +43,8 @@ class Graph:
 
         Between computations, the values requested since ``collect``.
         """
+        self._after_refresh: Callable[[], None] | None = None
+        self._collections = 0
 
     def read(self, *key: Hashable) -> None:
         """Record that the value being computed depends on the input that the arguments identify."""
@@ -75,9 +81,38 @@ class Graph:
             raise node.value.with_traceback(None)
         return node.value
 
+    def compute_with_pauses(self, compute: Callable[[], object], pause: Callable[[], None]) -> bool:
+        """Run ``compute``, and call ``pause`` after each refreshed value. During it, others may use the graph.
+
+        If they change it, the unfinished values are given up and the result is False.
+        """
+        requested = self._reading
+        version = (self.revision, self._collections)
+
+        def step_aside() -> None:
+            reading = self._reading
+            self._reading, self._after_refresh = requested, None
+            try:
+                pause()
+            finally:
+                self._reading, self._after_refresh = reading, step_aside
+            if version != (self.revision, self._collections):
+                raise _Outdated
+
+        self._after_refresh = step_aside
+        try:
+            compute()
+        except _Outdated:
+            return False
+        finally:
+            self._after_refresh = None
+        return True
+
     def collect(self) -> None:
         """Evict the cached values that have not been used since the last call."""
-        wanted, self._reading = self._reading, {}
+        wanted = set(self._reading)
+        self._reading.clear()
+        self._collections += 1
         unused = [node for node in self._nodes.values() if not node.readers and node not in wanted]
         while unused:
             node = unused.pop()
@@ -91,6 +126,8 @@ class Graph:
         if node.verified_at < 0 or self._has_new_input(node):
             self._compute(node)
         node.is_suspect, node.verified_at = False, self.revision
+        if self._after_refresh is not None:
+            self._after_refresh()
 
     def _has_new_input(self, node: _Node) -> bool:
         for source in node.inputs:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
+from sextant.foundation._timeslices import SLICE_SECONDS, TimeSlice
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.component import Host
 from sextant.foundation.instruments import Meter, exponential_buckets
@@ -25,6 +26,7 @@ from sextant.mesh.model.locality import depends_on_nodes
 from sextant.mesh.model.patches import Patch
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.workloads import NodeError, Workload, proxy_name, with_pod, workload_of
+from sextant.mesh.server._warming import warm
 from sextant.mesh.server.debounce import debounce
 from sextant.mesh.xds.discovery_server import Caller, Discovery, Refusal, log_refusal
 from sextant.mesh.xds.messages import Node
@@ -33,7 +35,7 @@ from sextant.wire.grpc.framing import GrpcError, Status
 
 RIGHTS_SECONDS: Final = 10.0
 MAINTENANCE_SECONDS: Final = 30.0
-TURN_SECONDS: Final = 0.01
+TURN_SECONDS: Final = SLICE_SECONDS
 """How long snapshots are generated before the event loop does other work."""
 
 logger = logging.getLogger("sextant.mesh")
@@ -69,6 +71,8 @@ class PushController:
         self._numbers = itertools.count()
         self._kinds: set[str] = set()
         self._pending = asyncio.Event()
+        self._admitting = asyncio.Lock()
+        """Proxies that connect together share most of their configuration, which only the first is to compute."""
         self._is_busy = False
         self._clock: Clock = SystemClock()
         world.listeners.append(self._note_change)
@@ -149,6 +153,9 @@ class PushController:
         workload, identity = await self.identify(caller)
         if identity and await self.issuer.authenticator.may_read_secrets(identity):
             workload = replace(workload, may_read_secrets=True)
+        if workload not in self._groups:
+            async with self._admitting:
+                await self._warm(workload)
         self.issuer.check_not_revoked(caller.peer)  # the CA may have been reloaded meanwhile
         if self._has_node_labels != depends_on_nodes(self.world):  # it may change back before the next round
             self._changed_pods.add(proxy_name(caller.node))
@@ -170,6 +177,12 @@ class PushController:
             self.workloads[self._groups[workload]] = workload
         self._serve(self._groups[workload])
         return self._groups[workload]
+
+    async def _warm(self, workload: Workload) -> None:
+        try:
+            await warm(self.world, lambda: snapshot_for(self.world, workload, self.patches))
+        except Exception:  # `_serve` meets it again, and reports it
+            logger.debug("cannot compute the configuration of %s ahead", workload.name, exc_info=True)
 
     def _serve(self, group: str) -> None:
         workload = self.workloads[group]
@@ -233,13 +246,13 @@ class PushController:
             self._is_busy = False
 
     async def _serve_all(self) -> None:
-        turn = self._clock.monotonic()
+        piece = TimeSlice(self._clock)
         for group in list(self.discovery.members):
+            await piece.next()
             if group in self.workloads:
+                await self._warm(self.workloads[group])
+            if group in self.workloads:  # maintenance may have dropped it meanwhile
                 self._serve(group)
-            if self._clock.monotonic() - turn >= TURN_SECONDS:
-                await self._clock.sleep(0)
-                turn = self._clock.monotonic()
 
     def _regroup(self) -> None:
         """Move the proxies of changed pods to the groups of their current workloads."""
@@ -280,6 +293,5 @@ class PushController:
                 del self._groups[self.workloads.pop(group)]
                 for table in (self.discovery.groups, self._served, self.failures):
                     table.pop(group, None)
-            for group in self.workloads:
-                self._serve(group)
+            await self._serve_all()
             self.world.collect()

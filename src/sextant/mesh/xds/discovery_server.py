@@ -17,6 +17,7 @@ from functools import partial
 from operator import attrgetter
 from typing import Any, Final
 
+from sextant.foundation._timeslices import TimeSlice
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host
 from sextant.foundation.lifecycle import running
@@ -79,7 +80,7 @@ MAX_BACKLOG_REQUESTS: Final = 1024
 MAX_BACKLOG_BYTES: Final = 16 << 20
 """The maximum bytes buffered for a client while one of its earlier requests is being decoded."""
 MAX_AGE_SECONDS: Final = 1800.0
-CLIENTS_A_TURN: Final = 200
+CLIENTS_A_TURN: Final = 100
 """Responses sent between yields to the event loop, so that ACKs and pings are still handled during a push."""
 TICK_SECONDS: Final = 1.0
 
@@ -148,7 +149,7 @@ class Discovery:
     NACK. ``name_of`` gives the key of an admitted client's node in ``named``. This component only manages the clients;
     any gRPC server can serve its ``services``.
 
-    One client is admitted per event loop iteration, against ``CLIENTS_A_TURN`` that are pushed to, so a reconnect storm
+    One client is admitted per time slice, against ``CLIENTS_A_TURN`` that are pushed to, so a reconnect storm
     does not starve pushes.
     """
 
@@ -219,7 +220,7 @@ class Discovery:
                 for client in list(self.members.get(name, ())):
                     client.catch_up()
                     if (pushed := pushed + 1) % CLIENTS_A_TURN == 0:
-                        await clock.sleep(0)
+                        await TimeSlice(clock).wait()
                 del self._pushing[name]
                 group.is_behind = group.served is not snapshot
                 if group.is_behind:
@@ -296,7 +297,7 @@ class Discovery:
     async def _admit(self, client: "Client", caller: Caller, clock: Clock) -> None:
         try:
             async with self._admitting:
-                await clock.sleep(0)
+                await TimeSlice(clock).wait()
             if client.is_open:
                 group = self._group_of(caller)
                 self.move(client, group if isinstance(group, str) else await group)

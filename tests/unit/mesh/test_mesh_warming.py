@@ -1,0 +1,47 @@
+"""Configuration that is computed in slices is right, whatever happens between them."""
+
+import pytest
+
+from sextant.foundation._timeslices import TimeSlice
+from sextant.mesh.model.graph import Graph, derived
+from sextant.mesh.server._warming import warm
+
+
+class Numbers(Graph):
+    def __init__(self):
+        super().__init__()
+        self.numbers, self.computed = list(range(320)), 0
+
+    def change(self, index):
+        self.numbers[index] += 1000
+        self.touch(index)
+
+    @derived
+    def one(self, index):
+        self.computed += 1
+        self.read(index)
+        return self.numbers[index]
+
+    @derived
+    def total(self):
+        return sum(self.one(index) for index in range(320))
+
+
+@pytest.mark.parametrize("meanwhile", ["change", "collect", "read"])
+async def test_the_graph_may_be_used_between_slices(monkeypatch, meanwhile):
+    graph, pauses = Numbers(), []
+
+    async def pause(_):
+        pauses.append(graph.computed)
+        if len(pauses) == 3:
+            {"change": lambda: graph.change(0), "collect": graph.collect, "read": graph.total}[meanwhile]()
+
+    monkeypatch.setattr(TimeSlice, "is_used_up", lambda _: len(pauses) < 4)
+    monkeypatch.setattr(TimeSlice, "wait", pause)
+    await warm(graph, graph.total)
+    assert pauses[:3] == [301, 302, 303]
+    graph.computed = 0
+    graph.collect()
+    assert (graph.total(), graph.computed) == (sum(graph.numbers), 0)
+    graph.change(1)
+    assert (graph.total(), graph.computed) == (sum(graph.numbers), 1)
