@@ -8,8 +8,10 @@ never repeated, and guards each item with ``Faults``.
 import asyncio
 import logging
 from collections.abc import Callable, Iterable, Iterator
+from functools import cached_property, partial
 from typing import Final, Self, TypeVar
 
+from sextant.foundation._timeslices import LONG_SLICE_SECONDS, TimeSlice, run_in_slices
 from sextant.foundation.errors import one_sentence
 from sextant.telemetry.component import Consumer, Payload, Processor, Signal
 from sextant.telemetry.errors import fault_in, is_unexpected
@@ -18,6 +20,8 @@ from sextant.telemetry.pdata.batches import merged, split_items
 T = TypeVar("T")
 R = TypeVar("R")
 _FAILED: Final = "Failed to process items: they are dropped"
+_ENCODED_AT_ONCE: Final = 200
+"""An exporter encodes a payload with more items in time slices."""
 _EFFORT: Final = 64
 """How many times a payload's size may be processed in search of its faulty items. Each piece repeats its resource."""
 
@@ -36,9 +40,23 @@ class StatelessProcessor(Processor):
         """Return the processed payload, or None if nothing is left of it."""
         raise NotImplementedError
 
+    def _is_long(self, _payload: Payload, /) -> bool:
+        """Whether to process a payload in time slices, between which ``process`` may be called for short ones."""
+        return False
+
+    @cached_property
+    def _processing_long(self) -> asyncio.Lock:
+        """Keeps long payloads in order, and only one of them decoded at a time."""
+        return asyncio.Lock()
+
+    async def _process_in_slices(self, payload: Payload) -> Payload | None:
+        async with self._processing_long:
+            return await run_in_slices(partial(self.process, payload), is_repeatable=False, seconds=LONG_SLICE_SECONDS)
+
     async def consume(self, payload: Payload) -> None:
         try:
-            result = self.process(payload.retained())
+            payload = payload.retained()
+            result = await self._process_in_slices(payload) if self._is_long(payload) else self.process(payload)
         except Exception as error:  # noqa: BLE001 - the search raises what it cannot isolate
             found = await _search(self.process, payload, error, self.fault_logger)
             results = [result for result in found if result is not None]
@@ -59,6 +77,8 @@ async def encoded(encode: Callable[[Payload], R], payload: Payload, logger: logg
         return piece
 
     try:
+        if payload.item_count > _ENCODED_AT_ONCE:
+            return await run_in_slices(partial(encode, payload), seconds=LONG_SLICE_SECONDS), 0
         return encode(payload), 0
     except Exception as error:  # noqa: BLE001 - the search raises what it cannot isolate
         rest = merged(await _search(checked, payload, error, logger), payload.client)
@@ -74,7 +94,7 @@ async def _search(work: Callable[[Payload], R], failed: Payload, fault: Exceptio
     dropped, effort = 0, _EFFORT * payload.size
     pending = _halves(payload)
     while pending:
-        await asyncio.sleep(0)  # noqa: TID251 - no time passes; other requests get a turn
+        await TimeSlice().wait()
         piece = pending.pop()
         effort -= piece.size
         if effort < 0:

@@ -3,12 +3,14 @@
 import base64
 import binascii
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 import orjson
 from google.protobuf import json_format
+from google.protobuf.message import Message
 
+from sextant.foundation._timeslices import checkpoint
 from sextant.telemetry.pdata.decode_limits import json_exceeds_decode_limit
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES
 from sextant.telemetry.pdata.signal import Signal
@@ -28,6 +30,23 @@ _WAY_TO_IDS: Final = frozenset(
 """The JSON fields that lead to trace or span IDs at some depth, in lowercase and without underscores."""
 _ESCAPE: Final = re.compile(r"\\(?:\\|ud[89ab]\w\w\\ud[c-f]\w\w|(ud[89a-f]\w\w))", re.IGNORECASE)
 """Matches JSON escape sequences. The capture group matches a lone UTF-16 surrogate."""
+_ITEMS: Final = frozenset(("spans", "log_records", "data_points"))
+_GROUPS: Final = frozenset(
+    (
+        *(f"{level}_{signal}" for level in ("resource", "scope") for signal in ("spans", "logs", "metrics")),
+        *("metrics", "gauge", "sum", "histogram", "exponential_histogram", "summary"),
+    )
+)
+"""The protobuf fields that lead to ``_ITEMS``."""
+
+
+class _ListWithCheckpoints(list[Any]):
+    """Lets protobuf's parser, which has no hook for it, be suspended between the items that it iterates over."""
+
+    def __iter__(self) -> Iterator[Any]:
+        for item in super().__iter__():
+            checkpoint()
+            yield item
 
 
 def from_json(signal: Signal, data: bytes) -> bytes:
@@ -88,14 +107,39 @@ def _document(data: bytes) -> Any:
 
 def to_json(message: Any) -> bytes:
     """Return a message as OTLP's JSON."""
-    document = json_format.MessageToDict(message, use_integers_for_enums=True)
+    return orjson.dumps(_group_document(message))
+
+
+def _group_document(group: Any) -> dict[str, Any]:
+    """Convert a message that holds items, one item at a time."""
+    document: dict[str, Any] = {}
+    for field, value in group.ListFields():
+        if field.name in _ITEMS:
+            # as text, they take less memory and no time of the garbage collector
+            document[field.json_name] = [orjson.Fragment(orjson.dumps(_item_document(item))) for item in value]
+        elif isinstance(value, str):
+            document[field.json_name] = value
+        elif field.name not in _GROUPS or field.message_type is None:
+            document |= _item_document(type(group)(**{field.name: value}))
+        elif isinstance(value, Message):
+            document[field.json_name] = _group_document(value)
+        else:
+            document[field.json_name] = [_group_document(inner) for inner in value]
+    return document
+
+
+def _item_document(message: Any) -> dict[str, Any]:
+    checkpoint()
+    document: dict[str, Any] = json_format.MessageToDict(message, use_integers_for_enums=True)
     _change_ids(document, _base64_to_hex)
-    return orjson.dumps(document)
+    return document
 
 
 def _change_ids(value: Any, change: Callable[[str], str]) -> None:
+    """Change the IDs of a document in place, and give the lists on the way to them checkpoints."""
     if isinstance(value, list):
         for item in value:
+            checkpoint()
             _change_ids(item, change)
     elif isinstance(value, dict):
         for key, inner in value.items():
@@ -103,6 +147,8 @@ def _change_ids(value: Any, change: Callable[[str], str]) -> None:
                 value[key] = change(inner)
             elif isinstance(inner, dict | list) and key.replace("_", "").lower() in _WAY_TO_IDS:
                 _change_ids(inner, change)
+                if isinstance(inner, list):
+                    value[key] = _ListWithCheckpoints(inner)
 
 
 def _hex_to_base64(text: str) -> str:

@@ -10,6 +10,7 @@ from typing import Any, Final, final
 import orjson
 from mypy_extensions import i64
 
+from sextant.foundation._timeslices import checkpoint
 from sextant.telemetry.ottl.arithmetic import calculate
 from sextant.telemetry.ottl.comparison import compare
 from sextant.telemetry.ottl.compiler import boolean
@@ -32,6 +33,7 @@ _MAX_SAFE_OPERAND: Final = (1 << 62) - 1
 _MAX_JSON_DEPTH: Final = 64
 _MEMO_ENTRIES: Final = 1024
 _MAX_MEMO_LENGTH: Final = 256
+_VISITS_PER_CHECKPOINT: Final = 128
 
 
 @final
@@ -48,6 +50,13 @@ class Cursor:
         self.event_index = 0
         self.client = client
         self.item_cache: Attributes | None = None
+        self._visits: i64 = 0
+
+    def count_visit(self) -> None:
+        """Note that the walk is between two messages, where that of a large payload may be suspended."""
+        self._visits += 1
+        if self._visits % _VISITS_PER_CHECKPOINT == 0:
+            checkpoint()
 
     def view(self, role: i64) -> View:
         if role == ITEM:

@@ -14,6 +14,7 @@ from sextant.telemetry.wireplan.steps import Step, run_steps
 from sextant.telemetry.wireplan.views import PayloadView
 
 NOT_COMPILED: Final = "this installation is not compiled"
+_ITEMS_AT_ONCE: Final = 4096
 
 
 def log_engine(logger: logging.Logger, reasons: Sequence[str]) -> None:
@@ -71,6 +72,9 @@ class PlannedProcessor(StatelessProcessor):
             return self.process_decoded(payload) if self.steps is None else self._run(self.steps, payload)
         except OttlError as error:
             raise PermanentError(str(error)) from error
+
+    def _is_long(self, payload: Payload, /) -> bool:
+        return payload.item_count > _ITEMS_AT_ONCE
 
     def _run(self, steps: list[Step], payload: Payload) -> Payload | None:
         if not steps:

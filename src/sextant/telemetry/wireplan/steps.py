@@ -120,6 +120,7 @@ class Edit(Step):
                 self._visit(cursor, cache)
 
     def _visit(self, cursor: Cursor, cache: Attributes | None) -> None:
+        cursor.count_visit()
         cursor.item_cache = cache
         condition = self._condition
         if condition is None or condition.test(cursor):
@@ -165,6 +166,7 @@ class Drop(Step):
         return bool(scope.children())
 
     def _keeps_item(self, payload: PayloadView, cursor: Cursor, item: View) -> bool:
+        cursor.count_visit()
         cursor.item, cursor.role = item, ITEM
         if self._item_condition is not None and self._item_condition.test(cursor):
             return False

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from typing import Any
 
+from sextant.foundation._timeslices import checkpoint
 from sextant.prometheus.prompb import V1, V2
 from sextant.telemetry.exporters.prometheusremotewrite.series import AllSeries, Labels, NativeHistogram, Series
 
@@ -15,6 +16,7 @@ def requests_v1(series: AllSeries, max_bytes: int, *, has_metadata: bool) -> Ite
     batch = V1["WriteRequest"]()
     size = 0
     for labels, one in series.items():
+        checkpoint()
         entry = V1["TimeSeries"]()
         for name, value in labels:
             entry.labels.add(name=name, value=value)
@@ -68,6 +70,7 @@ def requests_v2(series: AllSeries, max_bytes: int) -> Iterator[bytes]:
     batch = V2["Request"]()
     symbols, size = _Symbols(), 0
     for labels, one in series.items():
+        checkpoint()
         if size + symbols.size >= max_bytes:
             yield _finished(batch, symbols)
             batch, symbols, size = V2["Request"](), _Symbols(), 0

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from sextant.foundation._timeslices import checkpoint
 from sextant.prometheus.otlptranslator.names import TranslationError, unit_name
 from sextant.prometheus.otlptranslator.points import (
     NANOSECONDS,
@@ -85,6 +86,7 @@ class Translator:
         description = Description(name, TYPES[type_of(metric)], metric.description, unit_name(metric.unit))
         latest = 0
         for point in data.data_points:
+            checkpoint()
             writer = _Point(found, description, self._labels(texts(point.attributes), origin), point)
             latest = max(latest, point.time_unix_nano)
             if kind == "exponential_histogram":

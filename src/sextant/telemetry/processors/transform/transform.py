@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+from sextant.foundation._timeslices import checkpoint
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.ottl.context import Context
 from sextant.telemetry.ottl.statements import ConditionSequence, StatementSequence
@@ -76,6 +77,7 @@ class Transform(PlannedProcessor):
         for group in groups:
             cache = caches.setdefault(group.context, Map()) if group.shares_cache else None
             for context in contexts(self._signal, group.context, message):
+                checkpoint()
                 _run(group, context, cache)
 
 

@@ -11,6 +11,7 @@ from itertools import takewhile
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from sextant.foundation._timeslices import TimeSlice
 from sextant.foundation.bbolt import Database
 from sextant.foundation.component import Host
 from sextant.foundation.files import fsync_dir
@@ -30,6 +31,8 @@ from sextant.telemetry.reload_state import Handover
 from sextant.telemetry.takeover import resume, take_over
 
 _FILE: Final = "known_files.json"
+_RECORDS_AT_ONCE: Final = 200
+"""A read with more records is bulk work, so files with a backlog take turns."""
 _SAVE_SECONDS: Final = 1.0
 """How often checkpoints are saved during a long poll."""
 _STORED_TYPES: Final = ("filelog", "file_log")
@@ -269,6 +272,8 @@ class FileLog:
             )
             if not records:
                 return
+            if len(records) > _RECORDS_AT_ONCE:
+                await TimeSlice().wait()
             was_in_header = checkpoint.is_in_header
             skipped = sum(1 for _ in takewhile(partial(self._is_header, checkpoint), records))
             entries = self._entries.of_records(

@@ -1,8 +1,10 @@
 """The OTLP receiver's gRPC and HTTP servers. Requests are validated and forwarded still encoded."""
 
+import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
+from sextant.foundation._timeslices import LONG_SLICE_SECONDS, run_in_slices
 from sextant.foundation.component import Host
 from sextant.telemetry.component import DONE, Consumer, Level, Settings, Signal
 from sextant.telemetry.net.servers import GRPCEndpoint, HTTPEndpoint, IncomingRequest
@@ -34,6 +36,7 @@ PROTOBUF: Final = "application/x-protobuf"
 JSON: Final = "application/json"
 ACCEPTED: Final = b"\x0a\x00"
 """A reply with an empty partial success, as the Collector writes it."""
+_JSON_BYTES_AT_ONCE: Final = 16 * 1024
 _ACCEPTED_JSON: Final = b'{"partialSuccess":{}}'
 
 
@@ -42,6 +45,7 @@ class OTLPReceiver:
 
     def __init__(self, config: OTLPConfig, settings: Settings, next_: Mapping[Signal, Consumer]) -> None:
         self._next = next_
+        self._converting = asyncio.Lock()
         self._counters = {
             (signal, transport): ReceiverCounters(settings.meter, signal, transport, settings.logger)
             for signal in next_
@@ -136,13 +140,19 @@ class OTLPReceiver:
             text = f"415 unsupported media type, supported: [{JSON}, {PROTOBUF}]".encode()
             return Response(415, [("content-type", "text/plain")], text)
         try:
-            body = from_json(signal, incoming.body) if kind == JSON else incoming.body
+            body = await self._from_json(signal, incoming.body) if kind == JSON else incoming.body
             await self._take(signal, "http", body, incoming.client)
         except MalformedError as error:
             return refuse(request, 400, str(error))
         except GrpcError as error:
             return _refusal(request, http_code(error.code), error.code, error.message, error.details)
         return Response(200, [("content-type", kind)], _ACCEPTED_JSON if kind == JSON else ACCEPTED)
+
+    async def _from_json(self, signal: Signal, body: bytes) -> bytes:
+        if len(body) <= _JSON_BYTES_AT_ONCE:
+            return from_json(signal, body)
+        async with self._converting:  # one at a time, since a parsed document takes many times its size
+            return await run_in_slices(lambda: from_json(signal, body), is_repeatable=False, seconds=LONG_SLICE_SECONDS)
 
 
 async def _counted(taking: Awaitable[None], counters: ReceiverCounters, items: int) -> None:
