@@ -44,6 +44,10 @@ async def mounted(root):
         ),
         (GO | {".dockerignore": ".env*", ".env.dev": "B=2"}, {"/srv/app/.env": "A=1", "/srv/app/.env.dev": "B=2"}),
         (GO | {".dockerignore": "!.env"}, {}),
+        (
+            GO | {".dockerignore": "!.env", ".env.staging": "B=2", "credentials.json": "{}"},
+            {"/srv/app/.env.staging": "B=2", "/srv/app/credentials.json": "{}"},
+        ),
         (GO | {"Dockerfile": "FROM scratch"}, {}),
         ({"index.html": ""}, {}),
         ({"requirements.txt": "", "app.py": ""}, {"/app/.env": "A=1"}),

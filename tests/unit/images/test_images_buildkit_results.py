@@ -301,6 +301,19 @@ async def test_docker_gets_a_copy_of_an_untrusted_context(context, tmp_path, mon
     assert await builders.has_triggers(dockerfile, cache) == bool(more)
 
 
+@pytest.mark.parametrize("is_renewed", [False, True])
+async def test_a_base_that_was_just_pulled_replaces_dockers_own(context, tmp_path, monkeypatch, is_renewed):
+    monkeypatch.setattr(builders, "run_program", AsyncMock(return_value=SimpleNamespace(code=0)))
+    monkeypatch.setattr(builders, "run_step", steps := AsyncMock())
+    monkeypatch.setattr(builders, "load_image", lambda *_: None)
+    cache = BuildCache(tmp_path / "cache", tmp_path / "runtime", Access(), print)
+    cache.renews_bases = is_renewed
+    cache.node_image = lambda _: SimpleNamespace(save=lambda archive, _name: archive.touch())
+    dockerfile = Dockerfile(context, text="FROM a")
+    await builders._build_with_engine("docker", dockerfile, context, cache, tmp_path, BuildSecrets(), needs_copy=False)
+    assert ("docker load" in [call.args[0] for call in steps.mock_calls]) == is_renewed
+
+
 def test_several_writers_may_store_one_blob_at_once(tmp_path):
     content, digest = ContentStore(tmp_path), digest_of(b"layer")
     with content.ingest(digest) as pull, content.private_ingest(digest) as one, content.private_ingest(digest) as other:

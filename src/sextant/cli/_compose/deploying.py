@@ -128,6 +128,7 @@ async def build(session: Session, flags: SimpleNamespace) -> None:
         await pull_all(session, _base_images(project, options, definition))
     async with _placed(session, options) as (target, cache):
         cache.reuses_steps = not flags.no_cache
+        cache.renews_bases = flags.pull
         if isinstance(options, ServiceOptions):
             how = Convergence(Building.ALWAYS)
             await ServicePipeline(options, target, session.client, cache, how, session.output.event).build()

@@ -178,7 +178,7 @@ def for_review(
     """Return ``objects`` without the translation's mounts of the project's own folder, which need no approval.
 
     They do need it if the folder contains one of the paths in ``secrets``, such as the cluster's data directory.
-    With ``is_strict``, so does a pod that can write the folder: it could swap in a link just before a build reads it.
+    With ``is_strict``, so does a pod that can write the folder: it could change what the user runs later.
     """
     real_paths = [path.resolve() for path in secrets]
 

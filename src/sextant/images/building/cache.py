@@ -49,6 +49,8 @@ class BuildCache:
         self._node = NodeImages(runtime_directory)
         self.reuses_steps = True
         """Whether a Dockerfile's builder may take the result of a step from its own cache."""
+        self.renews_bases = False
+        """Whether the node's base images replace those that Podman or Docker has, as they have just been pulled."""
 
     @property
     def content(self) -> ContentStore:

@@ -509,7 +509,8 @@ async def _build_with_engine(
 ) -> LocalImage:
     name, archive = Path(program).name, work / "image.tar"
     for base in dockerfile.images():
-        if (image := cache.node_image(base)) and (await run_program(program, "image", "inspect", base)).code:
+        image = cache.node_image(base)
+        if image and (cache.renews_bases or (await run_program(program, "image", "inspect", base)).code):
             cache.progress(f"loading {base} into {name}")
             await asyncio.to_thread(image.save, archive, str(parse_reference(base)))
             await run_step(f"{name} load", [program, "load", f"--input={archive}"])
