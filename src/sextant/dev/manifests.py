@@ -7,7 +7,7 @@ from pathlib import Path
 
 from sextant.api._helm_hooks import hook_events
 from sextant.client._apply.manifests import SUFFIXES, Manifest, parse_manifests
-from sextant.dev._charts.rendering import ChartManifest
+from sextant.dev._chart_objects import ChartManifest
 from sextant.dev._private_copies import copy_chart, copy_kustomization
 from sextant.dev.boundary import UNBOUNDED, Boundary
 from sextant.dev.errors import DevError

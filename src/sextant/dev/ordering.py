@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from sextant.api import _projects
 from sextant.api._workloads.templates import pod_template
 from sextant.api.docker_annotations import listed_names
-from sextant.dev._charts.rendering import is_hook_task
+from sextant.dev._chart_objects import is_hook_task
 from sextant.dev.errors import DevError
 from sextant.dev.workloads import describe
 from sextant.foundation.jsonio import JSONObject

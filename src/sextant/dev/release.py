@@ -10,7 +10,7 @@ from pathlib import Path
 from sextant.addons.instrumentation.distributions import Distribution
 from sextant.api._workloads.templates import pod_template
 from sextant.dev import workloads
-from sextant.dev._charts.rendering import ChartManifest
+from sextant.dev._chart_objects import ChartManifest
 from sextant.dev.boundary import Boundary
 from sextant.dev.building import Artifact, BuildOptions, check_source, parse_dockerfile
 from sextant.dev.compose_builds import prefer_compose_builds

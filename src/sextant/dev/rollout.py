@@ -13,7 +13,7 @@ from sextant.apimachinery.status import StatusError
 from sextant.client._projects import WORKLOAD_TYPES, ServiceControlError, restart_service, start_service
 from sextant.client.resources import CORE_EVENTS, NODES, PODS
 from sextant.client.rest import RestClient, Selection
-from sextant.dev._charts.rendering import is_hook_task
+from sextant.dev._chart_objects import is_hook_task
 from sextant.dev.deploying import Applied, revision_of
 from sextant.dev.errors import Cause, DevError
 from sextant.dev.excerpts import excerpt

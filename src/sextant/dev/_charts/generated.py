@@ -19,8 +19,8 @@ from sextant.client.discovery import Discovery, UnknownResourceError
 from sextant.client.lookup import ensure, find
 from sextant.client.resources import NAMESPACES, SECRETS
 from sextant.client.rest import RestClient
+from sextant.dev._chart_objects import ChartManifest
 from sextant.dev._charts.random_parts import Difference, Field, fields_of
-from sextant.dev._charts.rendering import ChartManifest
 from sextant.dev.errors import DevError
 from sextant.dev.workloads import describe
 from sextant.foundation.jsonio import JSONObject

@@ -20,7 +20,7 @@ from sextant.client._apply.pruning import Pruner
 from sextant.client.discovery import Discovery, UnknownResourceError
 from sextant.client.lookup import find
 from sextant.client.rest import RestClient
-from sextant.dev._charts.rendering import ChartManifest, is_hook_task, is_install_hook
+from sextant.dev._chart_objects import ChartManifest, is_hook_task, is_install_hook
 from sextant.dev.deploying import Applied, is_pruned
 from sextant.dev.workloads import PROJECT_LABEL, describe, section
 from sextant.foundation.errors import one_sentence
