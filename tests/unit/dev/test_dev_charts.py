@@ -91,7 +91,7 @@ async def test_random_values_last_as_long_as_the_volumes_and_the_text_around_the
     async def deploy(database):
         def render():
             password, name = uuid.uuid4().hex, f"once-{uuid.uuid4()}"
-            data = {"url": f"pg://app:{password}@db/{database}", "key": f"k{uuid.uuid4()}", "reference": name}
+            data = {"url": f"pg://app:{password}@db/{database}", "key": f"k{uuid.uuid4()}", "reference": f"//{name}"}
             secret = plain("Secret", "db", stringData={"password": password})
             return [secret, plain("ConfigMap", "app", data=data), plain("ConfigMap", name)]
 
@@ -99,7 +99,7 @@ async def test_random_values_last_as_long_as_the_volumes_and_the_text_around_the
         password = base64.b64decode((await site.client.get(SECRETS, "db", "default"))["data"]["password"]).decode()
         data = (await site.client.get(CONFIGMAPS, "app", "default"))["data"]
         assert data["url"] == f"pg://app:{password}@db/{database}"
-        assert data["reference"] in applied
+        assert data["reference"].lstrip("/") in applied
         return {password, data["key"]}
 
     first = await deploy("one")

@@ -58,6 +58,7 @@ class GeneratedValues:
         if not lasting:
             return []
         stored = await self._read()
+        renamed = {describe(one.obj) for one in fields if one.path == "/metadata/name"}
         fresh = {}
         deployed = {}
         for one in sorted(
@@ -65,7 +66,7 @@ class GeneratedValues:
         ):  # where copies differ, the last wins
             live = await self._live_parts(one)
             for part, value in one.difference.parts.items():
-                if value in lasting:
+                if value in lasting and describe(one.obj) not in renamed:
                     fresh[one.key(part, self._namespace)] = value
                     if part in live:
                         deployed[value] = live[part]
@@ -140,14 +141,23 @@ def _random_fields(manifest: ChartManifest) -> Iterator[_RandomField]:
             yield _RandomField(manifest.obj, path, field, Difference.between(field.text, again[path].text))
 
 
+def _refers_to(value: str, name: str) -> bool:
+    """Whether one is a whole part of the other, as in ``//db-x7k2-headless`` and ``db-x7k2``."""
+    shorter, longer = sorted((value, name), key=len)
+    return re.search(rf"(?<![^/_-]){re.escape(shorter)}(?![^/_-])", longer) is not None
+
+
 def _lasting_values(fields: list[_RandomField]) -> set[str]:
-    """Return the random values except names and labels, and what looks like a time and is in no Secret."""
-    values = set()
-    names = set()
+    """Return the random values that are to be kept.
+
+    Names and labels are not, nor references to them, nor what looks like a time and is in no Secret.
+    """
+    values: set[str] = set()
+    names: set[str] = set()
     for one in fields:
         for value in one.difference.parts.values():
             if "/metadata/" in one.path:
                 names.add(value)
             elif one.obj["kind"] == SECRETS.kind or not _TIME.fullmatch(value):
                 values.add(value)
-    return values - names
+    return {value for value in values if not any(_refers_to(value, name) for name in names)}
