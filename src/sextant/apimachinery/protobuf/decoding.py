@@ -1,8 +1,11 @@
-"""Decodes protobuf to the JSON that Go would print: inlined structs are flattened, and ``omitempty`` applies."""
+"""Decodes protobuf to the JSON that Go would print: inlined structs are flattened, and ``omitempty`` applies.
+
+This module is compiled.
+"""
 
 import base64
 import struct
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import cache
 from typing import Any
 
@@ -48,32 +51,44 @@ def decode_envelope(body: bytes) -> JSONObject:
 
 
 def decode_message(name: str, data: bytes) -> JSONObject:
-    document: JSONObject = _message(name)(data, 0)
+    document: JSONObject = _message(name).decode(data, 0)
     return document
 
 
 # ------------------------------------------------------------------------------------------------------ the wire format
-def _fields(data: Any) -> Iterator[tuple[int, Any]]:
-    if not isinstance(data, bytes):
+def _fields(data: Any) -> list[tuple[int, Any]]:
+    message = _delimited(data)
+    found: list[tuple[int, Any]] = []
+    position = 0
+    while position < len(message):
+        number, value, position = _field(message, position)
+        found.append((number, value))
+    return found
+
+
+def _delimited(value: Any) -> bytes:
+    if not isinstance(value, bytes):
         raise ProtobufError("proto: wrong wireType")
-    position, end = 0, len(data)
-    while position < end:
-        tag, position = _varint(data, position)
-        number, wire = tag >> 3, tag & 7
-        value: int | bytes
-        if wire == 0:
-            value, position = _varint(data, position)
-        elif wire == 2:
-            length, position = _varint(data, position)
-            value, position = data[position : position + length], position + length
-        elif wire in {1, 5}:
-            length = 8 if wire == 1 else 4
-            value, position = data[position : position + length], position + length
-        else:
-            raise ProtobufError(f"proto: illegal wireType {wire}")
-        if position > end:
-            raise ProtobufError("unexpected EOF")
-        yield number, value
+    return value
+
+
+def _field(data: bytes, position: int) -> tuple[int, Any, int]:
+    """Return the number and value of the field at ``position``, and the position after it."""
+    tag, position = _varint(data, position)
+    wire = tag & 7
+    if wire == 0:
+        value, position = _varint(data, position)
+        return tag >> 3, value, position
+    if wire == 2:
+        length, position = _varint(data, position)
+    elif wire in {1, 5}:
+        length = 8 if wire == 1 else 4
+    else:
+        raise ProtobufError(f"proto: illegal wireType {wire}")
+    end = position + length
+    if end > len(data):
+        raise ProtobufError("unexpected EOF")
+    return tag >> 3, data[position:end], end
 
 
 def _varint(data: bytes, position: int) -> tuple[int, int]:
@@ -85,90 +100,118 @@ def _varint(data: bytes, position: int) -> tuple[int, int]:
         raise ProtobufError("proto: integer overflow" if position + 10 < len(data) else "unexpected EOF") from None
 
 
-# ---------------------------------------------------------------------------------------------------- compiled messages
+# ------------------------------------------------------------------------------------------------------ types of values
+class _Type:
+    """Decodes the values of one protobuf type from what the wire holds: an int for varints, else bytes."""
+
+    def decode(self, raw: Any, depth: int) -> Any:
+        raise NotImplementedError
+
+
+class _String(_Type):
+    def decode(self, raw: Any, depth: int) -> Any:
+        return _text(raw, depth)
+
+
+class _Custom(_Type):
+    def __init__(self, function: Decode) -> None:
+        self._function = function
+
+    def decode(self, raw: Any, depth: int) -> Any:
+        return self._function(raw, depth)
+
+
+class _Struct(_Type):
+    """A message. Its fields are looked up on first use, because types are recursive."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+        self._readers: dict[int, _FieldReader] = {}
+
+    def decode(self, raw: Any, depth: int) -> Any:
+        if depth > MAX_DEPTH:
+            raise ProtobufError("exceeded max depth")
+        if not self._readers:
+            self._readers = {field.number: _FieldReader(self._name, field) for field in fields_of(self._name)}
+        data = _delimited(raw)
+        document: JSONObject = {}
+        position = 0
+        while position < len(data):
+            number, value, position = _field(data, position)
+            reader = self._readers.get(number)
+            if reader is not None:
+                reader.read(document, value, depth + 1)
+        return document
+
+
+class _PlainList(_Type):
+    def __init__(self, name: str) -> None:
+        self._type = _type_of(name, fields_of(name)[0])
+
+    def decode(self, raw: Any, depth: int) -> Any:
+        return [self._type.decode(item, depth) for number, item in _fields(raw) if number == 1]
+
+
+class _FieldReader:
+    """Puts the values of one field into a document."""
+
+    def __init__(self, owner: str, field: Field) -> None:
+        self._type: _Type = _type_of(owner, field)
+        self._name: str = field.json_name
+        self._is_map: bool = field.is_map
+        self._is_repeated: bool = field.is_repeated
+        self._is_inline: bool = field.is_inline
+        self._keeps_zero: bool = field.keeps_zero
+
+    def read(self, document: JSONObject, raw: Any, depth: int) -> None:
+        if self._is_map:
+            self._read_entry(document.setdefault(self._name, {}), raw, depth)
+            return
+        value = self._type.decode(raw, depth)
+        if self._is_repeated:
+            items: list[Any] = document.setdefault(self._name, [])
+            items.append(value)
+        elif self._is_inline:
+            document.update(value)
+        elif value is not None and (value or self._keeps_zero or isinstance(value, (dict, list))):
+            document[self._name] = value
+
+    def _read_entry(self, entries: JSONObject, raw: Any, depth: int) -> None:
+        key = ""
+        value: Any = b""
+        for number, part in _fields(raw):
+            if number == 1:
+                key = _text(part)
+            elif number == 2:
+                value = part
+        entries[key] = self._type.decode(value, depth)
+
+
+def _type_of(owner: str, field: Field) -> _Type:
+    if field.value_type == "string":
+        return _String()
+    scalar = _SCALARS.get(field.value_type)
+    return _message(resolve(owner, field.value_type)) if scalar is None else _Custom(scalar)
+
+
 @cache
-def _message(name: str) -> Decode:
+def _message(name: str) -> _Type:
     special = _SPECIAL.get(name.removeprefix("k8s.io."))
     if special is not None:
-        return special
-    if is_plain_list(name):
-        return _plain_list(name)
-    # Fields are compiled when a message of the type first comes by: types are recursive.
-    compiled: dict[int, tuple[Field, Decode]] = {}
-
-    def decode(data: bytes, depth: int) -> JSONObject:
-        if not compiled:
-            compiled.update((field.number, (field, _decoder(name, field))) for field in fields_of(name))
-        return _decode_fields(compiled, data, depth)
-
-    return decode
-
-
-def _decode_fields(compiled: dict[int, tuple[Field, Decode]], data: bytes, depth: int) -> JSONObject:
-    if depth > MAX_DEPTH:
-        raise ProtobufError("exceeded max depth")
-    result: JSONObject = {}
-    for number, raw in _fields(data):
-        known = compiled.get(number)
-        if known is None:
-            continue
-        field, decode = known
-        value = decode(raw, depth + 1)
-        if field.is_map:
-            result.setdefault(field.json_name, {})[value[0]] = value[1]
-        elif field.is_repeated:
-            result.setdefault(field.json_name, []).append(value)
-        elif field.is_inline:
-            result.update(value)
-        elif value is not None and (field.keeps_zero or (value not in ("", 0, False) or isinstance(value, dict))):
-            result[field.json_name] = value
-    return result
-
-
-def _decoder(owner: str, field: Field) -> Decode:
-    scalar = _SCALARS.get(field.value_type)
-    decode = scalar if scalar is not None else _message(resolve(owner, field.value_type))
-    return _map_entry(decode, field.value_type) if field.is_map else decode
-
-
-def _map_entry(decode: Decode, value_type: str) -> Decode:
-    def entry(data: bytes, depth: int) -> tuple[str, Any]:
-        key: str = ""
-        value: Any = "" if value_type in {"string", "bytes"} else decode(b"", depth)
-        for number, raw in _fields(data):
-            if number == 1:
-                key = _text(raw)
-            elif number == 2:
-                value = decode(raw, depth)
-        return key, value
-
-    return entry
-
-
-def _plain_list(name: str) -> Decode:
-    (field,) = fields_of(name)
-    decode = _decoder(name, field)
-
-    def items(data: bytes, depth: int) -> list[Any]:
-        return [decode(raw, depth) for number, raw in _fields(data) if number == 1]
-
-    return items
+        return _Custom(special)
+    return _PlainList(name) if is_plain_list(name) else _Struct(name)
 
 
 # -------------------------------------------------------------------------------------------------------------- scalars
 def _text(data: Any, _depth: int = 0) -> str:
-    if not isinstance(data, bytes):
-        raise ProtobufError("proto: wrong wireType")
     try:
-        return data.decode()
+        return _delimited(data).decode()
     except UnicodeDecodeError as exc:
         raise ProtobufError("string field contains invalid UTF-8") from exc
 
 
 def _bytes(data: Any, _depth: int) -> str:
-    if not isinstance(data, bytes):
-        raise ProtobufError("proto: wrong wireType")
-    return base64.b64encode(data).decode()
+    return base64.b64encode(_delimited(data)).decode()
 
 
 def _signed(value: Any, _depth: int) -> int:
@@ -189,7 +232,6 @@ def _double(data: Any, _depth: int) -> float | int:
 
 
 _SCALARS: dict[str, Decode] = {
-    "string": _text,
     "bytes": _bytes,
     "int32": _signed,
     "int64": _signed,
@@ -199,21 +241,21 @@ _SCALARS: dict[str, Decode] = {
 
 
 # --------------------------------------------------------------------------------------- messages that are less in JSON
-def _quantity(data: bytes, _depth: int) -> str:
+def _quantity(data: Any, _depth: int) -> str:
     return next((_text(raw) for number, raw in _fields(data) if number == 1 and isinstance(raw, bytes)), "0") or "0"
 
 
-def _seconds(data: bytes) -> tuple[int, int] | None:
+def _seconds(data: Any) -> tuple[int, int] | None:
     values = {number: _signed(raw, 0) for number, raw in _fields(data) if isinstance(raw, int)}
     return (values.get(1, 0), values.get(2, 0)) if values else None
 
 
-def _time(data: bytes, _depth: int) -> str | None:
+def _time(data: Any, _depth: int) -> str | None:
     found = _seconds(data)
     return None if found is None else _rfc3339(found[0])
 
 
-def _micro_time(data: bytes, _depth: int) -> str | None:
+def _micro_time(data: Any, _depth: int) -> str | None:
     found = _seconds(data)
     return None if found is None else f"{_rfc3339(found[0])[:-1]}.{found[1] // 1000:06d}Z"
 
@@ -225,7 +267,7 @@ def _rfc3339(seconds: int) -> str:
         raise ProtobufError(f"time is out of range: {seconds} seconds since 1970") from exc
 
 
-def _int_or_string(data: bytes, _depth: int) -> int | str:
+def _int_or_string(data: Any, _depth: int) -> int | str:
     values = dict(_fields(data))
     if values.get(1, 0) == 1:
         return _text(values.get(3, b""))
@@ -233,7 +275,7 @@ def _int_or_string(data: bytes, _depth: int) -> int | str:
 
 
 def _raw_json(data: Any, _depth: int) -> Any:
-    raw = next((value for number, value in _fields(data) if number == 1), b"")
+    raw: Any = next((value for number, value in _fields(data) if number == 1), b"")
     try:
         return orjson.loads(raw) if raw else None
     except orjson.JSONDecodeError as exc:
@@ -245,21 +287,21 @@ _SCHEMAS = "apiextensions_apiserver.pkg.apis.apiextensions.v1."
 _SCHEMA = f"k8s.io.{_SCHEMAS}JSONSchemaProps"
 
 
-def _schema_or_list(data: bytes, depth: int) -> Any:
-    schemas = [(number, _message(_SCHEMA)(raw, depth)) for number, raw in _fields(data)]
+def _schema_or_list(data: Any, depth: int) -> Any:
+    schemas = [(number, _message(_SCHEMA).decode(raw, depth)) for number, raw in _fields(data)]
     single = next((schema for number, schema in schemas if number == 1), None)
     return single if single is not None else [schema for number, schema in schemas if number == 2]
 
 
-def _schema_or_bool(data: bytes, depth: int) -> Any:
+def _schema_or_bool(data: Any, depth: int) -> Any:
     values = dict(_fields(data))
-    return _message(_SCHEMA)(values[2], depth) if 2 in values else bool(values.get(1, 0))
+    return _message(_SCHEMA).decode(values[2], depth) if 2 in values else bool(values.get(1, 0))
 
 
-def _schema_or_names(data: bytes, depth: int) -> Any:
-    found = list(_fields(data))
+def _schema_or_names(data: Any, depth: int) -> Any:
+    found = _fields(data)
     schema = next((raw for number, raw in found if number == 1), None)
-    return _message(_SCHEMA)(schema, depth) if schema is not None else [_text(raw) for number, raw in found]
+    return _message(_SCHEMA).decode(schema, depth) if schema is not None else [_text(raw) for number, raw in found]
 
 
 _SPECIAL: dict[str, Decode] = {

@@ -1,26 +1,32 @@
 """Encodes a built-in kind's JSON document as protobuf that Go's generated code can read.
 
 As in Go, fields are ordered by number and map entries by key. Non-pointer zero values are omitted, which decodes the
-same as Go's explicit zeros.
+same as Go's explicit zeros. This module is compiled.
 """
 
 import base64
 import math
+import re
 import struct
 from collections.abc import Callable
-from functools import cache
-from typing import Any
+from functools import cache, lru_cache
+from typing import Any, Final
 
 import orjson
+from librt.strings import BytesWriter
 
+from sextant.apimachinery.protobuf._framing import as_item, delimited, envelope, event_frame
 from sextant.apimachinery import meta
-from sextant.apimachinery.protobuf.fields import MAGIC, Field, fields_of, is_plain_list, message_of, resolve
+from sextant.apimachinery.protobuf.fields import Field, fields_of, is_plain_list, message_of, resolve
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.proto.codec import encode_varint
 
 # From a value that is not None to what stands in the wire behind tag and length.
 Encode = Callable[[Any], bytes]
-_VARINT, _FIXED64, _DELIMITED = 0, 1, 2
+_VARINT: Final = 0
+_FIXED64: Final = 1
+_DELIMITED: Final = 2
+_FRACTION: Final = re.compile(r"\.(\d+)")
 
 
 def encode_envelope(document: JSONObject) -> bytes:
@@ -32,91 +38,139 @@ def encode_envelope(document: JSONObject) -> bytes:
     """
     api_version, kind = document["apiVersion"], document["kind"]
     message = encode_message(message_of(api_version, kind), document)
-    types = _delimited(1, api_version.encode()) + _delimited(2, kind.encode())
-    return b"%b%b%b\x1a\x00\x22\x00" % (MAGIC, _delimited(1, types), _delimited(2, message))
+    return envelope(api_version, kind, as_item(message))
 
 
 def encode_message(name: str, document: Any) -> bytes:
-    return _message(name)(document)
+    return _message(name).encode(document)
 
 
 def watch_frame(type_: str, document: JSONObject) -> bytes:
     """Encode a protobuf watch event: a four-byte length, then a WatchEvent whose object has its own envelope."""
-    embedded = _delimited(1, encode_envelope(document))
-    event = _delimited(1, type_.encode()) + _delimited(2, embedded)
-    return len(event).to_bytes(4, "big") + event
+    return event_frame(type_, encode_envelope(document))
 
 
-# ------------------------------------------------------------------------------------------------------ the wire format
+# ------------------------------------------------------------------------------------------------------ types of values
+class _Type:
+    """Encodes the values of one protobuf type, without tag and length."""
+
+    def encode(self, value: Any) -> bytes:
+        raise NotImplementedError
 
 
-def _delimited(number: int, data: bytes) -> bytes:
-    return b"%b%b%b" % (encode_varint(number << 3 | 2), encode_varint(len(data)), data)
+class _String(_Type):
+    def encode(self, value: Any) -> bytes:
+        text: str = value if isinstance(value, str) else str(value)
+        return text.encode()
 
 
-# ---------------------------------------------------------------------------------------------------- compiled messages
+class _Integer(_Type):
+    def encode(self, value: Any) -> bytes:
+        return encode_varint(int(value))
+
+
+class _Custom(_Type):
+    def __init__(self, function: Encode) -> None:
+        self._function = function
+
+    def encode(self, value: Any) -> bytes:
+        return self._function(value)
+
+
+class _Struct(_Type):
+    """A message. Its fields are looked up on first use, because types are recursive."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+        self._writers: list[_FieldWriter] = []
+
+    def encode(self, value: Any) -> bytes:
+        if not self._writers:
+            self._writers = [_FieldWriter(self._name, field) for field in fields_of(self._name)]
+        document: JSONObject = value
+        out = BytesWriter()
+        for writer in self._writers:
+            member = document if writer.is_inline else document.get(writer.json_name)
+            if member is not None:
+                writer.write(out, member)
+        return out.getvalue()
+
+
+class _PlainList(_Type):
+    def __init__(self, name: str) -> None:
+        self._writer = _FieldWriter(name, fields_of(name)[0])
+
+    def encode(self, value: Any) -> bytes:
+        out = BytesWriter()
+        self._writer.write(out, value)
+        return out.getvalue()
+
+
+class _FieldWriter:
+    """Writes all values of one field, with their tags."""
+
+    def __init__(self, owner: str, field: Field) -> None:
+        scalar = _SCALARS.get(field.value_type)
+        self.json_name: str = field.json_name
+        self.is_inline: bool = field.is_inline
+        self._wire: int = _DELIMITED if scalar is None else scalar[0]
+        self._type: _Type = _message(resolve(owner, field.value_type)) if scalar is None else scalar[1]
+        self._is_map: bool = field.is_map
+        self._is_repeated: bool = field.is_repeated
+        self._is_pointer: bool = "p" in field.marks
+        self._tag: int = field.number << 3 | (_DELIMITED if field.is_map else self._wire)
+        self._zero: bytes = b"\0" if self._wire == _VARINT else b""
+
+    def write(self, out: BytesWriter, value: Any) -> None:
+        if self._is_map:
+            entries: JSONObject = value
+            for key in sorted(entries):
+                _write_field(out, self._tag, self._entry(key, entries[key]))
+        elif self._is_repeated:
+            for item in value:
+                _write_field(out, self._tag, self._type.encode(item))
+        else:
+            contents = self._type.encode(value)
+            if self._is_pointer or contents != self._zero:
+                _write_field(out, self._tag, contents)
+
+    def _entry(self, key: str, value: Any) -> bytes:
+        out = BytesWriter()
+        _write_field(out, 1 << 3 | _DELIMITED, key.encode())
+        # the zero time of a map is null in JSON
+        _write_field(out, 2 << 3 | self._wire, self._zero if value is None else self._type.encode(value))
+        return out.getvalue()
+
+
+def _write_field(out: BytesWriter, tag: int, contents: bytes) -> None:
+    if tag < 0x80:
+        out.append(tag)
+    else:
+        out.write(encode_varint(tag))
+    if tag & 7 == _DELIMITED:
+        length = len(contents)
+        while length >= 0x80:
+            out.append(length & 0x7F | 0x80)
+            length >>= 7
+        out.append(length)
+    out.write(contents)
+
+
 @cache
-def _message(name: str) -> Encode:
+def _message(name: str) -> _Type:
     special = _SPECIAL.get(name.removeprefix("k8s.io."))
     if special is not None:
-        return special
-    if is_plain_list(name):
-        (field,) = fields_of(name)
-        write = _writer(name, field)
-        return lambda items: b"".join(write(items))
-    # Fields are compiled when a message of the type is first written: types are recursive.
-    compiled: list[tuple[str, bool, Callable[[Any], list[bytes]]]] = []
-
-    def encode(document: JSONObject) -> bytes:
-        if not compiled:
-            compiled.extend((field.json_name, field.is_inline, _writer(name, field)) for field in fields_of(name))
-        parts: list[bytes] = []
-        for key, is_inline, write in compiled:
-            value = document if is_inline else document.get(key)
-            if value is not None:
-                parts += write(value)
-        return b"".join(parts)
-
-    return encode
+        return _Custom(special)
+    return _PlainList(name) if is_plain_list(name) else _Struct(name)
 
 
-def _writer(owner: str, field: Field) -> Callable[[Any], list[bytes]]:
-    """Return the function that encodes all values of a field, with their tags."""
-    wire, encode = _SCALARS.get(field.value_type) or (_DELIMITED, _message(resolve(owner, field.value_type)))
-    number = field.number
-    if field.is_map:
-        # the zero time of a map is null in JSON
-        return lambda value: [
-            _entry(number, key, _tagged(2, wire, b"" if item is None else encode(item)))
-            for key, item in sorted(value.items())
-        ]
-    if field.is_repeated:
-        return lambda value: [_tagged(number, wire, encode(item)) for item in value]
-    if "p" in field.marks:
-        return lambda value: [_tagged(number, wire, encode(value))]
-
-    def write(value: Any) -> list[bytes]:
-        contents = encode(value)
-        return [_tagged(number, wire, contents)] if contents not in {b"", b"\0"} else []
-
-    return write
-
-
-def _tagged(number: int, wire: int, contents: bytes) -> bytes:
-    return _delimited(number, contents) if wire == _DELIMITED else encode_varint(number << 3 | wire) + contents
-
-
-def _entry(number: int, key: str, value: bytes) -> bytes:
-    return _delimited(number, _delimited(1, key.encode()) + value)
-
-
-_SCALARS: dict[str, tuple[int, Encode]] = {
-    "string": (_DELIMITED, lambda value: str(value).encode()),
-    "bytes": (_DELIMITED, base64.b64decode),
-    "int32": (_VARINT, lambda value: encode_varint(int(value))),
-    "int64": (_VARINT, lambda value: encode_varint(int(value))),
-    "bool": (_VARINT, lambda value: encode_varint(int(value))),
-    "double": (_FIXED64, lambda value: struct.pack("<d", value)),
+_SCALARS: dict[str, tuple[int, _Type]] = {
+    "string": (_DELIMITED, _String()),
+    "bytes": (_DELIMITED, _Custom(base64.b64decode)),
+    "int32": (_VARINT, _Integer()),
+    "int64": (_VARINT, _Integer()),
+    "bool": (_VARINT, _Integer()),
+    "double": (_FIXED64, _Custom(struct.Struct("<d").pack)),
 }
 
 
@@ -125,25 +179,27 @@ def _number(number: int, value: int) -> bytes:
     return encode_varint(number << 3) + encode_varint(value)
 
 
+@lru_cache(maxsize=1024)
 def _time(value: str) -> bytes:
     return _number(1, math.floor(meta.parse_rfc3339(value))) + _number(2, 0)
 
 
 def _micro_time(value: str) -> bytes:
-    whole, _, fraction = value.rstrip("Z").partition(".")
-    if not fraction.isdecimal():  # none, or an offset behind it
+    fraction = _FRACTION.search(value)
+    if fraction is None:
         return _time(value)
-    return _number(1, math.floor(meta.parse_rfc3339(f"{whole}Z"))) + _number(2, int(f"{fraction:0<9.9}"))
+    seconds = math.floor(meta.parse_rfc3339(value.replace(fraction[0], "")))
+    return _number(1, seconds) + _number(2, int(fraction[1][:9].ljust(9, "0")))
 
 
 def _int_or_string(value: Any) -> bytes:
     is_text = isinstance(value, str)
     text = value.encode() if is_text else b""
-    return _number(1, int(is_text)) + _number(2, 0 if is_text else int(value)) + _delimited(3, text)
+    return _number(1, int(is_text)) + _number(2, 0 if is_text else int(value)) + delimited(3, text)
 
 
 def _raw_json(value: Any) -> bytes:
-    return _delimited(1, orjson.dumps(value))
+    return delimited(1, orjson.dumps(value))
 
 
 # ------------------------------------------------------------ schemas of custom resources: unions that JSON writes bare
@@ -152,26 +208,26 @@ _SCHEMA = f"k8s.io.{_SCHEMAS}JSONSchemaProps"
 
 
 def _schema_or_list(value: Any) -> bytes:
-    encode = _message(_SCHEMA)
+    encode = _message(_SCHEMA).encode
     if isinstance(value, dict):
-        return _delimited(1, encode(value))
-    return b"".join(_delimited(2, encode(item)) for item in value)
+        return delimited(1, encode(value))
+    return b"".join(delimited(2, encode(item)) for item in value)
 
 
 def _schema_or_bool(value: Any) -> bytes:
     if isinstance(value, dict):
-        return _number(1, 1) + _delimited(2, _message(_SCHEMA)(value))
+        return _number(1, 1) + delimited(2, _message(_SCHEMA).encode(value))
     return _number(1, int(value))
 
 
 def _schema_or_names(value: Any) -> bytes:
     if isinstance(value, dict):
-        return _delimited(1, _message(_SCHEMA)(value))
-    return b"".join(_delimited(2, item.encode()) for item in value)
+        return delimited(1, _message(_SCHEMA).encode(value))
+    return b"".join(delimited(2, item.encode()) for item in value)
 
 
 _SPECIAL: dict[str, Encode] = {
-    "apimachinery.pkg.api.resource.Quantity": lambda value: _delimited(1, str(value).encode()),
+    "apimachinery.pkg.api.resource.Quantity": lambda value: delimited(1, str(value).encode()),
     "apimachinery.pkg.apis.meta.v1.Time": _time,
     "apimachinery.pkg.apis.meta.v1.MicroTime": _micro_time,
     "apimachinery.pkg.apis.meta.v1.FieldsV1": _raw_json,
