@@ -5,21 +5,31 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
+import orjson
+
 from sextant.api.strategies.declarative import UNIX_ID, present
 from sextant.api.strategies.generic import Strategy
 from sextant.api.strategies.required import schema_violations
 from sextant.api.strategies.volumes import _POD_SOURCES, PERSISTENT_SOURCES
-from sextant.apimachinery import field
+from sextant.apimachinery import field, meta
 from sextant.apimachinery.field import OMITTED, TOO_FEW, FieldError, Path, _of
 from sextant.apimachinery.gvk import GroupResource, format_api_version
 from sextant.apimachinery.status import StatusError, _of_resource, failure
 from sextant.apimachinery.table import _DAY, _HOUR, _MINUTE
+from sextant.apiserver.cache.reader import ListResult
+from sextant.apiserver.handlers._lists import empty_list
+from sextant.apiserver.handlers.read import _table
+from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.persistence.encoded import StoredObject, without_type
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.negotiation import ResponseFormat, document_reply
 from sextant.foundation.go.quoting import quote
 from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.messages import Response
 
 Decode = Callable[[Any, int], Any]
+ROWS_AT_ONCE = 100
 CEL_WARNING = "x-kubernetes-validations: CEL rules are stored but not evaluated by this server"
 CONVERSION_UNSUPPORTED = (
     "conversion webhooks are not called by this server: versions are converted as with the strategy None "
@@ -115,3 +125,32 @@ def short_human_duration(seconds: float) -> str:
         if total < limit:
             return f"{total // size}{unit}"
     return f"{total // (365 * _DAY)}y"
+
+
+def list_bytes(registered: RegisteredResource, listed: ListResult, *, is_bare: bool = False) -> bytes:
+    """Encode a List as JSON. With ``is_bare``, the items omit apiVersion and kind."""
+    texts = (item.json(registered.api_version) for item in listed.items)
+    items = [orjson.Fragment(without_type(text) if is_bare else text) for text in texts]
+    return orjson.dumps(empty_list(registered, listed.metadata(), ResponseFormat()) | {"items": items}) + b"\n"
+
+
+async def transformed_list(
+    ctx: RequestContext,
+    registered: RegisteredResource,
+    items: list[JSONObject],
+    list_metadata: JSONObject,
+    accepted: ResponseFormat,
+) -> Response:
+    if accepted.transform == "Table":
+        return document_reply(ctx, _table(ctx, registered, items, list_metadata, accepted), accepted)
+    if accepted.transform:
+        items = [meta.partial_object_metadata(item) for item in items]
+    return document_reply(ctx, empty_list(registered, list_metadata, accepted) | {"items": items}, accepted)
+
+
+def is_like(self: ResponseFormat, other: ResponseFormat) -> bool:
+    return (self.transform, self.version) == (other.transform, other.version)
+
+
+def forget_encodings(_self: StoredObject) -> None:
+    """Do nothing: an object holds no encodings."""

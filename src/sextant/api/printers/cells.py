@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from sextant.apimachinery import meta
@@ -67,6 +68,7 @@ def since(timestamp: str | None, now: float) -> str:
     return UNKNOWN if seconds is None else human_duration(now - seconds)
 
 
+@lru_cache(maxsize=1024)
 def seconds_of(timestamp: str | None) -> float | None:
     if not timestamp:
         return None

@@ -31,6 +31,7 @@ class Auditor:
             audit_context = _AuditContext(context, rule, self._log)
             audit_context.record("RequestReceived")
             context.on_reply.append(audit_context.follow)
+            context.needs_whole_reply |= rule.level == "RequestResponse"
 
 
 class _AuditContext:
@@ -58,6 +59,8 @@ class _AuditContext:
             self._note_request()
         if isinstance(reply, Response) and isinstance(reply.body, bytes):
             self._note_answer(reply, reply.body)
+            self.record("ResponseComplete")
+        elif context.info.verb in {"list", "deletecollection"}:  # streamed, but not long-running
             self.record("ResponseComplete")
         else:
             self.record("ResponseStarted")

@@ -7,23 +7,25 @@ Upstream counterpart: k8s.io/apiserver/pkg/storage/cacher.
 
 import asyncio
 import logging
-from bisect import bisect_left, insort
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from typing import TYPE_CHECKING, Any, Protocol
 
 from sextant.apimachinery import status
+from sextant.apiserver.cache._encodings import EncodingBudget, EncodingCache
+from sextant.apiserver.persistence._bulk import FIRST_PAGE_SIZE, map_in_slices, next_page_size
 from sextant.apiserver.persistence.backend import Backend
 from sextant.apiserver.persistence.encoded import StoredObject
 from sextant.apiserver.persistence.keyrange import latest_revision, stored_of
 from sextant.apiserver.persistence.keys import namespace_prefix
+from sextant.foundation._timeslices import TimeSlice
 from sextant.foundation.clock import Clock, timeout
 from sextant.store.engine import (
     CompactedError,
     Event,
     EventType,
     RangeRequest,
-    RangeResponse,
     StoreError,
     Watch,
     WatchBatch,
@@ -108,6 +110,8 @@ class WatchCache:
         clock: Clock,
         spawn: Callable[[Coroutine[Any, Any, None], str], None],
         prepare: Callable[[list[StoredObject]], Awaitable[None]] | None = None,
+        *,
+        budget: EncodingBudget | None = None,
     ) -> None:
         self._engine = engine
         self._prefix = prefix
@@ -116,6 +120,8 @@ class WatchCache:
         self._prepare = prepare
         self._objects: dict[bytes, StoredObject] = {}
         self._keys: list[bytes] = []
+        self._ordered: list[StoredObject] = []  # the objects of those keys, so that a snapshot is a slice
+        self.encodings = EncodingCache(budget or EncodingBudget(clock), self._objects.get)
         self._ring: deque[WatchCacheEvent] = deque()
         self._ring_bytes = 0
         self._oldest = 0  # every change after this revision is in the ring
@@ -133,6 +139,15 @@ class WatchCache:
     def get(self, key: bytes) -> StoredObject | None:
         return self._objects.get(key)
 
+    def shared(self, stored: StoredObject) -> StoredObject:
+        """Return the cache's own copy of an object read from the store, whose encodings are kept, or else ``stored``."""
+        held = self._objects.get(stored.key)
+        return held if held is not None and held.revision == stored.revision and held.value == stored.value else stored
+
+    @property
+    def is_closed(self) -> bool:
+        return self._closed
+
     @property
     def count(self) -> int:
         return len(self._keys)
@@ -143,11 +158,9 @@ class WatchCache:
 
     def snapshot_below(self, key_prefix: bytes) -> list[StoredObject]:
         """All objects whose keys start with ``key_prefix``, in key order."""
-        if key_prefix == self._prefix:
-            return [self._objects[key] for key in self._keys]
         first = bisect_left(self._keys, key_prefix)
         last = bisect_left(self._keys, prefix_end(key_prefix))
-        return [self._objects[key] for key in self._keys[first:last]]
+        return self._ordered[first:last]
 
     def held(self) -> set[StoredObject]:
         """Return all cached objects: the current ones and those in the change history."""
@@ -216,6 +229,7 @@ class WatchCache:
     def close(self) -> None:
         """Stop watching the store. Pending waiters get 503."""
         self._closed = True
+        self.encodings.close()
         if self._watch is not None:
             self._watch.cancel()
 
@@ -320,17 +334,15 @@ class WatchCache:
         present = await latest_revision(self._engine)
         base = max(present - self._history, min(self.first_revision, present))
         try:
-            response = await self._read(base)
+            objects = await self._read(base)
         except CompactedError as error:
             # etcd does not say how far back one may read
             base = error.compact_revision or present
-            response = await self._read(base)
-        objects = [stored_of(kv) for kv in response.kvs]
+            objects = await self._read(base)
         await self._prepared(objects)
         self._clear_ring()
         self._oldest = base
-        for change in self._differences(objects, base):
-            self._record(change)
+        await self._replace_all(objects, base)
         self._clear_ring()
         self._oldest = base  # recording may have moved it
         return base, max(base, present)
@@ -339,25 +351,40 @@ class WatchCache:
         self._ring.clear()
         self._ring_bytes = 0
 
-    async def _read(self, revision: int) -> RangeResponse:
-        return await self._engine.range(RangeRequest(self._prefix, prefix_end(self._prefix), revision=revision))
+    async def _read(self, revision: int) -> list[StoredObject]:
+        objects: list[StoredObject] = []
+        start, limit = self._prefix, FIRST_PAGE_SIZE
+        while True:
+            request = RangeRequest(start, prefix_end(self._prefix), limit=limit, revision=revision)
+            response = await self._engine.range(request)
+            page = await map_in_slices(stored_of, response.kvs, self._clock)
+            objects += page
+            if not response.more:
+                return objects
+            start, limit = page[-1].key + b"\0", next_page_size(page, response.count - len(page))
+            await TimeSlice(self._clock).wait()
 
-    def _differences(self, objects: list[StoredObject], revision: int) -> list[WatchCacheEvent]:
-        """Return the changes from the cached state to a relisted one, so that observers miss nothing."""
+    async def _replace_all(self, objects: list[StoredObject], revision: int) -> None:
+        """Record the changes from the cached state to a relisted one, so that observers miss nothing."""
+        time_slice = TimeSlice(self._clock)
         present = {item.key for item in objects}
-        gone = [held for key, held in self._objects.items() if key not in present]
-        changes = [WatchCacheEvent(DELETED, revision, held.at(revision), held) for held in gone]
+        for gone in [held for key, held in self._objects.items() if key not in present]:
+            await time_slice.next()
+            self._record(WatchCacheEvent(DELETED, revision, gone.at(revision), gone))
         for item in objects:
+            await time_slice.next()
             held = self._objects.get(item.key)
             if held is None or held.revision != item.revision:
-                changes.append(WatchCacheEvent(ADDED if held is None else MODIFIED, item.revision, item, held))
-        return changes
+                self._record(WatchCacheEvent(ADDED if held is None else MODIFIED, item.revision, item, held))
 
     async def _apply(self, batch: WatchBatch, present: int) -> None:
         puts = {event.kv: stored_of(event.kv) for event in batch.events if event.type is EventType.PUT}
         if puts:
             await self._prepared(puts.values())
+        time_slice = TimeSlice(self._clock)
         for event in batch.events:
+            if not self.revision:  # once the cache has readers, they must not see half a batch
+                await time_slice.next()
             change = self._change(event, puts.get(event.kv))
             if change is not None:
                 self._record(change)
@@ -382,14 +409,7 @@ class WatchCache:
         return None if old is None else WatchCacheEvent(DELETED, revision, old.at(revision), old, now)
 
     def _record(self, change: WatchCacheEvent) -> None:
-        key = change.new.key
-        if change.type == DELETED:
-            del self._objects[key]
-            del self._keys[bisect_left(self._keys, key)]
-        else:
-            if change.old is None:
-                insort(self._keys, key)
-            self._objects[key] = change.new
+        self._update_objects(change)
         self._ring.append(change)
         self._ring_bytes += len(change.new.value)
         self._trim(change.at)
@@ -397,9 +417,20 @@ class WatchCache:
             listener.on_change(change)
         # Everybody has been told: what was encoded for it is not kept for the ring's lifetime.
         change.frames.clear()
-        change.new.forget_encodings()
-        if change.old is not None:
-            change.old.forget_encodings()
+
+    def _update_objects(self, change: WatchCacheEvent) -> None:
+        key = change.new.key
+        index = bisect_left(self._keys, key)
+        if change.old is None:
+            self._keys.insert(index, key)
+            self._ordered.insert(index, change.new)
+            self._objects[key] = change.new
+            return
+        self.encodings.forget(change.old)
+        if change.type == DELETED:
+            del self._objects[key], self._keys[index], self._ordered[index]
+        else:
+            self._objects[key] = self._ordered[index] = change.new
 
     def _trim(self, now: float) -> None:
         ring = self._ring

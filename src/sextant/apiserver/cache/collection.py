@@ -4,6 +4,7 @@ from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any
 
 from sextant.apimachinery.status import StatusError
+from sextant.apiserver.cache._encodings import EncodingBudget
 from sextant.apiserver.cache.cacher import WatchCache
 from sextant.apiserver.cache.watchers import WatchHub, WatchTimers
 from sextant.apiserver.persistence.backend import Backend
@@ -34,13 +35,15 @@ class ResourceStorage:
         timers: WatchTimers,
         spawn: Spawn,
         ttl_seconds: int = 0,
+        budget: EncodingBudget | None = None,
     ) -> None:
+        self.clock = clock
         leases = LeasePool(engine, clock, ttl_seconds) if ttl_seconds else None
         self.objects = ObjectStorage(engine, prefix, leases)
         self.storage_version = storage_version
         self.views: list[VersionView] = []
         self._followed: set[VersionView] = set()
-        self.cache = WatchCache(engine, prefix, clock, spawn, self._prepare)
+        self.cache = WatchCache(engine, prefix, clock, spawn, self._prepare, budget=budget)
         self.hub = WatchHub(self.cache, clock, timers, spawn)
 
     @property

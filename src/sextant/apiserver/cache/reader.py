@@ -1,18 +1,25 @@
 """Serves list requests from the watch cache where possible, otherwise by paginated store reads at one revision."""
 
+import asyncio
 from dataclasses import dataclass
+from itertools import compress
 
 from sextant.apimachinery.status import StatusError, gone_expired
 from sextant.apiserver.cache.collection import ResourceStorage
 from sextant.apiserver.cache.listing import EXPIRED_LIST, Consistency, ListPlan, encode_continue, expired_continue
 from sextant.apiserver.cache.watchers import Selection
+from sextant.apiserver.persistence._bulk import FIRST_PAGE_SIZE, map_in_slices, next_page_size
 from sextant.apiserver.persistence.encoded import FieldExtractor, StoredObject
 from sextant.apiserver.persistence.keyrange import Page
 from sextant.apiserver.persistence.keys import namespace_prefix
 from sextant.apiserver.persistence.versionview import VersionView
+from sextant.foundation._timeslices import TimeSlice
 from sextant.foundation.jsonio import JSONObject
 
 _FETCH_FACTOR = 4  # with a selector, pages are fetched this much larger than what is still missing
+_CONCURRENT_PAGES = 4  # bounds the memory of the store's replies
+_MANY_OBJECTS = 1000  # looking at more is bulk work from the start
+_Objects = list[StoredObject]
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +49,7 @@ class ListReader:
         self._view = view
         self._extract = extract
         self._namespaced = namespaced
+        self._page_reads = asyncio.Semaphore(_CONCURRENT_PAGES)
 
     def selection(self, namespace: str, plan: ListPlan) -> Selection:
         prefix = namespace_prefix(self._kind.prefix, namespace)
@@ -57,6 +65,8 @@ class ListReader:
             listed = await self._from_store(namespace, plan)
         else:
             listed = await self._from_cache(namespace, plan)
+        if len(listed.items) > _MANY_OBJECTS:
+            await TimeSlice(self._kind.clock).wait()
         await self._view.prepare(listed.items)
         return listed
 
@@ -68,9 +78,7 @@ class ListReader:
             await cache.at_least(plan.revision)
         items, revision = _candidates(self._kind, namespace, plan, namespaced=self._namespaced), cache.revision
         if plan.is_filtered:
-            await self._view.prepare(items)
-            selection = self.selection(namespace, plan)
-            items = [item for item in items if selection.matches(item)]
+            items = await self._matching(items, self.selection(namespace, plan))
         if not plan.limit or len(items) <= plan.limit:
             return ListResult(items, revision)
         page = items[: plan.limit]
@@ -82,29 +90,40 @@ class ListReader:
         revision = max(plan.revision, 0)
         selection = self.selection(namespace, plan)
         kept: list[StoredObject] = []
+        page_size = FIRST_PAGE_SIZE
         while True:
             missing = plan.limit - len(kept)
             fetch = missing * _FETCH_FACTOR if plan.is_filtered else missing
-            page = await self._page(namespace, plan, start, fetch if plan.limit else 0, revision)
+            page = await self._page(
+                namespace, plan, start, min(fetch, page_size) if plan.limit else page_size, revision
+            )
             revision = page.revision
-            matching = page.items
+            matching = page.items if self._view.is_converted else list(map(self._kind.cache.shared, page.items))
             if plan.is_filtered:
-                await self._view.prepare(page.items)
-                matching = [item for item in page.items if selection.matches(item)]
+                matching = await self._matching(matching, selection)
             if plan.limit and len(matching) > missing:
                 matching = matching[:missing]
                 return ListResult([*kept, *matching], revision, self._token(revision, matching[-1]))
             kept += matching
-            if not page.remaining or not plan.limit:
+            if not page.remaining:
                 return ListResult(kept, revision)
             start = page.items[-1].key + b"\0"
-            if len(kept) >= plan.limit:
+            if plan.limit and len(kept) >= plan.limit:
                 remaining = None if plan.is_filtered else page.remaining
                 return ListResult(kept, revision, self._token(revision, page.items[-1]), remaining)
+            page_size = next_page_size(page.items, page.remaining)
+            await TimeSlice(self._kind.clock).wait()
+
+    async def _matching(self, items: _Objects, selection: Selection) -> _Objects:
+        if len(items) > _MANY_OBJECTS:
+            await TimeSlice(self._kind.clock).wait()
+        await self._view.prepare(items)
+        return list(compress(items, await map_in_slices(selection.matches, items, self._kind.clock)))
 
     async def _page(self, namespace: str, plan: ListPlan, start: bytes, limit: int, revision: int) -> Page:
         try:
-            return await self._kind.objects.page(namespace, start=start, limit=limit, revision=revision)
+            async with self._page_reads:
+                return await self._kind.objects.page(namespace, start=start, limit=limit, revision=revision)
         except StatusError as exc:
             if exc.code != 410:
                 raise

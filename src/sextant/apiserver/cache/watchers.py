@@ -6,15 +6,18 @@ stream's buffer is written by a task, after which the watcher joins its group.
 
 import heapq
 import itertools
-from collections.abc import Callable, Coroutine, Mapping
+import logging
+from collections.abc import Callable, Coroutine, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Protocol
 
 from sextant.apimachinery.fields import FieldSelector
 from sextant.apimachinery.labels import Selector
-from sextant.apimachinery.status import StatusError, gone_expired
+from sextant.apimachinery.status import StatusError, gone_expired, internal
 from sextant.apiserver.cache.cacher import ADDED, DELETED, MODIFIED, WatchCache, WatchCacheEvent
+from sextant.apiserver.persistence._bulk import exceeds
 from sextant.apiserver.persistence.encoded import FieldExtractor, StoredObject
+from sextant.foundation._timeslices import TimeSlice
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import BodyStream, SharedChunk
@@ -23,6 +26,8 @@ BOOKMARK_INTERVAL_SECONDS = 60.0
 # An initial state whose objects are larger than this in total is written piecemeal.
 REPLAY_BYTES = 256 * 1024
 _TICK_SECONDS = 0.5
+
+_log = logging.getLogger("sextant.apiserver.cache.watchers")
 
 
 class Encoder(Protocol):
@@ -92,8 +97,9 @@ class Watcher:
         frame_key = (f"{type_} first" if self.first else type_, self.encoder.key)
         frame = change.frames.get(frame_key)
         if frame is None:
-            frame = SharedChunk.of(self.encoder.event(type_, stored, first=self.first))
-            change.frames[frame_key] = frame
+            if (data := self._encode(type_, stored)) is None:
+                return
+            frame = change.frames[frame_key] = SharedChunk.of(data)
         self.first = False
         self.stream.write_shared(frame)
 
@@ -105,9 +111,18 @@ class Watcher:
         change, type_, stored = entry
         if change is not None:
             self.send(change, type_, stored)
-            return
-        self.stream.write(self.encoder.event(type_, stored, first=self.first))
-        self.first = False
+        elif (data := self._encode(type_, stored)) is not None:
+            self.stream.write(data)
+            self.first = False
+
+    def _encode(self, type_: str, stored: StoredObject) -> bytes | None:
+        """Encode an event. A failure ends this watch, and must not reach the cache, which serves the others too."""
+        try:
+            return self.encoder.event(type_, stored, first=self.first)
+        except Exception:
+            _log.exception("a watch event cannot be encoded key=%s", stored.key.decode())
+            self.fail(internal(f'the value of "{stored.key.decode()}" cannot be encoded'))
+            return None
 
     def send_bookmark(self, revision: int, *, initial_end: bool = False) -> None:
         if not self.stream.is_closed:
@@ -139,6 +154,27 @@ class WatchGroup:
 # The change it comes from (None: it was there before), and what the watcher sees of it.
 Entry = tuple[WatchCacheEvent | None, str, StoredObject]
 GroupKey = tuple[bytes, str, str, str]
+
+
+@dataclass(frozen=True, slots=True)
+class _Backlog:
+    """What brings a new watch up to ``revision``, before its selectors: the existing objects, or recent changes."""
+
+    revision: int
+    objects: list[StoredObject]
+    changes: list[WatchCacheEvent]
+
+    @property
+    def is_large(self) -> bool:
+        return exceeds(self.objects or (change.new for change in self.changes), REPLAY_BYTES)
+
+    def entries(self, selection: Selection) -> Iterator[Entry | None]:
+        """Yield an entry for each object or change, or None if it does not match, so that the caller can pause."""
+        for stored in self.objects:
+            yield (None, ADDED, stored) if selection.matches(stored) else None
+        for change in self.changes:
+            seen = selection.seen(change)
+            yield None if seen is None else (change, *seen)
 
 
 class WatchHub:
@@ -197,60 +233,50 @@ class WatchHub:
         the end of the initial events (sendInitialEvents).
         """
         deadline = self._clock.monotonic() + timeout_seconds
-        revision = self.cache.revision
-        watcher = Watcher(stream, encoder, max(since or 0, revision), deadline, bookmarks=bookmarks)
-        if not revision:
-            watcher.fail(gone_expired("the watch cache is being rebuilt; list again"))
-            return
+        watcher = Watcher(stream, encoder, since or 0, deadline, bookmarks=bookmarks)
+        self._catch_up(watcher, selection, since, initial_end=initial_end)
+
+    def _catch_up(self, watcher: Watcher, selection: Selection, since: int | None, *, initial_end: bool) -> None:
+        """Send a small backlog and subscribe to live events, in one step. A large one goes to a task first."""
         try:
             backlog = self._backlog(selection, since)
         except StatusError as exc:
             watcher.fail(exc)
             return
-        if sum(len(stored.value) for _, _, stored in backlog) > REPLAY_BYTES:
-            self._spawn(self._replay(watcher, selection, backlog, revision, initial_end=initial_end), "watch replay")
+        watcher.after = max(watcher.after, backlog.revision)
+        if backlog.is_large:
+            self._spawn(self._replay(watcher, selection, backlog, initial_end=initial_end), "watch replay")
             return
-        for entry in backlog:
+        for entry in filter(None, backlog.entries(selection)):
             watcher.send_entry(entry)
-        self._join(watcher, selection, revision, initial_end=initial_end)
+        self._join(watcher, selection, backlog.revision, initial_end=initial_end)
 
-    def _backlog(self, selection: Selection, since: int | None) -> list["Entry"]:
-        """Return the events that a new watch needs to catch up: the matching changes after the revision ``since``.
-
-        If ``since`` is None, they are an ADDED event for each existing object that matches.
-        """
+    def _backlog(self, selection: Selection, since: int | None) -> _Backlog:
+        """Return the changes after the revision ``since``, or the existing objects if that is None."""
+        if not self.cache.revision:
+            raise gone_expired("the watch cache is being rebuilt; list again")
         if since is None:
-            present = self.cache.snapshot_below(selection.key_prefix)
-            return [(None, ADDED, item) for item in present if selection.matches(item)]
-        changes = ((change, selection.seen(change)) for change in self.cache.changes_after(since))
-        return [(change, *seen) for change, seen in changes if seen is not None]
+            return _Backlog(self.cache.revision, self.cache.snapshot_below(selection.key_prefix), [])
+        return _Backlog(self.cache.revision, [], self.cache.changes_after(since))
 
-    async def _replay(
-        self, watcher: Watcher, selection: Selection, backlog: list["Entry"], revision: int, *, initial_end: bool
-    ) -> None:
-        """Send a new watch its many catch-up events with backpressure, then subscribe it to live events.
-
-        ``backlog`` holds the events up to ``revision``; changes made while it is written are sent next. ``initial_end``
-        sends the initial-events-end bookmark after the backlog.
-        """
-        stream = watcher.stream
-        while backlog:
-            for entry in backlog:
-                if stream.is_closed:
-                    return
+    async def _replay(self, watcher: Watcher, selection: Selection, backlog: _Backlog, *, initial_end: bool) -> None:
+        """Send a large backlog in time slices and with backpressure, then catch up with the changes made meanwhile."""
+        stream, time_slice = watcher.stream, TimeSlice(self._clock)
+        await time_slice.wait()
+        for entry in backlog.entries(selection):
+            if stream.is_closed:
+                return
+            if entry is not None:
                 watcher.send_entry(entry)
                 if stream.pending > REPLAY_BYTES:
                     await stream.drain()
-            if initial_end:
-                watcher.send_bookmark(revision, initial_end=True)
-                initial_end = False
-            try:
-                backlog = self._backlog(selection, revision)
-            except StatusError as exc:
-                watcher.fail(exc)
-                return
-            revision = watcher.after = self.cache.revision
-        self._join(watcher, selection, revision, initial_end=False)
+            await time_slice.next()
+        if initial_end:
+            watcher.send_bookmark(backlog.revision, initial_end=True)
+        if self.cache.is_closed:  # a changed CRD has a new cache, and this one would stay silent
+            stream.close()
+        else:
+            self._catch_up(watcher, selection, backlog.revision, initial_end=False)
 
     def _join(self, watcher: Watcher, selection: Selection, revision: int, *, initial_end: bool) -> None:
         if watcher.stream.is_closed:

@@ -1,16 +1,16 @@
 """DELETE of one object and of a collection."""
 
-import orjson
-
 from sextant.apimachinery import meta, status
-from sextant.apiserver.handlers.cooperative import TimeSlice
+from sextant.apiserver.handlers._lists import list_reply
 from sextant.apiserver.handlers.options import HandlerDependencies, delete_options, list_options
-from sextant.apiserver.handlers.read import transformed, transformed_list
+from sextant.apiserver.handlers.read import include_object, transformed
 from sextant.apiserver.objects import deletion
 from sextant.apiserver.objects.contract import DeleteOptions
 from sextant.apiserver.objects.resources import RegisteredResource
+from sextant.apiserver.persistence.encoded import StoredObject, named_spec
 from sextant.apiserver.request.context import RequestContext
 from sextant.apiserver.request.negotiation import form_of, object_reply
+from sextant.foundation._timeslices import TimeSlice
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Response
 
@@ -50,14 +50,12 @@ async def delete_collection(
     accepted = form_of(ctx, registered)
     options = await _options(ctx, registered, environment)
     listed = await registered.store.list_stored(ctx.info.namespace, list_options(ctx))
-    deleted: list[JSONObject] = []
+    include = include_object(ctx) if accepted.transform == "Table" else ""
     time_slice = TimeSlice(ctx.clock)
     for item in listed.items:
         await time_slice.next()
-        found = orjson.loads(item.json(registered.api_version))
-        await _delete_one(registered, found, options)
-        deleted.append(found)
-    return await transformed_list(ctx, registered, deleted, listed.metadata(), accepted)
+        await _delete_one(registered, item, options)
+    return await list_reply(ctx, registered, listed, accepted, include)
 
 
 async def _options(
@@ -70,9 +68,10 @@ async def _options(
     return options
 
 
-async def _delete_one(registered: RegisteredResource, found: JSONObject, options: DeleteOptions) -> None:
+async def _delete_one(registered: RegisteredResource, item: StoredObject, options: DeleteOptions) -> None:
+    metadata = named_spec(item.value).metadata
     with status.suppress_status(404):
-        await registered.store.delete(meta.namespace(found), meta.name(found), options)
+        await registered.store.delete(metadata.namespace, metadata.name, options)
 
 
 def _details(obj: JSONObject, registered: RegisteredResource) -> JSONObject:

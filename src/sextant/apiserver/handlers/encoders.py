@@ -5,8 +5,9 @@ from collections.abc import Callable
 import orjson
 
 from sextant.apimachinery import meta
-from sextant.apimachinery.protobuf import watch_frame
+from sextant.apimachinery.protobuf import _framing, watch_frame
 from sextant.apimachinery.table import build_table, table_row
+from sextant.apiserver.handlers._items import protobuf_item, type_of
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.persistence.encoded import StoredObject
 from sextant.foundation.jsonio import JSONObject
@@ -95,18 +96,15 @@ class ProtobufEncoder:
     """Encodes watch events as length-delimited protobuf. With ``partial``, objects are reduced to their metadata."""
 
     def __init__(self, registered: RegisteredResource, *, partial: bool) -> None:
-        self._api_version = registered.api_version
-        self._kind = registered.resource.kind
-        self._partial = partial
-        self.key = f"protobuf {self._api_version} {partial}"
+        self._api_version, self._kind = type_of(registered, is_partial=partial)
+        self._item = protobuf_item(registered, is_partial=partial)
+        self.key = f"protobuf {registered.api_version} {partial}"
 
     def event(self, type_: str, stored: StoredObject, *, first: bool) -> bytes:  # noqa: ARG002 - only tables care
-        document = orjson.loads(stored.json(self._api_version))
-        return watch_frame(type_, meta.partial_object_metadata(document) if self._partial else document)
+        return _framing.event_frame(type_, _framing.envelope(self._api_version, self._kind, self._item(stored)))
 
     def bookmark(self, revision: int, *, initial_end: bool) -> bytes:
-        kind, version = ("PartialObjectMetadata", META_VERSION) if self._partial else (self._kind, self._api_version)
-        return watch_frame("BOOKMARK", _bookmark(kind, version, revision, initial_end=initial_end))
+        return watch_frame("BOOKMARK", _bookmark(self._kind, self._api_version, revision, initial_end=initial_end))
 
     def error(self, failure: JSONObject) -> bytes:
         return watch_frame("ERROR", failure)

@@ -3,18 +3,16 @@
 import orjson
 
 from sextant.apimachinery import meta, status
-from sextant.apiserver.cache.reader import ListResult
-from sextant.apiserver.handlers.cooperative import TimeSlice
-from sextant.apiserver.handlers.encoders import META_VERSION, TableEncoder
+from sextant.apimachinery.protobuf._framing import envelope
+from sextant.apiserver.handlers._items import protobuf_item
+from sextant.apiserver.handlers._lists import list_reply
+from sextant.apiserver.handlers.encoders import TableEncoder
 from sextant.apiserver.handlers.options import list_options
 from sextant.apiserver.objects.resources import RegisteredResource
-from sextant.apiserver.persistence.encoded import without_type
 from sextant.apiserver.request.context import RequestContext
 from sextant.apiserver.request.negotiation import JSON, PROTOBUF, ResponseFormat, document_reply, form_of, wants_pretty
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Response
-
-ROWS_AT_ONCE = 100
 
 
 async def get(ctx: RequestContext, registered: RegisteredResource) -> Response:
@@ -24,46 +22,18 @@ async def get(ctx: RequestContext, registered: RegisteredResource) -> Response:
     )
     if _is_plain(ctx, accepted):
         return Response(200, [("content-type", JSON)], found.json(registered.api_version) + b"\n")
+    if accepted.content_type == PROTOBUF and registered.store.view.is_plain:
+        item = protobuf_item(registered, is_partial=False)(registered.store.kind.cache.shared(found))
+        body = envelope(registered.api_version, registered.resource.kind, item)
+        return Response(200, [("content-type", PROTOBUF)], body)
     return transformed(ctx, registered, orjson.loads(found.json(registered.api_version)), accepted)
 
 
 async def list_(ctx: RequestContext, registered: RegisteredResource) -> Response:
     accepted = form_of(ctx, registered)
     listed = await registered.store.list_stored(ctx.info.namespace, list_options(ctx))
-    if _is_plain(ctx, accepted):
-        # Go's typed clients, which offer protobuf, compare items with objects whose kind their decoder has cleared.
-        is_bare = registered.typed and PROTOBUF in ctx.request.headers.get("accept")
-        return Response(200, [("content-type", JSON)], list_bytes(registered, listed, is_bare=is_bare))
-    if accepted.media_type == JSON and accepted.transform not in {"", "Table"} and not wants_pretty(ctx):
-        head = {"kind": "PartialObjectMetadataList", "apiVersion": META_VERSION, "metadata": listed.metadata()}
-        parts = [item.partial(registered.api_version) for item in listed.items]
-        return Response(200, [("content-type", accepted.content_type)], _joined(head, parts))
-    items = [orjson.loads(item.json(registered.api_version)) for item in listed.items]
-    return await transformed_list(ctx, registered, items, listed.metadata(), accepted)
-
-
-def list_bytes(registered: RegisteredResource, listed: ListResult, *, is_bare: bool = False) -> bytes:
-    """Encode a List as JSON by concatenating its already encoded items.
-
-    With ``is_bare``, the items omit apiVersion and kind.
-    """
-    head = {
-        "kind": registered.resource.list_kind,
-        "apiVersion": registered.api_version,
-        "metadata": _list_metadata(registered, listed.metadata()),
-    }
-    version = registered.api_version
-    items = [item.cached_json(version) for item in listed.items]
-    return _joined(head, list(map(without_type, items)) if is_bare else items)
-
-
-def _list_metadata(registered: RegisteredResource, metadata: JSONObject) -> JSONObject:
-    """A list of custom resources has a continue token even if it is empty."""
-    return metadata if registered.typed else {"continue": "", **metadata}
-
-
-def _joined(head: JSONObject, items: list[bytes]) -> bytes:
-    return orjson.dumps(head)[:-1] + b',"items":[' + b",".join(items) + b"]}\n"
+    include = include_object(ctx) if accepted.transform == "Table" else ""
+    return await list_reply(ctx, registered, listed, accepted, include)
 
 
 def transformed(
@@ -84,26 +54,6 @@ def transformed(
     return document_reply(ctx, document, accepted, code)
 
 
-async def transformed_list(
-    ctx: RequestContext,
-    registered: RegisteredResource,
-    items: list[JSONObject],
-    list_metadata: JSONObject,
-    accepted: ResponseFormat,
-) -> Response:
-    document: JSONObject
-    if accepted.transform == "Table":
-        document = await _long_table(ctx, registered, items, list_metadata, accepted)
-    elif accepted.transform:
-        partial = [meta.partial_object_metadata(item) for item in items]
-        head = {"kind": "PartialObjectMetadataList", "apiVersion": META_VERSION, "metadata": list_metadata}
-        document = {**head, "items": partial}
-    else:
-        head = {"kind": registered.resource.list_kind, "apiVersion": registered.api_version}
-        document = {**head, "metadata": _list_metadata(registered, list_metadata), "items": items}
-    return document_reply(ctx, document, accepted)
-
-
 def _table(
     ctx: RequestContext,
     registered: RegisteredResource,
@@ -114,23 +64,6 @@ def _table(
     encoder = TableEncoder(registered, include_object(ctx), ctx.clock.now)
     table = encoder.table(items, list_metadata)
     table["apiVersion"] = f"meta.k8s.io/{accepted.version}"
-    return table
-
-
-async def _long_table(
-    ctx: RequestContext,
-    registered: RegisteredResource,
-    items: list[JSONObject],
-    list_metadata: JSONObject,
-    accepted: ResponseFormat,
-) -> JSONObject:
-    """Build a Table of any size, yielding to the event loop between chunks of rows."""
-    table = _table(ctx, registered, items[:ROWS_AT_ONCE], list_metadata, accepted)
-    time_slice = TimeSlice(ctx.clock)
-    for start in range(ROWS_AT_ONCE, len(items), ROWS_AT_ONCE):
-        await time_slice.next()
-        piece = _table(ctx, registered, items[start : start + ROWS_AT_ONCE], list_metadata, accepted)
-        table["rows"] += piece["rows"]
     return table
 
 

@@ -13,11 +13,13 @@ from sextant.api.strategies import Strategy
 from sextant.apimachinery.gvk import GroupVersionKind
 from sextant.apimachinery.schema import Schema, compile_schema
 from sextant.apimachinery.table import TableColumn
+from sextant.apiserver.cache._encodings import EncodingBudget
 from sextant.apiserver.cache.collection import ResourceStorage, Spawn
 from sextant.apiserver.cache.watchers import WatchTimers
 from sextant.apiserver.objects._conversions import Conversions
 from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
 from sextant.apiserver.objects.verbs import NO_HOOKS, CommitObserver, Expressions, GenericStore, KindRules, WriteHooks
+from sextant.apiserver.persistence._bulk import map_in_slices
 from sextant.apiserver.persistence._measured import MeasuredBackend
 from sextant.apiserver.persistence.backend import Backend
 from sextant.apiserver.persistence.ciphers import EncryptionConfig
@@ -60,6 +62,7 @@ class ResourceBuilder:
         self._spawn = spawn
         self._rng = rng
         self._encryption = encryption
+        self.encoding_budget = EncodingBudget(clock)
         self.emulation: Emulation | None = None
         self.kinds: dict[bytes, ResourceStorage] = {}
         self.hooks: dict[tuple[str, str], WriteHooks] = {}
@@ -86,6 +89,7 @@ class ResourceBuilder:
                 timers=self._timers,
                 spawn=self._spawn,
                 ttl_seconds=self._event_ttl_seconds if (group, plural) == ("", "events") else 0,
+                budget=self.encoding_budget,
             )
         return kind
 
@@ -106,8 +110,8 @@ class ResourceBuilder:
     def built_in(self, resource: Resource) -> RegisteredResource:
         home = catalog().storage_of(resource)
         kind = self.storage(home.group, home.plural, home.api_version, built_in=True)
-        converter = None if home is resource else _BuiltInConverter(resource, home)
-        view = VersionView(resource.api_version, converter=converter)
+        converter = None if home is resource else _BuiltInConverter(resource, home, self._clock)
+        view = VersionView(resource.api_version, converter=converter, clock=self._clock)
         strategy = strategies.for_resource(resource)
         schema: Callable[[], Schema | None] = partial(_built_in_schema, resource.schema)
         hooks = self.hooks.get((resource.group, resource.plural), NO_HOOKS)
@@ -169,7 +173,11 @@ class ResourceBuilder:
         kind = self.storage(resource.group, resource.plural, storage_version, built_in=False)
         kind.storage_version = storage_version
         view = VersionView(
-            resource.api_version, converter=converter, read_defaults=read_defaults, stored_defaults=stored_defaults
+            resource.api_version,
+            converter=converter,
+            read_defaults=read_defaults,
+            stored_defaults=stored_defaults,
+            clock=self._clock,
         )
         rules = KindRules(
             resource,
@@ -208,7 +216,8 @@ class _BuiltInConverter:
 
     is_trivial = False
 
-    def __init__(self, resource: Resource, home: Resource) -> None:
+    def __init__(self, resource: Resource, home: Resource, clock: Clock) -> None:
+        self._clock = clock
         self._resource = resource
         self._home = home
 
@@ -216,7 +225,7 @@ class _BuiltInConverter:
         return [_converted(item, self._home) for item in objects]
 
     async def from_storage(self, objects: Sequence[JSONObject]) -> list[JSONObject]:
-        return [_converted(item, self._resource) for item in objects]
+        return await map_in_slices(partial(_converted, target=self._resource), objects, self._clock)
 
 
 def _converted(obj: JSONObject, target: Resource) -> JSONObject:

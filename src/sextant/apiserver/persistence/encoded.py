@@ -13,6 +13,7 @@ from sextant.foundation.jsonio import JSONObject
 
 _METADATA = b'"metadata":{'
 _API_VERSION = b'{"apiVersion":"'
+_PARTIAL = b'{"kind":"PartialObjectMetadata","apiVersion":"meta.k8s.io/v1","metadata":{"resourceVersion":"%d",%b}'
 
 # From an object to the fields its selectors may name.
 FieldExtractor = Callable[[JSONObject], Mapping[str, str]]
@@ -99,14 +100,13 @@ def copy(obj: JSONObject) -> JSONObject:
 class StoredObject:
     """A stored object at one revision, shared by all readers and parsed lazily."""
 
-    __slots__ = ("_fields", "_json", "_labels", "key", "revision", "value", "views")
+    __slots__ = ("_fields", "_labels", "key", "revision", "value", "views")
 
     def __init__(self, key: bytes, revision: int, value: bytes) -> None:
         self.key = key
         self.revision = revision
         self.value = value
         self.views: dict[str, bytes] = {}  # apiVersion -> the value in that version, where it takes more than a stamp
-        self._json: dict[str, bytes] = {}
         self._labels: Mapping[str, str] | None = None
         self._fields: dict[str, Mapping[str, str]] = {}
 
@@ -124,17 +124,10 @@ class StoredObject:
             value = with_api_version(value, api_version)
         return with_revision(value, self.revision)
 
-    def cached_json(self, api_version: str) -> bytes:
-        """Like ``json``, but keep the result for the next list, which doubles the object's memory."""
-        found = self._json.get(api_version)
-        if found is None:
-            found = self._json[api_version] = self.json(api_version)
-        return found
-
     def partial(self, api_version: str) -> bytes:
         """Return the object's PartialObjectMetadata without parsing the rest."""
-        metadata = bytes(_METADATA_ONLY.decode(self.json(api_version)).metadata)
-        return b'{"kind":"PartialObjectMetadata","apiVersion":"meta.k8s.io/v1","metadata":%b}' % metadata
+        metadata = _METADATA_ONLY.decode(self.views.get(api_version) or self.value).metadata
+        return _PARTIAL % (self.revision, memoryview(metadata)[1:])
 
     @property
     def labels(self) -> Mapping[str, str]:
@@ -151,10 +144,6 @@ class StoredObject:
         if found is None:
             found = self._fields[api_version] = extract(orjson.loads(self.json(api_version)))
         return found
-
-    def forget_encodings(self) -> None:
-        """Drop the cached encodings to free memory. They are made again on demand."""
-        self._json.clear()
 
     def at(self, revision: int) -> "StoredObject":
         """Return the same object with a later revision, for a DELETED event."""

@@ -5,11 +5,15 @@ from typing import Protocol
 
 import orjson
 
+from sextant.apiserver.persistence._bulk import batches, map_in_slices
 from sextant.apiserver.persistence.encoded import StoredObject, api_version_of, decode, encode
+from sextant.foundation._timeslices import TimeSlice
+from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
 
 # Fills defaults in an object read from the store, in place; returns whether anything changed.
 ReadDefaults = Callable[[JSONObject], bool]
+_BATCH_BYTES = 128 * 1024  # of objects in one call of a converter
 
 
 class Converter(Protocol):
@@ -40,7 +44,9 @@ class VersionView:
         converter: Converter | None = None,
         read_defaults: ReadDefaults | None = None,
         stored_defaults: Callable[[JSONObject], None] | None = None,
+        clock: Clock | None = None,
     ) -> None:
+        self._clock = clock
         self.api_version = api_version
         self._converter = None if converter is None or converter.is_trivial else converter
         self._read_defaults = read_defaults
@@ -59,10 +65,16 @@ class VersionView:
         """Convert ``items`` in advance, so that ``StoredObject.json`` can return this version."""
         if self.is_plain:
             return
-        missing = [item for item in items if self.api_version not in item.views]
-        documents = await self._converted([orjson.loads(item.value) for item in missing])
-        for item, document in zip(missing, documents, strict=True):
-            item.views[self.api_version] = encode(document)
+        time_slice = TimeSlice(self._clock)
+        # Lazily, so that concurrent lists share the work.
+        missing = (item for item in items if self.api_version not in item.views)
+        for number, batch in enumerate(batches(missing, _BATCH_BYTES)):
+            if number:
+                await time_slice.next()
+            documents = await self._converted(await map_in_slices(self._as_stored, batch, self._clock))
+            values = await map_in_slices(self._as_served, documents, self._clock)
+            for item, value in zip(batch, values, strict=True):
+                item.views.setdefault(self.api_version, value)  # a list under way may have measured the first
 
     async def load(self, stored: StoredObject) -> JSONObject:
         """Return a new copy of the object in this version."""
@@ -97,16 +109,21 @@ class VersionView:
             self._read_defaults(obj)
         return obj
 
-    async def _converted(self, documents: list[JSONObject]) -> list[JSONObject]:
+    def _as_stored(self, item: StoredObject) -> JSONObject:
+        document: JSONObject = orjson.loads(item.value)
         if self._stored_defaults is not None:
-            for document in documents:
-                self._stored_defaults(document)
-        if self._converter is not None:
-            foreign = [item for item in documents if item["apiVersion"] != self.api_version]
-            converted = iter(await self._converter.from_storage(foreign) if foreign else [])
-            documents = [item if item["apiVersion"] == self.api_version else next(converted) for item in documents]
+            self._stored_defaults(document)
+        return document
+
+    async def _converted(self, documents: list[JSONObject]) -> list[JSONObject]:
+        if self._converter is None:
+            return documents
+        foreign = [item for item in documents if item["apiVersion"] != self.api_version]
+        converted = iter(await self._converter.from_storage(foreign) if foreign else [])
+        return [item if item["apiVersion"] == self.api_version else next(converted) for item in documents]
+
+    def _as_served(self, document: JSONObject) -> bytes:
         if self._read_defaults is not None:
-            for document in documents:
-                document["apiVersion"] = self.api_version
-                self._read_defaults(document)
-        return documents
+            document["apiVersion"] = self.api_version
+            self._read_defaults(document)
+        return encode(document)

@@ -12,10 +12,11 @@ from sextant.apimachinery import status
 from sextant.apimachinery.names import new_uid
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.request import _classes
+from sextant.apiserver.request._streaming import compress_in_slices
 from sextant.apiserver.request._watch_socket import upgrade_watch
 from sextant.apiserver.request.authorization import Authorizer, attributes_of, refusal
 from sextant.apiserver.request.context import ApiHandler, RequestContext
-from sextant.apiserver.request.negotiation import compress, status_reply
+from sextant.apiserver.request.negotiation import status_reply
 from sextant.apiserver.request.path import resolve
 from sextant.apiserver.request.stats import RequestStats
 from sextant.apiserver.request.user import ANONYMOUS, NOBODY, Authenticator, UserInfo
@@ -164,7 +165,7 @@ class HandlerChain:
             headers.append(("cache-control", "no-cache, private"))
         headers.extend(("warning", f'299 - "{_quoted(text)}"') for text in ctx.warnings)
         if isinstance(reply, Response):
-            compress(reply, ctx.request.headers)
+            compress_in_slices(ctx, reply)
 
 
 async def _hear_out(request: Request) -> None:

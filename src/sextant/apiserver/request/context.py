@@ -33,6 +33,8 @@ class RequestContext:
     """Callbacks that receive the response, including an error response, before it is sent."""
     is_terminated: bool = False
     """Whether the server gave the request up to protect itself: at its deadline, or at a limit on concurrency."""
+    needs_whole_reply: bool = False
+    """Set by whoever reads the reply's body, so that a large one is not streamed."""
 
     def param(self, name: str, default: str = "") -> str:
         """The first value of a query parameter."""

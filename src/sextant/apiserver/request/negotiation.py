@@ -52,10 +52,6 @@ class ResponseFormat:
             return self.media_type
         return f"{self.media_type};as={self.transform};g=meta.k8s.io;v={self.version}"
 
-    def is_like(self, other: "ResponseFormat") -> bool:
-        """Whether both formats ask for the same representation (object, Table or metadata), in any media type."""
-        return (self.transform, self.version) == (other.transform, other.version)
-
 
 def parse_accept(header: str) -> list[MediaRange]:
     """The clauses of an Accept header, best first; clauses of equal quality keep their order."""
@@ -67,8 +63,8 @@ def parse_accept(header: str) -> list[MediaRange]:
 def negotiate(header: str, *, transforms: bool = False, protobuf: bool = True) -> ResponseFormat:
     """Negotiate the response format.
 
-    ``transforms`` allows tables and partial metadata; ``protobuf`` allows protobuf for the whole document. Objects are
-    stored as JSON, so JSON wins a tie with protobuf.
+    ``transforms`` allows tables and partial metadata; ``protobuf`` allows protobuf for the whole document. Among
+    formats of equal quality the client's first wins.
 
     Raises:
         StatusError: 406, no acceptable format is available.
@@ -77,21 +73,10 @@ def negotiate(header: str, *, transforms: bool = False, protobuf: bool = True) -
     clauses = parse_accept(header)
     if not clauses:
         return ResponseFormat()
-    chosen: ResponseFormat | None = None
-    quality = 0.0
     for clause in clauses:
-        if clause.quality <= 0 or (chosen is not None and clause.quality < quality):
-            break
-        accepted = _offer(clause, transforms=transforms, protobuf=protobuf)
-        if accepted is None:
-            continue
-        if accepted.media_type != PROTOBUF and (chosen is None or chosen.is_like(accepted)):
+        if clause.quality > 0 and (accepted := _offer(clause, transforms=transforms, protobuf=protobuf)):
             return accepted
-        if chosen is None:
-            chosen, quality = accepted, clause.quality
-    if chosen is None:
-        raise status.not_acceptable(accepted=OFFERED if protobuf else OFFERED[:-1])
-    return chosen
+    raise status.not_acceptable(accepted=OFFERED if protobuf else OFFERED[:-1])
 
 
 def form_of(ctx: RequestContext, registered: RegisteredResource) -> ResponseFormat:
@@ -143,9 +128,16 @@ def compress(reply: Response, headers: Headers) -> None:
     body = reply.body
     if not isinstance(body, bytes) or len(body) < GZIP_THRESHOLD_BYTES or not _accepts_gzip(headers):
         return
-    if any(name.lower() == "content-encoding" for name, _ in reply.headers):
-        return
-    reply.body = igzip.compress(body, compresslevel=1)
+    if not _is_encoded(reply):
+        reply.body = igzip.compress(body, compresslevel=1)
+        _mark_as_gzip(reply)
+
+
+def _is_encoded(reply: Response) -> bool:
+    return any(name.lower() == "content-encoding" for name, _ in reply.headers)
+
+
+def _mark_as_gzip(reply: Response) -> None:
     kept = [(name, value) for name, value in reply.headers if name.lower() != "content-length"]
     reply.headers = [*kept, ("content-encoding", "gzip"), ("vary", "accept-encoding")]
 
