@@ -16,6 +16,8 @@ from typing import TYPE_CHECKING, Any
 
 import orjson
 
+from sextant.foundation._timeslices import checkpoint
+
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -128,6 +130,7 @@ def closure(roots: Iterable[str]) -> list[str]:
     while queue:
         name = queue.pop()
         if name not in seen:
+            checkpoint()
             seen.add(name)
             queue.extend(references(published(name)))
     return sorted(seen)
@@ -150,6 +153,7 @@ def openapi_v2_definitions(roots: Iterable[str]) -> dict[str, dict[str, Any]]:
 
 
 def _with_texts(name: str, *, wrap_refs: bool) -> dict[str, Any]:
+    checkpoint()
     texts = descriptions(name)
     node = published(name)
     if wrap_refs and name in _PUBLISHED_SCALARS:

@@ -358,7 +358,8 @@ class ControlPlaneFeatures:
         served = ServedResources(server.registry, server.routes)
         Discovery(served, lambda: _address(server)).install(server.routes)
         narrow = server.emulation.without_absent if server.emulation else None
-        OpenAPI(served, custom.openapi, server.config.profile.git_version, narrow).install(server.routes)
+        version = server.config.profile.git_version
+        OpenAPI(served, custom.openapi, version, narrow, freeze=custom.frozen_openapi).install(server.routes)
 
 
 def _with_credentials(webhooks: WebhookDispatcher, plugin: str, config: AdmissionConfig) -> WebhookDispatcher:

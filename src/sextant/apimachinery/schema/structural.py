@@ -8,6 +8,7 @@ from sextant.apimachinery.field import FieldError, Path
 from sextant.apimachinery.meta import is_nested_deeper
 from sextant.apimachinery.schema.formats import compile_pattern
 from sextant.apimachinery.schema.regex import PatternError
+from sextant.foundation._timeslices import checkpoint
 from sextant.foundation.jsonio import JSONObject
 
 _ROOT, _ITEM, _FIELD = "root", "item", "field"
@@ -91,6 +92,7 @@ def _schema(node: Any) -> JSONObject | None:
 
 
 def _children(node: JSONObject, path: Path, *, plain_too: bool = False) -> Iterator[tuple[JSONObject, str, Path]]:
+    checkpoint()
     items, additional = _schema(node.get("items")), _schema(node.get("additionalProperties"))
     if items is not None:
         yield items, _ITEM, path.child("items")

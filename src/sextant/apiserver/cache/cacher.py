@@ -140,7 +140,7 @@ class WatchCache:
         return self._objects.get(key)
 
     def shared(self, stored: StoredObject) -> StoredObject:
-        """Return the cache's own copy of an object read from the store, whose encodings are kept, or else ``stored``."""
+        """Return the cache's copy of an object read from the store, whose encodings are kept, or else ``stored``."""
         held = self._objects.get(stored.key)
         return held if held is not None and held.revision == stored.revision and held.value == stored.value else stored
 

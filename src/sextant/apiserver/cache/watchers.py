@@ -119,7 +119,7 @@ class Watcher:
         """Encode an event. A failure ends this watch, and must not reach the cache, which serves the others too."""
         try:
             return self.encoder.event(type_, stored, first=self.first)
-        except Exception:
+        except Exception:  # noqa: BLE001 - the client is told
             _log.exception("a watch event cannot be encoded key=%s", stored.key.decode())
             self.fail(internal(f'the value of "{stored.key.decode()}" cannot be encoded'))
             return None

@@ -1,11 +1,17 @@
 """Admission for CRDs: validates definitions, and rejects new objects of a CRD that is being deleted."""
 
+from functools import partial
+
+import orjson
+
 from sextant.apimachinery import meta
 from sextant.apimachinery.gvk import GroupKind
 from sextant.apimachinery.status import StatusError, invalid, method_not_supported
 from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, BasePlugin
 from sextant.apiserver.crd import definition, validation
 from sextant.apiserver.crd.controller import CRDController
+from sextant.apiserver.objects._large_writes import LARGE_BYTES
+from sextant.foundation._timeslices import run_in_slices
 
 
 class CustomResourceAdmission(BasePlugin):
@@ -18,7 +24,10 @@ class CustomResourceAdmission(BasePlugin):
 
     async def validate(self, request: AdmissionRequest) -> None:
         if request.concerns(definition.GROUP, definition.PLURAL):
-            self._check_definition(request)
+            if request.subresource or len(orjson.dumps(request.new)) <= LARGE_BYTES:
+                self._check_definition(request)
+            else:
+                await run_in_slices(partial(self._check_definition, request))
         elif (
             request.operation == CREATE
             and not request.subresource

@@ -4,6 +4,7 @@ import asyncio
 import hashlib
 import logging
 from collections.abc import Callable, Coroutine, Iterable
+from functools import partial
 from typing import Any
 
 import orjson
@@ -87,8 +88,11 @@ class CRDController:
 
     def openapi(self, resource: Resource) -> JSONObject | None:
         """Return the OpenAPI schema of a custom resource version, or None if it is not served."""
-        compiled = self._versions.get((resource.group, resource.version, resource.plural))
-        return compiled.raw if compiled is not None else None
+        return _schema_in(self._versions, resource)
+
+    def frozen_openapi(self) -> Callable[[Resource], JSONObject | None]:
+        """Return an ``openapi`` that later changes to CRDs do not affect."""
+        return partial(_schema_in, dict(self._versions))
 
     def scale_paths(self, resource: Resource) -> JSONObject | None:
         """Return the JSON paths of a custom resource's scale subresource, or None if it has none."""
@@ -264,3 +268,8 @@ def _is_built_in(crd: JSONObject) -> bool:
 async def _delete(store: ResourceStore, item: JSONObject) -> None:
     with suppress_status(404):
         await store.delete(meta.namespace(item), meta.name(item))
+
+
+def _schema_in(versions: dict[tuple[str, str, str], CompiledVersion], resource: Resource) -> JSONObject | None:
+    compiled = versions.get((resource.group, resource.version, resource.plural))
+    return compiled.raw if compiled is not None else None

@@ -10,6 +10,7 @@ from sextant.apimachinery.cel.types import Type
 from sextant.apimachinery.field import FieldError, Path
 from sextant.apimachinery.schema.structural import is_plain
 from sextant.apiserver.crd.rules import REASONS, RULES, Schema, compile_rule, field_path
+from sextant.foundation._timeslices import checkpoint
 
 _RULE_LIMIT: Final = 10_000_000
 _SCHEMA_LIMIT: Final = 100_000_000
@@ -33,6 +34,7 @@ def check_definition(schema: Schema, path: Path) -> Iterator[FieldError]:
     for place in (place for place in _places(_SchemaLocation(schema, path)) if place.schema.get(RULES)):
         held = type_of_schema(place.schema, is_root=place.schema is schema)
         for position, raw in enumerate(place.schema[RULES]):
+            checkpoint()
             at = place.path.child(RULES).index(position)
             yield from list(_check_form(raw, place.schema, at)) or _check_expressions(raw, held, place, at, costs)
     for key, at, cost in costs:
@@ -44,6 +46,7 @@ def check_definition(schema: Schema, path: Path) -> Iterator[FieldError]:
 
 
 def _places(place: _SchemaLocation) -> Iterator[_SchemaLocation]:
+    checkpoint()
     yield place
     schema, path = place.schema, place.path
     for name, one in (schema.get("properties") or {}).items():

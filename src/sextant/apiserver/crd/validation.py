@@ -16,6 +16,7 @@ from sextant.apimachinery.validation import dns1035_label, dns1123_subdomain
 from sextant.apiserver.crd import definition
 from sextant.apiserver.crd.rulechecks import check_definition
 from sextant.apiserver.crd.rules import field_path
+from sextant.foundation._timeslices import checkpoint
 from sextant.foundation.jsonio import JSONObject
 
 APPROVAL_ANNOTATION = "api-approved.kubernetes.io"
@@ -224,6 +225,7 @@ def _check_defaults(schema: JSONObject, path: Path) -> Iterator[FieldError]:
 
 
 def _schema_nodes(node: JSONObject, path: Path) -> Iterator[tuple[JSONObject, Path]]:
+    checkpoint()
     yield node, path
     for key, child in (node.get("properties") or {}).items():
         if not is_plain(child):

@@ -16,6 +16,7 @@ from sextant.apimachinery.typed import TypedError, equal
 from sextant.apiserver.handlers import patch_errors
 from sextant.apiserver.handlers.options import HandlerDependencies
 from sextant.apiserver.objects._conversions import with_versions
+from sextant.apiserver.objects._large_writes import end_stage
 from sextant.apiserver.objects.contract import Transform
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.persistence.encoded import copy
@@ -68,6 +69,7 @@ def applying(
             is_obsolete=partial(_is_obsolete, registered) if registered.typed else None,
         )
         new = await with_versions(rules.conversions, apply)
+        await end_stage(body, ctx.clock)
         if old is None:
             _require_no_uid(ctx, registered, applied)
         elif registered.other_schemas:

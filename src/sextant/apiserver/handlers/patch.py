@@ -21,6 +21,7 @@ from sextant.apiserver.handlers._apply import applying
 from sextant.apiserver.handlers.options import HandlerDependencies, write_options
 from sextant.apiserver.handlers.read import transformed
 from sextant.apiserver.handlers.write import check_name
+from sextant.apiserver.objects._large_writes import end_stage, staged
 from sextant.apiserver.objects.contract import Transform
 from sextant.apiserver.objects.metadata import check_namespace
 from sextant.apiserver.objects.resources import RegisteredResource
@@ -63,6 +64,7 @@ async def patch(ctx: RequestContext, registered: RegisteredResource, environment
         patched = applying(ctx, registered, schema, environment, body)
     else:
         patched = _patching(ctx, registered, body, media_type)
+    await end_stage(body, ctx.clock)
 
     async def transform(old: JSONObject | None) -> JSONObject:
         new = await patched(old)
@@ -75,7 +77,7 @@ async def patch(ctx: RequestContext, registered: RegisteredResource, environment
         transform,
         subresource=ctx.info.subresource,
         allow_create=is_apply and not ctx.info.subresource,
-        options=options,
+        options=staged(options, body, ctx.clock),
     )
     return transformed(ctx, registered, written.object, accepted, 201 if written.created else 200)
 

@@ -7,6 +7,7 @@ from sextant.apimachinery import meta, status
 from sextant.apiserver.handlers.cohorts import Cohort, StagedAdmission
 from sextant.apiserver.handlers.options import HandlerDependencies, write_options
 from sextant.apiserver.handlers.read import transformed
+from sextant.apiserver.objects._large_writes import end_stage, staged
 from sextant.apiserver.objects.metadata import check_namespace, check_uid
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.persistence.encoded import copy
@@ -26,9 +27,11 @@ async def create(ctx: RequestContext, registered: RegisteredResource, environmen
         accepted = form_of(ctx, registered)
         options = write_options(ctx, registered, environment, "CreateOptions")
         obj = await read_resource(ctx, registered)
+        await end_stage(ctx.body, ctx.clock)
         fill_defaults(obj, registered)
         await cohort.end_stage()
         options = dataclasses.replace(options, admission=StagedAdmission(options.admission, cohort))
+        options = staged(options, ctx.body, ctx.clock)
         stored = await registered.store.create(obj, namespace=ctx.info.namespace, options=options)
     return transformed(ctx, registered, stored, accepted, 201)
 
@@ -41,6 +44,7 @@ async def update(ctx: RequestContext, registered: RegisteredResource, environmen
     accepted = form_of(ctx, registered)
     options = write_options(ctx, registered, environment, "UpdateOptions")
     obj = await read_resource(ctx, registered)
+    await end_stage(ctx.body, ctx.clock)
     fill_defaults(obj, registered)
     obj.setdefault("metadata", {})
     check_name(obj, ctx.info.name)
@@ -63,7 +67,7 @@ async def update(ctx: RequestContext, registered: RegisteredResource, environmen
         replace,
         subresource=ctx.info.subresource,
         allow_create=may_create or is_conflict_if_missing,
-        options=options,
+        options=staged(options, ctx.body, ctx.clock),
     )
     return transformed(ctx, registered, written.object, accepted, 201 if written.created else 200)
 

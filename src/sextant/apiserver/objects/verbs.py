@@ -25,6 +25,7 @@ from sextant.apiserver.objects import _empty_fields, _owners, deletion
 from sextant.apiserver.objects import metadata as objectmeta
 from sextant.apiserver.objects._conversions import with_versions
 from sextant.apiserver.objects._kind_rules import NO_HOOKS, Expressions, KindRules, WriteHooks, restrict, violations
+from sextant.apiserver.objects._large_writes import end_stage, staged
 from sextant.apiserver.objects._observations import Observation, SpecObservation
 from sextant.apiserver.objects.cel_timeslices import run_in_slices
 from sextant.apiserver.objects.contract import (
@@ -250,7 +251,9 @@ class GenericStore:
                     draft = copy(old)
                 else:
                     draft = await self.view.load(found)  # parsing alone is cheaper than copying
+                await end_stage(found.value, self._clock)
                 new = await transform(draft)
+                options = staged(options, found.value, self._clock)
                 written = await self._replace(found, old, new, subresource, options)
             if written is not None:
                 return written

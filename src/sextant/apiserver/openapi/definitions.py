@@ -6,6 +6,7 @@ from typing import Any
 from sextant.api import schemas
 from sextant.api.kinds import Resource, catalog
 from sextant.apiserver.openapi.operations import META, DescribedResource
+from sextant.foundation._timeslices import checkpoint
 from sextant.foundation.jsonio import JSONObject
 
 # The structural schema of a custom resource's version, None for built-in kinds.
@@ -21,6 +22,7 @@ def describe(resource: Resource, custom: JSONObject | None) -> DescribedResource
 
     ``custom`` is the schema from its CRD, or None for a built-in resource.
     """
+    checkpoint()
     if custom is None:
         names = {entry.name: entry.schema for entry in resource.subresources if entry.schema}
         return DescribedResource(
@@ -93,6 +95,7 @@ def _kind(group: str, version: str, kind: str) -> JSONObject:
 
 
 def _custom_definitions(described: DescribedResource, custom: JSONObject, prefix: str, *, wrap: bool) -> dict[str, Any]:
+    checkpoint()
     pod = catalog().by_gvk("", "v1", "Pod")
     texts = schemas.descriptions(pod.schema) if pod else {}
     standing = {key: {"type": "string", "description": texts.get(key, "")} for key in ("apiVersion", "kind")}
@@ -129,6 +132,7 @@ def _for_v2(node: JSONObject) -> JSONObject:
     Nullable nodes and those that preserve unknown fields lose their type or properties. Otherwise kubectl, which
     validates with this schema, would reject nulls and unknown fields there.
     """
+    checkpoint()
     found = {key: value for key, value in node.items() if key not in _NOT_IN_V2}
     is_open = bool(node.get("x-kubernetes-preserve-unknown-fields"))
     if node.get("nullable") or is_open:

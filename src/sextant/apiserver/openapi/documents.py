@@ -5,6 +5,7 @@ from typing import Any
 
 from sextant.apiserver.openapi.definitions import CustomSchema, definitions_v2, definitions_v3
 from sextant.apiserver.openapi.operations import DescribedResource, Operation, Parameter, operations
+from sextant.foundation._timeslices import checkpoint
 from sextant.foundation.jsonio import JSONObject
 
 _JSON_TYPES = ("application/json", "application/yaml")
@@ -46,6 +47,7 @@ def _paths(entries: Iterable[DescribedResource], operation: Any, parameter: Any)
     paths: JSONObject = {}
     for entry in entries:
         for item in operations(entry):
+            checkpoint()
             node = paths.setdefault(item.path, {})
             node[item.method] = operation(item)
             if item.path_parameters:

@@ -1,8 +1,14 @@
-"""Handlers of /openapi/v2 and /openapi/v3/..., with content hashes that allow permanent caching."""
+"""Handlers of /openapi/v2 and /openapi/v3/..., with content hashes that allow permanent caching.
 
+Documents are rendered in time slices, from a snapshot of what is served, since CRDs may change between two slices.
+"""
+
+import asyncio
 import hashlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
+from typing import Any
 
 import orjson
 
@@ -15,6 +21,7 @@ from sextant.apiserver.request.context import RequestContext
 from sextant.apiserver.request.replies import JSON, cached_reply, choose, etag_of
 from sextant.apiserver.request.routes import Routes
 from sextant.apiserver.request.served import ServedResources, ServedVersion
+from sextant.foundation._timeslices import checkpoint, run_in_slices
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Reply, Response
 
@@ -29,6 +36,17 @@ class _Rendered:
     etag: str
 
 
+@dataclass(frozen=True, slots=True)
+class _Snapshot:
+    """What one generation serves. ``hashes`` is by the path of a group version; ``rendered`` is filled on demand."""
+
+    generation: int
+    versions: list[ServedVersion]
+    custom_schema: CustomSchema
+    hashes: dict[str, tuple[str, ServedVersion]]
+    rendered: dict[str, _Rendered]
+
+
 class OpenAPI:
     """Serves the OpenAPI documents, caching each by a hash of its inputs."""
 
@@ -38,15 +56,19 @@ class OpenAPI:
         custom_schema: CustomSchema,
         version: str,
         narrow: Callable[[str, JSONObject], JSONObject] | None = None,
+        *,
+        freeze: Callable[[], CustomSchema] | None = None,
     ) -> None:
-        """``narrow`` is given each definition with its name, and returns what to publish of it."""
+        """``narrow`` is given each definition with its name, and returns what to publish of it.
+
+        ``freeze`` is for schemas that change: it returns a ``custom_schema`` that keeps its present answers.
+        """
         self._narrow = narrow
         self._served = served
-        self._custom_schema = custom_schema
+        self._freeze = freeze or (lambda: custom_schema)
         self._version = version
-        self._generation = -1
-        self._hashes: dict[str, tuple[str, ServedVersion]] = {}
-        self._rendered: dict[str, _Rendered] = {}
+        self._snapshot = _Snapshot(-1, [], custom_schema, {}, {})
+        self._turn = asyncio.Lock()  # so that concurrent first readers share the work
 
     def install(self, routes: Routes) -> None:
         routes.paths["/openapi/v2"] = self.handle_v2
@@ -56,19 +78,20 @@ class OpenAPI:
     async def handle_v3(self, context: RequestContext) -> Reply:
         _require_get(context)
         choose(context.request.headers.get("accept"), [JSON])
-        self._refresh()
+        snapshot = await self._current()
         wanted = context.request.path.removeprefix("/openapi/v3").strip("/")
         if not wanted:
-            body = orjson.dumps(self._root())
+            paths = {path: {"serverRelativeURL": _url(path, digest)} for path, (digest, _) in snapshot.hashes.items()}
+            body = orjson.dumps({"paths": paths})
             return cached_reply(context.request, body, JSON, etag_of(body))
-        if wanted not in self._hashes:
+        if wanted not in snapshot.hashes:
             raise page_not_found()
-        digest, served = self._hashes[wanted]
+        digest, served = snapshot.hashes[wanted]
         asked = context.param("hash")
         if asked and asked != digest:
             # The client knows an older root document: what it asks for is now found elsewhere.
             return Response(301, [("Location", _url(wanted, digest)), ("Content-Length", "0")])
-        rendered = self._rendered.get(digest) or self._render(digest, served)
+        rendered = await self._once(snapshot, digest, partial(self._render, digest, served, snapshot.custom_schema))
         reply = cached_reply(context.request, rendered.body, JSON, rendered.etag)
         reply.headers.append(("Cache-Control", "public, immutable" if asked else "no-cache, private"))
         return reply
@@ -76,73 +99,91 @@ class OpenAPI:
     async def handle_v2(self, context: RequestContext) -> Reply:
         _require_get(context)
         media_type = choose(context.request.headers.get("accept"), [JSON, PROTOBUF_V2, PROTOBUF_V2_ANSWERED])
-        self._refresh()
+        snapshot = await self._current()
         if media_type == PROTOBUF_V2:
             media_type = PROTOBUF_V2_ANSWERED
-        rendered = self._rendered.get(media_type) or self._render_v2(media_type)
+        rendered = await self._once(snapshot, media_type, partial(self._render_v2, media_type, snapshot))
         return cached_reply(context.request, rendered.body, media_type, rendered.etag)
 
-    def _root(self) -> JSONObject:
-        paths = {path: {"serverRelativeURL": _url(path, digest)} for path, (digest, _) in self._hashes.items()}
-        return {"paths": paths}
+    async def _current(self) -> _Snapshot:
+        wanted = self._served.generation
+        if self._snapshot.generation < wanted:
+            async with self._turn:
+                if self._snapshot.generation < wanted:
+                    self._snapshot = await run_in_slices(self._take_snapshot)
+        return self._snapshot
 
-    def _refresh(self) -> None:
-        if self._generation == self._served.generation:
-            return
-        self._generation = self._served.generation
-        self._hashes = {
-            group_path(version.group, version.version): (self._digest(version), version)
-            for group in self._served.groups()
-            for version in group.versions
+    def _take_snapshot(self) -> _Snapshot:
+        generation, custom_schema = self._served.generation, self._freeze()
+        versions = [version for group in self._served.groups() for version in group.versions]
+        hashes = {
+            group_path(version.group, version.version): (self._digest(version, custom_schema), version)
+            for version in versions
             if version.delegate is None or version.delegate.openapi_v3
         }
-        current = {digest for digest, _ in self._hashes.values()}
-        self._rendered = {key: value for key, value in self._rendered.items() if key in current}
+        current = {digest for digest, _ in hashes.values()}
+        rendered = {key: value for key, value in self._snapshot.rendered.items() if key in current}
+        return _Snapshot(generation, versions, custom_schema, hashes, rendered)
 
-    def _digest(self, served: ServedVersion) -> str:
+    async def _once(self, snapshot: _Snapshot, key: str, render: Callable[[], _Rendered]) -> _Rendered:
+        if key not in snapshot.rendered:
+            async with self._turn:
+                if key not in snapshot.rendered:
+                    snapshot.rendered[key] = await run_in_slices(render, is_repeatable=False)
+        return snapshot.rendered[key]
+
+    def _digest(self, served: ServedVersion, custom_schema: CustomSchema) -> str:
         """Return a hash of a document's inputs, which identifies its content without rendering it."""
         if served.delegate is not None:
             return hashlib.sha256(served.delegate.openapi_v3).hexdigest().upper()
         made_from = [self._version, repr(served.resources)]
         for resource in served.resources:
-            custom = self._custom_schema(resource)
+            checkpoint()
+            custom = custom_schema(resource)
             if custom is not None:
                 made_from.append(orjson.dumps(custom, option=orjson.OPT_SORT_KEYS).decode())
         return hashlib.sha256("\n".join(made_from).encode()).hexdigest().upper()
 
-    def _render(self, digest: str, served: ServedVersion) -> _Rendered:
+    def _render(self, digest: str, served: ServedVersion, custom_schema: CustomSchema) -> _Rendered:
         if served.delegate is not None:
             return _Rendered(served.delegate.openapi_v3, f'"{digest}"')
-        described = [describe(resource, self._custom_schema(resource)) for resource in served.resources]
-        document = document_v3(described, self._custom_schema, self._version)
+        described = [describe(resource, custom_schema(resource)) for resource in served.resources]
+        document = document_v3(described, custom_schema, self._version)
         self._narrow_all(document["components"]["schemas"])
-        body = orjson.dumps(document)
-        rendered = _Rendered(body, f'"{digest}"')
-        self._rendered[digest] = rendered
-        return rendered
+        body = b"".join(_json_pieces(document, 3))
+        return _Rendered(body, f'"{digest}"')
 
     def _narrow_all(self, definitions: JSONObject) -> None:
         if self._narrow:
-            definitions.update({name: self._narrow(name, definition) for name, definition in definitions.items()})
+            for name, definition in definitions.items():
+                checkpoint()
+                definitions[name] = self._narrow(name, definition)
 
-    def _render_v2(self, media_type: str) -> _Rendered:
-        described = [
-            describe(resource, self._custom_schema(resource))
-            for group in self._served.groups()
-            for version in group.versions
-            for resource in version.resources
-        ]
-        document = document_v2(described, self._custom_schema, self._version)
+    def _render_v2(self, media_type: str, snapshot: _Snapshot) -> _Rendered:
+        custom_schema = snapshot.custom_schema
+        resources = (resource for version in snapshot.versions for resource in version.resources)
+        described = [describe(resource, custom_schema(resource)) for resource in resources]
+        document = document_v2(described, custom_schema, self._version)
         self._narrow_all(document["definitions"])
-        for delegate in (version.delegate for group in self._served.groups() for version in group.versions):
+        for delegate in (version.delegate for version in snapshot.versions):
             if delegate is not None and delegate.openapi_v2:
                 part = orjson.loads(delegate.openapi_v2)
                 # Our own definitions win: no extension can redefine a built-in kind.
                 document |= {key: part[key] | document[key] for key in ("paths", "definitions")}
-        body = encode_v2(document) if media_type == PROTOBUF_V2_ANSWERED else orjson.dumps(document)
-        rendered = _Rendered(body, etag_of(body))
-        self._rendered[media_type] = rendered
-        return rendered
+        body = encode_v2(document) if media_type == PROTOBUF_V2_ANSWERED else b"".join(_json_pieces(document, 2))
+        return _Rendered(body, etag_of(body))
+
+
+def _json_pieces(value: Any, levels: int) -> Iterator[bytes]:
+    """Yield the JSON of ``value``, with a checkpoint at each member of its outer ``levels`` of objects."""
+    if not (levels and value and isinstance(value, dict)):
+        checkpoint()
+        yield bytes(memoryview(orjson.dumps(value)))  # orjson's result keeps a much larger buffer
+        return
+    for position, (key, member) in enumerate(value.items()):
+        yield b"%b%b:" % (b"," if position else b"{", orjson.dumps(key))
+        yield from _json_pieces(member, levels - 1)
+    yield b"}"
 
 
 def _url(path: str, digest: str) -> str:

@@ -5,12 +5,13 @@ only field is ``_`` wraps a value, and one with ``entries`` is a map. Extensions
 """
 
 from collections.abc import Mapping
-from functools import partial
+from functools import lru_cache
 from typing import Any
 
 import orjson
 
-from sextant.wire.proto.codec import Field, Fields, Kind, Message, Schema
+from sextant.foundation._timeslices import checkpoint
+from sextant.wire.proto.codec import Field, Fields, Kind, Message, Schema, encode_varint
 
 _SCHEMA = Schema("""
 Document: 1 swagger string, 2 info Info, 8 paths Paths, 9 definitions Schemas, 12 security *Requirement, \
@@ -55,17 +56,50 @@ ApiKey: 1 type string, 2 name string, 3 in string, 4 description string, 5 x- *N
 NamedAny: 1 name string, 2 value Any
 Any: 2 yaml bytes
 """)
-_FIELDS = {message: {field.name: field for field in message.fields} for message in _SCHEMA}
-_COERCIONS: Mapping[Kind, type] = {Kind.STRING: str, Kind.INT64: int, Kind.DOUBLE: float, Kind.BOOL: bool}
+_PARAMETER = _SCHEMA["ParametersItem"]
+_COERCIONS: Mapping[Kind, type] = {Kind.BYTES: bytes, Kind.INT64: int, Kind.DOUBLE: float, Kind.BOOL: bool}
 
 
 def encode_v2(document: Mapping[str, Any]) -> bytes:
     """The document as an ``openapi.v2.Document`` message."""
-    return _SCHEMA["Document"].encode(_fields(_SCHEMA["Document"], document))
+    return _encode(_SCHEMA["Document"], document)
 
 
-def _fields(message: Message, value: Any) -> Fields:
-    """Convert a JSON value to the fields of ``message``. Keys that it lacks are left out."""
+def _encode(message: Message, value: Any) -> bytes:
+    """Encode a JSON value as ``message``, whose fields are in the order of their numbers. Other keys are left out."""
+    checkpoint()
+    members = _members(message, value)
+    pieces: list[bytes] = []
+    for field in message.fields:
+        if field.name in members:
+            member = members[field.name]
+            for item in member if field.is_repeated and isinstance(member, list) else [member]:
+                pieces.append(_encode_field(message, field, item))
+    return b"".join(pieces)
+
+
+def _encode_field(message: Message, field: Field, item: Any) -> bytes:
+    if field.message is _PARAMETER:
+        data = _encode_parameter(orjson.dumps(item))
+    elif field.message is not None:
+        data = _encode(field.message, item)
+    elif field.kind is Kind.STRING:
+        data = str(item).encode()
+        if not data and not field.is_repeated:
+            return b""
+    else:
+        return message.encode({field.name: _COERCIONS[field.kind](item)})
+    return field.tag + encode_varint(len(data)) + data
+
+
+@lru_cache(maxsize=64)
+def _encode_parameter(text: bytes) -> bytes:
+    """Much of the document is the same few parameters."""
+    return _encode(_PARAMETER, orjson.loads(text))
+
+
+def _members(message: Message, value: Any) -> Fields:
+    """Return a JSON value's parts by the names of the fields of ``message``."""
     first = message.fields[0].name
     if message.name == "Any":
         return {"yaml": orjson.dumps(value) + b"\n"}
@@ -81,10 +115,5 @@ def _fields(message: Message, value: Any) -> Fields:
         value = {"entries": [{"name": name, "value": item} for name, item in value.items()]}
     elif extensions := [{"name": key, "value": item} for key, item in value.items() if key.startswith("x-")]:
         value = {**value, "x-": extensions}
-    fields = _FIELDS[message]
-    return {key: _value(fields[key], item) for key, item in value.items() if key in fields}
-
-
-def _value(field: Field, value: Any) -> Any:
-    convert = partial(_fields, field.message) if field.message else _COERCIONS[field.kind]
-    return list(map(convert, value if isinstance(value, list) else [value])) if field.is_repeated else convert(value)
+    members: Fields = value
+    return members

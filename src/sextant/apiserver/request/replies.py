@@ -8,9 +8,11 @@ import orjson
 
 from sextant.apimachinery.status import not_acceptable
 from sextant.apiserver.request.negotiation import MediaRange, parse_accept
+from sextant.foundation._timeslices import checkpoint
 from sextant.wire.http.messages import Request, Response
 
 JSON = "application/json"
+_HASHED_AT_ONCE_BYTES = 128 * 1024
 
 
 def json_reply(document: Any, status: int = 200) -> Response:
@@ -22,7 +24,11 @@ def bytes_reply(body: bytes, media_type: str, status: int = 200) -> Response:
 
 
 def etag_of(body: bytes) -> str:
-    return '"' + hashlib.sha256(body).hexdigest().upper() + '"'
+    digest = hashlib.sha256()
+    for start in range(0, len(body), _HASHED_AT_ONCE_BYTES):
+        checkpoint()
+        digest.update(body[start : start + _HASHED_AT_ONCE_BYTES])
+    return f'"{digest.hexdigest().upper()}"'
 
 
 def cached_reply(request: Request, body: bytes, media_type: str, etag: str) -> Response:
