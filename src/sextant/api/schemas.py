@@ -19,9 +19,10 @@ import orjson
 from sextant.foundation._timeslices import checkpoint
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Iterator
 
 REF_PREFIX = "#/components/schemas/"
+_PACKED_PIECE_BYTES = 8192
 _QUANTITY = "io.k8s.apimachinery.pkg.api.resource.Quantity"
 _INT_OR_STRING = "io.k8s.apimachinery.pkg.util.intstr.IntOrString"
 # How upstream publishes the two scalars that JSON may spell in two ways.
@@ -33,9 +34,29 @@ _PUBLISHED_SCALARS: dict[str, dict[str, Any]] = {
 
 @cache
 def _lines(asset: str) -> dict[str, bytes]:
+    return dict(_rows(asset))
+
+
+@cache
+def _description_lines() -> dict[str, bytes]:
+    lines = {}
+    for name, text in _rows("descriptions.z"):
+        checkpoint()
+        lines[name] = text
+    return lines
+
+
+def _rows(asset: str) -> Iterator[tuple[str, bytes]]:
+    """Yield the name and JSON of each line of an asset, decompressing as far as needed."""
     packed = resources.files("sextant.api").joinpath("assets").joinpath(asset).read_bytes()
-    rows = (line.partition(b"\t") for line in zlib.decompress(packed).split(b"\n"))
-    return {name.decode(): text for name, _, text in rows}
+    decompressor, unfinished = zlib.decompressobj(), b""
+    for start in range(0, len(packed), _PACKED_PIECE_BYTES):
+        lines = (unfinished + decompressor.decompress(packed[start : start + _PACKED_PIECE_BYTES])).split(b"\n")
+        if not decompressor.eof:
+            unfinished = lines.pop()
+        for line in lines:
+            name, _, text = line.partition(b"\t")
+            yield name.decode(), text
 
 
 def names() -> list[str]:
@@ -78,7 +99,7 @@ def resolve(ref: str) -> dict[str, Any]:
 @lru_cache(maxsize=256)
 def descriptions(name: str) -> dict[str, str]:
     """Return the field descriptions for `kubectl explain`; the empty key describes the type. Loaded on demand."""
-    text = _lines("descriptions.z").get(name)
+    text = _description_lines().get(name)
     found: dict[str, str] = orjson.loads(text) if text else {}
     return found
 

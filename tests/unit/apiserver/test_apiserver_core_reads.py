@@ -172,7 +172,7 @@ async def test_metadata_only(api):
 def test_accept_headers():
     ranges = parse_accept("text/html;q=0.2, application/yaml;q=0.9,application/json; q=0.95")
     assert [clause.type for clause in ranges] == ["application/json", "application/yaml", "text/html"]
-    assert negotiate("application/vnd.kubernetes.protobuf, */*").media_type == "application/json"
+    assert negotiate("application/vnd.kubernetes.protobuf, */*", protobuf=False).media_type == "application/json"
     assert negotiate("").media_type == "application/json"
     assert negotiate("application/json;as=Table;v=v9;g=meta.k8s.io,application/yaml", transforms=True).media_type == (
         "application/yaml"

@@ -421,7 +421,7 @@ async def test_what_controller_runtime_expects_of_dry_runs_and_lists(api):
     path, made = "/api/v1/namespaces/default/configmaps", await api.config_map("a")
     copied = {**made, "metadata": {**made["metadata"], "name": "b"}}
     assert (await api.post(f"{path}?dryRun=All", copied)).status == 201
-    listed = await api.get(path, accept="application/vnd.kubernetes.protobuf, */*")
+    listed = await api.get(path, accept="application/json, application/vnd.kubernetes.protobuf")
     assert listed.json["items"] == [{"metadata": made["metadata"], "data": made["data"]}]
 
 

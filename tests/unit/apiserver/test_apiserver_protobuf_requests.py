@@ -120,9 +120,10 @@ async def test_failures_are_in_protobuf_where_nothing_else_is_accepted(api):
 @pytest.mark.parametrize(
     ("accept", "wanted"),
     [
-        (f"{MEDIA_TYPE},application/json", "application/json"),  # what Go's clients ask for: kept bytes are JSON
+        (f"{MEDIA_TYPE},application/json", MEDIA_TYPE),  # what Go's clients ask for
+        (f"application/json,{MEDIA_TYPE}", "application/json"),
         (f"{MEDIA_TYPE},application/json;q=0.9", MEDIA_TYPE),
-        (f"{MEDIA_TYPE}, */*", "application/json"),
+        (f"{MEDIA_TYPE}, */*", MEDIA_TYPE),
         (f"{MEDIA_TYPE};as=Table;v=v1;g=meta.k8s.io,{MEDIA_TYPE}", MEDIA_TYPE),
         (
             f"{MEDIA_TYPE};as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json",

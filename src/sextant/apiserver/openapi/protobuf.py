@@ -73,8 +73,8 @@ def _encode(message: Message, value: Any) -> bytes:
     for field in message.fields:
         if field.name in members:
             member = members[field.name]
-            for item in member if field.is_repeated and isinstance(member, list) else [member]:
-                pieces.append(_encode_field(message, field, item))
+            items = member if field.is_repeated and isinstance(member, list) else [member]
+            pieces += [_encode_field(message, field, item) for item in items]
     return b"".join(pieces)
 
 

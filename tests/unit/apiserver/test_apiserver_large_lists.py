@@ -1,0 +1,226 @@
+"""Large lists: streamed from one revision, in time slices, with encodings kept within a budget."""
+
+import gzip
+
+import orjson
+import pytest
+
+from sextant.api import printers
+from sextant.api.printers._pod_fields import parse_printed_fields
+from sextant.apimachinery import meta
+from sextant.apimachinery.gvk import GroupVersionKind
+from sextant.apimachinery.protobuf import MEDIA_TYPE, decode_envelope, encode_envelope
+from sextant.apiserver.cache import cacher, reader, watchers
+from sextant.apiserver.cache._encodings import IDLE_SECONDS, EncodingBudget, EncodingCache
+from sextant.apiserver.handlers import _items, _lists
+from sextant.apiserver.persistence import _bulk, versionview
+from sextant.apiserver.persistence.encoded import StoredObject, encode
+from sextant.foundation import _timeslices, yamlio
+from sextant.foundation.clock import SystemClock
+from sextant.wire.http.inprocess import InProcessTransport
+from sextant.wire.http.messages import Peer, TransportError
+
+PATH = "/api/v1/namespaces/default/configmaps"
+NAMES = [f"c{number}" for number in range(8)]
+TABLE, PARTIAL = (f";as={kind};g=meta.k8s.io;v=v1" for kind in ("Table", "PartialObjectMetadataList"))
+
+
+@pytest.fixture
+def waits(monkeypatch):
+    """Every slice is used up at once. Returns a list with an entry for each wait."""
+
+    async def wait(time_slice):
+        counted.append(time_slice)
+        await SystemClock().sleep(0)
+
+    counted = []
+    monkeypatch.setattr(_timeslices, "SLICE_SECONDS", 0)
+    monkeypatch.setattr(_timeslices.TimeSlice, "wait", wait)
+    return counted
+
+
+@pytest.fixture
+async def large(api, monkeypatch):
+    """A remote client of a server for which eight objects are many."""
+    for module, name, value in (
+        (_lists, "STREAMED_BYTES", 500),
+        (_lists, "PIECE_BYTES", 200),
+        (watchers, "REPLAY_BYTES", 500),
+        (_bulk, "_PAGE_BYTES", 1000),
+        (reader, "FIRST_PAGE_SIZE", 3),
+        (cacher, "FIRST_PAGE_SIZE", 3),
+    ):
+        monkeypatch.setattr(module, name, value)
+    api.transport = InProcessTransport(api.server.handler, Peer("127.0.0.1:1"))
+    api.store = api.server.registry.store_of("", "configmaps")
+    api.made = [await api.config_map(name, annotations={"a": "\nitems: []\n\n"}) for name in NAMES]
+    api.store.kind.cache.first_revision = int(meta.resource_version(api.made[-2]))
+    return api
+
+
+@pytest.fixture
+def encoded(monkeypatch):
+    """The names of the objects that were encoded as protobuf."""
+    names, original = [], _items.encode_message
+    monkeypatch.setattr(_items, "encode_message", lambda *call: names.append(meta.name(call[1])) or original(*call))
+    return names
+
+
+async def rest(stream):
+    pieces = []
+    while piece := await stream.read():
+        pieces.append(piece)
+    return b"".join(pieces)
+
+
+async def test_the_pieces_of_every_format_make_the_whole_document(large, waits):
+    assert (await large.get(PATH)).json["items"] == large.made
+    rows = (await large.get(PATH, accept=f"application/json{TABLE}")).json["rows"]
+    assert [row["object"] for row in rows] == [meta.partial_object_metadata(obj) for obj in large.made]
+    for transform in ("", PARTIAL):
+        document = (await large.get(PATH, accept=f"application/json{transform}")).json
+        for query, media_type, wanted in (
+            ("", "application/json", orjson.dumps(document) + b"\n"),
+            ("?pretty=1", "application/json", orjson.dumps(document, option=orjson.OPT_INDENT_2) + b"\n"),
+            ("", "application/yaml", yamlio.dump(document).encode()),
+            ("", MEDIA_TYPE, encode_envelope(document)),
+        ):
+            waits.clear()
+            packed = await large.get(PATH + query, accept=media_type + transform, accept_encoding="gzip")
+            assert (packed.headers.get("content-encoding"), gzip.decompress(packed.body)) == ("gzip", wanted)
+            assert len(waits) >= len(NAMES)
+    table = yamlio.load((await large.get(PATH, accept=f"application/yaml{TABLE}")).body)
+    assert [row["cells"][0] for row in table["rows"]] == NAMES
+
+
+async def test_a_slow_reader_is_served_as_it_reads_and_from_one_revision(large, encoded):
+    large.store.kind.cache.encodings._budget.limit = 0
+    before = (await large.get(PATH)).json
+    encoded.clear()
+    stream = await large.transport.stream("GET", PATH, headers=[("accept", MEDIA_TYPE)])
+    first = await stream.read()
+    assert (await large.delete(PATH)).json["items"] == large.made
+    assert (await large.get(PATH)).json["items"] == []
+    assert encoded == [*NAMES, "c0"]  # all were measured, one was sent
+    assert first + await rest(stream) == encode_envelope(before)
+    exact = f"{PATH}?resourceVersionMatch=Exact&resourceVersion={meta.resource_version(before)}"
+    assert (await large.get(exact)).json == before
+    page = (await large.get(f"{exact}&limit=6")).json
+    assert (page["items"], page["metadata"]["remainingItemCount"]) == (large.made[:6], 2)
+    assert (await large.get(f"{exact}&fieldSelector=metadata.name!=c0")).json["items"] == large.made[1:]
+
+
+async def test_lists_gets_and_watches_share_one_encoding_of_a_revision(large, encoded):
+    token = decode_envelope((await large.get(f"{PATH}?limit=4", accept=MEDIA_TYPE)).body)["metadata"]["continue"]
+    await large.get(f"{PATH}?continue={token}", accept=MEDIA_TYPE)
+    watch, seen = await large.watch(PATH, accept=MEDIA_TYPE), b""
+    changed = (await large.patch(f"{PATH}/c0", {"data": {"a": "changed"}})).json
+    while b"changed" not in seen:
+        seen += await watch.stream.read()
+    assert decode_envelope((await large.get(f"{PATH}/c0", accept=MEDIA_TYPE)).body) == changed
+    await large.get(PATH, accept=MEDIA_TYPE)
+    assert encoded[: len(NAMES)] == NAMES
+    assert set(encoded[len(NAMES) :]) == {"c0"}
+    await watch.stream.close()
+    await large.delete(PATH)
+    await large.get(PATH)
+    assert large.store.kind.cache.encodings._budget.used == 0
+
+
+async def test_a_failure_never_looks_like_a_whole_list_and_ends_only_its_own_watch(large):
+    since = f"{PATH}?resourceVersion={meta.resource_version(large.made[-1])}"
+    failing, other = await large.watch(since, accept=MEDIA_TYPE), await large.watch(since)
+    broken = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "z"}, "data": 1}
+    await large.store.kind.objects.create(large.store.kind.objects.key("default", "z"), encode(broken))
+    assert b"cannot be encoded" in await rest(failing.stream)
+    assert await other.take(1) == [("ADDED", "z")]
+    await other.stream.close()
+    assert (await large.get(PATH, accept=MEDIA_TYPE)).status == 500
+    stream = await large.transport.stream("GET", PATH, headers=[("accept", f"application/json{TABLE}")])
+    assert b'"c0"' in await stream.read()
+    with pytest.raises(TransportError, match="cut short"):
+        await rest(stream)
+
+
+async def test_selectors_yield_and_initial_events_miss_no_change(large, waits):
+    await large.get(PATH)
+    waits.clear()
+    assert (await large.get(f"{PATH}?labelSelector=absent")).json["items"] == []
+    assert len(waits) >= len(NAMES) - 1
+    waits.clear()
+    watch = await large.watch(f"{PATH}?sendInitialEvents=1&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=1")
+    await large.delete(f"{PATH}/c7")
+    assert await watch.take(10) == [*(("ADDED", name) for name in NAMES), ("BOOKMARK", ""), ("DELETED", "c7")]
+    assert len(waits) >= len(NAMES)
+    await watch.stream.close()
+
+
+async def test_only_a_large_write_yields(api, waits):
+    await api.config_map("first")
+    for name, size, yields in (("small", 1, False), ("large", 200_000, True)):
+        waits.clear()
+        assert (await api.post(PATH, {"metadata": {"name": name}, "data": {"a": "x" * size}})).status == 201
+        assert bool(waits) == yields
+
+
+def stored_objects():
+    documents = ({"apiVersion": "a/v1", "kind": "A", "metadata": {"name": name}} for name in NAMES)
+    return [StoredObject(meta.name(document).encode(), 1, encode(document)) for document in documents]
+
+
+async def test_conversion_goes_in_batches(monkeypatch):
+    class Converter:
+        is_trivial = False
+
+        async def from_storage(self, objects):
+            sizes.append(len(objects))
+            return [obj | {"apiVersion": "a/v2", "was": meta.name(obj)} for obj in objects]
+
+    sizes, items = [], stored_objects()
+    monkeypatch.setattr(versionview, "_BATCH_BYTES", 3 * len(items[0].value))
+    await versionview.VersionView("a/v2", converter=Converter()).prepare(items)
+    assert (sizes, [orjson.loads(item.json("a/v2"))["was"] for item in items]) == ([3, 3, 2], NAMES)
+
+
+def test_a_full_budget_keeps_what_is_used_and_gives_up_what_is_not():
+    class Clock:
+        time = 0.0
+
+        def monotonic(self):
+            return self.time
+
+    def misses(name):
+        missed = []
+        encode_once = cache.cached(name, lambda stored: missed.append(stored) or bytes(900))
+        assert [encode_once(item) for item in items] == [bytes(900)] * len(items)
+        assert budget.used <= budget.limit
+        return len(missed)
+
+    clock, items = Clock(), stored_objects()
+    budget = EncodingBudget(clock)
+    budget.limit = 6000
+    cache = EncodingCache(budget, {item.key: item for item in items}.get)
+    assert [misses("a"), misses("a"), misses("b"), misses("b")] == [8, 2, 8, 8]
+    for _ in range(2):
+        clock.time += IDLE_SECONDS
+        assert misses("b") == 8
+    assert misses("b") == 2
+    cache.close()
+    assert (misses("b"), budget.used) == (8, 0)
+
+
+def test_a_pods_row_needs_only_the_printed_fields():
+    time = "2026-01-01T00:00:00Z"
+    pod = {
+        "metadata": {"name": "p", "creationTimestamp": time, "deletionTimestamp": time, "labels": {"a": "b"}},
+        "spec": {
+            "containers": [{"name": "c", "image": "i"}],
+            "initContainers": [{"name": "s", "restartPolicy": "Always"}],
+            "nodeName": "n",
+            "readinessGates": [{"conditionType": "G"}],
+        },
+        "status": {"initContainerStatuses": [{"name": "s", "started": True, "ready": True}], "podIP": "10.0.0.1"},
+    }
+    kind, now = GroupVersionKind("", "v1", "Pod"), meta.parse_rfc3339(time) + 5
+    wanted = ["p", "1/2", "Terminating", "0", "5s", "10.0.0.1", "n", "<none>", "0/1"]
+    assert printers.row(kind, parse_printed_fields(orjson.dumps(pod)), now) == printers.row(kind, pod, now) == wanted
