@@ -16,6 +16,7 @@ from typing import Any, NamedTuple, TypeVar
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host, Status
 from sextant.store._large_revisions import LargeRevisions
+from sextant.store._log_pages import LogPages
 from sextant.store._long_ranges import read_range
 from sextant.store.commit import Changes, Entry, GroupCommit, Settle, settling
 from sextant.store.disk.appender import FULL_DISK
@@ -126,6 +127,7 @@ class EmbeddedEngine:
         self._state, leases, meta, self._documents = booted
         self.identity = Identity(meta.get("cluster_id", 0), meta.get("member_id", 0))
         self._pending = Pending(self._state)
+        self._log_pages = LogPages(self._read_at)
         self._lessor = Lessor(self._options.min_lease_ttl)
         now = self._clock.monotonic()
         for lease_id, ttl in leases:
@@ -170,7 +172,7 @@ class EmbeddedEngine:
         try:
             return self.range_now(request)
         except HistoryInLogError:
-            kvs = await self._read_at(request)
+            kvs = await self._log_pages.read(request)
             return finish(request, kvs, len(kvs), self._state.revision)
 
     async def range_in_slices(self, request: RangeRequest) -> RangeResponse:

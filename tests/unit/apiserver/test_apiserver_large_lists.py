@@ -1,6 +1,7 @@
 """Large lists: streamed from one revision, in time slices, with encodings kept within a budget."""
 
 import gzip
+from types import SimpleNamespace
 
 import orjson
 import pytest
@@ -10,6 +11,7 @@ from sextant.api.printers._pod_fields import parse_printed_fields
 from sextant.apimachinery import meta
 from sextant.apimachinery.gvk import GroupVersionKind
 from sextant.apimachinery.protobuf import MEDIA_TYPE, decode_envelope, encode_envelope
+from sextant.apiserver.audit.events import Auditor
 from sextant.apiserver.cache import cacher, reader, watchers
 from sextant.apiserver.cache._encodings import IDLE_SECONDS, EncodingBudget, EncodingCache
 from sextant.apiserver.handlers import _items, _lists
@@ -153,6 +155,18 @@ async def test_selectors_yield_and_initial_events_miss_no_change(large, waits):
     assert await watch.take(10) == [*(("ADDED", name) for name in NAMES), ("BOOKMARK", ""), ("DELETED", "c7")]
     assert len(waits) >= len(NAMES)
     await watch.stream.close()
+
+
+async def test_a_large_list_is_audited_like_a_small_one(large):
+    lines, rule = [], SimpleNamespace(omit_stages=(), omit_managed_fields=False)
+    policy, log = SimpleNamespace(rule_for=lambda *_: rule), SimpleNamespace(write=lines.append)
+    large.server.handler.auditor = Auditor(policy, log)
+    for level in ("Metadata", "RequestResponse"):
+        rule.level = level
+        await large.get(PATH, accept=MEDIA_TYPE)
+    events = [orjson.loads(line) for line in lines]
+    assert [event["stage"] for event in events] == ["RequestReceived", "ResponseComplete"] * 2
+    assert [meta.name(item) for item in events[-1]["responseObject"]["items"]] == NAMES
 
 
 async def test_only_a_large_write_yields(api, waits):

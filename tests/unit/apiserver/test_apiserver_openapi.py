@@ -16,6 +16,7 @@ from sextant.apiserver.request.path import resolve
 from sextant.apiserver.request.routes import Routes
 from sextant.apiserver.request.served import ServedResources
 from sextant.apiserver.request.user import ANONYMOUS
+from sextant.foundation import _timeslices
 from sextant.foundation.clock import VirtualClock
 from sextant.wire.http.messages import Headers, Peer, Request, Response
 
@@ -307,3 +308,19 @@ async def test_what_cannot_be_sent(openapi: OpenAPI):
     with pytest.raises(StatusError) as caught:
         await ask(openapi, "/openapi/v3/apis/nothing/v1")
     assert caught.value.code == 404
+
+
+async def test_a_document_is_of_one_moment_though_rendering_yields(monkeypatch):
+    async def remove_the_definition(_time_slice):
+        registry.remove("example.com", "v1", "widgets")
+        schemas.clear()
+
+    registry, schemas = ResourceRegistry(), {widget(): CUSTOM}
+    register(registry, widget())
+    openapi = OpenAPI(ServedResources(registry, Routes()), schemas.get, "v1", freeze=lambda: dict(schemas).get)
+    await ask(openapi, "/openapi/v3")
+    slices = iter([True])
+    monkeypatch.setattr(_timeslices.TimeSlice, "is_used_up", lambda _: next(slices, False))
+    monkeypatch.setattr(_timeslices.TimeSlice, "wait", remove_the_definition)
+    assert "com.example.v1.Widget" in (await document(openapi, "/openapi/v2"))["definitions"]
+    assert "com.example.v1.Widget" not in (await document(openapi, "/openapi/v2"))["definitions"]
