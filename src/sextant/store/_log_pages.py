@@ -1,4 +1,4 @@
-"""Pages of a range at a revision that only the log has, as after a restart.
+"""Pages of a range at a revision that only the log has.
 
 Reading such a range scans the whole log. So what a limit cuts off is kept for a moment, for the next page.
 """
