@@ -63,8 +63,13 @@ async def large(api, monkeypatch):
 @pytest.fixture
 def encoded(monkeypatch):
     """The names of the objects that were encoded as protobuf."""
-    names, original = [], _items.encode_message
-    monkeypatch.setattr(_items, "encode_message", lambda *call: names.append(meta.name(call[1])) or original(*call))
+
+    def encode_json(message, text):
+        names.append(meta.name(orjson.loads(text)))
+        return original(message, text)
+
+    names, original = [], _items.encode_json
+    monkeypatch.setattr(_items, "encode_json", encode_json)
     return names
 
 

@@ -3,10 +3,13 @@
 import base64
 import random
 
+import orjson
 import pytest
 
 from sextant.api import schemas
-from sextant.apimachinery.protobuf import ProtobufError, decode_message, encode_message, watch_frame
+from sextant.api.kinds import catalog
+from sextant.apimachinery.protobuf import ProtobufError, decode_message, encode_message, message_of, watch_frame
+from sextant.apimachinery.protobuf._from_json import encode_json
 from sextant.apimachinery.protobuf.fields import META, _table, fields_of, is_plain_list, resolve
 from tests.support import protobuf_reference_decoder, protobuf_reference_encoder
 
@@ -76,6 +79,17 @@ def test_every_message_is_coded_as_by_the_reference(seed):
         for sent in (data, data[:at], data[:at] + rng.randbytes(1) + data[at + 1 :]):
             wanted = outcome(protobuf_reference_decoder.decode_message, message, sent)
             assert outcome(decode_message, message, sent) == wanted, message
+
+
+def test_the_text_of_every_kind_is_encoded_as_by_the_reference():
+    rng = random.Random(0)
+    entries = [generated(rng, f"{META}ManagedFieldsEntry", 0), {"fieldsV1": None}, {}]
+    metadata = generated(rng, f"{META}ObjectMeta", 0) | {"managedFields": entries}
+    for resource in catalog().resources():
+        message = message_of(resource.api_version, resource.kind)
+        document = generated(rng, message, 0) | {"metadata": metadata}
+        wanted = protobuf_reference_encoder.encode_message(message, document)
+        assert encode_json(message, orjson.dumps(document)) == wanted, message
 
 
 def test_an_event_is_framed_as_by_the_reference():

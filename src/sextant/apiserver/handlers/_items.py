@@ -5,8 +5,9 @@ from collections.abc import Callable
 import orjson
 
 from sextant.api.printers._pod_fields import parse_printed_fields
-from sextant.apimachinery.protobuf import encode_message, message_of
+from sextant.apimachinery.protobuf import message_of
 from sextant.apimachinery.protobuf._framing import as_item
+from sextant.apimachinery.protobuf._from_json import encode_json
 from sextant.apiserver.cache._encodings import Encode
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.persistence.encoded import StoredObject
@@ -27,7 +28,7 @@ def protobuf_item(registered: RegisteredResource, *, is_partial: bool) -> Encode
 
     def encode(stored: StoredObject) -> bytes:
         text = stored.partial(version) if is_partial else stored.json(version)
-        return as_item(encode_message(message, orjson.loads(text)))
+        return as_item(encode_json(message, text))
 
     return registered.store.kind.cache.encodings.cached(f"{message} {version}", encode)
 
