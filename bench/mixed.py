@@ -3,9 +3,12 @@
 ``SEXTANT_BENCH_SCALE`` scales the data.
 """
 
-from bench import Scenario, _mixed_store
+from bench import Scenario, _mixed_apiserver, _mixed_store
 
-PARTS = (_mixed_store,)
+PARTS = (
+    _mixed_apiserver,
+    _mixed_store,
+)
 
 
 def scenarios() -> list[Scenario]:

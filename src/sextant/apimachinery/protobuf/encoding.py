@@ -15,8 +15,8 @@ from typing import Any, Final
 import orjson
 from librt.strings import BytesWriter
 
-from sextant.apimachinery.protobuf._framing import as_item, delimited, envelope, event_frame
 from sextant.apimachinery import meta
+from sextant.apimachinery.protobuf._framing import as_item, delimited, envelope, event_frame
 from sextant.apimachinery.protobuf.fields import Field, fields_of, is_plain_list, message_of, resolve
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.proto.codec import encode_varint
