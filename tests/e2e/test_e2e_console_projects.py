@@ -136,7 +136,7 @@ async def test_the_console_opens_on_the_services_of_projects(site, page, tmp_pat
     await expect(page.get_by_role("link", name="http://localhost:8000")).to_be_in_viewport()
     assert "namespace=shop&pods=web-" in await row_of(page, "web").get_by_text("Traces").get_attribute("href")
     await page.screenshot(path=tmp_path / "projects.png")
-    await row_of(page, "my_api").get_by_text("npm run build").click()
+    await row_of(page, "my_api").locator("summary").first.click()
     await build(client, "new", "its first build has failed")
     await expect(row_of(page, "new")).to_contain_text("Build failed")
     await expect(row_of(page, "my_api").locator("[open] pre")).to_have_text(ERROR.replace("hunter2", "***"))
