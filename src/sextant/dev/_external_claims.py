@@ -12,7 +12,6 @@ from sextant.client.lookup import find
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS
 from sextant.client.rest import RestClient
 from sextant.cluster.invocation import to_type
-from sextant.dev._services.removal import mounted_anonymously
 from sextant.dev._shared_claims import share_claim
 from sextant.dev.compose import volumes
 from sextant.dev.errors import DevError
@@ -27,7 +26,7 @@ if TYPE_CHECKING:
 
 
 def anonymous_in_use(services: Iterable[ProjectService]) -> set[str]:
-    return {name for service in services for name in mounted_anonymously(service.workload)}
+    return {name for service in services for name in volumes.mounted_anonymously(service.workload)}
 
 
 async def possibly_external(

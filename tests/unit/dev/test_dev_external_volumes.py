@@ -18,8 +18,9 @@ from sextant.dev import workloads
 from sextant.dev._external_claims import require_external
 from sextant.dev._services.anonymous import mark_disposable
 from sextant.dev._services.one_offs import ANONYMOUS_VOLUMES
-from sextant.dev._services.removal import Remover, mounted_anonymously
+from sextant.dev._services.removal import Remover
 from sextant.dev.compose.volumes import claim as new_claim
+from sextant.dev.compose.volumes import mounted_anonymously
 from sextant.dev.deploying import Deployer
 from sextant.dev.errors import DevError
 from sextant.dev.options import DevOptions

@@ -13,7 +13,7 @@ from sextant.client.rest import RestClient, Selection
 from sextant.dev._services.definition import Definition
 from sextant.dev._services.one_offs import NAME_LABEL
 from sextant.dev._shared_claims import is_lent
-from sextant.dev.compose.volumes import digest, object_name
+from sextant.dev.compose.volumes import object_name
 from sextant.dev.errors import DevError
 from sextant.foundation._waiting import Patience
 from sextant.foundation.jsonio import JSONObject
@@ -37,12 +37,6 @@ def anonymous_claims(definition: Definition, services: Iterable[str], among: Ite
     named = {object_name(volume["name"]) for volume in definition.model.document.get("volumes", {}).values()}
     matches = (re.fullmatch(r"(.+)-[0-9a-f]{6}", name) for name in among)
     return {match[0] for match in matches if match and match[1] in prefixes} - named
-
-
-def mounted_anonymously(workload: JSONObject) -> set[str]:
-    """Return the volumes that are named after their mount paths. A name such as ``db_202401`` only looks like one."""
-    mounts = workload["spec"]["template"]["spec"]["containers"][0].get("volumeMounts") or ()
-    return {mount["name"] for mount in mounts if mount["name"].endswith(f"-{digest(mount['mountPath'])}")}
 
 
 def named_claims(definition: Definition, services: Iterable[str]) -> dict[str, str]:

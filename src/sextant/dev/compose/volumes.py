@@ -56,6 +56,12 @@ def anonymous_volume(prefix: str, target: str, *, is_built: bool, replicas: int)
     return claimed_volume(f"{object_name(prefix)}-{digest(target)}")
 
 
+def mounted_anonymously(workload: JSONObject) -> set[str]:
+    """Return the volumes that are named after their mount paths. A name such as ``db_202401`` only looks like one."""
+    mounts = workload["spec"]["template"]["spec"]["containers"][0].get("volumeMounts") or ()
+    return {mount["name"] for mount in mounts if mount["name"].endswith(f"-{digest(mount['mountPath'])}")}
+
+
 def lenders_of(key: str, services: Mapping[str, JSONObject]) -> dict[str, bool]:
     """Return the services whose volumes ``key`` gets by ``volumes_from``, each with whether they are read-only.
 
