@@ -4,7 +4,8 @@ import pytest
 
 from sextant.api._projects import PublishedPort, services_of
 from sextant.apimachinery.labels import selector_from_label_selector
-from sextant.client.resources import CONFIGMAPS
+from sextant.client._project_ports import release_idle_ports
+from sextant.client.resources import CONFIGMAPS, DEPLOYMENTS, SERVICES
 from sextant.dev import ports, workloads
 from sextant.dev.compose.completion import LocalNode, complete
 from sextant.dev.options import DevOptions
@@ -112,3 +113,15 @@ def test_a_name_crosses_namespaces_only_on_a_network_that_both_are_on(home, aske
     }
     labels = {name: {label: value} if value else {} for name, value in (("a", home), ("b", asker))}
     assert bool(build_zone("local", 1, [service], [], labels, labels)._find("db.b.svc.local")) == is_found
+
+
+async def test_only_a_service_that_is_to_have_no_pods_gives_up_its_port(tmp_path):
+    objects = objects_of(options_of(tmp_path / "shop", "a: {image: x, ports: [5000]}, b: {image: x, ports: [5000]}"))
+    async with Cluster(ClusterOptions(controllers=(), scheduler=False)) as cluster:
+        client, wanted = cluster.client(), [objects["service/b-port-5000"]]
+        for resource, name in ((DEPLOYMENTS, "deployment/a"), (SERVICES, "service/a-port-5000")):
+            objects[name]["metadata"]["namespace"] = "default"
+            await client.create(resource, objects[name])
+        assert await release_idle_ports(client, wanted) == (set(), {(5000, "tcp")})
+        await client.patch(DEPLOYMENTS, "a", {"spec": {"replicas": 0}}, "default")
+        assert await release_idle_ports(client, wanted) == ({(5000, "tcp")}, set())
