@@ -151,6 +151,7 @@ async def test_hooks_run_in_helms_order_and_are_deleted_by_their_policy(site):
     assert await site.deploy(lambda: chart) == "rows, app, migrate, migrate ended, app"
 
 
+@pytest.mark.long
 async def test_a_failed_hook_holds_back_the_rest_and_a_completed_one_is_not_repeated(site):
     chart = [
         plain("ConfigMap", "app"),
@@ -178,6 +179,7 @@ def test_a_pod_that_is_a_hook_has_to_end():
     assert rollout._is_done(pod | {"status": {"phase": "Succeeded"}})
 
 
+@pytest.mark.long
 async def test_an_operators_database_hibernates_while_its_project_is_deleted(site):
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
     spec = {"group": "postgresql.cnpg.io", "scope": "Namespaced", "names": {"kind": "Cluster", "plural": "clusters"}}

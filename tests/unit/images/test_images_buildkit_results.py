@@ -256,7 +256,7 @@ def test_later_yarns_get_scopes_logins_and_a_proxy_with_its_exceptions(tmp_path)
         "npmScopes": {"own": {"npmRegistryServer": "https://n.example/npm"}},
         "npmRegistries": {"https://n.example/npm": {"npmAlwaysAuth": True, "npmAuthToken": "hush"}},
         "httpsProxy": "http://me:word@p.example",
-        "networkSettings": {"n.example": {"httpsProxy": ""}},
+        "networkSettings": {host: {"httpsProxy": ""} for host in ("localhost", "127.*", "n.example", "*.n.example")},
     }
     assert b"hush" not in tool_settings("WORKDIR /app\nRUN yarn", machine, with_logins=False).files[".yarnrc.yml"]
     assert ".yarnrc.yml" not in tool_settings("COPY . .\nRUN yarn", machine, with_logins=True).files

@@ -38,7 +38,7 @@ def registry_settings(npm: Mapping[str, str]) -> JSONObject:
 
 def proxy_settings(proxies: Mapping[str, SplitResult], direct_hosts: Sequence[str]) -> JSONObject:
     settings: JSONObject = {f"{scheme}Proxy": proxy.geturl() for scheme, proxy in proxies.items()}
-    if settings and direct_hosts:
+    if settings:
         settings["networkSettings"] = {host: dict.fromkeys(settings, "") for host in direct_hosts}
     return settings
 

@@ -199,10 +199,10 @@ def _add_yarn(settings: ToolSettings, environment: Mapping[str, str], dockerfile
         settings.variables[_YARN_1_SETTINGS] = settings.add_file("user-npmrc", npmrc)  # npm loads no file twice
     proxies, direct = _proxies(environment)
     hosts = [urlsplit(url).hostname or "" for url in re.findall(r"registry=(.*)", npmrc.decode())] or _PUBLIC_NPM
-    direct_hosts = [host for pattern in direct.split("|") for host in fnmatch.filter(hosts, pattern)]
+    has_exception = any(fnmatch.filter(hosts, pattern) for pattern in direct.split("|"))
     of_file = registry_settings(dict(re.findall(r"(.+?)=(.*)", npmrc.decode())))
-    if direct_hosts or any("@" in proxy.netloc for proxy in proxies.values()):
-        of_file |= proxy_settings(proxies, direct_hosts)
+    if has_exception or any("@" in proxy.netloc for proxy in proxies.values()):
+        of_file |= proxy_settings(proxies, direct.split("|"))
     else:
         settings.variables |= {_YARN_PROXIES[scheme]: proxy.geturl() for scheme, proxy in proxies.items()}
     if of_file and may_mount_yarn_file(dockerfile):
