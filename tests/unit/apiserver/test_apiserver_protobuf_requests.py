@@ -5,7 +5,7 @@ import math
 import pytest
 
 from sextant.api.kinds import catalog
-from sextant.apimachinery import meta
+from sextant.apimachinery import meta, status
 from sextant.apimachinery.protobuf import (
     MEDIA_TYPE,
     decode_envelope,
@@ -152,3 +152,12 @@ def test_times_of_all_years(seconds):
     text = decode_message("k8s.io.apimachinery.pkg.apis.meta.v1.ObjectMeta", body)["deletionTimestamp"]
     assert math.floor(meta.parse_rfc3339(text)) == seconds
     assert len(text) == len("0001-01-01T00:00:00Z")
+
+
+async def test_a_status_that_does_not_fit_protobuf_is_sent_as_json(api):
+    async def refuse(_context):
+        raise status.failure(403, "Forbidden", "no", {"causes": ["not an object"]})
+
+    api.server.routes.paths["/refusing"] = refuse
+    reply = await api.get("/refusing", accept=f"{MEDIA_TYPE},application/json")
+    assert (reply.status, reply.message) == (403, "no")

@@ -106,10 +106,13 @@ def document_reply(ctx: RequestContext, obj: JSONObject, accepted: ResponseForma
 
 
 def status_reply(ctx: RequestContext, error: status.StatusError) -> Response:
-    """Build the Status response for an error. Falls back to JSON if the client accepts no supported media type."""
+    """Build the Status response for an error.
+
+    It is JSON if the client accepts no supported media type, or if a Status from a webhook does not fit protobuf.
+    """
     try:
         reply = object_reply(ctx, error.status, error.code)
-    except status.StatusError:
+    except (status.StatusError, AttributeError, KeyError, TypeError, ValueError):
         reply = document_reply(ctx, error.status, ResponseFormat(), error.code)
     if error.retry_after_seconds:
         reply.headers.append(("retry-after", str(error.retry_after_seconds)))
