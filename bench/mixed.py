@@ -3,10 +3,11 @@
 ``SEXTANT_BENCH_SCALE`` scales the data.
 """
 
-from bench import Scenario, _mixed_apiserver, _mixed_store
+from bench import Scenario, _mixed_apiserver, _mixed_metrics, _mixed_store
 
 PARTS = (
     _mixed_apiserver,
+    _mixed_metrics,
     _mixed_store,
 )
 
