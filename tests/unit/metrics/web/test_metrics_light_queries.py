@@ -10,10 +10,12 @@ from sextant.metrics.web import light_queries, queries
 @pytest.fixture
 def on_loop(monkeypatch):
     """Tell for each result whether it was encoded on the event loop. However slow the machine, queries are light."""
-    places, render, loop_thread = [], queries.render, threading.get_ident()
+    places, render, loop_thread = [], queries.render_pieces, threading.get_ident()
     monkeypatch.setattr(light_queries, "LIGHT_SECONDS", 60.0)
     monkeypatch.setattr(
-        queries, "render", lambda *arguments: places.append(threading.get_ident() == loop_thread) or render(*arguments)
+        queries,
+        "render_pieces",
+        lambda *arguments: places.append(threading.get_ident() == loop_thread) or render(*arguments),
     )
     return places
 
