@@ -3,9 +3,8 @@
 One call of ``sorted`` keeps the interpreter's lock until it returns, so it stalls the event loop even from a thread.
 """
 
-import random
 from bisect import bisect_left
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import chain, islice
 from typing import Final
 
@@ -15,7 +14,8 @@ _STEP: Final = 128
 """The number of strings in an average step."""
 _SEPARATOR: Final = "\0\0"
 _ESCAPED_NUL: Final = "\0\1"
-_RANDOM: Final = random.Random(0)  # noqa: S311 - it picks pivots, which do not change the result
+_GOLDEN_RATIO: Final = 0.6180339887498949
+"""Its multiples pick the pivots. A fixed stride could meet the same series of every target."""
 
 
 def sort_key(labels: Labels) -> str:
@@ -33,7 +33,8 @@ def sorted_steps(texts: Collection[str]) -> Iterator[list[str]]:
         return
     unsorted = list(texts)
     pivots: list[str] = []
-    for step in sorted_steps(_RANDOM.choices(unsorted, k=len(unsorted) // _STEP)):
+    sample = [unsorted[int(number * _GOLDEN_RATIO % 1 * len(texts))] for number in range(len(texts) // _STEP)]
+    for step in sorted_steps(sample):
         pivots += step
         yield []
     buckets: list[list[str]] = [[] for _ in range(len(pivots) + 1)]
@@ -61,3 +62,12 @@ def sorted_series(label_sets: Iterable[Labels], limit: int = 0) -> list[Labels]:
         if 0 < limit <= len(found):
             return found[:limit]
     return found
+
+
+def label_order(series: Sequence[Labels]) -> list[int]:
+    """Return the indexes of label sets in the order of a stable sort."""
+    if len(series) <= 8 * _STEP:
+        return sorted(range(len(series)), key=series.__getitem__)
+    # Two separators sort before any further label.
+    indexes = {f"{sort_key(labels)}{_SEPARATOR * 2}{index:010}": index for index, labels in enumerate(series)}
+    return [indexes.pop(key) for keys in sorted_steps(indexes) for key in keys]

@@ -4,6 +4,7 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
+from sextant.metrics.model._sorting import label_order
 from sextant.metrics.model.arrays import marked_cells
 from sextant.metrics.model.storage import Queryable
 from sextant.metrics.promql.evaluation.evaluator import Evaluator
@@ -179,7 +180,7 @@ def _in_order(frame: Vector) -> Vector:
 @reusable
 def _label_order(series: list[Labels]) -> Ints | None:
     """Return the rows sorted by their labels, or None if they are in that order."""
-    order = sorted(range(len(series)), key=series.__getitem__)
+    order = label_order(series)
     return None if order == list(range(len(order))) else np.array(order, dtype=np.int64)
 
 

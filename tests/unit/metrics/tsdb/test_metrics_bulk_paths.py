@@ -6,16 +6,20 @@ import struct
 import numpy as np
 import pytest
 
+from sextant.foundation.crc32c import checksum
 from sextant.metrics.model._label_sets import filtered, replaced
-from sextant.metrics.model._sorting import sorted_series, sorted_steps
+from sextant.metrics.model._sorting import label_order, sorted_series, sorted_steps
 from sextant.metrics.model.samples import ABSENT, SeriesGroup
 from sextant.metrics.remote import _chunk_encoder
+from sextant.metrics.remote.compression import pack
+from sextant.metrics.tsdb.disk import pages
 from sextant.metrics.tsdb.head.index import UNKNOWN
 from sextant.metrics.tsdb.head.sample_buffer import SampleBuffer
 from sextant.metrics.tsdb.prometheus import xor_writer
 from sextant.metrics.tsdb.prometheus._series_refs import SeriesRefs
 from sextant.metrics.tsdb.prometheus.decoding import encode_uvarint, encode_varint
 from sextant.metrics.tsdb.prometheus.samplerecords import decode_samples
+from sextant.metrics.tsdb.prometheus.walfiles import read_segment
 from sextant.prometheus.model.labels import labels_of
 
 
@@ -122,6 +126,7 @@ def odd_series(count):
 def test_series_are_sorted_as_their_labels_compare(limit):
     series = odd_series(1500)
     assert sorted_series(series, limit) == sorted(set(series))[: limit or None]
+    assert label_order(series) == sorted(range(len(series)), key=series.__getitem__)
 
 
 def test_no_step_sorts_a_large_share():
@@ -136,3 +141,22 @@ def test_labels_are_filtered_and_replaced():
         assert len(set(map(id, found))) == len(set(found))
     for labels in series:
         assert replaced(labels, names, (("a", "new"),)) == labels_of(dict(labels) | {"a": "new", "é": ""})
+
+
+def test_compressed_wal_records_are_picked_by_their_type(tmp_path):
+    rng = random.Random(1)
+    for size in (12, 59, 60, 127, 255, 256, 20_000):
+        for record in (b"\1" + rng.randbytes(size), b"\1" + bytes(size) + rng.randbytes(9)):
+            packed = pack(record)
+            (tmp_path / "0").write_bytes(struct.pack(">BHI", 0x09, len(packed), checksum(packed)) + packed)
+            assert list(read_segment(tmp_path / "0", pytest.fail, {1})) == [record]
+            assert list(read_segment(tmp_path / "0", pytest.fail, {2})) == []
+
+
+@pytest.mark.parametrize("digits", [0, 3])
+def test_a_page_of_many_short_series_is_exact_for_both_decoders(digits, monkeypatch):
+    values = np.random.default_rng(1).uniform(1, 1e6, (50, 16)).round(digits)
+    page = memoryview(pages.encode_values(values, 4))
+    assert np.array_equal(pages.decode_values(page, 50, 16), values)
+    monkeypatch.setattr(pages, "_RUNS_PCODEC", False)
+    assert np.array_equal(pages.decode_values(page, 50, 16), values)

@@ -223,7 +223,8 @@ def coalesced(frame: Frame, groups: Groups) -> Frame:
 
 @reusable
 def is_distinct(all_labels: list[Labels]) -> bool:
-    return len(set(all_labels)) == len(all_labels)
+    distinct = {labels for labels in all_labels}  # noqa: C416 - one call of set() would stall other threads
+    return len(distinct) == len(all_labels)
 
 
 def map_histograms(frame: Frame, function: Callable[[Histogram], float]) -> Frame:

@@ -6,6 +6,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 import numpy as np
 
+from sextant.metrics.model._sorting import sorted_series
 from sextant.metrics.model.arrays import ranges, run_lengths, run_starts
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.values.frames import SAME_LABELS, Bools, Floats, Frame, Ints, drops_of
@@ -107,7 +108,7 @@ class SparseFrame:
             QueryError: two series with the same labels have a sample at the same step.
 
         """
-        distinct = sorted(set(labels)) if in_order else list(dict.fromkeys(labels))
+        distinct = sorted_series(labels) if in_order else list(dict.fromkeys(labels))
         if distinct == labels:
             return replace(self, labels=labels, drops_name=drops_name)
         numbers = dict(zip(distinct, range(len(distinct)), strict=True))

@@ -22,10 +22,17 @@ from sextant.prometheus.model.histogram import Histogram
 
 _RUNS_PCODEC: Final = not missing_instructions()
 if _RUNS_PCODEC:
-    from pcodec import ChunkConfig, standalone
+    from pcodec import ChunkConfig, DeltaSpec, ModeSpec, standalone
 
 PAGE_VALUES: Final = 4096
 """Target samples per page. Smaller pages compress badly, and larger ones waste reads."""
+
+_FLUSH_LEVEL: Final = 4
+_SHORT_SERIES: Final = 40
+"""A flushed page of many series with up to so many samples, as from an imported WAL, is packed as plain deltas.
+
+Searching for the best encoding would take three times as long, and compaction does that when it joins them.
+"""
 
 _HEADER: Final = struct.Struct("<BII")
 """Page header: the value encoding, and the byte sizes of the absent and stale masks."""
@@ -45,6 +52,11 @@ def pack(numbers: NDArray[Any], level: int) -> bytes:
     if not _RUNS_PCODEC:
         return portable_pco.compress(numbers)
     return bytes(standalone.simple_compress(numbers, ChunkConfig(compression_level=level)))
+
+
+def _pack_deltas(numbers: NDArray[Any], level: int) -> bytes:
+    config = ChunkConfig(compression_level=level, mode_spec=ModeSpec.classic(), delta_spec=DeltaSpec.try_consecutive(1))
+    return bytes(standalone.simple_compress(numbers, config))
 
 
 def unpack(data: bytes | memoryview, count: int, dtype: type[np.generic]) -> NDArray[Any]:
@@ -80,11 +92,13 @@ def encode_values(values: Values, level: int) -> bytes:
         bits = flat.view(np.uint64)
     if (bits == bits[0]).all():
         return _assemble(PageEncoding.CONSTANT, is_absent, is_stale, flat[:1].tobytes(), level)
+    is_provisional = level <= _FLUSH_LEVEL and values.shape[-1] <= _SHORT_SERIES < len(values)
+    compress = _pack_deltas if is_provisional and _RUNS_PCODEC else pack
     with np.errstate(invalid="ignore"):
         integers = flat.astype(np.int64)
     if (integers.astype(np.float64).view(np.uint64) == bits).all():
-        return _assemble(PageEncoding.INTEGERS, is_absent, is_stale, pack(integers, level), level)
-    return _assemble(PageEncoding.FLOATS, is_absent, is_stale, pack(flat, level), level)
+        return _assemble(PageEncoding.INTEGERS, is_absent, is_stale, compress(integers, level), level)
+    return _assemble(PageEncoding.FLOATS, is_absent, is_stale, compress(flat, level), level)
 
 
 def _assemble(

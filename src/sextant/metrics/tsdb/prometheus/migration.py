@@ -88,7 +88,7 @@ def read_log(
     replayer.min_valid_time = _covered_until(directory)
     in_order = segments(directory / "wal")
     for path in in_order:
-        records = read_segment(path, lambda _: None)  # the second pass reports the damage
+        records = read_segment(path, lambda _: None, INDEX_KINDS)  # the second pass reports the damage
         replayer.read(record for record in records if record and record[0] in INDEX_KINDS)
     for paths, is_out_of_order in ((in_order, False), (segments(directory / "wbl"), True)):
         if is_out_of_order:

@@ -1,6 +1,6 @@
 """Reads Prometheus' WAL segments: records split into fragments, in pages of 32 KiB."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -17,6 +17,7 @@ _FULL: Final = 1
 _FIRST: Final = 2
 _LAST: Final = 4
 _SNAPPY: Final = 0x08
+_SNAPPY_PREFIX_BYTES: Final = 11
 _ZSTD: Final = 0x10
 
 
@@ -36,8 +37,13 @@ def _numbered_segments(directory: Path, first: int) -> list[Path]:
     return sorted(paths, key=lambda path: int(path.name))
 
 
-def read_segment(path: Path, report: Callable[[Corruption], None]) -> Iterator[bytes]:
-    """Yield the records of one segment, holding one page and one record in memory. Corruption is reported."""
+def read_segment(
+    path: Path, report: Callable[[Corruption], None], kinds: Container[int] | None = None
+) -> Iterator[bytes]:
+    """Yield the records of one segment, holding one page and one record in memory. Corruption is reported.
+
+    If ``kinds`` are given, records that are seen to have another type without decompressing them are left out.
+    """
     fragments: list[bytes] = []
     with path.open("rb") as file:
         for page_number, page in enumerate(iter(lambda: file.read(PAGE_BYTES), b"")):
@@ -54,7 +60,9 @@ def read_segment(path: Path, report: Callable[[Corruption], None]) -> Iterator[b
                 elif fragments:  # otherwise the record began in a damaged page
                     fragments.append(fragment)
                 if fragments and kind in (_FULL, _LAST):
-                    yield _decompress(b"".join(fragments), page[offset])
+                    record = b"".join(fragments)
+                    if kinds is None or _may_be_of(kinds, record, page[offset]):
+                        yield _decompress(record, page[offset])
                     fragments = []
 
 
@@ -71,6 +79,15 @@ def _fragments(data: bytes) -> Iterator[tuple[int, int]]:
         size = min(size, page_remainder - _HEADER_BYTES, len(data) - offset - _HEADER_BYTES)
         yield offset, size
         offset += _HEADER_BYTES + size
+
+
+def _may_be_of(kinds: Container[int], record: bytes, flags: int) -> bool:
+    """Look at a Snappy record's first byte, which follows its size as a varint and the header of a literal."""
+    if not flags & _SNAPPY or len(record) < _SNAPPY_PREFIX_BYTES:
+        return True
+    tag_at = next((at + 1 for at in range(4) if record[at] < 0x80), 5)
+    length_bytes = max((record[tag_at] >> 2) - 59, 0)
+    return record[tag_at + 1 + length_bytes] in kinds
 
 
 def _decompress(record: bytes, flags: int) -> bytes:
