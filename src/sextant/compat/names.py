@@ -80,7 +80,6 @@ RENAMED: dict[str, str] = {
     "sextant.apiserver.crd.serving:CEL_WARNING": "sextant.compat.apiserver:CEL_WARNING",
     "sextant.apiserver.flowcontrol.seats:Level": "PriorityLevel",
     "sextant.apiserver.flowcontrol.seats:Seats": "SeatAllocator",
-    "sextant.apiserver.handlers.cooperative:Turns": "TimeSlice",
     "sextant.apiserver.handlers.options:Environment": "HandlerDependencies",
     "sextant.apiserver.handlers.patch_errors:inapplicable": "json_patch_error",
     "sextant.apiserver.handlers.patch_errors:unusable": "invalid_result_error",

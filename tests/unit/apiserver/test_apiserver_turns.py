@@ -1,6 +1,6 @@
 """One request does not keep the others waiting."""
 
-from sextant.apiserver.handlers.cooperative import TURN_SECONDS, TimeSlice
+from sextant.compat._cooperative import TURN_SECONDS, TimeSlice
 
 
 class SteppingClock:

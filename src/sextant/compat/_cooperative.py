@@ -1,4 +1,4 @@
-"""Cooperative yielding to the event loop during long computations."""
+"""The time slice of earlier releases, which yields through its clock. Today's is in ``foundation._timeslices``."""
 
 from typing import Final
 
@@ -22,3 +22,6 @@ class TimeSlice:
         if self._clock.monotonic() - self._began >= TURN_SECONDS:
             await self._clock.sleep(0)
             self._began = self._clock.monotonic()
+
+
+Turns = TimeSlice
