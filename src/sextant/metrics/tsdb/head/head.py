@@ -192,7 +192,8 @@ class Head:
         if len(self._histogram_refs) < len(refs):
             wanted = np.array(list(self._histogram_refs), np.int32)
             members = refs.searchsorted(wanted)
-            return members[refs.take(members, mode="clip") == wanted]
+            is_found: NDArray[np.bool_] = refs.take(members, mode="clip") == wanted
+            return members[is_found]
         return refs.searchsorted(np.fromiter(self._histogram_refs.intersection(refs.tolist()), np.int32))
 
     def locate(self, refs: Refs, start: int, end: int) -> Locations:  # noqa: ARG002 - any column block may yet get samples

@@ -49,7 +49,7 @@ class _Codes:
         while len(cells):
             has_more = numbers > 0x7F
             self.put(cells, offset, np.where(has_more, numbers | 0x80, numbers), 8)
-            cells, numbers = cells[has_more], numbers[has_more] >> 7
+            cells, numbers = cells[has_more], numbers[has_more] >> np.uint64(7)
             offset += 8
 
     def write(self, words: Numbers, starts: Int64Array) -> None:
