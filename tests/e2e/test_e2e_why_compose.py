@@ -28,7 +28,7 @@ def sextant(project, *words):
 
 def causes(project, *words):
     findings = json.loads(sextant(project, "why", "-o", "json", *words).out)["findings"]
-    return {one["service"]: one["rule"] for one in findings if not one["caused_by"]}
+    return {one["service"]: one["compose_rule"] for one in findings if not one["caused_by"]}
 
 
 def server(address, **keys):

@@ -124,6 +124,19 @@ def fail_lists(monkeypatch, failing, code):
     monkeypatch.setattr(RestClient, "list_pages", pages)
 
 
+async def test_a_list_of_pods_that_times_out_fails_the_diagnosis(cluster, capsys, monkeypatch):
+    list_pages = RestClient.list_pages
+
+    def pages(client, resource, *arguments, **options):
+        if resource == PODS:
+            raise TimeoutError
+        return list_pages(client, resource, *arguments, **options)
+
+    monkeypatch.setattr(RestClient, "list_pages", pages)
+    code, text = await why(cluster.client(), capsys)
+    assert (code, text.startswith("Cannot tell")) == (1, True)
+
+
 async def test_without_the_pods_nobody_says_that_all_is_well(cluster, capsys, monkeypatch):
     client = cluster.client()
     assert await why(client, capsys) == (0, "Found nothing wrong in the cluster.\n")

@@ -1,6 +1,6 @@
 """The built-in rules in order of precedence: of two findings about one object, the earlier may explain the later."""
 
-from sextant._diagnosis.compose import connections, databases, healthchecks, mounts, ports, states, variables
+from sextant._diagnosis.compose import connections, databases, healthchecks, images, mounts, ports, states, variables
 from sextant._diagnosis.rule import Rule, Trait
 from sextant._diagnosis.rules import (
     alert,
@@ -58,6 +58,9 @@ from sextant._diagnosis.rules import (
     volume_claim,
 )
 
+_FAILURES = ("container-start", "pod-setup", "probe", "crash", "job", "logged-error", "stalled")
+_ADDRESSES = ("client-address", "host-name", "client-port")
+
 BUILTIN_RULES = (
     Rule("node-health", node_health.check, traits=Trait.NOTED),
     Rule("service-network", service_network.check),
@@ -68,11 +71,17 @@ BUILTIN_RULES = (
     Rule("volume-claim", volume_claim.check),
     Rule("finalizer", finalizer.check, traits=Trait.NOTED),
     Rule("scheduling", scheduling.check, traits=Trait.NOTED | Trait.SERVING),
-    Rule("image-pull", image_pull.check),
-    Rule("compose-mount", mounts.check),
-    Rule("compose-variable", variables.check),
-    Rule("compose-database", databases.check, traits=Trait.MAY_BE_REMOTE),
-    Rule("compose-connection", connections.check, traits=Trait.NOTED | Trait.SERVING | Trait.MAY_BE_REMOTE),
+    Rule("compose-image", images.check, refines=("image-pull", *_FAILURES)),
+    Rule("image-pull", image_pull.check, traits=Trait.NOT_FOR_COMPOSE),
+    Rule("compose-mount", mounts.check, refines=("line-ends", *_FAILURES)),
+    Rule("compose-variable", variables.check, refines=("variable-reference", "host-name", *_FAILURES)),
+    Rule("compose-database", databases.check, traits=Trait.MAY_BE_REMOTE, refines=_FAILURES),
+    Rule(
+        "compose-connection",
+        connections.check,
+        traits=Trait.NOTED | Trait.SERVING | Trait.MAY_BE_REMOTE,
+        refines=(*_ADDRESSES, *_FAILURES),
+    ),
     Rule("sub-path", sub_path.check),
     Rule("line-ends", line_ends.check),
     Rule("container-start", container_start.check, traits=Trait.UNEXPLAINED),
@@ -111,9 +120,9 @@ BUILTIN_RULES = (
     Rule("argo-application", argo_application.check),
     Rule("custom-resource", custom_resource.check),
     Rule("logged-error", logged_error.check, is_fallback=True, traits=Trait.SYMPTOM | Trait.QUOTES_LOG),
-    Rule("compose-port", ports.check),
-    Rule("compose-healthcheck", healthchecks.check),
-    Rule("compose-state", states.check, traits=Trait.NOTED | Trait.WAITS),
+    Rule("compose-port", ports.check, refines=("probe", "service-port", "stalled")),
+    Rule("compose-healthcheck", healthchecks.check, refines=("probe", "stalled")),
+    Rule("compose-state", states.check, traits=Trait.NOTED | Trait.WAITS, refines=("service-selector", "stalled")),
     Rule("stalled", stalled.check, is_fallback=True, traits=Trait.UNEXPLAINED),
     Rule("failing-span", failing_span.check, traits=Trait.SYMPTOM),
     Rule("alert", alert.check),

@@ -8,6 +8,7 @@ from sextant._diagnosis.calls import called_services
 from sextant._diagnosis.catalog import BUILTIN_RULES
 from sextant._diagnosis.changes import changes_before
 from sextant._diagnosis.compose.project import PROJECT_KIND, owners
+from sextant._diagnosis.compose.refinement import Result, refined
 from sextant._diagnosis.compose.translation import adapted, translated
 from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
 from sextant._diagnosis.leads import circumstances, leads
@@ -140,15 +141,22 @@ def _forests(_snapshot: Snapshot) -> dict[tuple[Rule, ...], list[_Node]]:
 
 
 def _apply(snapshot: Snapshot, rules: Iterable[Rule]) -> list[_Node]:
+    results = [(rule, finding) for rule in rules for finding in _findings(snapshot, rule)]
+    if not any(rule.refines or Trait.NOT_FOR_COMPOSE in rule.traits for rule, _ in results):
+        return _nodes(snapshot, results)
+    general = _nodes(snapshot, ((rule, finding) for rule, finding in results if not rule.refines))
+    return _nodes(snapshot, refined(snapshot, results, [(node.rule, node.finding) for node in general]))
+
+
+def _nodes(snapshot: Snapshot, results: Iterable[Result]) -> list[_Node]:
     nodes: list[_Node] = []
     explained: set[ObjectRef] = set()
-    for rule in rules:
-        for finding in _findings(snapshot, rule):
-            if rule.is_fallback and explained.issuperset(finding.affected or (finding.object,)):
-                continue
-            nodes.append(_Node(finding, len(nodes), _reach(snapshot, finding), rule))
-            if finding.severity != "info" and not rule.is_advisory:
-                explained.update(nodes[-1].reach)
+    for rule, finding in results:
+        if rule.is_fallback and explained.issuperset(finding.affected or (finding.object,)):
+            continue
+        nodes.append(_Node(finding, len(nodes), _reach(snapshot, finding), rule))
+        if finding.severity != "info" and not rule.is_advisory:
+            explained.update(nodes[-1].reach)
     return nodes
 
 
@@ -156,7 +164,7 @@ def _findings(snapshot: Snapshot, rule: Rule) -> list[Finding]:
     """Run a rule, merging its findings that have the same object and cause. A rule that fails is a finding itself."""
     found: list[Finding] = []
     try:
-        found += filter(None, (adapted(snapshot, rule, finding) for finding in rule.check(snapshot)))
+        found += (adapted(snapshot, rule, finding) for finding in rule.check(snapshot))
     except Exception as error:  # noqa: BLE001 - one odd object or faulty plug-in must not hide the other findings
         cause = f"the rule failed, so problems may be missing: {one_sentence(error)}"
         found.append(Finding(ObjectRef("Rule", "", rule.name), cause, "Report this as a bug.", severity="warning"))

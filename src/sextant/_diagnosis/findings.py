@@ -40,7 +40,7 @@ class Finding:
     ``since`` is the Unix time at which the trouble began, if the rule has seen its beginning.
 
     For an object of a Compose project, the engine adds Compose's names: ``service``, ``project`` and the other
-    ``affected_services``.
+    ``affected_services``. ``compose_rule`` is the rule for Compose that has made the finding, if one has.
     """
 
     object: ObjectRef
@@ -56,3 +56,4 @@ class Finding:
     service: str = ""
     project: str = ""
     affected_services: tuple[str, ...] = ()
+    compose_rule: str = ""

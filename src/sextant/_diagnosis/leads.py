@@ -6,6 +6,7 @@ from dataclasses import replace
 from sextant._diagnosis.calls import calls
 from sextant._diagnosis.changes import changes_before
 from sextant._diagnosis.compose import connections, databases, mounts, ports
+from sextant._diagnosis.compose.project import owners
 from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
 from sextant._diagnosis.pods import (
     RECENT_SECONDS,
@@ -39,7 +40,7 @@ def leads(snapshot: Snapshot) -> Iterator[Finding]:
     for stale in snapshot.derived(stale_configuration.outdated):
         yield replace(stale, severity="info", rule="stale-configuration")
     for rule, check in _COMPOSE_NOTES.items():
-        yield from (replace(note, rule=f"compose-{rule}") for note in check(snapshot))
+        yield from (replace(note, rule=f"compose-{rule}", compose_rule=f"compose-{rule}") for note in check(snapshot))
     yield from _suspicious_specs(snapshot)
     yield from _restarts(snapshot)
     yield from _closed_ports(snapshot)
@@ -93,6 +94,9 @@ def _closed_ports(snapshot: Snapshot) -> Iterator[Finding]:
 
 def _missing_services(snapshot: Snapshot) -> Iterator[Finding]:
     for call in snapshot.derived(calls):
+        client = snapshot.derived(owners).get(ObjectRef.of(call.pod))
+        if client and client.shared_networks:
+            continue
         service = call.service
         if service and not call.is_tentative and snapshot.lacks("Service", service.namespace, service.name):
             cause = f"there is no Service {service.name} in namespace {service.namespace}; that matters if it is used"

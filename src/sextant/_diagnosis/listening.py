@@ -1,6 +1,7 @@
 """The ports on which a pod listens: as its sockets show, or else as its log announces."""
 
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from sextant._diagnosis.findings import Evidence, ObjectRef
@@ -10,6 +11,7 @@ from sextant._diagnosis.wording import listing
 from sextant.api.pod_ports import FIRST_EPHEMERAL_PORT, TOOL_PORTS
 from sextant.foundation.jsonio import JSONObject
 
+_LOOPBACK_PREFIXES = ("127.", "::ffff:127.", "::ffff:7f")
 _PROXY_PORTS = range(15000, 15100)
 _ANNOUNCEMENT = re.compile(
     r"(?i)\b(?:listen(?:ing)?|running|serving|started)\b[\w ]{0,30}?\b(?:on|at)\b:? (?!\d\d?:)(?:port(?:\(s\))?:? )?"
@@ -38,9 +40,7 @@ def listeners(snapshot: Snapshot, pod: JSONObject) -> Listeners:
             if (match := _ANNOUNCEMENT.search(line)) and _is_own(port := int(match["port"])):
                 sockets.append(((match["host"] or "").strip("[]"), port))  # "localhost" is often only a link to click
                 evidence += quote_log(tail, line)
-    reachable = {
-        port for host, port in sockets if not host.startswith(("127.", "::ffff:127.", "::ffff:7f")) and host != "::1"
-    }
+    reachable = set(_reachable(sockets))
     loopback = {port for _, port in sockets} - reachable
     return Listeners(tuple(sorted(reachable)), tuple(sorted(loopback)), tuple(evidence[:2]))
 
@@ -51,6 +51,30 @@ def usual_port(container: Container) -> int | None:
     if container.spec.get("command") or container.spec.get("args") or any(re.search("etc|conf", one) for one in mounts):
         return None
     return _IMAGE_PORTS.get(container.image_name)
+
+
+def port_mismatch(container: JSONObject, sockets: Sequence[tuple[str, int]]) -> str:
+    """Return how a pod's ``sockets`` miss the port of the container's readiness probe, with the remedy, or ""."""
+    probe = container.get("readinessProbe") or {}
+    probed = (probe.get("tcpSocket") or probe.get("httpGet") or probe.get("grpc") or {}).get("port")
+    named = {port["name"]: port["containerPort"] for port in container.get("ports") or () if "name" in port}
+    if not isinstance(expected := named.get(probed, probed), int) or expected in _reachable(sockets):
+        return ""
+    if any(port == expected for _, port in sockets):
+        return f"only the pod itself can reach the port {expected}: listen on 0.0.0.0"
+    if not (
+        others := [(host, port) for host, port in sockets if port < FIRST_EPHEMERAL_PORT and port not in TOOL_PORTS]
+    ):
+        return ""
+    if reachable := _reachable(others):
+        remedy = f"listen on {expected}, or name {reachable[0]} in its place in ports, EXPOSE or the probe"
+    else:
+        remedy = f"listen on 0.0.0.0:{expected}"
+    return f"the port {expected} is expected: {remedy}"
+
+
+def _reachable(sockets: Sequence[tuple[str, int]]) -> list[int]:
+    return sorted({port for host, port in sockets if not host.startswith(_LOOPBACK_PREFIXES) and host != "::1"})
 
 
 def _is_own(port: int) -> bool:

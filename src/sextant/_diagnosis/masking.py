@@ -1,14 +1,26 @@
 """Takes secrets out of findings, which people paste into tickets. The rules see the text as it is."""
 
+import re
 from dataclasses import replace
 
 from sextant._diagnosis.calls import environment
 from sextant._diagnosis.findings import Finding
 from sextant._diagnosis.pods import containers
 from sextant._diagnosis.snapshot import Snapshot
-from sextant.foundation._secrets import MASK, is_secret_name, mask_secrets
+from sextant.foundation._secrets import MASK, is_secret_name, mask_secrets, split_login
 
 _SHORTEST_VALUE = 6
+
+
+def _secrets_in(name: str, value: str) -> list[str]:
+    """Return a secret variable's value, or a URL's password with the pieces that a parser may take for an address."""
+    if is_secret_name(name):
+        return [value]
+    scheme, login, _ = split_login(value)
+    password = login.partition(":")[2] if scheme else ""
+    if re.match(r"\d+/|\$[({]", password):  # a port before a path with an @, or a reference
+        return []
+    return [password, *re.split(r"[@#/?]", password)]
 
 
 def without_secrets(snapshot: Snapshot, finding: Finding) -> Finding:
@@ -18,8 +30,9 @@ def without_secrets(snapshot: Snapshot, finding: Finding) -> Finding:
         value
         for pod in filter(None, map(snapshot.find, quoted))
         for container in containers(pod)
-        for name, value in environment(snapshot, container).items()
-        if is_secret_name(name) and len(value) >= _SHORTEST_VALUE
+        for name, text in environment(snapshot, container).items()
+        for value in _secrets_in(name, text)
+        if len(value) >= _SHORTEST_VALUE
         if not all(character.islower() or character in "-_./" for character in value)  # "postgres" also names things
     }
 

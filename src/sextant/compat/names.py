@@ -191,6 +191,7 @@ RENAMED: dict[str, str] = {
     "sextant.dev.compose:find_compose_file": "sextant.compat.dev_compose:find_compose_file",
     "sextant.dev.compose:translate": "sextant.compat.dev_compose:translate",
     "sextant.dev.failures:hidden_modules_hints": "sextant.compat._dev_hints:hidden_modules_hints",
+    "sextant.dev.listening:port_mismatch": "sextant._diagnosis.listening:port_mismatch",
     "sextant.dev.pipeline:Project": "sextant.dev.release:Project",
     "sextant.dev.ports:listening_sockets": "sextant._diagnosis.sockets:listening_sockets",
     "sextant.dev.ports:parse_listeners": "sextant._diagnosis.sockets:parse_listeners",

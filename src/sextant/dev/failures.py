@@ -6,6 +6,7 @@ from dataclasses import replace
 import click
 
 from sextant._diagnosis.collector import collect
+from sextant._diagnosis.compose.images import unbuilt_image
 from sextant._diagnosis.engine import diagnose
 from sextant._diagnosis.findings import Finding, ObjectRef
 from sextant._diagnosis.report import format_findings, format_unreadable
@@ -47,11 +48,7 @@ def missing_image_hints(release: Release, target: Target) -> list[str]:
     commands = {
         image: to_type("image", "build", "--load", "-t", image, folder, layout=target.layout) for image in missing
     }
-    return [
-        f"the image {image} was not pulled, and no service builds the Dockerfile in {folder}. If that makes it, give "
-        f"the service a 'build', or run: {command}"
-        for image, command in commands.items()
-    ]
+    return [f"{unbuilt_image(image, folder)}, or run: {command}" for image, command in commands.items()]
 
 
 async def explain_failed_start(

@@ -1,16 +1,14 @@
-"""What a project's programs listen on: a pod's sockets against its probe, and the protocol behind a localhost port."""
+"""Finds out the protocol behind a localhost port."""
 
 import asyncio
 import contextlib
 from collections.abc import Callable
 from dataclasses import replace
 
-from sextant._diagnosis.sockets import Sockets
-from sextant.api.pod_ports import FIRST_EPHEMERAL_PORT, TOOL_PORTS
+from sextant.api.pod_ports import TOOL_PORTS
 from sextant.cluster.settings import LOOPBACK
-from sextant.dev.ports import Endpoint, Protocol, reachable_ports
+from sextant.dev.ports import Endpoint, Protocol
 from sextant.foundation.clock import Clock, timeout
-from sextant.foundation.jsonio import JSONObject
 from sextant.wire.dialer import open_stream
 from sextant.wire.trust import client_context
 
@@ -21,26 +19,6 @@ _TLS_ALERT = b"\x15\x03"
 _GATEWAY_STATUSES = (b"502", b"503", b"504")
 OTHER_PROTOCOLS = (1025, 1433, 1521, 1883, 2181, 3306, 4222, 5432, 5672, 6379, 9042, 9092, 11211, 27017, *TOOL_PORTS)
 """The ports of databases, brokers and debuggers. A request would draw errors, and Redis takes it for an attack."""
-
-
-def port_mismatch(container: JSONObject, sockets: Sockets) -> str:
-    """Return how a pod's ``sockets`` miss the port of the container's readiness probe, with the remedy, or ""."""
-    probe = container.get("readinessProbe") or {}
-    probed = (probe.get("tcpSocket") or probe.get("httpGet") or probe.get("grpc") or {}).get("port")
-    named = {port["name"]: port["containerPort"] for port in container.get("ports") or () if "name" in port}
-    if not isinstance(expected := named.get(probed, probed), int) or expected in reachable_ports(sockets):
-        return ""
-    if any(port == expected for _, port in sockets):
-        return f"only the pod itself can reach the port {expected}: listen on 0.0.0.0"
-    if not (
-        others := [(host, port) for host, port in sockets if port < FIRST_EPHEMERAL_PORT and port not in TOOL_PORTS]
-    ):
-        return ""
-    if reachable := reachable_ports(others):
-        remedy = f"listen on {expected}, or name {reachable[0]} in its place in ports, EXPOSE or the probe"
-    else:
-        remedy = f"listen on 0.0.0.0:{expected}"
-    return f"the port {expected} is expected: {remedy}"
 
 
 async def with_protocol(endpoint: Endpoint, clock: Clock) -> Endpoint:

@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from datetime import datetime
 
+from sextant._diagnosis.listening import port_mismatch
 from sextant._diagnosis.sockets import application_sockets
 from sextant.api._docker_restarts import requested_run
 from sextant.api._projects import RESTARTS_WITH_ANNOTATION, Health, State, replica_of, services_of
@@ -17,7 +18,6 @@ from sextant.dev._chart_objects import is_hook_task
 from sextant.dev.deploying import Applied, revision_of
 from sextant.dev.errors import Cause, DevError
 from sextant.dev.excerpts import excerpt
-from sextant.dev.listening import port_mismatch
 from sextant.dev.ordering import Stage, StartQueue, dependencies_of
 from sextant.dev.reloader_crashes import has_crashed_under_reloader
 from sextant.dev.workloads import PROJECT_LABEL, describe

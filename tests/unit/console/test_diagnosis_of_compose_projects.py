@@ -10,12 +10,13 @@ import pytest
 from sextant._diagnosis.compose.host_files import read_files
 from sextant._diagnosis.engine import diagnose, notes
 from sextant._diagnosis.findings import ObjectRef
+from sextant._diagnosis.log_analysis import Run, analyze
 from sextant._diagnosis.log_records import parse_records
 from sextant._diagnosis.report import format_findings
 from sextant._diagnosis.snapshot import LogTail
 from sextant.api._projects import PROJECT_LABEL
 from sextant.api.changes import FieldChange
-from sextant.api.docker_annotations import STOPPED
+from sextant.api.docker_annotations import NETWORK_LABEL, SHARED_NETWORK, STOPPED
 from sextant.apimachinery import meta
 from sextant.dev.boundary import Boundary
 from sextant.dev.compose.completion import LocalNode, complete
@@ -24,10 +25,10 @@ from sextant.dev.composefile.loading import load_model
 from tests.support.applications import obj
 from tests.unit.console.test_diagnosis_of_causes import change
 from tests.unit.console.test_diagnosis_of_managed_clusters import ago, event
-from tests.unit.console.test_diagnosis_rules import snapshot
+from tests.unit.console.test_diagnosis_rules import NOW, snapshot
 
 ANY = "0.0.0.0"
-STATE_KEYS = ("log", "code", "listens", "check", "held", "stopped")
+STATE_KEYS = ("log", "code", "listens", "check", "held", "stopped", "waiting")
 CHECK = {"test": "curl -f http://localhost:8000/up", "retries": 1, "interval": "5s"}
 AFTER_API = {"depends_on": {"api": {"condition": "service_healthy"}}, "held": True}
 REFUSED = "ConnectionRefusedError: [Errno 111] Connection refused"
@@ -41,8 +42,9 @@ NGINX = (
 def pod_parts(workload, number, state):
     name, template, code = meta.name(workload), workload["spec"]["template"], state.get("code")
     ended = {"terminated": {"exitCode": code, "startedAt": ago(300), "finishedAt": ago(299)}}
-    is_ready = code is None and "check" not in state
+    is_ready = code is None and state.keys().isdisjoint(("check", "waiting"))
     run = {"running": {"startedAt": ago(300)}} if code is None else ended
+    run = {"waiting": state["waiting"]} if "waiting" in state else run
     status = {
         "phase": "Running",
         "podIP": f"10.88.0.{number + 10}",
@@ -59,7 +61,7 @@ def pod_parts(workload, number, state):
         yield event("Pod", f"{name}-0", "Unhealthy", f"Readiness probe failed: {state['check']}")
 
 
-def project(folder, files=(), **services):
+def project(folder, files=(), *, is_exact=True, extra=(), **services):
     for name, text in dict(files).items():
         (folder / name).mkdir() if text is None else (folder / name).write_bytes(text.encode())
     entries = {
@@ -70,18 +72,18 @@ def project(folder, files=(), **services):
     file.write_text(
         json.dumps({"name": "shop", "services": entries, "volumes": {"data": {}}, "networks": {"back": {}}})
     )
-    translation = translate_model(load_model([file], {}), Boundary.of(folder), is_exact=True)
+    translation = translate_model(load_model([file], {}), Boundary.of(folder), is_exact=is_exact)
     complete(translation, translation.objects, {}, {}, LocalNode("10.88.0.1"))
     states = {name.replace("_", "-"): state for name, state in services.items()}
     parts = [obj("ConfigMap", "sextant-dev.shop", data={"folder": str(folder), "composeFiles": str(file)})]
     for made in translation.objects:
         made["metadata"]["labels"] = {PROJECT_LABEL: "shop"}
         if made["kind"] in ("Service", "NetworkPolicy"):
-            parts.append(made)
+            parts.append(made | {"status": {"loadBalancer": {"ingress": [{"ip": "127.0.0.1"}]}}})
         elif made["kind"] == "Deployment" and not (state := states[meta.name(made)]).get("held"):
             parts += pod_parts(made, list(states).index(meta.name(made)), state)
     sockets = {ObjectRef("Pod", "shop", f"{name}-0"): one.get("listens", ()) for name, one in states.items()}
-    state = replace(snapshot(*parts), sockets=sockets)
+    state = replace(snapshot(*parts, *extra), sockets=sockets)
     return replace(state, files=read_files(state))
 
 
@@ -102,7 +104,40 @@ DB["environment"] = {"POSTGRES_USER": "app", "POSTGRES_PASSWORD": "Tr0ub4dor", "
 URL = "postgres://app:Tr0ub4dor@db:5432/shop"
 MYSQL = {"MYSQL_USER": "app", "MYSQL_PASSWORD": "one", "MYSQL_ROOT_PASSWORD": "two"}
 SOURCES = {"Dockerfile": "", "package.json": "{}"}
+JOINED = [obj("Namespace", "shop", metadata={"namespace": "", "labels": {f"{NETWORK_LABEL}infra": SHARED_NETWORK}})]
+ELSEWHERE = "postgres://app:other@pg:5432/shop"
 BROKEN = {
+    "web: nor on the network infra": {"web": uses(ELSEWHERE, "Error: getaddrinfo ENOTFOUND pg"), "extra": JOINED},
+    "web: code 1: Error: pg:5432 timed out": {"web": uses(ELSEWHERE, "Error: pg:5432 timed out"), "extra": JOINED},
+    "web: code 1: Error: pg:5432 refused": {"web": uses(ELSEWHERE, "Error: pg:5432 refused")},
+    "web: code 1: Error: connection to": {"web": uses(ELSEWHERE, LOGIN.replace("db", "pg")), "db": DB},
+    "web: code 1: Error: connection": {
+        "web": uses(URL, LOGIN),
+        "db": DB | {"environment": {"POSTGRES_USER_FILE": "/u"}},
+    },
+    "web: code 1: TypeError [ERR_": {"web": fails('TypeError [ERR_MISSING_ARGS]: "port" must be specified')},
+    "web: code 1: Error: mq:5672": {"web": fails("Error: mq:5672 refused"), "mq": serves(25672)},
+    "api: it is unhealthy": {"api": serves(8000, healthcheck=CHECK, check="error: not found")},
+    "web: or no init script has created": {
+        "web": fails(LOGIN.replace("app", "reader")),
+        "db": DB | {"volumes": ["./init:/docker-entrypoint-initdb.d"]},
+    },
+    "web: in the wrong place": {
+        "web": uses("postgres://app:a@Tr0ub4dor@db/shop", 'Error: host name "Tr0ub4dor@db": Name or service not known'),
+        "db": DB,
+    },
+    "web: NO_PROXY lacks": {
+        "web": fails(
+            "Error: proxy.test:3128 timed out",
+            environment={"HTTP_PROXY": "http://proxy.test:3128", "API_URL": "http://api:80"},
+        ),
+        "api": serves(80, expose=["80"]),
+    },
+    "db: MYSQL_USER is root": {"db": fails('[ERROR] [Entrypoint]: MYSQL_USER="root", MYSQL_USER and MYSQL_PASSWORD')},
+    "db: since 8.4": {"db": fails("[ERROR] unknown variable 'default-authentication-plugin=x'.", "[ERROR] Aborting")},
+    "web: authentication method": {"web": fails("Error: ER_NOT_SUPPORTED_AUTH_MODE: Client does not support")},
+    "es: too low for it": {"es": fails("bootstrap check failure: vm.max_map_count [65530] is too low")},
+    "web: refuses other containers": {"web": fails("ReplyError: DENIED Redis is running in protected mode")},
     "web: 5433 is the port that db publishes": {"web": uses("postgres://db:5433", REFUSED), "db": DB},
     "web: my_db:5433, but 5433": {"web": uses("postgres://my_db:5433", REFUSED), "my_db": DB},
     "web: db:5433, but": {"web": {"command": "sh -c 'until nc -z db 5433; do sleep 1; done'"}, "db": DB},
@@ -236,6 +271,9 @@ BROKEN = {
     },
 }
 HEALTHY = {
+    "a port for tests under dev": {"web": serves(3000, ports=["80:3000", "9230:9230"]), "is_exact": False},
+    "a service that dev holds back": {"web": {"held": True, "ports": ["80:80"]}, "db": DB, "is_exact": False},
+    "a stopped command line": {"web": {"code": 143, "stopped": True, "command": ["migrate", "&&", "serve"]}},
     "a port for tests": {"web": serves(3000, ports=["80:3000", "9230:9230"])},
     "a high port": {"web": serves(50051, ports=["50051:50051"])},
     "a finished task": {"seed": {"code": 0, "log": ["connect to localhost:5432: refused", "done"]}, "db": DB},
@@ -259,6 +297,61 @@ def test_the_one_cause_is_named_in_composes_words(tmp_path, expected):
 @pytest.mark.parametrize("name", HEALTHY)
 def test_a_healthy_project_has_no_finding(tmp_path, name):
     assert diagnose(project(tmp_path, **HEALTHY[name])) == []
+
+
+GENERAL_NAMES = {
+    "web: in the wrong place": ("host-name", "compose-variable"),
+    "web: nor on the network infra": ("host-name", "compose-connection"),
+    "web: code 1: Error: pg:5432 timed out": ("crash", ""),
+    "web: not the service api": ("logged-error", "compose-connection"),
+    "web: pg_main, but no service": ("host-name", "compose-connection"),
+    "api: the image has no curl": ("probe", "compose-healthcheck"),
+    "web: port 80, but it listens on 3000": ("service-port", "compose-port"),
+    "web: counts only at the first start": ("crash", "compose-database"),
+    "web: NO_PROXY lacks": ("client-address", ""),
+    "redis: 127.0.0.1 only": ("compose-port", "compose-port"),
+}
+
+
+@pytest.mark.parametrize("case", GENERAL_NAMES)
+def test_a_cause_keeps_the_name_of_the_general_rule_that_sees_it(tmp_path, case):
+    keys = BROKEN[case] | {"is_exact": False}
+    state = replace(project(tmp_path, **keys), ports={(ObjectRef("Pod", "shop", "web-0"), 80): "closed"})
+    causes = [(one.rule, one.compose_rule) for one in diagnose(state) if not one.caused_by]
+    assert causes == [GENERAL_NAMES[case]]
+
+
+@pytest.mark.parametrize(("path", "folder"), [("Dockerfile", ["."]), ("web/Dockerfile", ["./web"]), ("other", [])])
+def test_an_image_that_is_not_pulled_may_be_the_projects_own(tmp_path, path, folder):
+    web = {"waiting": {"reason": "ErrImagePull", "message": "app: not found"}}
+    [finding] = diagnose(project(tmp_path, {"web": None, path: ""}, web=web))
+    assert (finding.rule, re.findall(r"builds the Dockerfile in '(.*?)'", finding.next_step)) == ("image-pull", folder)
+
+
+def test_the_port_that_dev_waits_for_is_compared_with_the_sockets(tmp_path):
+    state = project(tmp_path, web=serves(3000, check="connection refused"), is_exact=False)
+    state.get("Pod", "shop", "web-0")["spec"]["containers"][0]["readinessProbe"] = {"tcpSocket": {"port": 80}}
+    [finding] = diagnose(replace(state))
+    assert (finding.rule, finding.cause) == ("probe", "it listens on 3000, but the port 80 is expected")
+
+
+def test_a_container_that_waits_at_its_prompt_need_not_listen(tmp_path):
+    closed = {(ObjectRef("Pod", "shop", "web-0"), 80): "closed"}
+    states = (project(tmp_path, web={"ports": ["80:80"], "tty": tty}) for tty in (True, False))
+    assert [len(diagnose(replace(state, ports=closed))) for state in states] == [0, 1]
+
+
+def test_a_name_on_a_shared_network_is_not_noted_as_missing(tmp_path):
+    states = (project(tmp_path, web={"environment": {"DB_URL": ELSEWHERE}}, extra=extra) for extra in (JOINED, ()))
+    assert [[note.rule for note in notes(state)] for state in states] == [[], ["host-name"]]
+
+
+@pytest.mark.parametrize("error", ["Error: connect ECONNREFUSED db:5432", "Error: getaddrinfo ENOTFOUND other-db"])
+def test_retries_at_the_start_are_no_finding(tmp_path, error):
+    lines = (error, error, error, "Connected to the database", "Listening on port 80")
+    analysis = analyze(parse_records(enumerate(lines, int(NOW) - 299)), Run(NOW - 300, NOW))
+    state = project(tmp_path, web=serves(80, log=lines), db=DB)
+    assert diagnose(replace(state, logs=[replace(state.logs[0], analysis=analysis)])) == []
 
 
 def test_a_service_that_waits_is_a_symptom(tmp_path):

@@ -8,13 +8,14 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from sextant._diagnosis.listening import port_mismatch
 from sextant._diagnosis.sockets import application_sockets, listening_sockets
 from sextant.api.pod_ports import DEBUG_PORT_ANNOTATION
 from sextant.client.resources import PODS
 from sextant.dev import workloads
 from sextant.dev.deploying import Applied
 from sextant.dev.errors import Cause
-from sextant.dev.listening import port_mismatch, with_protocol, with_upstream
+from sextant.dev.listening import with_protocol, with_upstream
 from sextant.dev.ports import Endpoint, LocalPorts, Protocol, expose
 from sextant.dev.rollout import Rollout
 from sextant.foundation.clock import SystemClock, VirtualClock

@@ -1,7 +1,7 @@
 """The diagnosis of Compose projects, whose users know services and a Compose file, not the objects made of them.
 
 ``project`` reads those objects back as services. ``failures`` and ``attempts`` pick from the logs what goes wrong now.
-The rules (``variables``, ``mounts``, ``databases``, ``connections``, ``ports``, ``healthchecks``, ``states``) name a
-cause only where the project's definition and an observed failure agree. They replace the general rules with the trait
-``NOT_FOR_COMPOSE``; what the others find, ``translation`` puts into Compose's words.
+The rules (``images``, ``variables``, ``mounts``, ``databases``, ``connections``, ``ports``, ``healthchecks``,
+``states``) name a cause only where the project's definition and an observed failure agree. ``refinement`` merges their
+findings with those of the general rules, which ``translation`` puts into Compose's words.
 """

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from sextant._diagnosis.calls import is_working
 from sextant._diagnosis.compose.attempts import OWN_HOSTS, Attempt, attempts, service_calls
 from sextant._diagnosis.compose.failures import failures
+from sextant._diagnosis.compose.ports import PEER_PORTS
 from sextant._diagnosis.compose.project import Service, network_policy_of, services
 from sextant._diagnosis.dependencies import usual_ports
 from sextant._diagnosis.findings import Finding
@@ -19,6 +20,7 @@ from sextant.apimachinery.labels import selector_from_label_selector
 
 _MACHINE = "host.docker.internal"
 _FOR_BROWSERS = re.compile(r"(VITE|REACT_APP|VUE_APP|(NEXT_|NUXT_)?PUBLIC)_(?!.*PROXY)")
+_AFTER_LOOKUP = r"refused|reset by peer|no route to host|ETIMEDOUT|\d+\.\d+\.\d+\.\d+"
 _SERVER_START_SECONDS = 120
 _Fault = tuple[str, str]
 """The cause and the next step."""
@@ -138,11 +140,25 @@ def _unknown_name(attempt: Attempt) -> _Fault | None:
         return f"it connects to {host}, a name that only Docker Desktop defines by itself", step
     if "." in host or not client.snapshot.lacks("Service", client.ref.namespace, host):
         return None
+    if attempt.failure.says(_AFTER_LOOKUP) and not LOOKUP_FAILURE.search(attempt.failure.text):
+        return None
+    if client.shared_networks:
+        return _unknown_on_shared_networks(attempt)
     names = list(map(str, client.others))
     meant = str(provider[0]) if provider else closest(host.replace("_", "-"), names)
     step = f"If {meant} is meant, use that name." if meant else f"Use a service's name ({listing(names)})."
     step += f" Otherwise add {host} to {client.file}, or start it with its profile."
+    step += " Another project's service needs an external network that both are on."
     return f"it connects to {host}, but no service that was started has that name", step
+
+
+def _unknown_on_shared_networks(attempt: Attempt) -> _Fault | None:
+    """Believe only a failed lookup of this very name: the other projects' services are not in the snapshot."""
+    if not attempt.is_named or not LOOKUP_FAILURE.search(attempt.failure.text):
+        return None
+    networks = listing(attempt.client.shared_networks)
+    cause = f"it connects to {attempt.host}, a name that it finds neither in its project nor on the network {networks}"
+    return cause, f"Correct the name. If it is another project's service, start that, and put it on {networks}."
 
 
 def _separate_networks(attempt: Attempt) -> _Fault | None:
@@ -173,7 +189,7 @@ def _wrong_port(attempt: Attempt) -> _Fault | None:
         return None
     if fault := _published_port_fault(server, attempt.port):
         return fault
-    if not server.sockets or not server.listening.reachable:
+    if not server.sockets or PEER_PORTS.issuperset(server.listening.reachable):
         return None
     ports = listing(server.listening.reachable)
     cause = f"it connects to {attempt}, but {server} listens on port {ports}"
@@ -199,5 +215,5 @@ def _too_early(attempt: Attempt) -> _Fault | None:
     cause = f"it has probably started before {server} was ready, and gave up; {server} accepts connections now"
     step = f"In {client.file}, give {server} a healthcheck, and {client} a depends_on with condition: service_healthy."
     if client.dependencies.get(server) == "service_healthy":
-        step = f"The healthcheck of {server} passes too early: make it connect over TCP, as with -h 127.0.0.1."
+        step = f"The healthcheck of {server} may pass too early: make it connect over TCP, as with -h 127.0.0.1."
     return cause, f"{step} For now: {client.command('restart')}"

@@ -10,11 +10,13 @@ from dataclasses import dataclass
 from urllib.parse import unquote
 
 from sextant._diagnosis.calls import called_services
+from sextant._diagnosis.compose.attempts import OWN_HOSTS, service_calls
 from sextant._diagnosis.compose.failures import Failure, explain, log_lines
 from sextant._diagnosis.compose.healthchecks import healthcheck_of
 from sextant._diagnosis.compose.mounts import describe_phantom, phantom_files
 from sextant._diagnosis.compose.project import Mount, Service, services
 from sextant._diagnosis.compose.variables import sample_advice
+from sextant._diagnosis.dependencies import usual_ports
 from sextant._diagnosis.findings import Evidence, Finding
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.suspicions import data_folder
@@ -130,8 +132,16 @@ def _database_for(failure: Failure) -> _Database | None:
     called = {ref.name for ref in called_services(client.snapshot, client.container.pod)}
     if any(one.service is client for one in found):
         return None
-    found = [one for one in found if one.service.ref.name in called] or found
+    named = [one for one in found if one.service.ref.name in called]
+    found = named or [one for one in found if not _calls_another(client, one.service)]
     return found[0] if len(found) == 1 else None
+
+
+def _calls_another(client: Service, server: Service) -> bool:
+    """Whether the client is set up for a server of the same kind elsewhere, as in another project."""
+    known = client.snapshot.derived(service_calls).get(client, ())
+    strangers = (call for call in known if call.host not in (*server.hosts, *OWN_HOSTS))
+    return any(call.port in usual_ports(server.container.image_name) for call in strangers)
 
 
 def _runs(service: Service, engine: _Engine) -> bool:
@@ -143,13 +153,21 @@ def _runs(service: Service, engine: _Engine) -> bool:
 def _refusal(failure: Failure) -> Finding | None:
     if not (database := _database_for(failure)):
         return None
+    if database.setting("(USER|USERNAME|DB|DATABASE)_FILE")[0]:  # the names are in secrets, which are not read
+        return None
     if named := failure.says(_DATABASE):
         fault = _unknown_database(database, named[1] or named[2])
     elif failure.kind in ("credentials", "no-credentials") or failure.says(_USER):
         fault = _refused_login(failure, database)
     else:
-        fault = _skipped_scripts(database) if failure.kind == "schema" and not failure.says("column") else None
+        fault = _missing_table(database) if failure.kind == "schema" and not failure.says("column") else None
     return failure.finding(*fault) if fault else None
+
+
+def _missing_table(database: _Database) -> tuple[str, str] | None:
+    if not (scripts := _skipped_scripts(database)):
+        return None
+    return f"a table is missing, either for want of a migration or because {scripts[0]}", scripts[1]
 
 
 def _outdated(database: _Database, variable: str) -> tuple[str, str] | None:
@@ -179,6 +197,9 @@ def _refused_login(failure: Failure, database: _Database) -> tuple[str, str] | N
     align = f"Give both the same in {server.file}. The server takes a new value only with an empty volume."
     if user != (created or database.engine.superuser) and not is_root:
         cause = f"it logs in as {user}, but {server} is set up for the user {created or database.engine.superuser}"
+        if any(mount.target.startswith(_INIT_FOLDER) for mount in server.mounts) and not failure.says("role "):
+            cause = f"{server} refuses {user}: its password is wrong, or no init script has created that user"
+            align = "Compare its login with the init scripts."
         scripts = _skipped_scripts(database)
         return (f"{cause}, and {scripts[0]}", f"{align} Or: {scripts[1]}") if scripts else (cause, align)
     if failure.says("role .* does not exist"):

@@ -13,7 +13,10 @@ from sextant._diagnosis.wording import listing, shorten
 from sextant.api._projects import Health
 from sextant.foundation.jsonio import JSONObject
 
-_MISSING = re.compile(r'exec: \\?"([^"\\]+)\\?": (?:executable file not found|stat )|([^\s:]+): (?:command )?not found')
+_MISSING = re.compile(
+    r'exec: \\?"([^"\\]+)\\?": (?:executable file not found|stat )'
+    r"|(?:sh|\b\d+): ([^\s:]+): (?:command )?not found"
+)
 _PORT = re.compile(r"(?:(?:localhost|127\.0\.0\.1|0\.0\.0\.0)[:/ ]|\s-[pP] |--port[= ])(\d{2,5})\b")
 _STATUS = re.compile(r"(?i)(?:error:?|HTTP/[\d.]+|response\.\.\.) (40[0-5])\b")
 _DEFAULT_RETRIES = 3

@@ -13,6 +13,7 @@ from itertools import islice
 from pathlib import Path
 
 from sextant._diagnosis.compose.failures import failures
+from sextant._diagnosis.compose.images import build_folders
 from sextant._diagnosis.compose.mounts import DEPENDENCY_FOLDERS, mounted_paths, script_names
 from sextant._diagnosis.compose.project import services
 from sextant._diagnosis.rules.line_ends import script_defect
@@ -34,6 +35,8 @@ def read_files(snapshot: Snapshot) -> dict[str, HostFile]:
         files |= _describe_all(
             service.folder, (Path(service.folder), *sources, *packages, *(one.parent for one in sources))
         )
+        if service.container.waiting:
+            files |= _describe_all(service.folder, map(Path, build_folders(service)))
     if not files:
         return files
     for service, own in replace(snapshot, files=files).derived(failures).items():

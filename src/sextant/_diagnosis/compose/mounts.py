@@ -130,7 +130,7 @@ def _packages(failure: Failure) -> Finding | None:
         for mount in service.mounts if is_missing or is_foreign else ():
             inner = f"{mount.target}/{folder}"
             if mount.source and not mount.host_path and mount.target.endswith(f"/{folder}"):
-                cause = f"{mount} keeps the packages of its first start, and hides those of a newer image"
+                cause = f"a package is missing or unfit, perhaps because {mount} keeps those of its first start"
                 return failure.finding(
                     cause, f"If {manifest} lists the package, install it in that volume, or remove the volume."
                 )
@@ -139,7 +139,8 @@ def _packages(failure: Failure) -> Finding | None:
             step = f"Add '{inner}' to the volumes of {service} in {service.file}, which keeps the image's."
             step += f" If the image has none, install them: {service.command('run --rm')} COMMAND"
             own = "the machine's own" if _entries(service, f"{mount.host_path}/{folder}") else "none"
-            return failure.finding(f"{mount} hides any {folder} of the image, and brings {own}", step)
+            cause = f"a package is missing or unfit, probably because {mount} hides any {folder} of the image"
+            return failure.finding(f"{cause}, and brings {own}", f"See that {manifest} lists it. {step}")
     return None
 
 

@@ -6,8 +6,10 @@ from dataclasses import replace
 
 from sextant._diagnosis.calls import called_services
 from sextant._diagnosis.compose.attempts import attempts_by_server
+from sextant._diagnosis.compose.failures import log_lines
 from sextant._diagnosis.compose.project import Service, projects, services
 from sextant._diagnosis.findings import Finding
+from sextant._diagnosis.listening import port_mismatch
 from sextant._diagnosis.pods import failed_exit, log_of, quote_log
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.suspicions import data_folder
@@ -16,7 +18,7 @@ from sextant.api.pod_ports import TOOL_PORTS
 
 _SETTLING_SECONDS = 10
 _SLOW_START_SECONDS = 90
-_PEER_PORTS = frozenset({4369, 7000, 9093, 9300, 25672})
+PEER_PORTS = frozenset({4369, 7000, 9093, 9300, 25672})
 """What RabbitMQ, Cassandra, Kafka and Elasticsearch open for their own kind, long before the clients' port."""
 _IDLE = re.compile(r"\bsleep (inf|\d{3})|tail -[fF] /dev/null|^(/bin/)?(ba)?sh$")
 
@@ -43,6 +45,10 @@ def notes(snapshot: Snapshot) -> Iterator[Finding]:
             if hidden := [port.target for port in service.ports if port.target in service.listening.loopback]:
                 cause = f"its published port {listing(hidden)} is open on 127.0.0.1 only"
                 yield service.finding(cause, "Make it listen on 0.0.0.0.", severity="info")
+
+
+def has_open_port(service: Service) -> bool:
+    return bool(service.pods) and any(_state(service, port.target) == "open" for port in service.ports)
 
 
 def _unserved_targets(service: Service) -> list[int | str]:
@@ -82,13 +88,18 @@ def _closed(service: Service) -> Finding | None:
     if not targets or service.uptime < _SETTLING_SECONDS:
         return None
     published = next((port.published for port in service.ports if port.target == targets[0]), targets[0])
-    if others := [port for port in known.reachable or known.loopback if port not in _PEER_PORTS]:
+    if others := [port for port in known.reachable or known.loopback if port not in PEER_PORTS]:
+        if not service.ports and (mismatch := port_mismatch(service.container.spec, service.sockets)):
+            expectation, _, remedy = mismatch.partition(": ")
+            cause = f"it listens on {listing(others)}, but {expectation}"
+            return service.finding(cause, f"Make it {remedy}.", *known.evidence)
         actual = published if published in others else others[0]
         cause = f"ports leads to its port {targets[0]}, but it listens on {listing(others)}"
         step = f"Write '{published}:{actual}' under ports in {service.file}, or make it listen on {targets[0]}."
         step += "" if known.reachable else " It must also listen on 0.0.0.0, not on 127.0.0.1."
         return service.finding(cause, step, *known.evidence)
-    if service.uptime < _SLOW_START_SECONDS or _IDLE.search(" ".join(service.words)):
+    is_prompt = service.container.spec.get("tty") and not service.words and not log_lines(service)[3:]
+    if service.uptime < _SLOW_START_SECONDS or is_prompt or _IDLE.search(" ".join(service.words)):
         return None
     cause = f"it has run for {span_of_time(service.uptime)}, but nothing listens on its port {targets[0]}"
     step = f"See what it waits for, and whether its command starts the server: {service.command('logs')}"

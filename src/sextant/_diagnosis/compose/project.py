@@ -12,8 +12,16 @@ from sextant._diagnosis.pods import Container, containers, is_ready, status_of
 from sextant._diagnosis.services import selector_of
 from sextant._diagnosis.snapshot import Snapshot, group
 from sextant.api import _projects
+from sextant.api._docker_restarts import is_stopped
 from sextant.api._projects import PROJECT_LABEL, SERVICE_ANNOTATION, ProjectService, PublishedPort, Replica
-from sextant.api.docker_annotations import DNS_ALIASES, annotation, listed_names
+from sextant.api.docker_annotations import (
+    ALL_PORTS,
+    DNS_ALIASES,
+    NETWORK_LABEL,
+    SHARED_NETWORK,
+    annotation,
+    listed_names,
+)
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
 
@@ -66,6 +74,27 @@ class Service:
     @property
     def others(self) -> "list[Service]":
         return [other for other in self.snapshot.derived(projects)[self.project] if other is not self]
+
+    @property
+    def is_exact(self) -> bool:
+        """Whether ``sextant compose`` has deployed it, not ``dev``."""
+        return any(annotation(front, _projects.EXACT_ANNOTATION) for front in self.fronts)
+
+    @property
+    def is_built(self) -> bool:
+        return any(annotation(front, ALL_PORTS) for front in self.fronts)
+
+    @property
+    def is_stopped(self) -> bool:
+        return is_stopped(self.container.pod)
+
+    @property
+    def shared_networks(self) -> list[str]:
+        """The external or named networks of its namespace, on which other projects' names resolve too."""
+        namespace = self.snapshot.get("Namespace", "", self.ref.namespace)
+        labels = meta.labels(namespace) if namespace else {}
+        shared = (key for key, value in labels.items() if key.startswith(NETWORK_LABEL) and value == SHARED_NETWORK)
+        return [key.removeprefix(NETWORK_LABEL) for key in shared]
 
     @property
     def folder(self) -> str:

@@ -10,7 +10,6 @@ from sextant._diagnosis.findings import Evidence, Finding
 from sextant._diagnosis.pods import failed_exit, log_of, quote_log
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.wording import listing, shorten
-from sextant.api._docker_restarts import is_stopped
 from sextant.api._projects import Health, State
 from sextant.api._workloads.rollout import condition
 from sextant.api.docker_annotations import UNHEALTHY_AFTER, seconds_in
@@ -40,12 +39,15 @@ def _idle(service: Service) -> Finding | None:
     container = service.container
     if not service.deployed:
         return _not_started(service)
-    if service.obj["spec"].get("replicas") == 0 or is_stopped(container.pod):
+    if service.obj["spec"].get("replicas") == 0 or service.is_stopped:
         return service.finding("it is stopped", service.command("start"), severity="info")
     has_finished = container.terminated.get("exitCode") == 0 and not failed_exit(service.snapshot, container)
     if not has_finished or service.ref.kind == "Job":
         return None
-    is_awaited = any(other.dependencies.get(service) == "service_healthy" for other in service.others)
+    goals = {other.dependencies.get(service) for other in service.others}
+    if "service_completed_successfully" in goals:
+        return None
+    is_awaited = "service_healthy" in goals
     cause = "its command has ended with code 0, so it no longer runs"
     log = quote_log(log_of(service.snapshot, container))
     if service.words:

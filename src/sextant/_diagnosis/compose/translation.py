@@ -17,7 +17,7 @@ from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.suspicions import stray_characters
 from sextant._diagnosis.wording import listing
 from sextant.api._projects import COMPOSE_PROJECT_ANNOTATION
-from sextant.api.docker_annotations import ALL_PORTS, annotation
+from sextant.api.docker_annotations import annotation
 
 _REMEDIES = {
     "read-only": "Add a tmpfs or a volume for that path in {file}, or remove read_only or :ro.",
@@ -40,6 +40,16 @@ _REMEDIES = {
 _PHRASES = (
     *((re.escape(known.remedy), _REMEDIES[known.name]) for known in SIGNATURES if known.name in _REMEDIES),
     (r"kubectl (-n \S+ )?logs \S+( -c \S+)?( --previous)?", "{logs}"),
+    (r"kubectl (-n \S+ )?describe \S+", "{logs}"),
+    (r"kubectl (-n \S+ )?rollout restart \S+", "{restart}"),
+    (r"kubectl (-n \S+ )?scale \S+ --replicas=1", "{start}"),
+    (r"kubectl (-n \S+ )?edit \S+", "edit {file}"),
+    (r"hostAliases", "extra_hosts"),
+    (r"no Service or pod", "no service"),
+    (
+        r"a Service's name: addresses change when pods and Services",
+        "a service's name: addresses change when containers",
+    ),
     (re.escape(UNHIDE), "If the image has that file, narrow or remove the mount in {file}."),
     (r"Its resolver must be .*", "Use 'resolver 127.0.0.11', and a service's name."),
     (r"the Services' names and namespaces, and check the pod's DNS", "the services' names in {file}"),
@@ -66,13 +76,10 @@ _OBJECT = re.compile(r"(?<![\w/])(?:(?:deployment|job|service)/|pod |(?<=of )con
 _KUBERNETES_ONLY = "is probably not expanded: Kubernetes"
 
 
-def adapted(snapshot: Snapshot, rule: Rule, finding: Finding) -> Finding | None:
-    """Drop a finding that a rule for Compose makes instead, and let those rules explain the others."""
-    if not (service := snapshot.derived(owners).get(finding.object)):
-        return finding
-    if Trait.NOT_FOR_COMPOSE in rule.traits:
-        return None
-    if Trait.UNEXPLAINED not in rule.traits:
+def adapted(snapshot: Snapshot, rule: Rule, finding: Finding) -> Finding:
+    """Let the rules for Compose explain a finding that only says how a service fails."""
+    service = snapshot.derived(owners).get(finding.object)
+    if not service or Trait.UNEXPLAINED not in rule.traits:
         return finding
     servers = (attempt.server.ref for attempt in snapshot.derived(attempts)[service] if attempt.server)
     evidence = (*finding.evidence, *(Evidence("spec", text) for text in _oddities(service)))
@@ -98,7 +105,7 @@ def translated(snapshot: Snapshot, finding: Finding) -> Finding:
     return replace(
         finding,
         cause=_reworded(service, cause, subject="it") + colon + quote,
-        next_step=_reworded(service, finding.next_step) + _folder_advice(service, finding),
+        next_step=_next_step(service, finding),
         evidence=tuple(_reworded_evidence(service, one) for one in evidence),
         service=str(service),
         project=annotation(service.obj, COMPOSE_PROJECT_ANNOTATION),
@@ -112,8 +119,9 @@ def _reworded_evidence(service: Service, evidence: Evidence) -> Evidence:
 
 
 def _reworded(service: Service, text: str, subject: str = "") -> str:
+    commands = {verb: service.command(verb) for verb in ("logs", "restart", "start")}
     for pattern, template in _PHRASES:
-        replacement = template.format(file=service.file, logs=service.command("logs"))
+        replacement = template.format(file=service.file, **commands)
         text = re.sub(pattern, replacement.replace("\\", r"\\"), text)
     names = {ref.name: str(one) for one in (service, *service.others) for ref in (one.ref, *one.pods)}
     if subject and (first := _OBJECT.match(text)) and names.get(first[1]) == str(service):
@@ -121,12 +129,8 @@ def _reworded(service: Service, text: str, subject: str = "") -> str:
     return _OBJECT.sub(lambda match: names.get(match[1], match[0]), text)
 
 
-def _folder_advice(service: Service, finding: Finding) -> str:
-    """Add what the project's folder suggests: a sample of ``.env``, or a Dockerfile that nothing builds."""
-    if finding.rule == "crash" and finding.next_step:
-        return sample_advice(service).replace(" ", "\n", 1)
-    folder = service.snapshot.files.get(service.folder)
-    is_any_built = any(annotation(front, ALL_PORTS) for one in (service, *service.others) for front in one.fronts)
-    if finding.rule == "image-pull" and folder and "Dockerfile" in folder.entries and not is_any_built:
-        return f"\nIf the project's Dockerfile makes this image, give {service} 'build: .' in {service.file}."
-    return ""
+def _next_step(service: Service, finding: Finding) -> str:
+    step = _reworded(service, finding.next_step)
+    if finding.rule == "crash" and step and not finding.compose_rule:
+        return step + sample_advice(service).replace(" ", "\n", 1)
+    return step

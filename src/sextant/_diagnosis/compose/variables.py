@@ -11,8 +11,9 @@ from sextant._diagnosis.network_errors import LOOKUP_FAILURE
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.suspicions import stray_characters
 from sextant._diagnosis.wording import closest
+from sextant.foundation._secrets import is_secret_name
 
-_NAME = re.compile(r"\b[A-Z][A-Z\d]*(?:_[A-Z\d]+)+\b")
+_NAME = re.compile(r"\b(?!ERR?_)[A-Z][A-Z\d]*(?:_[A-Z\d]+)+\b")  # ERR_… is an error code
 _UNSET = (
     r"not (set|specified|defined|provided)|(must|need to) (be set|specify|not be empty)|required|missing|KeyError|empty"
 )
@@ -24,7 +25,7 @@ _OPERATORS = ("&&", "||", "|", ";")
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     yield from explain(snapshot, _malformed, _unexpanded, _unset)
     for service in services(snapshot):
-        if not service.container.running and service.container.last_exit:
+        if not service.container.running and service.container.last_exit and not service.is_stopped:
             yield from _without_shell(service)
 
 
@@ -83,7 +84,8 @@ def _unexpanded(failure: Failure) -> Finding | None:
                 step = (
                     "Write ${NAME}, which Compose fills in from .env; or, for a variable of the container, use sh -c."
                 )
-                return failure.finding(f"{reference} in {place} reaches the program unexpanded", step)
+                shown = "a $" if is_secret_name(place) or "@" in text else reference
+                return failure.finding(f"{shown} in {place} reaches the program unexpanded", step)
     return None
 
 
