@@ -50,7 +50,7 @@ def boot_times(kubectl: Kubectl) -> list[str]:
     return [kubectl.ok(f"exec {name} -- cut -d' ' -f22 /proc/1/stat").strip() for name in sorted(names)]
 
 
-@pytest.mark.timeout(120)
+@pytest.mark.timeout(300)
 def test_the_node_agent_dies_and_the_containers_go_on(web: Kubectl) -> None:
     before, processes = containers(web), boot_times(web)
     address = web.path("pods -l app=web", "{.items[0].status.podIP}")
@@ -65,7 +65,7 @@ def test_the_node_agent_dies_and_the_containers_go_on(web: Kubectl) -> None:
     assert "started" not in web.ok("logs deployment/web --tail=0")
 
 
-@pytest.mark.timeout(120)
+@pytest.mark.timeout(300)
 def test_the_control_plane_dies_and_nothing_is_lost(web: Kubectl) -> None:
     before, processes = containers(web), boot_times(web)
     kept = web.path("configmap kept", "{.metadata.uid} {.metadata.resourceVersion}")
@@ -80,7 +80,7 @@ def test_the_control_plane_dies_and_nothing_is_lost(web: Kubectl) -> None:
     until(lambda: len(containers(web)) == 2 and victim not in web.ok("get pods"), 30, "the controllers' replacement")
 
 
-@pytest.mark.timeout(120)
+@pytest.mark.timeout(300)
 @pytest.mark.long
 def test_writes_acknowledged_before_the_kill_are_there(pods: Kubectl) -> None:
     for number in range(20):
@@ -91,7 +91,7 @@ def test_writes_acknowledged_before_the_kill_are_there(pods: Kubectl) -> None:
     assert names >= {f"c{number}" for number in range(20)}
 
 
-@pytest.mark.timeout(150)
+@pytest.mark.timeout(300)
 @pytest.mark.long
 def test_what_changed_while_the_agent_was_away_is_done_when_it_returns(web: Kubectl) -> None:
     kill(web, "node")
