@@ -5,6 +5,7 @@ Usage: scripts/fetch_web_libraries.py
 
 The build hook runs this, so it uses only the standard library. It downloads the archives in package-lock.json with the
 user's settings for npm, and checks their hashes. Each library becomes one ES module, so the pages need no bundler.
+Where the registry is out of its reach, npm does that if it is installed: it has a cache, and knows more proxies.
 """
 
 import base64
@@ -15,10 +16,12 @@ import os
 import re
 import shutil
 import ssl
+import subprocess
 import sys
 import tarfile
+import tempfile
 import urllib.request
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from http import HTTPStatus
 from http.client import HTTPException, HTTPResponse, InvalidURL
@@ -32,6 +35,7 @@ _STYLES = {"uplot": "dist/uPlot.min.css", "@xterm/xterm": "css/xterm.css"}
 _IMPORT = re.compile(r"""^((?:import|export) .* from )['"]([^.'"][^'"]*)['"]""", re.MULTILINE)
 _VARIABLE = re.compile(r"\$\{([^${}?]+)(\?)?\}")  # ${TOKEN}, or ${TOKEN?} if it may be unset
 _TIMEOUT_SECONDS = 30
+_NPM_SECONDS = 180
 _PARALLEL_DOWNLOADS = 6
 _MAX_REDIRECTS = 10
 _MAX_BYTES = 64 << 20
@@ -48,7 +52,11 @@ class _NotFoundError(FetchError):
     """The registry has answered 404."""
 
 
-class _TransientError(FetchError):
+class _UnreachableError(FetchError):
+    """The registry cannot be asked."""
+
+
+class _TransientError(_UnreachableError):
     """Another attempt may succeed."""
 
 
@@ -147,7 +155,7 @@ def _proxies_for(url: str, settings: Settings) -> dict[str, str]:
     if not proxy or any(f".{parts.hostname}".endswith(f".{domain.strip('.')}") for domain in exempt):
         return {}
     if "://" in proxy and not proxy.lower().startswith("http://"):
-        raise FetchError(f"only an http:// proxy can be used, not {proxy.partition('://')[0]}://")
+        raise _UnreachableError(f"without npm, only an http:// proxy can be used, not {proxy.partition('://')[0]}://")
     return {parts.scheme: proxy}
 
 
@@ -252,6 +260,40 @@ def _locked_files(package: str, locked: Mapping[str, str], settings: Settings) -
         return {member.name.partition("/")[2]: file.read() for member in tar if (file := tar.extractfile(member))}
 
 
+def _download_all(locked: Mapping[str, Mapping[str, str]]) -> list[dict[str, bytes]]:
+    settings = _read_settings()
+    if settings.get("offline") == "true":
+        raise _UnreachableError("npm's setting offline is true")
+    with ThreadPoolExecutor(_PARALLEL_DOWNLOADS) as pool:
+        return list(pool.map(lambda package: _locked_files(package, locked[package], settings), locked))
+
+
+def _install_all(npm: str, packages: Iterable[str]) -> list[dict[str, bytes]]:
+    """Return the files of each package by way of npm, which checks the locked hashes too."""
+    flags = ["--omit=dev", "--ignore-scripts", "--no-audit", "--no-fund", "--fetch-retries=1", "--loglevel=error"]
+    authorities = ssl.get_default_verify_paths().cafile  # Node does not trust the machine's by itself
+    env = ({"NODE_EXTRA_CA_CERTS": authorities} if authorities else {}) | dict(os.environ)
+    with tempfile.TemporaryDirectory() as work:
+        for name in ("package.json", "package-lock.json", ".npmrc"):
+            if (ROOT / name).exists():
+                shutil.copy(ROOT / name, work)
+        try:
+            subprocess.run(
+                [npm, "ci", *flags], cwd=work, env=env, capture_output=True, text=True, timeout=_NPM_SECONDS, check=True
+            )
+        except subprocess.TimeoutExpired as error:
+            raise FetchError(f"npm did not finish within {_NPM_SECONDS} s") from error
+        except subprocess.CalledProcessError as error:
+            raise FetchError(f"npm failed: {' '.join(error.stderr.splitlines()[:3])}") from error
+        return [_files_below(Path(work, "node_modules", package)) for package in packages]
+
+
+def _files_below(folder: Path) -> dict[str, bytes]:
+    if not folder.is_dir():
+        raise FetchError(f"npm has not installed {folder.name}")
+    return {file.relative_to(folder).as_posix(): file.read_bytes() for file in folder.rglob("*") if file.is_file()}
+
+
 def _file_name(package: str) -> str:
     return package.removeprefix("@").replace("/", "-")
 
@@ -286,13 +328,14 @@ def fetch() -> None:
     """Bring the libraries up to date. On failure, those of an earlier run stay as they are."""
     if is_current():
         return
-    settings = _read_settings()
-    if settings.get("offline") == "true":
-        raise FetchError("npm's setting offline is true")
     entries = json.loads((ROOT / "package-lock.json").read_bytes())["packages"]
     locked = {path.removeprefix("node_modules/"): one for path, one in entries.items() if path and not one.get("dev")}
-    with ThreadPoolExecutor(_PARALLEL_DOWNLOADS) as pool:
-        contents = list(pool.map(lambda package: _locked_files(package, locked[package], settings), locked))
+    try:
+        contents = _download_all(locked)
+    except _UnreachableError:
+        if not (npm := shutil.which("npm")):
+            raise
+        contents = _install_all(npm, locked)
     assets = {"LICENSES.txt": "\n".join(map(_notice, locked, contents)).encode()}
     for package, files in zip(locked, contents, strict=True):
         assets |= _assets(package, files)

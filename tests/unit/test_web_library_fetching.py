@@ -198,3 +198,19 @@ def test_https_needs_the_cafile_and_keeps_the_token_from_others(script, registry
     script.fetch()
     assert set(secure.logins.values()) == {"Bearer secret"}
     assert registry.logins == {secure.host.removeprefix("//"): None}
+
+
+@pytest.mark.parametrize("setting", ["offline", "proxy=socks5://HOST", "https-proxy=https://HOST"])
+def test_npm_takes_over_what_only_it_can_do(script, registry, tmp_path, monkeypatch, setting):
+    for name, path in {"plain": PLAIN, "@acme/ui": SCOPED}.items():
+        with tarfile.open(fileobj=io.BytesIO(ARCHIVES[path])) as tar:
+            (folder := tmp_path / "cached" / name).mkdir(parents=True)
+            for member in tar:
+                (folder / Path(member.name).name).write_bytes(tar.extractfile(member).read())
+    (tmp_path / "npm").write_text('#!/bin/sh\ntest -f package-lock.json && /bin/cp -r "$HOME/cached" node_modules')
+    (tmp_path / "npm").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    configure(setting.replace("//HOST", registry.host))
+    script.fetch()
+    assert (script.TARGET / "plain.js").read_text() == 'import { a } from "./acme-ui.js";'
+    assert not registry.logins
