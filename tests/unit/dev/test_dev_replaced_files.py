@@ -14,6 +14,7 @@ from sextant.dev.project import BuildKind, Source
 from sextant.dev.python_project import PythonProject
 from sextant.dev.sandbox import BuildSandbox
 from sextant.dev.watching import take_snapshot
+from sextant.foundation.programs import run_program
 from sextant.images.building._secrets import BuildSecrets
 from sextant.images.building.cache import BuildCache
 from sextant.images.building.host import host_layer
@@ -132,3 +133,18 @@ async def test_the_copy_of_a_kustomization_renders_alike(shop, tmp_path):
     (copied,) = await manifests.render_manifests([shop / "dev"], "shop", "default", Boundary.of(shop))
     assert copied.obj["data"] == {"key": "text", "A": "b", "c": "d"}
     assert not (copy_kustomization(shop / "base", Boundary.of(shop), tmp_path / "work") / "unused").exists()
+
+
+@pytest.mark.long
+@needs_peer("kubectl")
+async def test_a_kustomization_may_name_its_project_by_absolute_paths(shop):
+    overlay = f"""
+        resources: [{shop}/own.yaml, "file://{shop}//base?ref=main"]
+        configMapGenerator: [{{name: c, files: [text={shop}/input], literals: [path={shop}/input]}}]"""
+    own = "{apiVersion: v1, kind: ConfigMap, metadata: {name: own}, data: {a: b}}"
+    base = "configMapGenerator: [{name: base, literals: [c=d]}]"
+    fill(shop, {"kustomization.yaml": overlay, "own.yaml": own, "base/kustomization.yaml": base})
+    for command in ("init -b main", "add base", "-c user.name=a -c user.email=a@example.com commit -m base"):
+        assert (await run_program("git", "-C", str(shop), *command.split())).code == 0
+    rendered = await manifests.render_manifests([shop], "shop", "default", Boundary.of(shop))
+    assert [one.obj["data"] for one in rendered] == [{"c": "d"}, {"text": "own", "path": f"{shop}/input"}, {"a": "b"}]
