@@ -46,6 +46,8 @@ OWN_NETWORK, SHARED_NETWORK = "own", "shared"
 """Its values. Two namespaces that each have their own network of one name stay apart."""
 SAME_VOLUME = "sextant.dev/same-volume"
 """On a PersistentVolume: another one, which is mounted in its place."""
+TWIN_OF = "sextant.dev/twin-of"
+"""A label of such a volume's claim: the UID of the other one's claim."""
 LOCAL_UDP = "sextant.dev/local-udp"
 """On a LoadBalancer, if ``true``: its UDP ports are published on 127.0.0.1, as its TCP ports are."""
 
@@ -70,3 +72,8 @@ def signal_name(text: str) -> str:
 def listed_names(obj: JSONMapping, key: str) -> list[str]:
     """Return the comma-separated entries of an annotation."""
     return [name for name in map(str.strip, annotation(obj, key).split(",")) if name]
+
+
+def twin_volume_name(volume: str, namespace: str) -> str:
+    """Return the name of the PersistentVolume through which ``namespace`` mounts another namespace's ``volume``."""
+    return f"{volume}.{namespace}"

@@ -7,7 +7,7 @@ bound to a PersistentVolume that only points to the original's. Deleting the twi
 from collections.abc import Collection
 from http import HTTPStatus
 
-from sextant.api.docker_annotations import SAME_VOLUME
+from sextant.api.docker_annotations import SAME_VOLUME, TWIN_OF, twin_volume_name
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import suppress_status
 from sextant.client._apply.journal import wait_until_gone
@@ -18,8 +18,6 @@ from sextant.dev.errors import DevError
 from sextant.foundation._waiting import Patience
 from sextant.foundation.jsonio import JSONObject
 
-_TWIN_OF = "sextant.dev/twin-of"
-"""A label of a claim: the UID of the claim whose volume it shares."""
 _BINDING_SECONDS = 120
 
 
@@ -31,13 +29,13 @@ async def share_claim(client: RestClient, name: str, namespace: str, lenders: Co
     listed = await client.list(PERSISTENTVOLUMECLAIMS, selection=Selection(fields=f"metadata.name={name}"))
     claims = {meta.namespace(claim): claim for claim in listed["items"] or ()}
     if own := claims.get(namespace):
-        if meta.labels(own).get(_TWIN_OF) in (None, *map(meta.uid, claims.values())):
+        if meta.labels(own).get(TWIN_OF) in (None, *map(meta.uid, claims.values())):
             return
         if await _is_mounted(client, own):
             raise DevError(f'external volume "{name}" has been deleted: run "down" first')
         await client.delete(PERSISTENTVOLUMECLAIMS, name, namespace)
         await wait_until_gone(client, PERSISTENTVOLUMECLAIMS, own)
-    homes = sorted(home for home, claim in claims.items() if home in lenders and _TWIN_OF not in meta.labels(claim))
+    homes = sorted(home for home, claim in claims.items() if home in lenders and TWIN_OF not in meta.labels(claim))
     if homes[1:]:
         raise DevError(f'external volume "{name}" is ambiguous: the namespaces {" and ".join(homes)} each have one')
     if homes:
@@ -48,7 +46,7 @@ async def is_lent(client: RestClient, uid: str) -> bool:
     """Whether a pod of another namespace mounts the volume of the claim with this UID."""
     twins: list[JSONObject] = []
     with suppress_status(HTTPStatus.FORBIDDEN):  # another cluster than the user's own, where no twins are made
-        twins = (await client.list(PERSISTENTVOLUMECLAIMS, selection=Selection(labels=f"{_TWIN_OF}={uid}")))["items"]
+        twins = (await client.list(PERSISTENTVOLUMECLAIMS, selection=Selection(labels=f"{TWIN_OF}={uid}")))["items"]
     return any([await _is_mounted(client, twin) for twin in twins or ()])
 
 
@@ -60,6 +58,8 @@ async def _is_mounted(client: RestClient, claim: JSONObject) -> bool:
 
 async def _bound(client: RestClient, claim: JSONObject, node: str) -> JSONObject:
     name, namespace = meta.name(claim), meta.namespace(claim)
+    if claim["metadata"].get("deletionTimestamp"):
+        raise DevError(f'external volume "{name}" is being deleted in the namespace {namespace}')
     if not claim["spec"].get("volumeName"):
         annotations = {"volume.kubernetes.io/selected-node": node, **meta.annotations(claim)}
         await client.patch(PERSISTENTVOLUMECLAIMS, name, {"metadata": {"annotations": annotations}}, namespace)
@@ -75,11 +75,11 @@ async def _make_twin(client: RestClient, claim: JSONObject, namespace: str) -> N
     if "local" not in original["spec"]:
         raise DevError(f'external volume "{meta.name(claim)}" is in another namespace, and not on a node\'s disk')
     place = {"name": meta.name(claim), "namespace": namespace}
-    name = f"{meta.name(original)}.{namespace}"
+    name = twin_volume_name(meta.name(original), namespace)
     owner = {"apiVersion": "v1", "kind": "PersistentVolume", "name": meta.name(original), "uid": meta.uid(original)}
     metadata = {"name": name, "annotations": {SAME_VOLUME: meta.name(original)}, "ownerReferences": [owner]}
     spec = original["spec"] | {"claimRef": place, "persistentVolumeReclaimPolicy": "Retain"}
     await ensure(client, PERSISTENTVOLUMES, {"metadata": metadata, "spec": spec})
     await client.patch(PERSISTENTVOLUMES, name, {"spec": {"claimRef": {"uid": None}}})  # of an earlier twin
-    twin = {"metadata": {**place, "labels": {_TWIN_OF: meta.uid(claim)}}, "spec": claim["spec"] | {"volumeName": name}}
+    twin = {"metadata": {**place, "labels": {TWIN_OF: meta.uid(claim)}}, "spec": claim["spec"] | {"volumeName": name}}
     await client.create(PERSISTENTVOLUMECLAIMS, twin)

@@ -3,7 +3,8 @@
 Upstream counterparts: pkg/controller/volume/pvcprotection and pvprotection.
 """
 
-from sextant.apimachinery.meta import annotations, controller_of, finalizers, key_of, uid
+from sextant.api.docker_annotations import TWIN_OF, twin_volume_name
+from sextant.apimachinery.meta import annotations, controller_of, finalizers, key_of, labels, uid
 from sextant.client.controller.runner import Result, Runner
 from sextant.client.resources import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
 from sextant.controllers.context import ControllerContext
@@ -16,6 +17,7 @@ VOLUME_FINALIZER = "kubernetes.io/pv-protection"
 CONFIRMS_DELETION = "sextant.dev/confirms-volume-deletion"
 """The annotation of nodes that set a local volume's ``status.reason`` to ``DATA_DELETED``; older nodes do not."""
 DATA_DELETED = "DataDeleted"
+_LENT_POLL_SECONDS = 2.0
 
 
 class PVCProtectionController:
@@ -27,6 +29,7 @@ class PVCProtectionController:
         self._claims, self._pods = claims.store, pods.store
         self._pods.add_index("claim", claims_of_pod)
         self._claims.add_index("held", _namespace_if_held)
+        self._claims.add_index("twin-of", _original_if_twin)
         self._unused: dict[str, str] = {}  # UIDs by key: deleted claims that the server knew no pod for
         self.runner = Runner("pvc-protection", self.sync, context.clock)
         self.runner.watch(claims, when=lambda _old, new: new is not None and _is_held(new))
@@ -39,6 +42,8 @@ class PVCProtectionController:
         claim, unused = self._claims.get(key), self._unused.pop(key, None)
         if claim is None or not _is_held(claim) or any(_keeps(pod, claim) for pod in self._pods.by_index("claim", key)):
             return None
+        if await self._is_lent(claim):
+            return Result(after=_LENT_POLL_SECONDS)
         if unused != uid(claim):
             await self._find_unused(claim["metadata"]["namespace"])
             if self._unused.pop(key, None) is None:
@@ -47,6 +52,17 @@ class PVCProtectionController:
         freed = {**claim, "metadata": {**claim["metadata"], "finalizers": kept}}
         await self._client.update(PERSISTENTVOLUMECLAIMS, freed)
         return None
+
+    async def _is_lent(self, claim: JSONObject) -> bool:
+        """Whether a pod mounts the claim's volume by a twin. A tenant can set the label, but can make no volume."""
+        for twin in list(self._claims.by_index("twin-of", uid(claim))):
+            namespace = twin["metadata"]["namespace"]
+            volume = twin_volume_name(claim["spec"].get("volumeName", ""), namespace)
+            if twin["spec"].get("volumeName") == volume and (twin.get("status") or {}).get("phase") == "Bound":
+                pods = (await self._client.list(PODS, namespace))["items"] or ()
+                if any(_keeps(pod, twin) for pod in pods):
+                    return True
+        return False
 
     async def _find_unused(self, namespace: str) -> None:
         """Record which terminating PVCs of a namespace no pod uses.
@@ -85,6 +101,10 @@ def _is_shut_down(pod: JSONObject) -> bool:
 
 def _namespace_if_held(claim: JSONObject) -> list[str]:
     return [claim["metadata"]["namespace"]] if _is_held(claim) else []
+
+
+def _original_if_twin(claim: JSONObject) -> list[str]:
+    return [labels(claim)[TWIN_OF]] if TWIN_OF in labels(claim) else []
 
 
 def _is_held(claim: JSONObject) -> bool:
