@@ -1,6 +1,7 @@
 """Starts, stops and restarts a project's service as ``sextant compose`` does, with the user's own rights."""
 
 import asyncio
+import logging
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
@@ -21,6 +22,8 @@ from sextant.client.rest import RestClient
 from sextant.console.web.replies import document
 from sextant.console.web.sessions import Session
 from sextant.wire.http.messages import Request, Response
+
+logger = logging.getLogger("sextant.console")
 
 _ACTIONS: Final[dict[str, Callable[[RestClient, ProjectService], Coroutine[Any, Any, None]]]] = {
     "start": start_service,
@@ -55,9 +58,17 @@ async def act_on_service(request: Request, session: Session) -> Response:
     task.add_done_callback(session.actions.discard)
     try:
         await asyncio.shield(task)
+    except asyncio.CancelledError:
+        task.add_done_callback(_log_failure)
+        raise
     except ServiceControlError as error:
         raise failure(409, "Conflict", str(error)) from error
     return document({})
+
+
+def _log_failure(action: asyncio.Task[None]) -> None:
+    if not action.cancelled() and (error := action.exception()):
+        logger.warning("an action on a service has failed after its page was left: %s", error)
 
 
 async def _find_service(client: RestClient, kind: str, namespace: str, name: str) -> ProjectService:
