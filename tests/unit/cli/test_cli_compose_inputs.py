@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant.cli._compose import pulling, run
+from sextant.cli._compose import logs, pulling, run
 from sextant.cli._compose.errors import RefusalError
 from sextant.cli.main import cli
 from sextant.dev._services.definition import Choice, load_definition
@@ -68,3 +68,16 @@ async def test_run_gives_up_on_a_container_that_never_starts():
 
 def test_a_verb_that_only_compose_has_is_suggested():
     assert "\tcompose restart" in CliRunner().invoke(cli, ["restart", "web"]).stderr
+
+
+async def test_logs_of_an_index_are_those_of_one_container_which_must_exist(monkeypatch):
+    containers = [Mock(number=number, status={}) for number in (1, 2)]
+    printer = Mock(copy=AsyncMock())
+    monkeypatch.setattr(logs, "containers_of", lambda _: containers)
+    monkeypatch.setattr(logs, "Printer", lambda *_: printer)
+    session = AsyncMock(definition=None, is_chosen=lambda *_: True)
+    flags = {"services": ["web"], "tail": "all", "since": "", "until": "", "follow": False}
+    await logs.logs(session, SimpleNamespace(index=2, **flags))
+    printer.copy.assert_awaited_once_with(containers[1])
+    with pytest.raises(RefusalError, match='service "web" is not running container #3'):
+        await logs.logs(session, SimpleNamespace(index=3, **flags))

@@ -1,12 +1,14 @@
 """How ``depends_on`` ends, in Compose's words, and how the node runs Docker's health check."""
 
 import asyncio
+from itertools import count
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
 
 from sextant.api._projects import services_of
+from sextant.cli._compose.lifecycle import _for_restart
 from sextant.dev import workloads
 from sextant.dev.compose import _starting
 from sextant.dev.errors import DevError
@@ -25,7 +27,7 @@ CHECK = "healthcheck: {test: x, retries: 1}"
 def up(tmp_path, monkeypatch):
     """Start web after db, on a node where each new container has ``status`` at once. Return what was applied."""
 
-    async def run(db, dependency, status):
+    async def run(db, dependency, status, prepare=lambda obj: obj, **options):
         services = f"db: {{image: x, {db}}}, web: {{image: x, depends_on: {{db: {{{dependency}}}}}}}"
         objects, applied, pods = objects_of(options_of(tmp_path / "shop", services)), [], []
 
@@ -40,8 +42,12 @@ def up(tmp_path, monkeypatch):
 
         monkeypatch.setattr(_starting, "list_services", AsyncMock(side_effect=lambda *_: services_of(applied, pods)))
         monkeypatch.setattr(_starting, "start_service", AsyncMock(side_effect=AssertionError("it runs twice")))
-        client = SimpleNamespace(clock=SystemClock())
-        await _starting.start_in_order(client, "shop", "default", list(objects.values()), apply, lambda *_: None)
+        client = SimpleNamespace(
+            clock=SimpleNamespace(monotonic=count().__next__, sleep=AsyncMock(side_effect=[None] * 99))
+        )
+        await _starting.start_in_order(
+            client, "shop", "default", list(map(prepare, objects.values())), apply, lambda *_: None, **options
+        )
         return list(map(workloads.describe, applied))
 
     return run
@@ -55,6 +61,17 @@ async def test_only_a_required_dependency_fails_the_start(up, db, status, reason
     with pytest.raises(DevError, match=f"dependency failed to start: container shop-db-1 {reason}"):
         await up(db, "condition: service_healthy", status)
     assert await up(db, "condition: service_healthy, required: false", status) == ["deployment/db", "deployment/web"]
+
+
+async def test_a_restart_passes_an_unhealthy_dependency_unless_it_restarts_with_that(up):
+    assert await up(CHECK, "condition: service_healthy", RUNNING, _for_restart) == ["deployment/db", "deployment/web"]
+    with pytest.raises(DevError, match="is unhealthy"):
+        await up(CHECK, "condition: service_healthy, restart: true", RUNNING, _for_restart)
+
+
+async def test_the_wait_timeout_ends_the_wait_for_a_dependency(up):
+    with pytest.raises(DevError, match="timeout waiting for dependencies"):
+        await up(CHECK, "condition: service_healthy", RUNNING | {"started": False}, wait_seconds=5)
 
 
 async def test_a_service_that_exits_at_once_has_started(up):
