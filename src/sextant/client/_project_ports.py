@@ -21,8 +21,13 @@ _PUBLISHING: JSONObject = {"type": "LoadBalancer", "allocateLoadBalancerNodePort
 _RELEASED: JSONObject = {"type": "ClusterIP", "allocateLoadBalancerNodePorts": None, "externalTrafficPolicy": None}
 
 
-async def release_idle_ports(client: RestClient, objects: Sequence[JSONObject]) -> tuple[set[Port], set[Port]]:
-    """Free the ports that ``objects`` publish for Compose services. Return those freed, and those still in use."""
+async def release_idle_ports(
+    client: RestClient, objects: Sequence[JSONObject], *, of_scaled_down: bool = True
+) -> tuple[set[Port], set[Port]]:
+    """Free the ports that ``objects`` publish for Compose services. Return those freed, and those still in use.
+
+    Without ``of_scaled_down``, a service that is scaled to 0 keeps its ports, which ``kubectl scale`` cannot regain.
+    """
     wanted = {port for obj in objects if annotation(obj, PUBLISHES_ANNOTATION) for port in _ports_of(obj)}
     own = {(meta.namespace(obj), meta.name(obj)) for obj in objects if obj["kind"] == SERVICES.kind}
     freed, in_use = set[Port](), set[Port]()
@@ -30,7 +35,7 @@ async def release_idle_ports(client: RestClient, objects: Sequence[JSONObject]) 
         ports = wanted & _ports_of(holder)
         if not ports or (meta.namespace(holder), meta.name(holder)) in own:
             continue
-        if await _is_idle(client, holder):
+        if await _is_idle(client, holder, if_scaled_down=of_scaled_down):
             await client.patch(SERVICES, meta.name(holder), {"spec": _RELEASED}, meta.namespace(holder))
             freed |= ports
         else:
@@ -61,7 +66,7 @@ def _ports_of(service: JSONObject) -> set[Port]:
     return tcp | {(port, "udp") for port in local_udp_ports(service).values()}
 
 
-async def _is_idle(client: RestClient, service: JSONObject) -> bool:
+async def _is_idle(client: RestClient, service: JSONObject, *, if_scaled_down: bool) -> bool:
     """Whether a LoadBalancer is that of a Compose service that neither runs nor is about to."""
     name, namespace = annotation(service, PUBLISHES_ANNOTATION), meta.namespace(service)
     workload = await find(client, DEPLOYMENTS, name, namespace) if name else None
@@ -70,4 +75,6 @@ async def _is_idle(client: RestClient, service: JSONObject) -> bool:
     labels = ",".join(f"{key}={value}" for key, value in (service["spec"].get("selector") or {}).items())
     pods = (await client.list(PODS, namespace, selection=Selection(labels=labels)))["items"] or ()
     states = {replica_of(pod, name).state for pod in pods} - {State.REMOVING}
-    return states == {State.EXITED} if states else awaits_start(workload) or not wanted_replicas(workload)
+    if states:
+        return states == {State.EXITED}
+    return awaits_start(workload) or (if_scaled_down and not wanted_replicas(workload))

@@ -72,14 +72,17 @@ class ApplicationData:
         self.copied: dict[Path, tuple[int, ...]] = {}
         """A snapshot of the files as they were written, which tells them from edits."""
 
-    async def copy_running(self) -> None:
-        """Copy from the containers that run. They keep their data, so a failure is a warning."""
+    async def copy_running(self) -> bool:
+        """Copy from the containers that run, and return whether all has arrived. They keep it, so nothing is raised."""
+        is_complete = True
         try:
             for writer in await self._writers():
-                if writer.is_running:
-                    await self._copy_from(writer, writer.pod)
+                if writer.is_running and (copier := await self._copy_from(writer, writer.pod)):
+                    is_complete &= not copier.left_behind
         except _FAILURES as error:
             self._tell_once(f"warning: the application's data is not yet in the folder: {one_sentence(error)}")
+            return False
+        return is_complete
 
     async def hand_over(self, is_ending: Callable[[Writer], bool]) -> set[str]:
         """Copy all data of the containers that are about to end, and stop those that have any. Return their sources.

@@ -28,6 +28,8 @@ import msgspec
 
 from sextant.dev._written_files import DATABASE_SUFFIXES, is_build_output, is_data, is_migration, is_source
 from sextant.dev.errors import DevError
+from sextant.foundation._waiting import Patience
+from sextant.foundation.clock import SystemClock
 from sextant.foundation.files import write_atomic
 
 CONFLICT_SUFFIX = ".from-container"
@@ -37,6 +39,7 @@ _JOURNAL = "-journal"
 _LOGS = (_WRITE_AHEAD_LOG, _JOURNAL)
 _JOURNAL_MAGIC = bytes.fromhex("d9d505f920a163d7")
 _ATTEMPTS = 3
+_TURN_SECONDS = 120
 
 Execute = Callable[[Sequence[str], bytes], Awaitable[bytes]]
 """Runs the supervisor in the container with arguments and input, and returns its output."""
@@ -266,11 +269,20 @@ async def _turn(folder: Path) -> AsyncIterator[None]:
     """Wait until no other process copies to a folder, as ``dev`` may while a command ends."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        with contextlib.suppress(OSError):  # where folders have no locks, a race ends in a needless conflict
-            await asyncio.to_thread(fcntl.flock, descriptor, fcntl.LOCK_EX)
+        patience = Patience(SystemClock(), _TURN_SECONDS)
+        while not _try_lock(descriptor):
+            await patience.sleep_or_raise(DevError(f"another process keeps {folder} locked"))
         yield
     finally:
         os.close(descriptor)
+
+
+def _try_lock(descriptor: int) -> bool:
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except OSError as error:  # where folders have no locks, a race ends in a needless conflict
+        return not isinstance(error, BlockingIOError)
+    return True
 
 
 def _with_logs(name: str, digests: Digests) -> Digests:

@@ -25,6 +25,7 @@ from sextant.dev._charts.generated import GeneratedValues
 from sextant.dev._charts.hooks import Hooks
 from sextant.dev._earlier_pods import keep_earlier_pods
 from sextant.dev._external_claims import anonymous_in_use, possibly_external
+from sextant.dev._networks import join_networks, leave_other_networks
 from sextant.dev._updates import UpdateRecorder
 from sextant.dev.approval import Approver
 from sextant.dev.assembly import assemble
@@ -158,6 +159,7 @@ class Pipeline:
 
     async def _build_with_data(self, release: Release, last: Release | None, stale: Collection[str]) -> None:
         """Build the images, with all that the containers which they may replace have written into their sources."""
+        is_copied = await self.data.copy_running()
 
         def may_end(writer: Writer) -> bool:
             name = writer.source
@@ -165,10 +167,11 @@ class Pipeline:
                 return True
             if last:
                 return last.project != release.project or last.build_ids.get(name) != release.build_ids[name]
+            if not is_copied:  # its image is then the same, but a changed setting replaces it too
+                return True
             has_image = writer.container["image"] == self.target.image_name(name, release.artifacts[name].image)
             return self.options.may_sync or not (has_image and writer.is_running and writer.token == name)
 
-        await self.data.copy_running()
         await self._builder.build(release, last, stale)
         outdated = []
         for name in await self.data.hand_over(may_end) & release.artifacts.keys():
@@ -237,12 +240,16 @@ class Pipeline:
         Return the names of the volumes that are kept. A release works without this, so then a failure is a warning.
         """
         try:
-            return await self._clean_up(release)
+            kept = await self._clean_up(release)
+            if release and self.target.is_local:
+                labels = release.project.contents.compose.namespace_labels
+                await leave_other_networks(self.client, self.options.name, self.target.namespace, labels)
         except (SextantError, OSError, TransportError) as error:
             if release is None:
                 raise
             self.progress(f"warning: what earlier versions left stays until the next deployment: {one_sentence(error)}")
             return []
+        return kept
 
     async def _clean_up(self, release: Release | None) -> list[str]:
         deleted, kept = await self._deployer.prune(release.applied if release else (), everywhere=self.target.is_local)
@@ -453,7 +460,8 @@ class Pipeline:
             self._warn_once(await check_node_support(self.client, objects, self.target.layout))
             built = [self.target.image_name(name, artifact.image) for name, artifact in release.artifacts.items()]
             await self._pulls.prepare(objects, built)
-            await free_idle_ports(self.client, objects)
+            await join_networks(self.client, self.target.namespace, release.project.contents.compose.namespace_labels)
+            await free_idle_ports(self.client, objects, of_scaled_down=release.project.contents.compose.is_exact)
             ownership = await read_ownership(self.client, self.target.layout)
             services = (await self.client.list(SERVICES))["items"]
             local_ports = LocalPorts(services, self.options.name, ownership=ownership)

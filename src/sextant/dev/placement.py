@@ -4,7 +4,6 @@ import contextlib
 import fcntl
 import hashlib
 import json
-import logging
 import os
 import re
 from collections.abc import Callable, Iterator, Sequence
@@ -12,9 +11,8 @@ from dataclasses import replace
 from functools import partial
 
 from sextant.api._projects import resource_name
-from sextant.api.docker_annotations import DNS_ALIASES, SHARED_NETWORK, listed_names
+from sextant.api.docker_annotations import DNS_ALIASES, listed_names
 from sextant.apimachinery import meta
-from sextant.apimachinery.status import StatusError
 from sextant.client.discovery import Discovery, UnknownResourceError
 from sextant.client.lookup import ensure, find
 from sextant.client.resources import NAMESPACES, PERSISTENTVOLUMECLAIMS, SERVICES, ResourceType
@@ -29,8 +27,6 @@ from sextant.dev.release import Project, read_project
 from sextant.dev.target import Target
 from sextant.foundation.files import LockFile, LockHeldError
 from sextant.images.building.cache import BuildCache
-
-logger = logging.getLogger("sextant.dev")
 
 _LOCK_POLL_SECONDS = 0.1
 
@@ -112,7 +108,6 @@ class Placer:
             if own:
                 await delete_record(self._client, own)
         await ensure(self._client, NAMESPACES, {"metadata": {"name": record.namespace}})
-        await self._join_networks(record.namespace, compose.namespace_labels)
         record = replace(record, folder=self._folder, object_names=frozenset(objects))
         # With Compose's name, what 0.2.0's `dev --name` has made would look like a project of `compose -p`.
         is_named_by_dev = (
@@ -122,17 +117,6 @@ class Placer:
             record = replace(record, compose_name=compose.name, compose_files=tuple(map(path_text, compose.files)))
         await write_record(self._client, record)
         return record, conflict
-
-    async def _join_networks(self, namespace: str, labels: dict[str, str]) -> None:
-        """Label the namespace. A network that one of its projects shares stays shared."""
-        try:
-            present = meta.labels(await self._client.get(NAMESPACES, namespace)) if labels else {}
-            if new := {key: value for key, value in labels.items() if present.get(key) not in (value, SHARED_NETWORK)}:
-                await self._client.patch(NAMESPACES, namespace, {"metadata": {"labels": new}})
-        except StatusError as error:
-            if error.reason != "Forbidden":
-                raise
-            logger.warning("the networks of %s do not reach other namespaces: %s", self._options.name, error)
 
     async def _external_claim(self, project: Project, namespace: str) -> str:
         """Return the name of a claim in ``namespace`` that the project uses as an external volume, or ""."""

@@ -73,9 +73,9 @@ async def read_ownership(client: RestClient, layout: Layout) -> Ownership:
     return Ownership.configured(port_table(load_settings(layout) or ClusterSettings(), layout), config_maps)
 
 
-async def free_idle_ports(client: RestClient, objects: Sequence[JSONObject]) -> None:
+async def free_idle_ports(client: RestClient, objects: Sequence[JSONObject], *, of_scaled_down: bool) -> None:
     """Take the ports that Compose services want from those that do not run, and give the node time to close them."""
-    freed, _ = await release_idle_ports(client, objects)
+    freed, _ = await release_idle_ports(client, objects, of_scaled_down=of_scaled_down)
     deadline = client.clock.monotonic() + _CLOSING_SECONDS
     for port, protocol in freed:
         is_free = _is_free_for_udp if protocol == "udp" else _is_free_for_tcp

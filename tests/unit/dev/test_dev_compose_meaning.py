@@ -124,4 +124,13 @@ async def test_only_a_service_that_is_to_have_no_pods_gives_up_its_port(tmp_path
             await client.create(resource, objects[name])
         assert await release_idle_ports(client, wanted) == (set(), {(5000, "tcp")})
         await client.patch(DEPLOYMENTS, "a", {"spec": {"replicas": 0}}, "default")
+        assert await release_idle_ports(client, wanted, of_scaled_down=False) == (set(), {(5000, "tcp")})
         assert await release_idle_ports(client, wanted) == ({(5000, "tcp")}, set())
+
+
+@pytest.mark.parametrize("is_exact", [False, True])
+def test_a_secrets_owner_and_a_networks_addresses_are_named_as_ignored(tmp_path, is_exact):
+    service = "a: {image: x, secrets: [{source: s, uid: '1', gid: '2'}]}"
+    rest = "secrets: {s: {file: compose.yaml}}\nnetworks: {default: {ipam: {config: [{subnet: 10.1.0.0/24}]}}}"
+    warnings = " ".join(options_of(tmp_path, service, rest, is_exact=is_exact).contents().compose.warnings)
+    assert [key for key in ("secrets.uid", "secrets.gid", "ipam") if key not in warnings] == []

@@ -107,7 +107,7 @@ class Hooks:
 def _due_events(hook: JSONObject, *, is_upgrade: bool) -> list[str]:
     """Return when a hook is applied. In an upgrade, a mere install hook is kept up to date, unless it is gone."""
     events = hook_events(hook)
-    upgrades = [event for event in ("pre-upgrade", "post-upgrade") if event in events]
+    upgrades: list[str] = [event for event in ("pre-upgrade", "post-upgrade") if event in events]
     is_gone = is_hook_task(hook) and "hook-succeeded" in delete_policies(hook)
     if is_upgrade and (upgrades or is_gone):
         return upgrades
