@@ -7,6 +7,7 @@ from typing import Final, Self
 from sextant.telemetry.component import Consumer, Level, Payload, PermanentError
 from sextant.telemetry.isolation import StatelessProcessor
 from sextant.telemetry.ottl.errors import OttlError
+from sextant.telemetry.ottl.functions.standard import _is_extended
 from sextant.telemetry.ottl.paths.client_metadata import SENDER
 from sextant.telemetry.pdata.engine import prefers_encoded
 from sextant.telemetry.wireplan.compiler import UnplannedError
@@ -74,7 +75,11 @@ class PlannedProcessor(StatelessProcessor):
             raise PermanentError(str(error)) from error
 
     def _is_long(self, payload: Payload, /) -> bool:
-        return payload.item_count > _ITEMS_AT_ONCE
+        return payload.item_count > _ITEMS_AT_ONCE and not self._may_run_user_code()
+
+    def _may_run_user_code(self) -> bool:
+        """Such code must stay on the event loop's thread."""
+        return not type(self).__module__.startswith("sextant.") or _is_extended()
 
     def _run(self, steps: list[Step], payload: Payload) -> Payload | None:
         if not steps:

@@ -1,17 +1,22 @@
 """Large payloads are converted and processed in slices, with the result of one."""
 
 import logging
+import threading
 
 import orjson
 import pytest
 from google.protobuf.json_format import MessageToDict
 
 from sextant.foundation._timeslices import TimeSlice, run_in_slices
+from sextant.foundation.clock import SystemClock, VirtualClock
+from sextant.foundation.lifecycle import StandaloneHost
 from sextant.telemetry.component import Payload, Signal
 from sextant.telemetry.isolation import encoded
+from sextant.telemetry.ottl.functions.standard import STANDARD
+from sextant.telemetry.ottl.signature import declare_builder
 from sextant.telemetry.pdata.otlp_json import from_json, to_json
-from sextant.testing.telemetry import Sink
-from sextant.testing.telemetry_data import items, payload, processor
+from sextant.testing.telemetry import Sink, settings_for
+from sextant.testing.telemetry_data import SinkOutlets, connector, items, payload, processor
 
 
 @pytest.fixture
@@ -54,3 +59,49 @@ async def test_a_small_payload_passes_a_processor_that_works_on_a_large_one(mean
     small, large = sink.payloads
     assert [span["name"] for span in items(small)] == ["small"]
     assert large.data.count(b"large") == 42 * 101
+
+
+async def test_a_function_that_a_program_adds_runs_on_its_thread(monkeypatch):
+    threads, added = set(), {}
+    declare_builder(added, "note")(lambda _: lambda _: threads.add(threading.current_thread()))
+    monkeypatch.setitem(STANDARD, "note", added["note"])
+    config = "trace_statements: [{context: resource, statements: ['note()']}]"
+    hundred = payload(Signal.TRACES, [{"name": "x"}] * 100)
+    await processor("transform", config, Signal.TRACES, Sink()).consume(Payload(Signal.TRACES, hundred.parts * 42))
+    assert threads == {threading.current_thread()}
+
+
+class SlicedSink(SinkOutlets):
+    """Takes many slices for its first payload."""
+
+    has_begun = has_ended = False
+
+    async def consume(self, _):
+        if not self.has_begun:
+            self.has_begun = True
+            for _ in range(200):
+                await SystemClock().sleep(0)
+            self.has_ended = True
+
+
+@pytest.mark.parametrize("kind", ["interval", "tail_sampling", "span_metrics"])
+async def test_a_stop_waits_for_the_periodic_flush_that_is_under_way(kind):
+    sink, clock = SlicedSink(), VirtualClock()
+    given = payload(Signal.TRACES, [{"name": "x"}], {"service.name": "a"})
+    if kind == "interval":
+        given = payload(Signal.METRICS, [{"name": "g", "gauge": {"data_points": [{"as_int": 1}]}}])
+        stage = processor(kind, "{}", Signal.METRICS, sink, clock)
+    elif kind == "tail_sampling":
+        config = "{decision_wait: 1s, policies: [{name: a, type: always_sample}]}"
+        stage = processor(kind, config, Signal.TRACES, sink, clock)
+    else:
+        stage = connector(kind, "{}", Signal.TRACES, Signal.METRICS, sink, settings_for(kind, clock=clock))
+    async with StandaloneHost(kind, clock) as host:
+        await stage.start(host)
+        await stage.consume(given)
+        for _ in range(100):
+            if not sink.has_begun:
+                await clock.advance(1)
+        assert (sink.has_begun, sink.has_ended) == (True, False)
+        await stage.stop()
+    assert sink.has_ended

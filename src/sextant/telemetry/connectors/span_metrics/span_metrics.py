@@ -1,5 +1,6 @@
 """The ``span_metrics`` connector."""
 
+import asyncio
 import math
 import random
 import uuid
@@ -83,6 +84,8 @@ class SpanMetrics(Connector):
         self._rng = rng or random.Random()  # noqa: S311 - rounds numbers, guards no secret
         self._instance = str(uuid.uuid4())
         self._is_over = False
+        self._flushing = asyncio.Lock()
+        """Makes a stop wait for the periodic flush, which would be cancelled with its data."""
         self._common = Dimensions(config.dimensions)
         self._of_calls = Dimensions(config.calls_dimensions)
         self._of_durations = Dimensions(config.histogram.dimensions)
@@ -106,7 +109,8 @@ class SpanMetrics(Connector):
         """Flush the current interval, so that a reload loses no counts."""
         if not self._is_over:
             self._is_over = True
-            await self._flush()
+            async with self._flushing:
+                await self._flush()
 
     async def consume(self, payload: Payload) -> None:
         now = self._settings.clock.now()
@@ -275,7 +279,8 @@ class SpanMetrics(Connector):
     async def _flush_on(self) -> None:
         while True:
             await self._settings.clock.sleep(self._config.metrics_flush_interval)
-            await self._flush()
+            async with self._flushing:
+                await self._flush()
 
     async def _flush(self) -> None:
         message = self._message()

@@ -37,3 +37,11 @@ def converters_for(context: str) -> Functions:
 def functions_for(context: str) -> Functions:
     """Return the functions that statements of ``context`` may use."""
     return {**STANDARD, **converters_for(context)}
+
+
+_BUILT_IN: Final = functions_for("span")
+
+
+def _is_extended() -> bool:
+    """Whether the program has put functions of its own into the tables."""
+    return functions_for("span") != _BUILT_IN

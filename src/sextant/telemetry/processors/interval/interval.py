@@ -1,5 +1,6 @@
 """The ``interval`` processor."""
 
+import asyncio
 from typing import Any, Final
 
 from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality
@@ -26,12 +27,15 @@ class Interval(Processor):
         self._passing = {name for name in ("gauge", "summary") if getattr(config.pass_through, name)}
         self._groups = MetricGroups()
         self._points: dict[bytes, Any] = {}
+        self._flushing = asyncio.Lock()
+        """Makes a stop wait for the periodic flush, which would be cancelled with its data."""
 
     async def start(self, host: Host) -> None:
         host.spawn(self._export_on(), name="interval")
 
     async def stop(self) -> None:
-        await self._export()
+        async with self._flushing:
+            await self._export()
 
     async def consume(self, payload: Payload) -> None:
         message = payload.editable()
@@ -42,7 +46,8 @@ class Interval(Processor):
     async def _export_on(self) -> None:
         while True:
             await self._settings.clock.sleep(self._config.interval)
-            await self._export()
+            async with self._flushing:
+                await self._export()
 
     async def _export(self) -> None:
         message, self._groups, self._points = self._groups.message, MetricGroups(), {}

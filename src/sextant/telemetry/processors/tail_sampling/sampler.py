@@ -25,6 +25,8 @@ class TailSampler(Processor):
         self._settings = settings
         self._buffer = TraceBuffer(config, settings)
         self._has_room = asyncio.Event()
+        self._flushing = asyncio.Lock()
+        """Makes a stop wait for the periodic flush, which would be cancelled with its data."""
         self.needs = Level.COUNT if prefers_encoded() else Level.FULL
 
     async def start(self, host: Host) -> None:
@@ -32,7 +34,9 @@ class TailSampler(Processor):
 
     async def stop(self) -> None:
         """Decide on the pending traces, unless ``drop_pending_traces_on_shutdown`` is set."""
-        if not self._config.drop_pending_traces_on_shutdown:
+        async with self._flushing:
+            if self._config.drop_pending_traces_on_shutdown:
+                return
             for tick in self._buffer.waiting.ticks:
                 await self._decide_due(tick)
 
@@ -50,8 +54,9 @@ class TailSampler(Processor):
     async def _tick_on(self) -> None:
         while True:
             await self._settings.clock.sleep(_TICK)
-            self._buffer.tick += 1
-            await self._decide_due(self._buffer.tick - 1)
+            async with self._flushing:
+                self._buffer.tick += 1
+                await self._decide_due(self._buffer.tick - 1)
             self._has_room.set()
 
     async def _decide_due(self, tick: int) -> None:
