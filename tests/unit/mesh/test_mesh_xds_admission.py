@@ -1,15 +1,18 @@
 """The xDS rules about whole streams, as transcripts: who is admitted, served what, and dropped."""
 
 import asyncio
+import threading
 
 import pytest
 
+from sextant.foundation._timeslices import TimeSlice
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.lifecycle import running
 from sextant.mesh.ca.authority import Authority
 from sextant.mesh.ca.identity import Authenticator, Identity
 from sextant.mesh.ca.issuer import Issuer
 from sextant.mesh.model.patches import Patch
+from sextant.mesh.server import _warming
 from sextant.mesh.server.control import PushController
 from sextant.mesh.sources.files import apply, configs_of
 from sextant.mesh.xds.discovery_server import MAX_EARLY_REQUESTS, STALL_SECONDS, Client, Discovery
@@ -178,3 +181,13 @@ async def test_only_the_generator_grpc_makes_api_listeners(control, ask, generat
 async def test_a_generator_that_does_not_exist_is_refused(control):
     async with running({"control": control}):
         assert "GENERATOR 'api'" in (await Stream(control.discovery).ask(request(LISTENER, GENERATOR="api"))).reason
+
+
+async def test_patches_run_on_the_thread_of_the_event_loop(control, monkeypatch):
+    threads, verdicts = set(), iter([True])
+    monkeypatch.setattr(_warming, "_VALUES_AT_ONCE", 0)
+    monkeypatch.setattr(TimeSlice, "is_used_up", lambda _: next(verdicts, False))
+    monkeypatch.setattr(Brittle, "cluster", lambda *_: threads.add(threading.current_thread()))
+    async with running({"control": control}):
+        await Stream(control.discovery).ask(request(CLUSTER))
+    assert threads == {threading.current_thread()}

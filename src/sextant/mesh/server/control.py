@@ -179,8 +179,9 @@ class PushController:
         return self._groups[workload]
 
     async def _warm(self, workload: Workload) -> None:
+        """Compute all but the Python patches, which must stay on the event loop's thread."""
         try:
-            await warm(self.world, lambda: snapshot_for(self.world, workload, self.patches))
+            await warm(self.world, lambda: snapshot_for(self.world, workload, ()))
         except Exception:  # `_serve` meets it again, and reports it
             logger.debug("cannot compute the configuration of %s ahead", workload.name, exc_info=True)
 
