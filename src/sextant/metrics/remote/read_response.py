@@ -102,7 +102,7 @@ def stream(groups: Iterable[SeriesGroup], external: Mapping[str, str], query: in
 def encode_series(groups: Iterable[SeriesGroup], external: Mapping[str, str]) -> dict[str, tuple[bytes, ...]]:
     """Encode each series as a ``prometheus.ChunkedSeries`` for each of its frames. The keys sort as the labels do."""
     encode_label, chunk_header = _label_encoder(), lru_cache(_CACHED_FIELDS)(_chunk_header)
-    found = {}
+    found: dict[str, tuple[bytes, ...]] = {}
     for stored_labels, chunks in _chunk_encoder.chunked_series(groups):
         labels = _with(stored_labels, external)
         encoded_labels = b"".join(map(encode_label, labels))
@@ -114,7 +114,8 @@ def encode_series(groups: Iterable[SeriesGroup], external: Mapping[str, str]) ->
             fields += (chunk_header(begin, end, encoding, len(data)), data)
             size += len(data)
         if chunks:
-            found[sort_key(labels)] = (*messages, b"".join(fields))
+            key = sort_key(labels)  # external labels can make two series equal
+            found[key] = (*found.get(key, ()), *messages, b"".join(fields))
     return found
 
 

@@ -287,3 +287,12 @@ def test_buckets_that_are_too_fine_are_merged() -> None:
     message = V1["Histogram"]()
     to_message(Histogram(schema=9, count=3, positive={1: 1, 2: 1, 3: 1}), NOW, message)
     assert from_message(message) == Histogram(schema=8, count=3, positive={1: 2, 2: 1})
+
+
+def test_series_that_external_labels_make_equal_are_both_streamed():
+    groups = [
+        SeriesGroup([labels_of(labels)], np.array([time]), np.ones((1, 1)))
+        for labels, time in (({"a": "1"}, NOW), ({"a": "1", "b": "x"}, NOW + 1))
+    ]
+    (back,) = read_stream(b"".join(stream(groups, {"b": "x"}, 0)), 1 << 20, NOW, 2 * NOW)
+    assert back.times.tolist() == [NOW, NOW + 1]
