@@ -116,3 +116,9 @@ def test_a_time_with_an_offset_keeps_its_fraction():
     message = "k8s.io.api.coordination.v1.LeaseSpec"
     data = encode_message(message, {"renewTime": "2026-01-01T02:00:00.250000+02:00"})
     assert decode_message(message, data) == {"renewTime": "2026-01-01T00:00:00.250000Z"}
+
+
+def test_null_in_a_list_is_the_zero_value():
+    message = "k8s.io.apiextensions_apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps"
+    data = encode_message(message, {"items": {"allOf": [None], "required": [None], "enum": [None]}})
+    assert decode_message(message, data) == {"items": {"allOf": [{}], "required": [""], "enum": [None]}}

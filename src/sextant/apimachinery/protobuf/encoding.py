@@ -128,7 +128,7 @@ class _FieldWriter:
                 _write_field(out, self._tag, self._entry(key, entries[key]))
         elif self._is_repeated:
             for item in value:
-                _write_field(out, self._tag, self._type.encode(item))
+                _write_field(out, self._tag, self._element(item))
         else:
             contents = self._type.encode(value)
             if self._is_pointer or contents != self._zero:
@@ -137,9 +137,12 @@ class _FieldWriter:
     def _entry(self, key: str, value: Any) -> bytes:
         out = BytesWriter()
         _write_field(out, 1 << 3 | _DELIMITED, key.encode())
-        # the zero time of a map is null in JSON
-        _write_field(out, 2 << 3 | self._wire, self._zero if value is None else self._type.encode(value))
+        _write_field(out, 2 << 3 | self._wire, self._element(value))
         return out.getvalue()
+
+    def _element(self, value: Any) -> bytes:
+        """Encode a value in a list or map, where Go reads null as the zero value."""
+        return self._zero if value is None else self._type.encode(value)
 
 
 def _write_field(out: BytesWriter, tag: int, contents: bytes) -> None:
