@@ -13,8 +13,9 @@ Giving way takes no timer. The head of the queue is always runnable, so a simula
 import asyncio
 import contextvars
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from queue import SimpleQueue
 from time import perf_counter
 from typing import Final, TypeVar
@@ -40,6 +41,21 @@ _IDLE_ITERATIONS: Final = 3
 
 # A lock wakes its waiters in order. It exists only while it has some.
 _QUEUES: Final[WeakValueDictionary[asyncio.AbstractEventLoop, asyncio.Lock]] = WeakValueDictionary()
+_URGENT_TASKS: Final[list[object]] = []
+
+
+@contextmanager
+def urgent() -> Iterator[None]:
+    """Let the current task skip the queue, though it still gives way.
+
+    This is for work that small requests wait for. In the queue, it would make them wait for all bulk jobs.
+    """
+    task = asyncio.current_task()
+    _URGENT_TASKS.append(task)
+    try:
+        yield
+    finally:
+        _URGENT_TASKS.remove(task)
 
 
 class TimeSlice:
@@ -66,9 +82,12 @@ class TimeSlice:
 
     async def wait(self) -> None:
         """Wait for a new slice in any case. Work that is known to be large starts with this."""
-        queue = _QUEUES.setdefault(asyncio.get_running_loop(), asyncio.Lock())
-        async with queue:
+        if asyncio.current_task() in _URGENT_TASKS:
             busy_seconds = await self._give_way()
+        else:
+            queue = _QUEUES.setdefault(asyncio.get_running_loop(), asyncio.Lock())
+            async with queue:
+                busy_seconds = await self._give_way()
         earned_seconds = min(busy_seconds * _BUSY_SLICE_RATIO, _MAX_SLICE_SECONDS)
         self._end = self._now() + max(earned_seconds, self._seconds)
 
@@ -114,6 +133,7 @@ async def run_in_slices(
     A thread serves as a stack that can be suspended. The loop stands still while it runs, so no locks are needed.
     To spare small work the thread, the function is first called directly, and **started again** if it outlasts one
     slice. Pass ``is_repeatable=False`` if that is not safe. Cancellation unwinds the function from its checkpoint.
+    Keep users' code out of it: what that holds, such as an SQLite connection, may be bound to its thread.
     """
     piece = TimeSlice(seconds=seconds)
     if is_repeatable:

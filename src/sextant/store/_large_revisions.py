@@ -17,7 +17,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, TypeVar
 
-from sextant.foundation._timeslices import TimeSlice
+from sextant.foundation._timeslices import TimeSlice, urgent
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host
 from sextant.store.commit import Entry, GroupCommit, settling
@@ -206,7 +206,8 @@ class LargeRevisions:
     async def _run(self, evaluate: Callable[[Draft], Awaitable[T]], outcome: asyncio.Future[T]) -> None:
         draft = Draft(self._hub.clock, self._read)
         try:
-            response = await self._make(draft, evaluate)
+            with urgent():  # all other writes wait
+                response = await self._make(draft, evaluate)
             if not outcome.done():
                 outcome.set_result(response)
         except StoreError as error:

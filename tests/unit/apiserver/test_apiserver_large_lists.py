@@ -1,5 +1,6 @@
 """Large lists: streamed from one revision, in time slices, with encodings kept within a budget."""
 
+import asyncio
 import gzip
 from types import SimpleNamespace
 
@@ -8,7 +9,7 @@ import pytest
 
 from sextant.api import printers
 from sextant.api.printers._pod_fields import parse_printed_fields
-from sextant.apimachinery import meta
+from sextant.apimachinery import meta, status
 from sextant.apimachinery.gvk import GroupVersionKind
 from sextant.apimachinery.protobuf import MEDIA_TYPE, decode_envelope, encode_envelope
 from sextant.apiserver.audit.events import Auditor
@@ -21,6 +22,7 @@ from sextant.foundation import _timeslices, yamlio
 from sextant.foundation.clock import SystemClock
 from sextant.wire.http.inprocess import InProcessTransport
 from sextant.wire.http.messages import Peer, TransportError
+from tests.support.waits import until
 
 PATH = "/api/v1/namespaces/default/configmaps"
 NAMES = [f"c{number}" for number in range(8)]
@@ -36,7 +38,7 @@ def waits(monkeypatch):
         await SystemClock().sleep(0)
 
     counted = []
-    monkeypatch.setattr(_timeslices, "SLICE_SECONDS", 0)
+    monkeypatch.setitem(_timeslices.TimeSlice.__init__.__kwdefaults__, "seconds", 0)
     monkeypatch.setattr(_timeslices.TimeSlice, "wait", wait)
     return counted
 
@@ -243,3 +245,30 @@ def test_a_pods_row_needs_only_the_printed_fields():
     kind, now = GroupVersionKind("", "v1", "Pod"), meta.parse_rfc3339(time) + 5
     wanted = ["p", "1/2", "Terminating", "0", "5s", "10.0.0.1", "n", "<none>", "0/1"]
     assert printers.row(kind, parse_printed_fields(orjson.dumps(pod)), now) == printers.row(kind, pod, now) == wanted
+
+
+async def test_a_compaction_within_a_page_makes_the_client_skip_nothing(large, monkeypatch):
+    async def compacted_after_one_read(*arguments, **options):
+        reads.append(options)
+        if len(reads) == 2:
+            raise status.gone_expired("compacted")
+        return await page(*arguments, **options)
+
+    token = (await large.get(f"{PATH}?limit=1")).json["metadata"]["continue"]
+    reads, page = [], large.store.kind.objects.page
+    monkeypatch.setattr(large.store.kind.objects, "page", compacted_after_one_read)
+    expired = await large.get(f"{PATH}?limit=7&continue={token}")
+    assert expired.status == 410
+    resumed = await large.get(f"{PATH}?continue={expired.json['metadata']['continue']}")
+    assert resumed.json["items"] == large.made[1:]
+
+
+async def test_the_cache_converts_changes_without_waiting_for_bulk_work(api, monkeypatch):
+    await api.get(PATH)
+    cache = api.server.registry.store_of("", "configmaps").kind.cache
+    monkeypatch.setattr(cache, "_prepare", lambda _: _timeslices.TimeSlice().wait())
+    async with _timeslices._QUEUES.setdefault(asyncio.get_running_loop(), asyncio.Lock()):
+        document = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}}
+        objects = api.server.registry.store_of("", "configmaps").kind.objects
+        await objects.create(objects.key("default", "a"), encode(document))
+        await until(lambda: cache.get(objects.key("default", "a")))

@@ -8,6 +8,7 @@ import sys
 
 import pytest
 
+from sextant.foundation._timeslices import _QUEUES
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.lifecycle import running
 from sextant.store.disk.segment import open_segment
@@ -30,6 +31,7 @@ from sextant.store.snapshot import restore
 from sextant.store.validation import RequestLimits
 from tests.support.etcd_servers import patience
 from tests.support.releases import extract
+from tests.support.waits import until
 
 KEYS = [b"j/%04d" % number for number in range(4200)]
 JOBS = (b"j/", b"j0")
@@ -230,3 +232,11 @@ async def test_release_0_2_0_opens_the_log_unless_it_holds_a_large_revision(open
         await store.compact((await store.put(PutRequest(b"a"))).revision, physical=True)
         await store.defragment()
     assert released() == "1"
+
+
+async def test_a_revision_that_holds_up_all_writes_does_not_wait_for_bulk_work(store):
+    await fill(store)
+    async with _QUEUES.setdefault(asyncio.get_running_loop(), asyncio.Lock()):
+        deleting = asyncio.create_task(store.delete_range(DELETE))
+        await until(deleting.done)
+    assert deleting.result().deleted == len(KEYS)

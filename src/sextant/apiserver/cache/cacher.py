@@ -19,7 +19,7 @@ from sextant.apiserver.persistence.backend import Backend
 from sextant.apiserver.persistence.encoded import StoredObject
 from sextant.apiserver.persistence.keyrange import latest_revision, stored_of
 from sextant.apiserver.persistence.keys import namespace_prefix
-from sextant.foundation._timeslices import TimeSlice
+from sextant.foundation._timeslices import TimeSlice, urgent
 from sextant.foundation.clock import Clock, timeout
 from sextant.store.engine import (
     CompactedError,
@@ -380,7 +380,8 @@ class WatchCache:
     async def _apply(self, batch: WatchBatch, present: int) -> None:
         puts = {event.kv: stored_of(event.kv) for event in batch.events if event.type is EventType.PUT}
         if puts:
-            await self._prepared(puts.values())
+            with urgent():  # watches and consistent reads wait
+                await self._prepared(puts.values())
         time_slice = TimeSlice(self._clock)
         for event in batch.events:
             if not self.revision:  # once the cache has readers, they must not see half a batch

@@ -128,7 +128,7 @@ class ListReader:
             if exc.code != 410:
                 raise
             if plan.consistency is Consistency.CONTINUE:
-                raise expired_continue(start[len(self._kind.prefix) :].decode()) from exc
+                raise expired_continue(plan.start) from exc  # the client has nothing of the earlier reads
             raise gone_expired(EXPIRED_LIST) from exc
 
     def _token(self, revision: int, last: StoredObject) -> str:
