@@ -195,8 +195,11 @@ PROGRAM = """package main
 import (
     "os"
     "os/exec"
+    "time"
 
+    "github.com/go-logr/logr"
     "sigs.k8s.io/controller-runtime/pkg/envtest"
+    "sigs.k8s.io/controller-runtime/pkg/log"
 )
 
 func must(err error) {
@@ -207,7 +210,8 @@ func must(err error) {
 
 // Runs each argument as a script, and restarts the API server between them. A failure leaves the server running.
 func main() {
-    env := &envtest.Environment{}
+    log.SetLogger(logr.Discard())
+    env := &envtest.Environment{ControlPlaneStartTimeout: 2 * time.Minute, ControlPlaneStopTimeout: time.Minute}
     _, err := env.Start()
     must(err)
     for index, script := range os.Args[1:] {

@@ -54,7 +54,7 @@ async def serve(directory: Path, config: ServerConfig, etcd: str, summary: Path)
     with cluster_logs(report) as audit_log:
         if audit_log and config.edges.audit is None:
             config = replace(config, edges=replace(config.edges, audit=audit_config(audit_log)))
-        async with _cluster(directory, config, etcd, options, interference) as client:
+        async with _cluster(directory, config, etcd, options, interference, stop) as client:
             while not stop.is_set():
                 if not summary.exists():  # noqa: ASYNC240 - one stat
                     return exit_codes.FAILURE
@@ -70,7 +70,12 @@ async def serve(directory: Path, config: ServerConfig, etcd: str, summary: Path)
 
 @asynccontextmanager
 async def _cluster(
-    directory: Path, config: ServerConfig, etcd: str, options: SessionOptions, interference: Interference | None = None
+    directory: Path,
+    config: ServerConfig,
+    etcd: str,
+    options: SessionOptions,
+    interference: Interference,
+    stop: asyncio.Event,
 ) -> AsyncIterator[RestClient]:
     """Run the cluster. ``/healthz``, which envtest polls, fails until the nodes and the manifests are there."""
     clock = SimulationClock()
@@ -79,11 +84,15 @@ async def _cluster(
     wanted, features = cluster_options(options), config.edges
     if wanted.nodes or not options.api_only:
         features = replace(features, authorizers=features.authorizers | {"Node"})  # envtest asks for RBAC alone
-    health = Health("/healthz", {"ping": lambda: None, "simulation": lambda: None if is_ready else "starting"})
+
+    def unready_reason() -> str | None:
+        if stop.is_set():  # after a slow start, envtest signals this server and polls the same port for its successor
+            return "stopping"
+        return None if is_ready else "starting"
 
     def before_serving(server: ApiServer) -> None:
-        server.routes.paths["/healthz"] = health
-        if interference and wanted.has_workers:
+        server.routes.paths["/healthz"] = Health("/healthz", {"ping": lambda: None, "simulation": unready_reason})
+        if wanted.has_workers:
             interference.install(server)
 
     async with AsyncExitStack() as stack:
