@@ -8,7 +8,7 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
 from sextant.cluster.supervision import waiting
 from sextant.cluster.supervision.process_status import ProcessState, save_states
-from sextant.cluster.supervision.readiness import BrokenServerError, NeverReadyError
+from sextant.cluster.supervision.readiness import BrokenServerError, NeverReadyError, NotReadyError
 
 
 async def test_connections_that_earlier_processes_dropped_do_not_count_against_the_next(tmp_path, monkeypatch):
@@ -24,3 +24,9 @@ async def test_connections_that_earlier_processes_dropped_do_not_count_against_t
         save_states(layout.parts_file, [ProcessState("control-plane", restarts=restarts)])
         with pytest.raises(verdict):
             await watch.check(0.0)
+
+
+async def test_a_first_start_does_not_advise_to_start_a_cluster(tmp_path):
+    watch = waiting._Watch(Layout(tmp_path).create(), ClusterSettings(), lambda: None, waiting.Progress())
+    with pytest.raises(NotReadyError, match=r"^the control plane has not written \S+ yet$"):
+        await watch.check(0.0)

@@ -14,7 +14,6 @@ from sextant.client.kubeconfig import KubeconfigError, load_file
 from sextant.client.resources import LEASES, NODES
 from sextant.client.rest import RestClient
 from sextant.cluster.bundled.parts import POD_NETWORK
-from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.nodes.members import FurtherNode, running_nodes, surplus_nodes
 from sextant.cluster.settings import LOOPBACK, ClusterSettings, load_settings
@@ -228,6 +227,4 @@ def _client(layout: Layout, server: str = "") -> RestClient:
         config = load_file(layout.kubeconfig).client_config()
         return connect(replace(config, server=server or config.server), user_agent="sextant-cli")
     except FileNotFoundError as error:
-        raise NotReadyError(
-            f"there is no cluster in {layout.root}: start one with '{to_type('up', layout=layout)}'"
-        ) from error
+        raise NotReadyError(f"the control plane has not written {layout.kubeconfig} yet") from error
