@@ -23,6 +23,7 @@ from sextant.wire.urls import build_url, is_ip_address, join_host_port
 _PODS = GroupResource("", "pods")
 _FINISHED = frozenset({"Succeeded", "Failed"})
 _LOG_PARAMETERS = ("follow", "previous", "sinceSeconds", "sinceTime", "timestamps", "tailLines", "limitBytes", "stream")
+_OWN_LOG_PARAMETERS = ("allRuns",)
 # How exec and attach call their streams here, and how a kubelet does.
 _STREAMS = {"stdin": "input", "stdout": "output", "stderr": "error", "tty": "tty"}
 
@@ -53,7 +54,8 @@ class StreamHandlers:
         container = choose_container(pod, context.param("container"))
         if not _node_of(pod):
             return Response(200, [("content-type", "text/plain")], b"")
-        query = [(name, context.param(name)) for name in _LOG_PARAMETERS if context.param(name)]
+        names = (*_LOG_PARAMETERS, *_OWN_LOG_PARAMETERS)
+        query = [(name, context.param(name)) for name in names if context.param(name)]
         kubelet = await self._kubelet(pod)
         target = _target("containerLogs", pod, container, query)
         reply = await forward(context, kubelet, target, checked=True, refuse_redirects=True)

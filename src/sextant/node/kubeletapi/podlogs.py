@@ -43,7 +43,7 @@ class PodLogs:
             raise RequestError(404, f'container "{container}" not found in pod "{name}"')
         run = await self._run(pod, container, is_previous=is_true(query, "previous"))
         directory = log_directory(pod, self._root) / container
-        if not log_files(directory, run.attempt):
+        if not (options.all_runs or log_files(directory, run.attempt)):
             raise RequestError(404, f'the log of container "{container}" in pod "{name}" is not there any more')
         return Response(200, [("content-type", "text/plain")], self._pieces(run, directory, options))
 
@@ -150,6 +150,7 @@ def log_options(query: Mapping[str, list[str]], now: float) -> LogOptions:
             since=since,
             limit_bytes=int(query["limitBytes"][0]) if "limitBytes" in query else None,
             stream=query.get("stream", ["All"])[0],
+            all_runs=is_true(query, "allRuns"),
         )
     except ValueError as error:
         raise RequestError(400, f"invalid log option: {error}") from error

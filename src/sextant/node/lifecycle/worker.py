@@ -12,6 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from sextant.api.docker_annotations import KEEP_FILES, listed_names
 from sextant.apimachinery.meta import parse_rfc3339, rfc3339
 from sextant.apimachinery.status import StatusError
 from sextant.foundation import tracing
@@ -30,6 +31,7 @@ from sextant.node.lifecycle.prober import ProbeManager
 from sextant.node.lifecycle.resizing import PodResizer
 from sextant.node.lifecycle.shared import PodServices
 from sextant.node.lifecycle.termination import PodTerminator, finished_before
+from sextant.node.logs._history import MAX_RUNS, trim_history
 from sextant.node.logs.reader import log_files
 from sextant.node.logs.termination import TerminationMessages
 from sextant.node.pod.actions import FINAL_PHASES, Kill, PodActions, Probes, Start, compute, garbage
@@ -174,7 +176,7 @@ class PodWorker:
                 await self._release(await self._observe())
             elif not only_memory:
                 for runs in (await self._observe()).containers.values():
-                    await self._remove_runs([run for run in runs[1:] if run.is_over])
+                    await self._remove_runs([run for run in runs[1:] if run.is_over], kept_logs=0)
 
     @property
     def _is_over(self) -> bool:
@@ -461,15 +463,20 @@ class PodWorker:
         except (CRIError, OSError) as error:
             logger.warning("pod %s: its dead containers were not removed: %s", self.label, one_sentence(error))
 
-    async def _remove_runs(self, runs: list[Container]) -> None:
+    async def _remove_runs(self, runs: list[Container], kept_logs: int = MAX_RUNS) -> None:
         for run in runs:
             await self._services.cri.remove_container(run.id)
-            await self._services.run_blocking(self._remove_logs, run)
+            await self._services.run_blocking(self._remove_logs, run, kept_logs)
 
-    def _remove_logs(self, run: Container) -> None:
+    def _remove_logs(self, run: Container, kept_logs: int) -> None:
         directory = log_directory(self.pod, self._services.log_root) / run.name
         own = self._services.volumes.pod_dir(self.uid) / "containers" / run.name  # termination message, hook marker
-        for path in (*log_files(directory, run.attempt), *own.glob(f"{run.attempt}.*")):
+        paths = list(own.glob(f"{run.attempt}.*"))
+        if run.name in listed_names(self.pod, KEEP_FILES):
+            trim_history(directory, run.attempt + 1, kept_logs)
+        else:
+            paths += log_files(directory, run.attempt)
+        for path in paths:
             path.unlink(missing_ok=True)
 
     def _addresses(self, observed: RuntimePodStatus) -> tuple[str, ...]:

@@ -13,6 +13,7 @@ from pathlib import Path
 from sextant.apimachinery.meta import parse_rfc3339
 from sextant.foundation.clock import Clock
 from sextant.foundation.lines import LineSplitter
+from sextant.node.logs._history import attempts_before
 
 POLL_SECONDS = 0.2
 PIECE = 256 * 1024
@@ -29,6 +30,8 @@ class LogOptions:
     since: float = 0.0
     limit_bytes: int | None = None
     stream: str = "All"
+    all_runs: bool = False
+    """Whether the logs that are left of earlier runs come first, as if they were rotated files."""
 
 
 class LineFormatter:
@@ -154,7 +157,7 @@ def tail_text(directory: Path, attempt: int, options: LogOptions) -> bytes:
 
     ``directory`` is the container's log directory, and ``attempt`` the restart count of the instance to read.
     """
-    past, offset = _tail_place(directory, attempt, options.tail_lines)
+    past, offset = _tail_place(directory, attempt, options)
     formatter = LineFormatter(options)
     text = b"".join(formatter.format(lines) for lines in past)
     current = directory / f"{attempt}.log"
@@ -184,7 +187,7 @@ async def stream_log(
 async def _pieces(
     directory: Path, attempt: int, options: LogOptions, clock: Clock, is_running: Callable[[], bool]
 ) -> AsyncIterator[bytes]:
-    past, offset = _tail_place(directory, attempt, options.tail_lines)
+    past, offset = _tail_place(directory, attempt, options)
     current = directory / f"{attempt}.log"
     # opened before the past is read: a rotation meanwhile is then seen by the follower
     follower = Follower(current, offset) if current.exists() else None
@@ -214,13 +217,15 @@ def _batches(lines: Iterable[bytes]) -> Iterator[list[bytes]]:
         yield batch
 
 
-def _tail_place(directory: Path, attempt: int, wanted: int | None) -> tuple[list[Iterable[bytes]], int]:
-    """Locate the last ``wanted`` log lines, or all if None.
+def _tail_place(directory: Path, attempt: int, options: LogOptions) -> tuple[list[Iterable[bytes]], int]:
+    """Locate the last ``options.tail_lines`` log lines, or all if None.
 
     Return the lines that are in rotated files, and the offset at which the rest begins in the current file.
     """
     current = directory / f"{attempt}.log"
-    rotated = rotated_files(current)
+    earlier = attempts_before(directory, attempt) if options.all_runs else []
+    rotated = [path for run in earlier for path in log_files(directory, run)] + rotated_files(current)
+    wanted = options.tail_lines
     if wanted is None:
         return [read_lines(path) for path in rotated], 0
     offset, found = tail_offset(current, wanted) if current.exists() else (0, 0)
