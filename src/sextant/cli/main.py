@@ -157,6 +157,7 @@ def main(arguments: list[str] | None = None) -> None:
     """
     pace_collector()
     quick_exit: list[int] = []
+    is_docker = arguments is None and Path(sys.argv[0]).name == "docker" and sys.argv[1:2] != ["compose"]
     if arguments is None:
         defer_dataclass_methods()
         arguments = _command_line(Path(sys.argv[0]).name, sys.argv[1:])
@@ -166,7 +167,7 @@ def main(arguments: list[str] | None = None) -> None:
             from sextant.cluster.confinement.process import confine_as_told
 
             confine_as_told()
-        code: Any = cli.main(args=arguments, prog_name="sextant", standalone_mode=False)
+        code: Any = _run(arguments, is_docker=is_docker)
     except click.UsageError as error:
         path = error.ctx.command_path if error.ctx else "sextant"
         show(f"error: {error.format_message()}\nSee '{path} --help' for usage.", err=True)
@@ -187,6 +188,14 @@ def main(arguments: list[str] | None = None) -> None:
     sys.exit(code)
 
 
+def _run(arguments: list[str], *, is_docker: bool) -> Any:
+    if is_docker:
+        from sextant.cli._compose.docker.syntax import docker
+
+        return docker.main(args=arguments, prog_name="docker", standalone_mode=False)
+    return cli.main(args=arguments, prog_name="sextant", standalone_mode=False)
+
+
 def _shorten_exit(codes: list[int]) -> None:
     """Skip the interpreter's last collection and, given an exit code, all its teardown: a tenth of a short command."""
     gc.freeze()
@@ -201,7 +210,7 @@ def _command_line(name: str, words: list[str]) -> list[str]:
     """Return the arguments of ``sextant`` for an executable ``name`` that was called with ``words``."""
     if name == "docker-compose":  # the Docker CLI gives a plug-in its own arguments, the verb included
         return words if words[:1] == ["compose"] else ["compose", *words]
-    return [*_program(name), *words]
+    return words if name == "docker" else [*_program(name), *words]
 
 
 def _program(name: str) -> list[str]:

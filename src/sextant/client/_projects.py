@@ -65,11 +65,15 @@ async def stop_service(client: RestClient, service: ProjectService, grace_second
         grace_seconds = int(workload["spec"]["template"]["spec"]["terminationGracePeriodSeconds"])
     if pods and workload["kind"] == "Job":  # it would take the stop for a failure, and retry
         await client.patch(JOBS, meta.name(workload), {"spec": {"backoffLimit": 0}}, meta.namespace(workload))
+    await stop_pods(client, service.name, pods, grace_seconds)
+
+
+async def stop_pods(client: RestClient, name: str, pods: Sequence[JSONObject], grace_seconds: int) -> None:
     for pod in pods:
         await _annotate(client, pod, {STOPPED: str(grace_seconds)})
     for pod in pods:
         if not await _comes_true(client, pod, _has_stopped, grace_seconds + _NODE_SECONDS):
-            raise ServiceControlError(f"the node has not stopped {service.name} in time")
+            raise ServiceControlError(f"the node has not stopped {name} in time")
 
 
 async def start_service(client: RestClient, service: ProjectService) -> None:
@@ -110,14 +114,19 @@ async def restart_service(client: RestClient, service: ProjectService, grace_sec
 
 
 def _new_job(job: JSONObject) -> JSONObject:
-    """Return a Job without what the API server has derived from its UID."""
+    """Return a Job without what the API server has derived from its UID and name."""
     metadata = {
         key: value for key, value in job["metadata"].items() if key in ("name", "namespace", "labels", "annotations")
     }
     spec = copy.deepcopy(job["spec"])
     if not spec.get("manualSelector"):
         del spec["selector"]
-        for label in ("controller-uid", "batch.kubernetes.io/controller-uid"):
+        for label in (
+            "controller-uid",
+            "batch.kubernetes.io/controller-uid",
+            "job-name",
+            "batch.kubernetes.io/job-name",
+        ):
             spec["template"]["metadata"]["labels"].pop(label, None)
     return {"apiVersion": JOBS.api_version, "kind": JOBS.kind, "metadata": metadata, "spec": spec}
 

@@ -7,6 +7,7 @@ import shutil
 import signal
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 from sextant.foundation.errors import SextantError
@@ -25,7 +26,10 @@ def search_path() -> str:
 
 
 def find_program(name: str) -> str:
-    """Return the program's absolute path, "" if it is not installed."""
+    """Return the program's absolute path, "" if it is not installed. A link to Sextant is no ``docker``."""
+    if name == "docker":
+        found = (shutil.which(name, path=folder) for folder in search_path().split(os.pathsep))
+        return next((path for path in found if path and Path(path).resolve().name != "sextant"), "")
     return shutil.which(name, path=search_path()) or ""
 
 

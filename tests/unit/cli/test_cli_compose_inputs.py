@@ -78,6 +78,6 @@ async def test_logs_of_an_index_are_those_of_one_container_which_must_exist(monk
     session = AsyncMock(definition=None, is_chosen=lambda *_: True)
     flags = {"services": ["web"], "tail": "all", "since": "", "until": "", "follow": False}
     await logs.logs(session, SimpleNamespace(index=2, **flags))
-    printer.copy.assert_awaited_once_with(containers[1])
+    printer.copy.assert_awaited_once_with(containers[1], allRuns="true")
     with pytest.raises(RefusalError, match='service "web" is not running container #3'):
         await logs.logs(session, SimpleNamespace(index=3, **flags))

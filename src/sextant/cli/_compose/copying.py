@@ -22,22 +22,34 @@ _IS_FOLDER = 'test -d "$1" && echo yes; true'
 
 
 async def copy(session: Session, flags: SimpleNamespace) -> None:
+    service = copied_name(flags)
+    await session.open([service])
+    containers = await _containers(session, service, flags.index)
+    if not flags.all:
+        containers = [one for one in containers if not one.is_one_off] or containers
+    if flags.source == "-" and containers[1:]:
+        raise RefusalError("standard input can be copied to one container only: choose it with --index")
+    origin, _ = _split(flags.source)
+    for container in containers[:1] if origin else containers:
+        await copy_with(session, container, flags)
+        session.output.event(container.name, "Copied", f"{flags.source} to {flags.destination}")
+
+
+def copied_name(flags: SimpleNamespace) -> str:
+    """Return the service or container that one side of the copy names."""
     (origin, source), (target, destination) = _split(flags.source), _split(flags.destination)
     if bool(origin) == bool(target):
         raise RefusalError("copying between services is not supported" if origin else "unknown copy direction")
     if not (source and destination):
         raise RefusalError(f"{'destination' if source else 'source'} can not be empty")
-    await session.open([origin or target])
-    containers = await _containers(session, origin or target, flags.index)
-    if not flags.all:
-        containers = [one for one in containers if not one.is_one_off] or containers
-    if source == "-" and containers[1:]:
-        raise RefusalError("standard input can be copied to one container only: choose it with --index")
-    for container in containers[:1] if origin else containers:
-        async with opened(session, container, source if origin else destination, writes=not origin) as running:
-            copier = _Copier(session, running, flags)
-            await (copier.copy_out if origin else copier.copy_in)(source, destination)
-        session.output.event(container.name, "Copied", f"{flags.source} to {flags.destination}")
+    return origin or target
+
+
+async def copy_with(session: Session, container: Container, flags: SimpleNamespace) -> None:
+    (origin, source), (_, destination) = _split(flags.source), _split(flags.destination)
+    async with opened(session, container, source if origin else destination, writes=not origin) as running:
+        copier = _Copier(session, running, flags)
+        await (copier.copy_out if origin else copier.copy_in)(source, destination)
 
 
 async def _containers(session: Session, service: str, index: int) -> list[Container]:

@@ -20,13 +20,18 @@ from sextant.wire.http.messages import WebSocket
 
 
 async def execute(session: Session, flags: SimpleNamespace) -> int:
-    has_terminal = wants_terminal(flags) and not flags.detach
+    has_terminal = wants_terminal(flags)
     await session.open([flags.service])
     container = (await session.running(flags.service, flags.index))[0]
+    return await execute_in(session, container, flags, has_terminal=has_terminal)
+
+
+async def execute_in(session: Session, container: Container, flags: SimpleNamespace, *, has_terminal: bool) -> int:
     env = [f"{name}={value}" for name, value in assignments(session, flags.env).items()]
     given = {"user": flags.user, "cwd": flags.workdir, "env": env, "detach": flags.detach}
     overrides = {key: value for key, value in given.items() if value}
-    streams = stream_fields(has_stdin=flags.interactive and not flags.detach, has_terminal=has_terminal)
+    is_attached = not flags.detach
+    streams = stream_fields(has_stdin=flags.interactive and is_attached, has_terminal=has_terminal and is_attached)
     return await run_in(session, container, {"cmd": flags.command, **streams}, overrides)
 
 

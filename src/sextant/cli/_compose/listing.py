@@ -18,7 +18,7 @@ from sextant.client.rest import Selection
 from sextant.dev.records import list_records
 from sextant.foundation.jsonio import JSONObject
 
-_ACTIVE = (State.RUNNING, State.RESTARTING)
+ACTIVE = (State.RUNNING, State.RESTARTING)
 _ADDRESS = "127.0.0.1"
 _COLUMNS = ("Name", "Image", "Command", "Service", "RunningFor", "Status", "Ports")
 _FIELDS = (*_COLUMNS, "ID", "Names", "Project", "CreatedAt", "State", "Health", "ExitCode", "Publishers")
@@ -33,7 +33,7 @@ async def ps(session: Session, flags: SimpleNamespace) -> None:
     containers = containers_of(await session.all_services())
     if flags.all or states:
         containers += await session.one_offs()
-    states = states or list(State if flags.all else _ACTIVE)
+    states = states or list(State if flags.all else ACTIVE)
     containers = sorted((one for one in containers if one.replica.state in states), key=lambda one: one.name)
     if flags.services or not flags.orphans:
         containers = [one for one in containers if session.is_chosen(one.service, flags.services)]
@@ -42,7 +42,7 @@ async def ps(session: Session, flags: SimpleNamespace) -> None:
     elif flags.only_services:
         lines = list(dict.fromkeys(container.service for container in containers))
     else:
-        lines = format_rows([await _row(session, one, is_whole=flags.no_trunc) for one in containers], flags.format)
+        lines = format_rows([await row_of(session, one, is_whole=flags.no_trunc) for one in containers], flags.format)
     for line in lines:
         show(line)
 
@@ -56,7 +56,7 @@ async def ls(session: Session, flags: SimpleNamespace) -> None:
     for record in await list_records(session.client) if session.finds_cluster() else ():
         session.record = record
         containers = [*containers_of(await session.all_services()), *await session.one_offs()]
-        states = Counter(one.replica.state for one in containers if flags.all or one.replica.state in _ACTIVE)
+        states = Counter(one.replica.state for one in containers if flags.all or one.replica.state in ACTIVE)
         if states and pattern.search(name := record.compose_name or record.name):
             status = ", ".join(f"{state}({count})" for state, count in sorted(states.items()))
             rows.append((name, status, ",".join(record.compose_files) or record.folder))
@@ -97,7 +97,7 @@ async def _ports(session: Session, container: Container) -> list[PublishedPort]:
     return [PublishedPort(one.published, numbers.get(one.target, one.target), one.protocol) for one in ports]
 
 
-async def _row(session: Session, container: Container, *, is_whole: bool) -> JSONObject:
+async def row_of(session: Session, container: Container, *, is_whole: bool) -> JSONObject:
     replica, definition, now = container.replica, session.definition, session.client.clock.now()
     spec, created = replica.pod["spec"]["containers"][0], meta.creation_timestamp(replica.pod) or ""
     config = await session.runtime.image_config(spec["image"])

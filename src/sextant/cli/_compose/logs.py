@@ -27,9 +27,8 @@ _RESTART_SECONDS = 3.0
 async def logs(session: Session, flags: SimpleNamespace) -> None:
     if flags.index and len(flags.services) != 1:
         raise RefusalError("--index requires one service to be selected")
-    if not re.fullmatch(r"all|-1|[0-9]{1,9}", flags.tail):
-        raise RefusalError(f'invalid argument "{flags.tail}" for "--tail" flag: it is a number, or all')
-    printer = Printer(session, flags, parse_time(flags.since or "0"), parse_time(flags.until) if flags.until else None)
+    tail = history_query(flags)
+    printer = Printer(session, flags, *period_of(flags))
     await session.open(flags.services)
 
     def is_shown(container: Container) -> bool:
@@ -42,10 +41,7 @@ async def logs(session: Session, flags: SimpleNamespace) -> None:
     if flags.index and not containers:
         raise RefusalError(f'service "{flags.services[0]}" is not running container #{flags.index}')
     printer.register(containers)
-    tail = {"tailLines": flags.tail} if flags.tail.isdecimal() else {}
     for container in containers:
-        if not tail and container.status.get("restartCount") and container.replica.state is not State.RESTARTING:
-            await printer.copy(container, previous="true")
         if not flags.follow or container.replica.state is not State.RUNNING:
             await printer.copy(container, **tail)
     if flags.follow and containers:
@@ -55,6 +51,22 @@ async def logs(session: Session, flags: SimpleNamespace) -> None:
                 if not await follower.update(group) and not await follower.comes_back(group):
                     break
             await follower.finish(group)
+
+
+def history_query(flags: SimpleNamespace) -> dict[str, str]:
+    """Return the query for the lines of all of a container's runs, or for the ``--tail`` of those."""
+    if not re.fullmatch(r"all|-1|[0-9]{1,9}", flags.tail):
+        raise RefusalError(f'invalid argument "{flags.tail}" for "--tail" flag: it is a number, or all')
+    return {"allRuns": "true"} | ({"tailLines": flags.tail} if flags.tail.isdecimal() else {})
+
+
+def period_of(flags: SimpleNamespace) -> tuple[float, float | None]:
+    return parse_time(flags.since or "0"), parse_time(flags.until) if flags.until else None
+
+
+def separate_streams() -> tuple[str, ...]:
+    """Return the streams to ask for. Where both go to one file, a single request keeps the order of lines."""
+    return ("All",) if os.path.sameopenfile(1, 2) else ("Stdout", "Stderr")
 
 
 def parse_time(text: str) -> float:
@@ -145,8 +157,7 @@ class Follower:
         self._copies: dict[str, list[asyncio.Task[None]]] = {}
         self._endings: list[asyncio.Task[None]] = []
         self._was_stopped = False
-        is_split = tail is None and not os.path.sameopenfile(1, 2)  # one stream keeps the order of lines
-        self._streams = ("Stdout", "Stderr") if is_split else ("All",)
+        self._streams = separate_streams() if tail is None else ("All",)
 
     async def update(self, group: asyncio.TaskGroup) -> bool:
         """Look for runs that have begun or ended. Return whether any container has not ended for good."""

@@ -1,7 +1,6 @@
 """``down`` and ``rm``. A volume is removed only if that is asked for, the project has made it, and nothing uses it."""
 
 import asyncio
-import sys
 from collections.abc import Collection, Sequence
 from functools import partial
 from pathlib import Path
@@ -11,8 +10,7 @@ from sextant.api._projects import EXTERNAL_ANNOTATION, SERVICE_ANNOTATION, Proje
 from sextant.apimachinery import meta
 from sextant.cli._compose.errors import NO_FILE, RefusalError
 from sextant.cli._compose.lifecycle import stop_in_order
-from sextant.cli._compose.session import Container, Session, containers_of
-from sextant.cli.kubectl._channels import read_input
+from sextant.cli._compose.session import Container, Session, confirm, containers_of
 from sextant.cli.output import show
 from sextant.client._apply.journal import wait_until_gone
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS
@@ -70,8 +68,9 @@ async def remove(session: Session, flags: SimpleNamespace) -> None:
         show("No stopped containers", err=True)
         return
     question = f"Going to remove {', '.join(one.name for one in containers_of(stopped))}"
-    show(question if flags.force else f"{question} [y/N] ", nl=flags.force)
-    if flags.force or (await anext(read_input(sys.stdin.fileno()), b"")).lower().split()[:1] in ([b"y"], [b"yes"]):
+    if flags.force:
+        show(question)
+    if flags.force or await confirm(question):
         await remove_containers(session, stopped, [], None)
         anonymous = anonymous_in_use(stopped)
         if flags.volumes:

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import signal
+import sys
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Sequence
 from dataclasses import replace
 from http import HTTPStatus
@@ -28,6 +29,8 @@ from sextant.cli._compose.docker_host import require_this_machine
 from sextant.cli._compose.errors import NO_FILE, RefusalError
 from sextant.cli._compose.output import Output
 from sextant.cli._compose.runtime import LocalRuntime
+from sextant.cli.kubectl._channels import read_input
+from sextant.cli.output import show
 from sextant.client._projects import list_services
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load
@@ -144,6 +147,14 @@ class Session:
             await self._wait_for_statuses()
         if services and not self.definition and not creates:
             await self.require(services)
+
+    async def wake(self) -> None:
+        """Start the cluster if there is a stopped one, for a verb that may act on any project."""
+        if not self.is_cluster_running() and self.layout.kubeconfig.exists():
+            await self._start_cluster(needs_project=False)
+            for record in await list_records(self.client):
+                self.record = record
+                await self._wait_for_statuses()
 
     def _has_other_files(self) -> bool:
         """Whether the project was not made from this folder's files, which then say nothing of it."""
@@ -290,6 +301,12 @@ class Session:
         await self.runtime.close()
         if self._client:
             await self._client.close()
+
+
+async def confirm(question: str) -> bool:
+    show(f"{question} [y/N] ", nl=False)
+    answer = await anext(read_input(sys.stdin.fileno()), b"")
+    return answer.lower().split()[:1] in ([b"y"], [b"yes"])
 
 
 def ending_signals() -> list[signal.Signals]:

@@ -15,8 +15,11 @@ from sextant.dev._services.removal import Remover, claims_of
 from sextant.dev.workloads import section
 from sextant.foundation.jsonio import JSONObject
 
-_DISPOSABLE = "sextant.dev/disposable"
-"""On the claim of an anonymous volume that only ``compose`` has deployed. ``dev`` applies it without, for good."""
+DISPOSABLE = "sextant.dev/disposable"
+"""On the claim of an anonymous volume that only ``compose`` has deployed. ``dev`` applies it without, for good.
+
+On the PersistentVolume that it leaves behind: the claim's UID.
+"""
 
 
 async def mark_disposable(client: RestClient, objects: Sequence[JSONObject]) -> None:
@@ -24,8 +27,8 @@ async def mark_disposable(client: RestClient, objects: Sequence[JSONObject]) -> 
     for obj in objects:
         if obj["kind"] == PERSISTENTVOLUMECLAIMS.kind and meta.name(obj) in anonymous:
             live = await find(client, PERSISTENTVOLUMECLAIMS, meta.name(obj), meta.namespace(obj))
-            if live is None or annotation(live, _DISPOSABLE):
-                section(obj, "metadata", "annotations")[_DISPOSABLE] = "true"
+            if live is None or annotation(live, DISPOSABLE):
+                section(obj, "metadata", "annotations")[DISPOSABLE] = "true"
 
 
 async def leave_dangling(client: RestClient, project: str, namespace: str, names: Collection[str]) -> None:
@@ -36,7 +39,9 @@ async def leave_dangling(client: RestClient, project: str, namespace: str, names
     pods = (await client.list(PODS, namespace))["items"] or ()
     unused = set(names).difference(*map(claims_of, pods))
     for claim in await remover.own(PERSISTENTVOLUMECLAIMS):
-        if meta.name(claim) in unused and annotation(claim, _DISPOSABLE):
+        if meta.name(claim) in unused and annotation(claim, DISPOSABLE):
             if volume := claim["spec"].get("volumeName"):
-                await client.patch(PERSISTENTVOLUMES, volume, {"spec": {"persistentVolumeReclaimPolicy": "Retain"}})
+                mark = {"annotations": {DISPOSABLE: meta.uid(claim)}}
+                patch = {"metadata": mark, "spec": {"persistentVolumeReclaimPolicy": "Retain"}}
+                await client.patch(PERSISTENTVOLUMES, volume, patch)
             await remover.remove_claim(claim)

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from sextant.api import docker_annotations
+from sextant.api._projects import VOLUME_ANNOTATION
 from sextant.dev.boundary import Boundary, OutsideProjectError
 from sextant.dev.compose import volumes
 from sextant.dev.compose.service import Service, list_in_annotation, take, unread_keys
@@ -96,7 +97,10 @@ class Mounter:
                 self.external_claims.add(volume["name"])
                 if service.is_exact:  # a missing one is refused, so there is nothing to warn of
                     del definition["external"]
-            if self._add(volumes.claim(volume["name"]), full_name):
+            claim = volumes.claim(volume["name"])
+            if self._is_local:
+                claim["metadata"]["annotations"] = {VOLUME_ANNOTATION: full_name}
+            if self._add(claim, full_name):
                 self._warn_of_definition(f"volume {key}", definition)
         elif is_built and not self._is_local and volumes.holds_dependencies(target):
             return  # it keeps the image's files from being hidden by a bind mount, and there is none

@@ -1,0 +1,148 @@
+"""``docker ps``, ``exec``, ``logs``, ``cp``, ``start``, ``stop`` and ``restart``."""
+
+import asyncio
+from dataclasses import replace
+from functools import partial
+from types import SimpleNamespace
+from typing import NamedTuple
+
+from sextant.api._projects import ProjectService, State, wanted_replicas
+from sextant.apimachinery import meta
+from sextant.cli._compose.copying import copied_name, copy_with
+from sextant.cli._compose.docker.selecting import Filters, choose_owner, for_each
+from sextant.cli._compose.errors import RefusalError
+from sextant.cli._compose.executing import execute_in
+from sextant.cli._compose.listing import ACTIVE, format_rows, row_of
+from sextant.cli._compose.logs import Printer, history_query, period_of, separate_streams
+from sextant.cli._compose.parsing import wants_terminal
+from sextant.cli._compose.session import Container, Session, containers_of
+from sextant.cli.output import show
+from sextant.client._projects import CREATION_SECONDS, start_service, stop_pods, stop_service
+from sextant.dev.records import Record, list_records
+from sextant.foundation.clock import timeout
+
+_SHORTEST_ID = 3  # or "db" could reach any container
+_TABLE = "table {{.ID}}\t{{.Image}}\t{{.Command}}\t{{.RunningFor}}\t{{.Status}}\t{{.Ports}}\t{{.Names}}"
+
+
+class _Found(NamedTuple):
+    record: Record
+    container: Container
+
+
+async def ps(session: Session, flags: SimpleNamespace) -> None:
+    filters = Filters(flags.filter, {"name": (), "id": (), "status": (*State, "paused", "dead")})
+    states = tuple(State) if flags.all or "status" in filters.patterns else ACTIVE
+    found = await _all_containers(session)
+    found.sort(key=lambda one: meta.creation_timestamp(one.container.replica.pod) or "", reverse=True)
+    rows = []
+    for record, container in found:
+        state, names = container.replica.state, [container.name, f"/{container.name}"]
+        if state not in states or not filters.admit(name=names, id=[container.id], status=[state]):
+            continue
+        if not flags.quiet:
+            session.record = record
+            rows.append(await row_of(session, container, is_whole=flags.no_trunc))
+        elif container.id:
+            show(container.id if flags.no_trunc else container.id[:12])
+    if not flags.quiet:
+        for line in format_rows(rows, _TABLE if flags.format == "table" else flags.format):
+            show(line)
+
+
+async def execute(session: Session, flags: SimpleNamespace) -> int:
+    has_terminal = wants_terminal(SimpleNamespace(**vars(flags), no_tty=None))
+    container = await _open(session, flags.container)
+    if container.replica.state is not State.RUNNING:
+        raise RefusalError(f"container {flags.container} is not running")
+    return await execute_in(session, container, flags, has_terminal=has_terminal)
+
+
+async def logs(session: Session, flags: SimpleNamespace) -> None:
+    query = history_query(flags) | {"follow": str(flags.follow).lower()}
+    printer = Printer(session, SimpleNamespace(**vars(flags), no_log_prefix=True), *period_of(flags))
+    container = await _open(session, flags.container)
+    printer.register([container])
+    if container.replica.has_pod:
+        await asyncio.gather(*(printer.copy(container, stream=stream, **query) for stream in separate_streams()))
+
+
+async def copy(session: Session, flags: SimpleNamespace) -> None:
+    await copy_with(session, await _open(session, copied_name(flags)), flags)
+
+
+async def start(session: Session, flags: SimpleNamespace) -> int:
+    await session.wake()
+    return await for_each(flags.names, partial(_start, session))
+
+
+async def stop(session: Session, flags: SimpleNamespace) -> int:
+    async def stop_one(name: str) -> None:
+        await _stop(session, await _open(session, name), flags.timeout)
+
+    return await for_each(flags.names, stop_one)
+
+
+async def restart(session: Session, flags: SimpleNamespace) -> int:
+    await session.wake()
+    return await for_each(flags.names, partial(_start, session, stops_first=True, grace_seconds=flags.timeout))
+
+
+async def _start(session: Session, name: str, *, stops_first: bool = False, grace_seconds: int | None = None) -> None:
+    from sextant.dev.compose._starting import STARTED, wait_for
+
+    container = await _open(session, name)
+    if container.is_one_off:
+        raise RefusalError(f"{name} is a container of 'compose run', which runs only once")
+    if stops_first:
+        await _stop(session, container, grace_seconds)
+    service = await _alone(session, container)
+    await start_service(session.client, service)
+    try:
+        async with timeout(session.client.clock, CREATION_SECONDS):
+            await wait_for(session.client, *session.place, {meta.name(service.workload): STARTED}, session.report)
+    except TimeoutError as error:
+        raise RefusalError(f"{name} has not started in time: see 'sextant why'") from error
+
+
+async def _stop(session: Session, container: Container, grace_seconds: int | None) -> None:
+    if container.is_one_off:
+        pod = container.replica.pod
+        seconds = pod["spec"]["terminationGracePeriodSeconds"] if grace_seconds is None else grace_seconds
+        await stop_pods(session.client, container.name, [pod], seconds)
+    else:
+        await stop_service(session.client, await _alone(session, container), grace_seconds)
+
+
+async def _alone(session: Session, container: Container) -> ProjectService:
+    """Return a container's service as it is now, without the other replicas."""
+    for service in await session.services([container.service]):
+        is_inseparable = service.is_only_created or service.workload["kind"] == "Job"
+        if is_inseparable and wanted_replicas(service.workload) > 1:
+            raise RefusalError(f"the replicas of {service.name} start and stop together: use 'docker compose'")
+        if own := [one for one in service.replicas if meta.uid(one.pod) == meta.uid(container.replica.pod)]:
+            return service if is_inseparable else replace(service, replicas=own)
+    raise RefusalError(f"No such container: {container.name}")
+
+
+async def _all_containers(session: Session) -> list[_Found]:
+    found = []
+    for record in await list_records(session.client) if session.finds_cluster() else ():
+        session.record = record
+        containers = [*containers_of(await session.all_services()), *await session.one_offs()]
+        found += [_Found(record, container) for container in containers]
+    return found
+
+
+async def _open(session: Session, name: str) -> Container:
+    """Return the container with a name, or else with an id that begins so, and make its project the session's."""
+    every = await _all_containers(session)
+    if namesakes := [one for one in every if one.container.name == name.removeprefix("/")]:
+        index = await choose_owner(session, name, [one.record for one in namesakes])
+        matches = [namesakes[index]]
+    else:
+        matches = [one for one in every if len(name) >= _SHORTEST_ID and one.container.id.startswith(name)]
+    if len(matches) != 1:
+        raise RefusalError(f"{'multiple IDs found with provided prefix' if matches else 'No such container'}: {name}")
+    session.record, container = matches[0]
+    return container

@@ -1,0 +1,86 @@
+"""The verbs and flags. Upstream counterpart: docker/cli's ``cli/command/container`` and ``volume``."""
+
+from types import SimpleNamespace
+
+import click
+
+from sextant.cli._compose.errors import RefusalError
+from sextant.cli._compose.parsing import ComposeGroup, Verb, switch, valued
+from sextant.cli._compose.syntax import compose
+
+_INSTEAD = {"image": "image", "images": "image", "rmi": "image"}
+_INSTEAD |= {verb: f"compose {verb}" for verb in ("build", "kill", "port", "pull", "rm", "run")}
+
+
+class _Group(ComposeGroup):
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        if (verb := args[0]) not in self.commands:
+            hint = f"see 'sextant {_INSTEAD[verb]} --help'" if verb in _INSTEAD else "--help lists what it has"
+            raise RefusalError(f"this docker is a link to Sextant, which lacks '{ctx.command_path} {verb}': {hint}")
+        return super().resolve_command(ctx, args)
+
+
+def _flags_of(verb: str, names: str) -> list[click.Parameter]:
+    """Return parameters that a verb shares with Compose's."""
+    params = {param.name: param for param in compose.commands[verb].params}
+    return [params[name] for name in names.split()]
+
+
+_CONTAINER = click.Argument(["container"])
+_NAMES = click.Argument(["names"], nargs=-1, required=True)
+_TIMEOUT = valued("-t --timeout --time", "SECONDS", "How long a container may take to stop.", type=click.IntRange(0))
+_PS = Verb(
+    "ps", "docker.containers:ps", "List the containers of all projects.",
+    switch("-a --all", "Also stopped containers."),
+    valued("-f --filter", "KEY=VALUE", "Only those with this name, id or status; repeatable.", multiple=True),
+    *_flags_of("ps", "quiet format no_trunc"),
+)  # fmt: skip
+_CONTAINER_VERBS = (
+    _PS,
+    Verb(
+        "exec", "docker.containers:execute", "Run a command in a running container.",
+        switch("-i --interactive", "Pass standard input on."),
+        switch("-t --tty", "Give it a terminal."),
+        _CONTAINER, *_flags_of("exec", "detach env user workdir command"),
+    ),
+    Verb(
+        "logs", "docker.containers:logs", "Print the output of a container.",
+        *_flags_of("logs", "follow tail since until timestamps"), _CONTAINER,
+    ),
+    Verb("start", "docker.containers:start", "Start stopped containers.", _NAMES),
+    Verb("stop", "docker.containers:stop", "Stop containers.", _TIMEOUT, _NAMES),
+    Verb("restart", "docker.containers:restart", "Restart containers.", _TIMEOUT, _NAMES),
+    Verb(
+        "cp", "docker.containers:copy", "Copy files to or from CONTAINER:PATH.",
+        switch("-q --quiet"), *_flags_of("cp", "archive follow_link source destination"),
+    ),
+)  # fmt: skip
+_VOLUME_VERBS = (
+    Verb(
+        "ls", "docker.volumes:ls", "List volumes.",
+        switch("-q --quiet", "Only their names."),
+        valued("-f --filter", "KEY=VALUE", "name=PATTERN or dangling=true|false; repeatable.", multiple=True),
+    ),
+    Verb(
+        "rm", "docker.volumes:remove", "Remove volumes that no container uses.",
+        switch("-f --force", "Succeed even if one does not exist."), _NAMES,
+    ),
+    Verb(
+        "prune", "docker.volumes:prune", "Remove the anonymous volumes that no container uses.",
+        switch("-a --all", "Also named ones, of all projects."),
+        switch("-f --force", "Do not ask."),
+    ),
+)  # fmt: skip
+_CONTAINERS = _Group("container", _CONTAINER_VERBS, help="The same verbs, and ls for ps.")
+_CONTAINERS.add_command(_PS, "ls")
+_VOLUMES = _Group("volume", _VOLUME_VERBS, help="List and remove the volumes of Compose projects.")
+
+
+@click.group(cls=_Group, commands=[compose, *_CONTAINER_VERBS, _CONTAINERS, _VOLUMES])
+@click.pass_context
+def docker(context: click.Context) -> None:
+    """Docker's commands for the containers and volumes of 'sextant compose'. This docker is a link to Sextant."""
+    defaults = compose.make_context("compose", ["ps"]).params
+    context.obj = SimpleNamespace(**defaults)

@@ -1,0 +1,98 @@
+"""A link named ``docker``: what it refuses, whose things it reaches, and that it is not taken for Docker."""
+
+import sys
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+
+from sextant.api._projects import EXTERNAL_ANNOTATION, PROJECT_LABEL, VOLUME_ANNOTATION
+from sextant.cli._compose.docker import selecting, volumes
+from sextant.cli._compose.docker.syntax import docker
+from sextant.cli._compose.errors import RefusalError
+from sextant.dev._services.anonymous import DISPOSABLE
+from sextant.dev.compose.volumes import claimed_volume
+from sextant.dev.records import Record
+from sextant.foundation.programs import find_program
+from tests.support.cli_runner import CliRunner
+from tests.unit.cli.test_cli_compose_command import folder  # noqa: F401 - a fixture
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("run x", "lacks 'docker run'"),
+        ("volume inspect x", "lacks 'docker volume inspect'"),
+        ("--context prod ps", "unknown flag: --context"),
+        ("volume prune -f --filter label=a", "unknown flag: --filter"),
+        ("volume ls -qf label=a", "invalid filter 'label=a'"),
+        ("ps -f status=up", "invalid filter 'status=up'"),
+        ("logs x -f", "No such container: x"),
+        ("container exec -i x sh -c y", "No such container: x"),
+        ("volume rm x", "no such volume"),
+    ],
+)
+def test_refusals(line, message):
+    result = CliRunner().invoke(docker, line.split())
+    assert (result.exit_code, message in result.stderr) == (1, True)
+
+
+def test_the_search_for_docker_passes_over_the_link(tmp_path, monkeypatch):
+    (tmp_path / "sextant").touch(0o755)
+    (tmp_path / "docker").symlink_to("sextant")
+    monkeypatch.setattr("sextant.foundation.programs.search_path", lambda: f"{tmp_path}:{tmp_path}/shop")
+    assert find_program("docker") == ""
+    (tmp_path / "shop/docker").symlink_to(sys.executable)
+    assert find_program("docker") == f"{tmp_path}/shop/docker"
+
+
+async def test_the_folder_decides_between_two_checkouts(monkeypatch):
+    first, second = Record("app", "default", "/a/app"), Record("app", "app", "/b/app")
+    monkeypatch.setattr(selecting, "list_records", AsyncMock(return_value=[first, second]))
+
+    async def choose(here, *owners):
+        return await selecting.choose_owner(AsyncMock(folder=here), "app_db", owners)
+
+    assert (await choose("/b/app/src", first, second), await choose("/c", first)) == (1, 0)
+    for case in (("/c", first, second), ("/b/app", first)):
+        with pytest.raises(RefusalError, match="belongs to app in /a/app"):
+            await choose(*case)
+
+
+def claim(name, marks, external="false", label=PROJECT_LABEL):
+    metadata = {"name": name, "namespace": "default", "uid": name, "labels": {label: "shop"}}
+    return {"metadata": metadata | {"annotations": {EXTERNAL_ANNOTATION: external, **marks}}}
+
+
+def left_behind(name, uid, phase):
+    metadata = {"name": name, "annotations": {DISPOSABLE: "old"}}
+    return {"metadata": metadata, "spec": {"claimRef": {"uid": uid}}, "status": {"phase": phase}}
+
+
+async def test_only_composes_unused_volumes_are_removed(monkeypatch):
+    template = {"spec": {"volumes": [claimed_volume("created")]}}
+    objects = {
+        "PersistentVolumeClaim": [
+            *(claim(name, {VOLUME_ANNOTATION: name}) for name in ("named", "created", "lent")),
+            claim("anonymous", {DISPOSABLE: "true"}),
+            claim("manifest", {}),
+            claim("external", {VOLUME_ANNOTATION: "external"}, external="true"),
+            claim("foreign", {VOLUME_ANNOTATION: "foreign"}, label="app"),
+        ],
+        "PersistentVolume": [
+            left_behind("dangling", "old", "Released"),
+            left_behind("bound", "old", "Bound"),
+            left_behind("rescued", "new", "Released"),
+        ],
+        "Deployment": [{"metadata": {"namespace": "default"}, "spec": {"template": template}}],
+    }
+    session, removed = AsyncMock(is_cluster_running=lambda: True), []
+    session.client.list.side_effect = lambda resource, **_: {"items": objects.get(resource.kind)}
+    monkeypatch.setattr(volumes, "is_lent", AsyncMock(side_effect=lambda _, uid: uid == "lent"))
+    monkeypatch.setattr(volumes, "_remove", AsyncMock(side_effect=lambda _, volume: removed.append(volume.name)))
+    for name in ("manifest", "external", "foreign"):
+        assert await volumes.remove(session, SimpleNamespace(names=[name], force=True)) == 1
+    await volumes.prune(session, SimpleNamespace(all=False, force=True))
+    assert removed == ["anonymous", "dangling"]
+    await volumes.prune(session, SimpleNamespace(all=True, force=True))
+    assert removed[2:] == ["anonymous", "dangling", "named"]
