@@ -2,6 +2,7 @@
 
 A block starts with ``<!-- KIND: GROUP.SCENARIO ... -->`` and ends with ``<!-- end -->``. One of ``results`` has a row
 for each labelled result. One of ``headlines`` has each scenario's first, and then the worst of all that are published.
+One of ``conditions`` names no scenario, and says on which machines and commits all were measured.
 A block is left as it stands until all of its scenarios are recorded.
 """
 
@@ -13,7 +14,9 @@ from bench._results import RESULTS, Run, read_runs
 
 PERFORMANCE = CHECKOUT / "docs" / "explanation" / "performance.md"
 PAGES = (PERFORMANCE, CHECKOUT / "README.md")
-_BLOCK = re.compile(r"(?P<start><!-- (?P<kind>results|headlines):(?P<names>[^>]*)-->\n).*?<!-- end -->", re.DOTALL)
+_BLOCK = re.compile(
+    r"(?P<start><!-- (?P<kind>results|headlines|conditions):(?P<names>[^>]*)-->\n).*?<!-- end -->", re.DOTALL
+)
 
 
 def named_in(page: str) -> list[str]:
@@ -33,7 +36,13 @@ def filled(page: str, runs: Mapping[str, Run]) -> str:
         if not runs.keys() >= set(names):
             return block[0]
         own = [runs[name] for name in names]
-        text = _results(own) if block["kind"] == "results" else _headlines(own, runs.values())
+        match block["kind"]:
+            case "results":
+                text = _results(own)
+            case "headlines":
+                text = _headlines(own, runs.values())
+            case _:
+                text = _conditions(runs)
         return f"{block['start']}\n{text}\n\n<!-- end -->"
 
     return _BLOCK.sub(fill, page)
@@ -61,7 +70,8 @@ def _results(runs: Sequence[Run]) -> str:
     ]
     used = [column for column in zip(head, *rows, strict=True) if any(column[1:])]
     versions = dict.fromkeys(pair for run in runs for pair in (run.peers | run.second_peer).items())
-    return f"{_table(list(zip(*used, strict=True)))}\n\n{_conditions(runs, _named(versions, ', '))}"
+    table = _table(list(zip(*used, strict=True)))
+    return f"{table}\n\nCompared with {_named(versions, ', ')}." if versions else table
 
 
 def _headlines(runs: Sequence[Run], everything: Iterable[Run]) -> str:
@@ -72,7 +82,8 @@ def _headlines(runs: Sequence[Run], everything: Iterable[Run]) -> str:
     for one, run in [*(pair for pair in chosen if pair != worst), worst]:
         label = f"{one.label} (the worst of all)" if one is worst[0] else one.label
         rows.append([label, _named(run.peers.items(), " and "), _verdict(_advantage(one))])
-    return f"{_table(rows)}\n\n{_conditions([*runs, worst[1]], '')}"
+    machines = dict.fromkeys(_machine(run) for run in [*runs, worst[1]])
+    return f"{_table(rows)}\n\nMeasured on {'; '.join(machines)}."
 
 
 def _advantage(result: Result) -> float:
@@ -85,13 +96,33 @@ def _verdict(advantage: float) -> str:
     return "level" if times == "1.0" else f"{times}\N{MULTIPLICATION SIGN} {'better' if advantage > 1 else 'worse'}"
 
 
-def _conditions(runs: Sequence[Run], peers: str) -> str:
-    commits = ", ".join(dict.fromkeys(f"{run.commit[:8]} ({run.date})" for run in runs))
-    machines = "; ".join(
-        f"{one.processor}, {one.cores} cores, {one.memory_gib} GiB, Linux {one.kernel}, Python {one.python}"
-        for one in dict.fromkeys(run.machine for run in runs)
-    )
-    return f"Commit {commits} on {machines}{f'; beside {peers}' if peers else ''}."
+def _conditions(runs: Mapping[str, Run]) -> str:
+    """Name each machine once, and below it the scenarios that each commit was measured with."""
+    machines: dict[str, dict[str, list[str]]] = {}
+    for name, run in runs.items():
+        commits = machines.setdefault(_machine(run), {})
+        commits.setdefault(f"{run.commit[:8]} ({run.date})", []).append(name)
+    paragraphs = []
+    for machine, commits in machines.items():
+        lines = [f"- Commit {commit}: {_scenarios(names, runs)}" for commit, names in commits.items()]
+        paragraphs += [f"On {machine}:", "\n".join(lines)]
+    return "\n\n".join(paragraphs)
+
+
+def _scenarios(names: Sequence[str], everything: Iterable[str]) -> str:
+    """List scenarios, with a group's name in place of all of its scenarios."""
+    incomplete = {_group(name) for name in everything if name not in names}
+    shortened = dict.fromkeys(name if _group(name) in incomplete else _group(name) for name in names)
+    return ", ".join(f"`{name}`" for name in shortened)
+
+
+def _group(scenario: str) -> str:
+    return scenario.partition(".")[0]
+
+
+def _machine(run: Run) -> str:
+    one = run.machine
+    return f"{one.processor}, {one.cores} cores, {one.memory_gib} GiB, Linux {one.kernel}, Python {one.python}"
 
 
 def _named(versions: Iterable[tuple[str, str]], between: str) -> str:

@@ -12,7 +12,7 @@ from bench._pages import PAGES, filled, named_in, published, published_runs
 from bench._results import Run
 
 MACHINE = Machine("Example 9000", 2, 8, "6.12", "3.11.2")
-CONDITIONS = "Commit 01234567 (2026-12-01) on Example 9000, 2 cores, 8 GiB, Linux 6.12, Python 3.11.2"
+MACHINE_TEXT = "Example 9000, 2 cores, 8 GiB, Linux 6.12, Python 3.11.2"
 TIMES = "\N{MULTIPLICATION SIGN}"
 
 
@@ -47,7 +47,8 @@ def lines_of(marker, runs=RUNS):
 def test_the_figures_are_the_recorded_ones(page):
     text = page.read_text()
     assert len(named_in(text)) > 0
-    assert text.count("<!-- results") + text.count("<!-- headlines") == text.count("<!-- end -->")
+    starts = sum(text.count(f"<!-- {kind}") for kind in ("results", "headlines", "conditions"))
+    assert starts == text.count("<!-- end -->")
     assert text == filled(text, published_runs()), "run `make docs`"
 
 
@@ -60,7 +61,7 @@ def test_blocks_name_scenarios_that_exist_and_each_stands_once():
     assert len(headlines) < 8, "the worst result is the eighth"
 
 
-def test_a_table_has_the_labelled_results_and_their_conditions():
+def test_a_table_has_the_labelled_results_and_the_peers_version():
     assert lines_of("results: store.put\nstore.boot") == [
         "| Measure | Sextant | etcd | Ratio |",
         "| --- | --- | --- | --- |",
@@ -68,7 +69,7 @@ def test_a_table_has_the_labelled_results_and_their_conditions():
         "| `a\\|b` | 1.00 µs | 18.0 µs | 0.056 |",
         "| Descriptors | 1,234 open |  |  |",
         "",
-        f"{CONDITIONS}; beside etcd 3.4.23.",
+        "Compared with etcd 3.4.23.",
     ]
 
 
@@ -77,7 +78,22 @@ def test_a_table_has_a_column_for_each_peer_with_figures():
     both = run({"Prometheus": "3.16.0"}, Result("query", 1.0, "ms", "", 2.0, second_peer=3.0, label="Query"))
     lines = lines_of("results: a.b", {"a.b": replace(both, second_peer={"Other": "1.0.0"})})
     assert lines[0] == "| Measure | Sextant | Prometheus | Ratio | Other |"
-    assert lines[-1].endswith("beside Prometheus 3.16.0, Other 1.0.0.")
+    assert lines[-1] == "Compared with Prometheus 3.16.0, Other 1.0.0."
+
+
+def test_conditions_name_each_machine_once_and_the_commit_of_every_scenario():
+    later = replace(run({}), commit="abcdef0123", date="2026-12-02")
+    elsewhere = replace(later, machine=Machine("Other", 4, 16, "6.1", "3.13.1"))
+    assert lines_of("conditions:", RUNS | {"metrics.scrape": later, "mesh.proxies": elsewhere}) == [
+        f"On {MACHINE_TEXT}:",
+        "",
+        "- Commit 01234567 (2026-12-01): `store`, `metrics.adoption`",
+        "- Commit abcdef01 (2026-12-02): `metrics.scrape`",
+        "",
+        "On Other, 4 cores, 16 GiB, Linux 6.1, Python 3.13.1:",
+        "",
+        "- Commit abcdef01 (2026-12-02): `mesh`",
+    ]
 
 
 def test_a_block_stands_until_all_its_scenarios_are_recorded():
@@ -90,6 +106,6 @@ def test_headlines_end_with_the_worst_of_all_results():
         f"| Puts | etcd 3.4.23 | 2.0{TIMES} better |",
         worst,
         "",
-        f"{CONDITIONS}.",
+        f"Measured on {MACHINE_TEXT}.",
     ]
     assert lines_of("headlines: metrics.adoption")[2:4] == ["| Memory | Prometheus 3.16.0 | level |", worst]
