@@ -1,14 +1,17 @@
 """Which of a project's inputs each verb of ``sextant compose`` needs, and when it gives up."""
 
 import json
+import os
 from itertools import count
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from sextant.api._projects import CONTAINER_NAME_ANNOTATION, SERVICE_ANNOTATION
 from sextant.cli._compose import logs, pulling, run
 from sextant.cli._compose.errors import RefusalError
+from sextant.cli._compose.session import REMOVED_BY, Session
 from sextant.cli.main import cli
 from sextant.dev._services.definition import Choice, load_definition
 from sextant.dev._services.options import ServiceOptions
@@ -64,6 +67,16 @@ async def test_run_gives_up_on_a_container_that_never_starts():
     session.client.clock.monotonic = count(step=400).__next__
     with pytest.raises(RefusalError, match="web has not started in time: not scheduled: no memory"):
         await run._wait_for_start(session, pod)
+
+
+@pytest.mark.parametrize(("is_killed", "phase", "left"), [(True, "Failed", 0), (False, "Failed", 1), (True, "", 1)])
+async def test_the_ended_container_of_a_killed_run_is_removed(is_killed, phase, left):
+    pid = 1 << 30 if is_killed else os.getpid()
+    marks = {CONTAINER_NAME_ANNOTATION: "a", SERVICE_ANNOTATION: "a", REMOVED_BY: str(pid)}
+    pod = {"metadata": {"annotations": marks}, "spec": {"containers": [{"name": "a"}]}, "status": {"phase": phase}}
+    session = AsyncMock()
+    session.client.list.return_value = {"items": [pod]}
+    assert (len(await Session.one_offs(session)), session.delete_pod.await_count) == (left, 1 - left)
 
 
 def test_a_verb_that_only_compose_has_is_suggested():

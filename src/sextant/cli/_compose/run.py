@@ -15,7 +15,7 @@ from sextant.cli._compose.errors import RefusalError
 from sextant.cli._compose.executing import assignments, failed_start, run_in, stream_fields
 from sextant.cli._compose.parsing import wants_terminal
 from sextant.cli._compose.runtime import NoContainerError
-from sextant.cli._compose.session import Container, Session, ending_signals
+from sextant.cli._compose.session import REMOVED_BY, Container, Session, ending_signals
 from sextant.cli._compose.up import handle_orphans, is_running
 from sextant.cli.kubectl._channels import Stdio, converse
 from sextant.cli.kubectl._written_sources import NotCopiedError
@@ -80,7 +80,8 @@ async def run(session: Session, flags: SimpleNamespace) -> int:
 
 async def _run_on_copy(session: Session, service: str, workload: JSONObject, one_off: OneOff) -> int:
     """Run a command on an image's copy of the folder. The container outlives it, so that what it writes can be had."""
-    pod = await _create(session, workload, [], replace(one_off, entrypoint=_IDLE, command=(), terminal=""))
+    idle = replace(one_off, entrypoint=_IDLE, command=(), terminal="", is_removed=False)
+    pod = await _create(session, workload, [], idle)
     is_kept = False
     try:
         if (status := await _wait_for_start(session, pod)).get("reason") == "StartError":
@@ -187,6 +188,8 @@ async def _create(session: Session, workload: JSONObject, addresses: list[JSONOb
             )
         one_off = replace(one_off, has_aliases=True)
     pod = one_off_pod(workload, one_off)
+    if one_off.is_attached and one_off.is_removed:
+        pod["metadata"]["annotations"][REMOVED_BY] = str(os.getpid())
     if (settings := load_settings(session.layout)) and (settings.advertise_address or settings.nodes > 1):
         pod["spec"]["nodeSelector"] = {"kubernetes.io/hostname": settings.effective_node_name}
     pod = await client.create(PODS, pod)

@@ -47,6 +47,8 @@ from sextant.foundation import exit_codes
 from sextant.foundation._waiting import Patience
 from sextant.foundation.jsonio import JSONObject
 
+REMOVED_BY = "sextant.dev/removed-by"
+"""On the pod of an attached ``run --rm``: the id of the process that deletes it, once it has read all its output."""
 _STATUS_SECONDS = 120
 
 
@@ -255,7 +257,7 @@ class Session:
         )
 
     async def one_offs(self) -> list[Container]:
-        """Return the containers of ``run``. Those of ``run -d --rm`` that have ended are deleted instead."""
+        """Return the containers of ``run``. Those of ``run --rm`` that have ended are deleted instead."""
         if not self.record:
             return []
         selection = Selection(labels=f"{PROJECT_LABEL}={self.record.name},{ONE_OFF_LABEL}")
@@ -263,7 +265,7 @@ class Session:
         for pod in (await self.client.list(PODS, self.record.namespace, selection=selection))["items"] or ():
             annotations = meta.annotations(pod)
             replica = replica_of(pod, annotations[CONTAINER_NAME_ANNOTATION])
-            if replica.state is State.EXITED and AUTO_REMOVE in annotations:
+            if replica.state is State.EXITED and _is_left_to_remove(pod):
                 await self.delete_pod(pod)
             else:
                 found.append(Container(annotations[SERVICE_ANNOTATION], replica, 0))
@@ -301,6 +303,13 @@ class Session:
         await self.runtime.close()
         if self._client:
             await self._client.close()
+
+
+def _is_left_to_remove(pod: JSONObject) -> bool:
+    """Whether a one-off has ``--rm``, and its own command will not delete it: that has detached, or was killed."""
+    annotations = meta.annotations(pod)
+    was_killed = REMOVED_BY in annotations and not Path("/proc", annotations[REMOVED_BY]).exists()
+    return was_killed or AUTO_REMOVE in annotations
 
 
 async def confirm(question: str) -> bool:
