@@ -4,10 +4,12 @@ import asyncio
 import base64
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import replace
+from functools import partial
 
 from sextant._diagnosis.calls import calls
 from sextant._diagnosis.compose import project as compose
 from sextant._diagnosis.compose.host_files import read_files
+from sextant._diagnosis.deadlines import SHORT_SECONDS, NodeDeadline
 from sextant._diagnosis.engine import namespaces_behind
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.log_reader import LogCache, read_log
@@ -89,6 +91,7 @@ async def collect(
     sockets: SocketReader | None = None,
     url: str = "",
     is_local: bool = False,
+    node_seconds: float = SHORT_SECONDS,
 ) -> Snapshot:
     """Read ``namespace`` and what it depends on elsewhere, or the whole cluster.
 
@@ -99,13 +102,14 @@ async def collect(
     ``sockets`` returns the addresses on which a pod listens, or none if it cannot tell.
     With ``url``, ports are checked only in the namespaces behind it.
     ``is_local`` says that the cluster is the user's own on this machine, so that its projects' folders may be read.
+    ``node_seconds`` is how long a node may take to send a log or to forward a port.
 
     Raises:
         StatusError: the API server refuses discovery.
         TransportError: it cannot be reached.
 
     """
-    reader = _Reader(client, namespace)
+    reader = _Reader(client, namespace, node_seconds)
     await reader.read_objects()
     snapshot = reader.snapshot()
     async with asyncio.TaskGroup() as tasks:
@@ -136,8 +140,10 @@ async def collect(
 class _Reader:
     """Accumulates the parts of a snapshot, with a bounded number of requests in flight."""
 
-    def __init__(self, client: RestClient, namespace: str) -> None:
+    def __init__(self, client: RestClient, namespace: str, node_seconds: float = SHORT_SECONDS) -> None:
         self._client, self._namespace = client, namespace
+        self._deadline = NodeDeadline(node_seconds)
+        self._timed_out_logs: set[ObjectRef] = set()
         self._slots = asyncio.Semaphore(_CONCURRENCY)
         self._objects: dict[str, dict[str, JSONObject]] = {}
         self._scopes: dict[str, set[str]] = {}
@@ -152,6 +158,7 @@ class _Reader:
             objects={kind: tuple(found[key] for key in sorted(found)) for kind, found in sorted(self._objects.items())},
             partial={kind: frozenset(scopes) for kind, scopes in self._scopes.items() if "" not in scopes},
             logs=tuple(sorted(self._logs, key=lambda tail: (tail.pod, tail.container, tail.previous))),
+            timed_out_logs=frozenset(self._timed_out_logs),
             ports=dict(self._ports),
             unreadable=tuple(self._unreadable[key] for key in sorted(self._unreadable)),
         )
@@ -253,7 +260,7 @@ class _Reader:
     async def check_ports(self, snapshot: Snapshot, ports: list[tuple[JSONObject, int]]) -> None:
         async def check(pod: JSONObject, port: int) -> None:
             async def connect() -> None:
-                if state := await check_port(self._client, snapshot, pod, port):
+                if state := await self._deadline.run(partial(check_port, self._client, snapshot, pod, port)):
                     self._ports[ObjectRef.of(pod), port] = state
 
             await self.attempt("ports", self._namespace, connect)
@@ -326,7 +333,12 @@ class _Reader:
 
     async def _read_log(self, snapshot: Snapshot, container: Container, cache: LogCache) -> None:
         async def read() -> None:
-            cache.put(container, await read_log(self._client, snapshot, container), snapshot.now)
+            try:
+                tail = await self._deadline.run(partial(read_log, self._client, snapshot, container))
+            except TimeoutError:
+                self._timed_out_logs.add(ObjectRef.of(container.pod))
+                raise
+            cache.put(container, tail, snapshot.now)
 
         cache.put(container, None, snapshot.now)  # so that a log that cannot be read waits for its next turn
         await self.attempt("logs", self._namespace, read)

@@ -99,14 +99,24 @@ def notes(snapshot: Snapshot, target: ObjectRef | str | None = None) -> list[Fin
 
 def starting_pods(snapshot: Snapshot, target: ObjectRef | str | None = None) -> list[ObjectRef]:
     """Return the live, unready pods of the snapshot's namespace, or those that ``target`` is, owns or routes to."""
+    pods = (pod for pod in snapshot.all("Pod") if is_live(pod) and not is_ready(pod))
+    starting = (pod for pod in pods if not all(one.terminated and has_ended_as_asked(one) for one in containers(pod)))
+    return _examined(snapshot, target, map(ObjectRef.of, starting))
+
+
+def have_logs_timed_out(snapshot: Snapshot, target: ObjectRef | str | None = None) -> bool:
+    """Whether timeouts have left the diagnosis without any log of the pods that it is about."""
+    read = (tail.pod for tail in snapshot.logs)
+    return bool(_examined(snapshot, target, snapshot.timed_out_logs)) and not _examined(snapshot, target, read)
+
+
+def _examined(snapshot: Snapshot, target: ObjectRef | str | None, pods: Iterable[ObjectRef]) -> list[ObjectRef]:
     namespace = target.name if isinstance(target, ObjectRef) and target.kind == "Namespace" else snapshot.namespace
-    pods = snapshot.in_namespace("Pod", namespace) if namespace else snapshot.all("Pod")
-    pods = [pod for pod in pods if not all(one.terminated and has_ended_as_asked(one) for one in containers(pod))]
-    starting = [ObjectRef.of(pod) for pod in pods if is_live(pod) and not is_ready(pod)]
+    near = [pod for pod in pods if namespace in ("", pod.namespace)]
     targets = _objects(snapshot, target)
     if not targets and not isinstance(target, str):
-        return starting
-    return [pod for pod in starting if not targets.isdisjoint(_reach(snapshot, Finding(pod, "", "")))]
+        return near
+    return [pod for pod in near if not targets.isdisjoint(_reach(snapshot, Finding(pod, "", "")))]
 
 
 def namespaces_behind(snapshot: Snapshot, url: str) -> set[str]:

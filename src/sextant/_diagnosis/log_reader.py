@@ -51,7 +51,7 @@ def _key(container: Container) -> Hashable:
     return meta.uid(container.pod), container.name, status.get("restartCount"), status.get("ready")
 
 
-async def read_log(client: RestClient, snapshot: Snapshot, container: Container) -> LogTail | None:
+async def read_log(client: RestClient, snapshot: Snapshot, container: Container, seconds: float) -> LogTail | None:
     """Return the log of a container's failed run if it has one, else of its current run; None if there is none.
 
     Of a ready container only the last five minutes are read, which may give a tail without lines.
@@ -64,7 +64,7 @@ async def read_log(client: RestClient, snapshot: Snapshot, container: Container)
     orders = ("true", "false") if container.running else ("false", "true")
     for previous in orders if has_failed else ("false",):
         for count in (_ANALYZED_LINES, _QUOTED_LINES):
-            body = await _body(client, pod, [*query, ("tailLines", str(count)), ("previous", previous)])
+            body = await _body(client, pod, [*query, ("tailLines", str(count)), ("previous", previous)], seconds)
             if len(body) < _MAX_BYTES:  # else the limit has cut off the newest lines
                 break
         if body.strip() and b"unable to retrieve container logs" not in body[:200]:
@@ -82,10 +82,10 @@ def run_of(snapshot: Snapshot, container: Container) -> Run:
     return Run(snapshot.now - snapshot.age(started), snapshot.now, passing, may_log_in, paths)
 
 
-async def _body(client: RestClient, pod: ObjectRef, query: list[tuple[str, str]]) -> bytes:
+async def _body(client: RestClient, pod: ObjectRef, query: list[tuple[str, str]], seconds: float) -> bytes:
     path = PODS.path(pod.namespace, pod.name, "log")
     try:
-        return (await client.request("GET", path, query, accept="*/*", timeout_seconds=10)).body
+        return (await client.request("GET", path, query, accept="*/*", timeout_seconds=seconds)).body
     except StatusError as error:
         if error.code == 400:  # this run has not started, or there was none before it
             return b""

@@ -3,6 +3,7 @@
 import re
 
 from sextant._diagnosis.calls import command_line, environment, failing_callers, mounted_files
+from sextant._diagnosis.deadlines import SHORT_SECONDS
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.listening import listeners
 from sextant._diagnosis.pods import containers, is_on_lost_node, is_ready, phase, port_number, replica_groups
@@ -40,7 +41,9 @@ def ports_to_check(snapshot: Snapshot) -> list[tuple[JSONObject, int]]:
     return [(pod, port) for pod, port in own if not is_on_lost_node(snapshot, pod)]
 
 
-async def check_port(client: RestClient, snapshot: Snapshot, pod: JSONObject, port: int) -> PortState | None:
+async def check_port(
+    client: RestClient, snapshot: Snapshot, pod: JSONObject, port: int, seconds: float = SHORT_SECONDS
+) -> PortState | None:
     """Return the port's state, or None if it cannot be told.
 
     A port in the pod's socket table needs no connection. Otherwise port forwarding connects to the pod's loopback
@@ -52,11 +55,11 @@ async def check_port(client: RestClient, snapshot: Snapshot, pod: JSONObject, po
         if port in (*bound.reachable, *bound.loopback):
             return "open" if port in bound.reachable else "loopback"
     try:
-        if await _is_refused_inside(client, pod, port):
+        if await _is_refused_inside(client, pod, port, seconds):
             return "closed" if await _is_refused_outside(client, pod, port) else None
         is_failing = not is_ready(pod) or ObjectRef.of(pod) in snapshot.derived(_failing_servers)
         if (is_failing or _may_bind_loopback(snapshot, pod, port)) and await _is_refused_outside(client, pod, port):
-            return "closed" if await _is_refused_inside(client, pod, port) else "loopback"
+            return "closed" if await _is_refused_inside(client, pod, port, seconds) else "loopback"
     except UpgradeRefusedError as error:
         if error.response.status in (400, 404):  # the pod has ended or lost its sandbox since it was listed
             return None
@@ -79,9 +82,9 @@ def _failing_servers(snapshot: Snapshot) -> set[ObjectRef]:
     return {ObjectRef.of(pod) for service in services for pod in backends(snapshot, service)}
 
 
-async def _is_refused_inside(client: RestClient, pod: JSONObject, port: int) -> bool:
+async def _is_refused_inside(client: RestClient, pod: JSONObject, port: int, seconds: float) -> bool:
     path = PODS.path(meta.namespace(pod), meta.name(pod), "portforward")
-    async with timeout(client.clock, 10):
+    async with timeout(client.clock, seconds):
         socket = await client.websocket(path, [("ports", str(port))], subprotocols=["v4.channel.k8s.io"])
     try:
         async with timeout(client.clock, _REFUSAL_SECONDS):

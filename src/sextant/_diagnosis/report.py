@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 import click
 
 from sextant._diagnosis.compose.project import PROJECT_KIND, owners
-from sextant._diagnosis.engine import starting_pods
+from sextant._diagnosis.engine import have_logs_timed_out, starting_pods
 from sextant._diagnosis.findings import Finding, ObjectRef
 from sextant._diagnosis.leads import CHANGE_NOTE
 from sextant._diagnosis.snapshot import Snapshot, group
@@ -37,6 +37,8 @@ def format_verdict(snapshot: Snapshot, target: ObjectRef | str | None = None, no
     scope = printable(f"with {_target_name(snapshot, target)}" if target else place)
     if not snapshot.has_read("Pod", snapshot.namespace):
         return f"Cannot tell whether anything is wrong {scope}: the pods could not be read."
+    if have_logs_timed_out(snapshot, target):
+        return f"Cannot tell whether anything is wrong {scope}: reading the logs timed out."
     verdict = f"Found nothing wrong {scope}."
     if any(note.rule != CHANGE_NOTE for note in notes):
         verdict = f"Found no error {scope}, but see the {'note' if len(notes) == 1 else 'notes'} below."

@@ -195,6 +195,8 @@ class Snapshot:
     throttled: Mapping[tuple[ObjectRef, str], float] = field(default_factory=dict)
     changes_complete_since: float = 0
     files: Mapping[str, HostFile] = field(default_factory=dict)
+    timed_out_logs: frozenset[ObjectRef] = frozenset()
+    """The pods of which a log did not come in time."""
     _derived: dict[Any, Any] = field(default_factory=dict, init=False, repr=False, compare=False)
 
     def all(self, kind: str) -> Objects:

@@ -7,7 +7,8 @@ import click
 import orjson
 
 from sextant._diagnosis.collector import collect
-from sextant._diagnosis.engine import diagnose, notes
+from sextant._diagnosis.deadlines import SHORT_SECONDS
+from sextant._diagnosis.engine import diagnose, have_logs_timed_out, notes
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.report import format_findings, format_notes, format_unreadable, format_verdict
 from sextant._diagnosis.rule import registered_rules
@@ -50,6 +51,7 @@ async def explain(session: Session, request: WhyRequest) -> int:
         sockets=application_sockets,
         url=target if isinstance(target, str) else "",
         is_local=_local_settings(session) is not None,
+        node_seconds=session.client.timeout_seconds or SHORT_SECONDS,
     )
     findings = diagnose(snapshot, target, registered_rules(installed()))
     if request.output == "json":
@@ -61,7 +63,8 @@ async def explain(session: Session, request: WhyRequest) -> int:
         click.echo("\n".join(lines))
         for line in format_unreadable(snapshot):
             click.echo(line, err=True)
-    return exit_codes.FAILURE if findings or not snapshot.has_read("Pod", namespace) else exit_codes.OK
+    cannot_tell = not snapshot.has_read("Pod", namespace) or have_logs_timed_out(snapshot, target)
+    return exit_codes.FAILURE if findings or cannot_tell else exit_codes.OK
 
 
 def _local_sources(session: Session) -> dict[str, str]:
