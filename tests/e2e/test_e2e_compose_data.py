@@ -101,3 +101,48 @@ def test_an_applications_rows_and_synced_edits_outlast_its_containers(cluster): 
     assert in_folder() == "abcdef"
     assert [file.read_text() for file in project.folder.glob("*.pdf")] == ["uploaded"] * 6
     assert not list(project.folder.glob("*.from-container"))
+
+
+def test_a_job_begins_with_the_files_of_its_last_run(cluster):  # noqa: F811
+    compose = Compose(cluster, cluster.root / "rerun")
+    compose.define(job=service("printf x >>/runs; echo runs=$$(cat /runs).", deploy={"mode": "replicated-job"}))
+    for line, runs in (("up -d", "x"), ("start", "xx"), ("up -d", "xxx"), ("up -d --force-recreate", "x")):
+        compose(line)
+        until(lambda: compose.states() == {"job": "exited"}, 90)
+        assert f"runs={runs}." in compose("logs").out
+    assert "runs=x." in compose("run --rm job").out
+    compose("down")
+
+
+def test_last_writes_and_edits_outlast_pods_that_end_unannounced(cluster):  # noqa: F811
+    farewell = "import signal\nsignal.signal(15, lambda *_: exit(open(os.uname()[1] + '.csv', 'w').close()))\n"
+    server = "import http.server as h\nh.HTTPServer(('', 5092), h.SimpleHTTPRequestHandler).serve_forever()\n"
+    files = {"main.py": f"import os\n{farewell}{server}", "requirements.txt": "", "page.html": "v1"}
+    project = Folder(cluster, "last", files)
+    flags, url = ("--no-instrument", "--port", "5092:5092"), "http://localhost:5092"
+
+    def answers(text):
+        until(lambda: cluster.run(["curl", "-sm5", "--noproxy", "*", f"{url}/page.html"]).out == text, 120)
+
+    def farewells():
+        return len(list(project.folder.glob("*.csv")))
+
+    def delete_pod():
+        project.sextant("delete", "pod", "-l", "app.kubernetes.io/name=last")
+
+    project.once(*flags)
+    (project.folder / "page.html").write_text("v2")
+    project.once(*flags)
+    assert farewells() == 1
+    with cluster.running([*project.command, *flags, "--build-on-exit"]) as dev:
+        output = Lines(dev)
+        until(lambda: any(url in line for line in output.seen) and farewells() == 2, 240)
+        delete_pod()
+        until(lambda: farewells() >= 3, 120)
+        (project.folder / "page.html").write_text("v3")
+        answers("v3")
+        dev.send_signal(signal.SIGINT)
+        assert dev.wait(240) == 130
+    delete_pod()
+    answers("v3")
+    project.sextant("compose", "down")

@@ -39,7 +39,9 @@ DOCKER_RESOLVER = "sextant.dev/docker-resolver"
 KEEP_FILES = "sextant.dev/keep-files"
 """On a pod: the containers whose next run begins with the files, and the image, of their last."""
 FILES_OF = "sextant.dev/files-of"
-"""With ``KEEP_FILES``: the UID of a pod of the same namespace and node, whose containers' kept files these share."""
+"""With ``KEEP_FILES``: stands for the pod's UID, so that it shares kept files with pods of its namespace and node."""
+FILES_LINGER = "sextant.dev/files-linger"
+"""With ``KEEP_FILES``, if ``true``: the files outlast the pod by some minutes, for a pod with ``FILES_OF``."""
 NETWORK_LABEL = "networks.sextant.dev/"
 """With a network's name, a label of a Service and its namespace: its names resolve in all namespaces with the label."""
 OWN_NETWORK, SHARED_NETWORK = "own", "shared"
@@ -54,6 +56,11 @@ LOCAL_UDP = "sextant.dev/local-udp"
 
 def annotation(obj: JSONMapping, key: str) -> str:
     return str(((obj.get("metadata") or {}).get("annotations") or {}).get(key) or "")
+
+
+def files_owner(pod: JSONMapping) -> str:
+    """Return the ``FILES_OF`` that leads to a pod's kept files."""
+    return annotation(pod, FILES_OF) or str(pod["metadata"]["uid"])
 
 
 def seconds_in(obj: JSONMapping, key: str) -> int | None:

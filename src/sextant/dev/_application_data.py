@@ -3,6 +3,9 @@
 A container keeps its files while its pod lasts, and the next pod has those of the next image, which is built from the
 folder. So the data is copied before each build. A container that has data is stopped before it is replaced or removed,
 and copied once more: then no write comes too late, and the database never has two writers.
+
+Other containers end unannounced: one without data serves through a rollout, and any pod may be deleted or evicted.
+Their layers linger in the runtime, and are read once the pod has ended.
 """
 
 import contextlib
@@ -15,9 +18,11 @@ from pathlib import Path, PurePosixPath
 import msgspec
 
 from sextant.api._projects import SOURCES_ANNOTATION, ProjectService, State
-from sextant.api.docker_annotations import KEEP_FILES, annotation, listed_names
+from sextant.api.docker_annotations import FILES_LINGER, KEEP_FILES, annotation, listed_names
 from sextant.apimachinery import meta
 from sextant.client._projects import list_services, start_service, stop_service
+from sextant.client.lookup import find
+from sextant.client.resources import PODS
 from sextant.client.rest import RestClient
 from sextant.dev._container_files import execute, reader_of
 from sextant.dev._copy_back import CopyBack, Sources, copy_scope
@@ -33,6 +38,8 @@ from sextant.wire.http.messages import TransportError
 
 _FAILURES = (SextantError, OSError, TransportError, msgspec.DecodeError)
 _COPY_SECONDS = 300
+_ENDING_SECONDS = 10
+_POLL_SECONDS = 0.1
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,12 +52,22 @@ class Writer:
     is_running: bool
 
     @property
+    def key(self) -> tuple[str, str]:
+        return meta.uid(self.pod), self.container["name"]
+
+    @property
     def token(self) -> str:
         return annotation(self.pod, SYNC_ANNOTATION + self.container["name"])
 
     @property
     def source(self) -> str:
         return self.token.partition(" ")[0]
+
+    @property
+    def leaves_files(self) -> bool:
+        """Whether it can write files that outlast its pod."""
+        is_read_only = (self.container.get("securityContext") or {}).get("readOnlyRootFilesystem")
+        return bool(annotation(self.pod, FILES_LINGER)) and not is_read_only
 
     def mounts(self) -> list[PurePosixPath]:
         paths = [PurePosixPath("/", mount["mountPath"]) for mount in self.container.get("volumeMounts") or ()]
@@ -69,6 +86,10 @@ class ApplicationData:
         self._tell = tell
         self._told: set[str] = set()
         self._stopped: set[str] = set()
+        self._followed: dict[tuple[str, str], Writer] = {}
+        """The containers that may have written since their last copy."""
+        self.holders: set[str] = set()
+        """The services that have been seen to have data."""
         self.copied: dict[Path, tuple[int, ...]] = {}
         """A snapshot of the files as they were written, which tells them from edits."""
 
@@ -84,6 +105,48 @@ class ApplicationData:
             return False
         return is_complete
 
+    async def copy_ended(self, *, waits: bool = True) -> None:
+        """Copy the last writes of the pods that have ended since they were copied from, or warn that they are lost.
+
+        A pod that is still ending is left for the next call, unless this one ``waits`` some seconds for it.
+        """
+        if not (self._followed or self.holders):
+            return
+        clock = self._client.clock
+        try:
+            current = {writer.key: writer for writer in await self._writers()}
+            self._followed |= {key: one for key, one in current.items() if one.is_running and one.leaves_files}
+            for writer in [writer for key, writer in self._followed.items() if key not in current]:
+                deadline = clock.monotonic() + (_ENDING_SECONDS if waits else 0)
+                while not (has_ended := await self._has_ended(writer.pod)) and clock.monotonic() < deadline:
+                    await clock.sleep(_POLL_SECONDS)
+                if has_ended or waits:
+                    await self._copy_last_writes(writer)
+                if waits and not has_ended:
+                    self._tell(f"warning: the pod {meta.name(writer.pod)} is slow to end, and loses what it writes now")
+        except _FAILURES as error:
+            self._tell_once(f"warning: the application's data is not yet in the folder: {one_sentence(error)}")
+
+    async def _has_ended(self, pod: JSONObject) -> bool:
+        live = await find(self._client, PODS, meta.name(pod), meta.namespace(pod))
+        return not live or meta.uid(live) != meta.uid(pod) or live["status"].get("phase") in ("Failed", "Succeeded")
+
+    async def _copy_last_writes(self, writer: Writer) -> None:
+        subject = f"what the pod {meta.name(writer.pod)} wrote last"
+        try:
+            async with reader_of(self._client, writer.pod, writer.container, has_ended=True) as reader:
+                copier = await self._copy_from(writer, reader)
+        except _FAILURES as error:
+            self._tell(f"warning: {subject}, if anything, is lost: {one_sentence(error)}")
+        else:
+            if copier and not copier.has_baseline:
+                self._tell(f"warning: {subject}, if anything, is lost: its node has not kept the files")
+            elif copier and copier.left_behind:
+                self._tell(f"warning: {subject} is lost: {', '.join(copier.left_behind)}")
+            elif copier and copier.written:
+                self._tell(f"note: {subject} is in the folder, and in other pods after the next sync or deployment")
+        self._followed.pop(writer.key, None)
+
     async def hand_over(self, is_ending: Callable[[Writer], bool]) -> set[str]:
         """Copy all data of the containers that are about to end, and stop those that have any. Return their sources.
 
@@ -97,6 +160,7 @@ class ApplicationData:
                 self._stopped.add(writer.service.name)
                 await stop_service(self._client, writer.service)
             await self._copy_all(writer)
+            self._followed.pop(writer.key, None)
         return {writer.source for writer in holders}
 
     async def resume(self) -> None:
@@ -143,11 +207,15 @@ class ApplicationData:
         sources = msgspec.json.decode(annotation(writer.pod, SOURCES_ANNOTATION + name), type=Sources)
         run = partial(execute, self._client, pod, name)
         copier = CopyBack(run, sources, folder, may_write_code=copy_scope() == "all")
+        if writer.leaves_files:
+            self._followed[writer.key] = writer
         try:
             async with timeout(self._client.clock, _COPY_SECONDS):
                 names, warnings = await copier.collect(writer.mounts())
         finally:
             self.copied |= snapshot_of_files([folder / sources.folder / written for written in copier.written])
+        if copier.has_data:
+            self.holders.add(writer.service.name)
         for warning in warnings:
             self._tell_once(f"warning: {warning}")
         if names:

@@ -8,7 +8,7 @@ from http import HTTPStatus
 import orjson
 
 from sextant.api._projects import State, replica_of
-from sextant.api.docker_annotations import FILES_OF, KEEP_FILES, USER
+from sextant.api.docker_annotations import FILES_OF, KEEP_FILES, USER, files_owner
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import suppress_status
 from sextant.client.resources import PODS
@@ -68,9 +68,14 @@ async def _receive(socket: WebSocket) -> bytes:
 
 
 @contextlib.asynccontextmanager
-async def reader_of(client: RestClient, pod: JSONObject, container: JSONObject) -> AsyncIterator[JSONObject]:
+async def reader_of(
+    client: RestClient, pod: JSONObject, container: JSONObject, *, has_ended: bool = False
+) -> AsyncIterator[JSONObject]:
     """Yield an idle pod whose container has the name, user and kept files of one of ``pod``, and no volumes."""
-    reader = await client.create(PODS, _reader(pod, container))
+    wanted = _reader(pod, container)
+    if has_ended:  # it would be collected with its owner
+        del wanted["metadata"]["ownerReferences"]
+    reader = await client.create(PODS, wanted)
     name, namespace = meta.name(reader), meta.namespace(reader)
     try:
         patience = Patience(client.clock, _START_SECONDS)
@@ -83,7 +88,7 @@ async def reader_of(client: RestClient, pod: JSONObject, container: JSONObject) 
 
 
 def _reader(pod: JSONObject, container: JSONObject) -> JSONObject:
-    annotations = {KEEP_FILES: container["name"], FILES_OF: meta.uid(pod)}
+    annotations = {KEEP_FILES: container["name"], FILES_OF: files_owner(pod)}
     metadata = {
         "generateName": f"files-of-{container['name']}-",
         "namespace": meta.namespace(pod),

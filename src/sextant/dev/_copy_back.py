@@ -94,6 +94,11 @@ class CopyBack:
         self.has_data = False
         """Whether ``collect`` has found a database, or a file that the container has written at any time."""
 
+    @property
+    def has_baseline(self) -> bool:
+        """Whether ``collect`` has found the settled versions. A layer in which no application has run has none."""
+        return bool(self._before)
+
     async def begin(self) -> None:
         self._before = await self._list()
 

@@ -16,9 +16,10 @@ from sextant.client._apply.journal import REQUEST_ERRORS, RUNS_ONCE, Change, und
 from sextant.client._apply.pruning import DATA_KINDS, ClaimsAtRiskError, Pruner, delete_object, release_claims
 from sextant.client.discovery import Discovery
 from sextant.client.lookup import ensure, find
-from sextant.client.resources import NAMESPACES, PERSISTENTVOLUMECLAIMS, PODS, STATEFULSETS, ResourceType
+from sextant.client.resources import JOBS, NAMESPACES, PERSISTENTVOLUMECLAIMS, PODS, STATEFULSETS, ResourceType
 from sextant.client.rest import RestClient, Selection
 from sextant.dev._hibernation import hibernate, wake
+from sextant.dev._job_files import name_job_files
 from sextant.dev._shared_claims import is_lent
 from sextant.dev.errors import DevError
 from sextant.dev.ordering import DEPENDS_ON_ANNOTATION
@@ -127,6 +128,8 @@ class Deployer:
                 f"choose another namespace with -n, or remove that project with 'dev --delete --name {owner}'"
             )
         runs_again = resource in RUNS_ONCE and ((is_retry and before and not is_rolled_out(before)) or is_repeated)
+        if resource == JOBS:
+            name_job_files(obj, before, runs_again=bool(runs_again))
         if before and (owner or resource in RUNS_ONCE) and (runs_again or _must_be_replaced(resource, before, obj)):
             applied.append(Applied(resource, await self._applier.replace(resource, obj, before), None, before))
             return

@@ -147,8 +147,19 @@ class WatchLoop:
         try:
             await self._watch()
         except asyncio.CancelledError:
-            await self._copy_data()
+            if self._may_have_data():
+                await self._leave_data()
             raise
+
+    async def _leave_data(self) -> None:
+        data = self._pipeline.data
+        await data.copy_ended()
+        await data.copy_running()
+        for name in sorted(data.holders):
+            self._progress(
+                f"note: what {name} writes from now on reaches the folder with the next dev or compose down, "
+                "and is lost if its pod is deleted or evicted before"
+            )
 
     async def _watch(self) -> None:
         async with asyncio.TaskGroup() as group:
@@ -253,9 +264,11 @@ class WatchLoop:
         return self._release is not None and any(one.sources_path for one in self._release.artifacts.values())
 
     async def _copy_data(self) -> None:
+        if not self._may_have_data():
+            return
+        await self._pipeline.data.copy_ended(waits=False)
         began = self._clock.monotonic()
-        if self._may_have_data():
-            await self._pipeline.data.copy_running()
+        await self._pipeline.data.copy_running()
         ended = self._clock.monotonic()
         self._data_due = ended + max(_DATA_SECONDS, _IDLE_FACTOR * (ended - began))
 

@@ -159,6 +159,7 @@ class Pipeline:
 
     async def _build_with_data(self, release: Release, last: Release | None, stale: Collection[str]) -> None:
         """Build the images, with all that the containers which they may replace have written into their sources."""
+        await self.data.copy_ended()
         is_copied = await self.data.copy_running()
 
         def may_end(writer: Writer) -> bool:
@@ -241,6 +242,7 @@ class Pipeline:
         """
         try:
             kept = await self._clean_up(release)
+            await self.data.copy_ended(waits=not self.options.may_sync)  # the watch loop looks again
             if release and self.target.is_local:
                 labels = release.project.contents.compose.namespace_labels
                 await leave_other_networks(self.client, self.options.name, self.target.namespace, labels)
@@ -291,6 +293,7 @@ class Pipeline:
         )
         for name in deleted:
             self.progress(f"deleted {name}")
+        await self.data.copy_ended()
         if not deleted and not kept:
             self.progress(f"{self.options.name} has nothing in the namespace {self.target.namespace}")
         if record and not (kept or record.instead_of):

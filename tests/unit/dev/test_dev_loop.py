@@ -157,7 +157,8 @@ def test_the_end_of_dev_names_the_edits_that_no_image_has(tmp_path, monkeypatch,
         monkeypatch.setattr(f"sextant.{name}", MagicMock())
     said = CliRunner().invoke(dev, [str(tmp_path), "--data-dir", str(tmp_path / "data")], catch_exceptions=False)
     note = "note: the synced edits of web are in no image, so a restart loses them; run dev again to build them in"
-    assert said.stderr.partition("interrupted; ")[2].splitlines()[1:] == [note] * is_told
+    advice = "note: with --build-on-exit, dev does that when it ends"
+    assert said.stderr.partition("interrupted; ")[2].splitlines()[1:] == [note, advice] * is_told
     assert "interrupted; " in said.stderr
 
 

@@ -100,6 +100,7 @@ async def remove_containers(
     await stop_in_order(session, services, grace_seconds)
     await Deployer(session.client, *session.place).adopt_claims()
     await asyncio.gather(*map(remove_service, services))
+    await data.copy_ended()
     generated = [one.workload for one in services if SERVICE_ANNOTATION in meta.annotations(one.workload)]
     await remover.remove_addresses(set(map(meta.name, generated)))
 

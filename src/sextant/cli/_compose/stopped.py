@@ -64,7 +64,7 @@ def _twin(container: Container) -> JSONObject:
     annotations = {key: value for key, value in meta.annotations(pod).items() if key in _INHERITED}
     metadata: JSONObject = {"generateName": "cp-", "namespace": meta.namespace(pod), "annotations": annotations}
     if container.id:
-        annotations[docker.FILES_OF] = meta.uid(pod)
+        annotations[docker.FILES_OF] = docker.files_owner(pod)
         owner = {"apiVersion": "v1", "kind": "Pod", "name": meta.name(pod), "uid": meta.uid(pod)}
         metadata["ownerReferences"] = [owner]
     idle = {key: value for key, value in pod["spec"]["containers"][0].items() if key in _FIELDS}

@@ -102,6 +102,13 @@ class _RepeatableCommand(click.Command):
     help="Build this stage of each Dockerfile; for a generated one, the program in this folder.",
 )
 @click.option("--timeout", default="3m", show_default=True, metavar="TIME", help="The rollout timeout.")
+@click.option(
+    "--build-on-exit",
+    is_flag=True,
+    envvar="SEXTANT_BUILD_ON_EXIT",
+    show_envvar=True,
+    help="After Ctrl-C, deploy as with --once if edits were synced, so that new pods have them.",
+)
 @click.option("--no-sync", is_flag=True, help="Rebuild the image instead of syncing changed files.")
 @click.option(
     "--no-instrument",
@@ -170,7 +177,15 @@ def dev(directory: Path, once: bool, delete: bool, data_dir: Path, connection: C
         target = _target(layout, connection, options, **flags)
         is_local = target.is_local
         is_fixed = bool(connection.namespace)
-        asyncio.run(_run(options, target, "".join(given), synced, volumes=flags["volumes"], is_fixed=is_fixed))
+        try:
+            asyncio.run(_run(options, target, "".join(given), synced, volumes=flags["volumes"], is_fixed=is_fixed))
+        except (KeyboardInterrupt, asyncio.CancelledError):
+            if synced and flags.get("build_on_exit"):
+                show(f"building the synced edits of {', '.join(synced)} in; Ctrl-C skips that", err=True)
+                final = replace(options, may_sync=False)
+                asyncio.run(_run(final, target, "--once", [], volumes=False, is_fixed=is_fixed))
+                synced.clear()
+            raise
     except DevError as error:
         raise click.ClickException(str(error)) from error
     except (KeyboardInterrupt, asyncio.CancelledError):
@@ -185,6 +200,7 @@ def _report_interruption(remove: str, synced: list[str], *, is_local: bool) -> N
         loss = "a new pod" if is_local else "a restart"
         edits = f"the synced edits of {', '.join(synced)}"
         show(f"note: {edits} are in no image, so {loss} loses them; run dev again to build them in", err=True)
+        show("note: with --build-on-exit, dev does that when it ends", err=True)
 
 
 def _print(options: "DevOptions", namespace: str, registry: str, *, dockerfile: bool) -> None:

@@ -6,6 +6,7 @@ import msgspec
 
 from sextant.api._projects import SOURCES_ANNOTATION
 from sextant.api._workloads.templates import pod_template
+from sextant.api.docker_annotations import FILES_LINGER, KEEP_FILES
 from sextant.dev import workloads
 from sextant.dev._copy_back import Sources
 from sextant.dev.options import DevOptions
@@ -28,5 +29,7 @@ def mark_sources(release: Release, objects: Sequence[JSONObject], options: DevOp
             for container in template["spec"].get("containers") or ():
                 if annotations.get(f"{workloads.SYNC_ANNOTATION}{container.get('name')}") == token:
                     annotations[f"{SOURCES_ANNOTATION}{container.get('name')}"] = mark
+                    if KEEP_FILES in annotations:
+                        annotations[FILES_LINGER] = "true"
                     variable = {"name": "SEXTANT_SOURCES", "value": artifact.sources_path}
                     container["env"] = [*(container.get("env") or ()), variable]
