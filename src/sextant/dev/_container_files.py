@@ -16,7 +16,7 @@ from sextant.client.rest import DeleteOptions, RestClient
 from sextant.dev.errors import DevError
 from sextant.foundation._waiting import Patience
 from sextant.foundation.jsonio import JSONMapping, JSONObject
-from sextant.wire.http.messages import WebSocket
+from sextant.wire.http.messages import UpgradeRefusedError, WebSocket
 
 _BUSYBOX = "/.sextant/busybox"
 _SUPERVISOR = (_BUSYBOX, "sh", "/.sextant/supervisor.sh")
@@ -32,7 +32,10 @@ async def execute(client: RestClient, pod: JSONObject, container: str, arguments
     query = [("container", container), *(("command", word) for word in (*_SUPERVISOR, *arguments))]
     query += [(stream, "true") for stream in ("stdin", "stdout", "stderr")]
     path = PODS.path(meta.namespace(pod), meta.name(pod), "exec")
-    socket = await client.websocket(path, query, subprotocols=["v5.channel.k8s.io"])
+    try:
+        socket = await client.websocket(path, query, subprotocols=["v5.channel.k8s.io"])
+    except UpgradeRefusedError as error:
+        raise DevError(f"the container cannot be reached: {error}") from error
     sending = asyncio.create_task(_send(socket, data))
     try:
         return await _receive(socket)

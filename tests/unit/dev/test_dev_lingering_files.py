@@ -8,12 +8,16 @@ import pytest
 
 from sextant.api._projects import REVISION_ANNOTATION, SERVICE_ANNOTATION
 from sextant.api.docker_annotations import FILES_OF, KEEP_FILES, annotation
+from sextant.cli.commands.dev import dev
 from sextant.cri.annotations import LAYER_LINGERS
 from sextant.dev import _application_data
+from sextant.dev._container_files import execute
 from sextant.dev._job_files import name_job_files
 from sextant.dev.errors import DevError
 from sextant.foundation.clock import VirtualClock
 from sextant.runtime.pods._writable_layers import LINGER_SECONDS, WritableLayers
+from sextant.wire.http.messages import ClientResponse, Headers, UpgradeRefusedError
+from tests.support.cli_runner import CliRunner
 
 
 def applied_job(live=None, revision="1", replicas=1):
@@ -67,3 +71,27 @@ async def test_the_fate_of_an_evicted_pods_last_writes_is_told_once(tmp_path, mo
         await data.copy_ended(waits=False)
         assert len(said) == lines
     assert text in said[0]
+
+
+async def test_a_pod_that_goes_during_a_copy_is_a_foreseen_failure():
+    client = Mock(websocket=AsyncMock(side_effect=UpgradeRefusedError(ClientResponse(404, Headers(), b""))))
+    with pytest.raises(DevError, match="cannot be reached"):
+        await execute(client, {"metadata": {"name": "web-1", "namespace": "shop"}}, "web", ["share"], b"")
+
+
+@pytest.mark.parametrize(("flags", "later_runs"), [([], []), (["--build-on-exit"], [("--once", False)])])
+def test_synced_edits_are_built_in_on_exit_only_on_request(tmp_path, monkeypatch, flags, later_runs):
+    runs = []
+
+    async def run(options, _target, mode, synced, **_):
+        runs.append((mode, options.may_sync))
+        if not mode:
+            synced.append("web")
+            raise asyncio.CancelledError
+
+    (tmp_path / "Dockerfile").write_text("FROM scratch")
+    monkeypatch.setattr("sextant.cli.commands.dev._target", Mock())
+    monkeypatch.setattr("sextant.cli.commands.dev._run", run)
+    said = CliRunner().invoke(dev, [str(tmp_path), "--data-dir", str(tmp_path / "d"), *flags], catch_exceptions=False)
+    assert runs == [("", True), *later_runs]
+    assert ("are in no image" in said.stderr) == (not flags)
