@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from sextant.foundation.clock import Clock
+from sextant.metrics._query_memory import MemoryWatch
 from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.samples import SeriesGroup
 from sextant.metrics.model.storage import Queryable
@@ -24,7 +25,11 @@ class Budget:
         """Return the engine limits for a query, with its timeout counted from now."""
         deadline = clock.monotonic() + self.seconds
         return Limits(
-            self.samples, lambda: clock.monotonic() > deadline, max_series=self.series, max_read=self.samples_read
+            self.samples,
+            lambda: clock.monotonic() > deadline,
+            max_series=self.series,
+            max_read=self.samples_read,
+            lacks_memory=MemoryWatch().lacks,
         )
 
 

@@ -3,6 +3,9 @@
 A query starts in a thread. Once it has used its share of CPU time, the thread forks and the child carries on from that
 point, with a copy-on-write snapshot of the head. There it has an interpreter of its own and a lower priority, so it
 runs on another core and does not delay the server. An idle server has no extra process.
+
+A query also forks before an allocation that might not fit. The kernel refuses the child more memory than was spare at
+the fork, and the parent kills it if others take that memory meanwhile. Neither needs a privilege.
 """
 
 import contextlib
@@ -21,8 +24,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, NoReturn, TypeVar
 
-from sextant.metrics.promql import Limits, QueryError
-from sextant.metrics.promql.values.source import Guard
+from sextant.metrics._query_memory import LOOK_SECONDS, SMALL_BYTES, MemoryWatch, limit_to_spare_memory
+from sextant.metrics.promql import Limits, QueryError, TooManySamplesError
+from sextant.metrics.promql.values.source import OUT_OF_MEMORY, Guard
 from sextant.metrics.web.cpu_timer import CpuTimer
 
 IN_PROCESS_SECONDS: Final = 0.1
@@ -31,7 +35,9 @@ NICENESS: Final = 5
 STUCK_SECONDS: Final = 2.0
 """A child that sleeps for this long waits for a lock that another thread of the server held at the fork."""
 
-_POLL_SECONDS: Final = 0.05
+_POLL_SECONDS: Final = LOOK_SECONDS
+_MEMORY_MARGIN: Final = 16
+"""A query stays in the server while its estimated need fits so many times: it may be wrong, and others run too."""
 _T = TypeVar("_T")
 _logger = logging.getLogger(__name__)
 
@@ -54,7 +60,7 @@ class QueryForker:
         query = _Query(limits, may_fork, lambda: IN_PROCESS_SECONDS / min(len(self._in_process), 5))
         self._in_process.add(query)
         try:
-            found = work(replace(limits, is_canceled=query.is_canceled))
+            found = work(replace(limits, is_canceled=query.is_canceled, lacks_memory=query.lacks_memory))
         except _Forked:
             pass  # leaving the handler frees what the query had allocated
         except BaseException as error:
@@ -111,12 +117,19 @@ class _Query:
         if self.is_child:
             return os.getppid() != self._parent
         if not self._stays and self._timer.has_used(self._share()):
-            self._stays = True
-            if self._may_fork():
-                self._fork()
+            self._fork()
         return self._limits.is_canceled()
 
+    def lacks_memory(self, size: int) -> bool:
+        """The query's memory check. A child goes by what it really allocates, and not by the estimate ``size``."""
+        if not self._stays and size > SMALL_BYTES and self._limits.lacks_memory(size * _MEMORY_MARGIN):
+            self._fork()
+        return not self.is_child and self._limits.lacks_memory(size)
+
     def _fork(self) -> None:
+        self._stays = True
+        if not self._may_fork():
+            return
         self._parent = os.getpid()
         try:
             with contextlib.ExitStack() as on_failure:
@@ -139,7 +152,9 @@ class _Query:
         """In the child, send the query's result or exception to the parent, and exit."""
         status = 1
         try:
-            if isinstance(outcome, BaseException) and not isinstance(outcome, QueryError | OSError):
+            if isinstance(outcome, MemoryError):
+                outcome = TooManySamplesError(OUT_OF_MEMORY)
+            elif isinstance(outcome, BaseException) and not isinstance(outcome, QueryError | OSError):
                 outcome = RuntimeError("".join(traceback.format_exception(outcome)))
             with os.fdopen(self._pipe, "wb") as pipe:
                 pickle.dump(outcome, pipe)
@@ -165,8 +180,11 @@ class _Query:
     def _read(self) -> _Output | None:
         output, guard, poll, asleep = _Output(), Guard(self._limits), select.poll(), 0.0
         poll.register(self._pipe, select.POLLIN)
+        child_memory = MemoryWatch(self._child)
         while asleep < STUCK_SECONDS:
             guard.check()
+            if child_memory.lacks(0):
+                raise TooManySamplesError(OUT_OF_MEMORY)
             if not poll.poll(_POLL_SECONDS * 1000):
                 asleep = asleep + _POLL_SECONDS if _is_asleep(self._child) else 0.0
             elif data := os.read(self._pipe, 1 << 16):
@@ -187,6 +205,7 @@ def _detach(pipe: int) -> None:
     os.nice(NICENESS)
     with contextlib.suppress(OSError):  # /proc may be read-only
         Path("/proc/self/oom_score_adj").write_text("1000")
+    limit_to_spare_memory()
 
 
 def _is_asleep(pid: int) -> bool:

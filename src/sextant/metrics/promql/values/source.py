@@ -25,6 +25,9 @@ from sextant.prometheus.model.labels import Matcher
 BATCH: Final = 1 << 22
 """Approximate number of samples processed per batch."""
 TOO_MANY_SAMPLES: Final = "query processing would load too many samples into memory in query execution"
+OUT_OF_MEMORY: Final = f"{TOO_MANY_SAMPLES}: the server has too little free memory"
+_BYTES_PER_SAMPLE: Final = 64
+"""What computing one sample may take, with temporary arrays. Subqueries were measured at 18 to 65."""
 _DURING: Final = "expression evaluation"
 
 Selected: TypeAlias = SeriesGroup | Iterable[SeriesGroup | RaggedGroup]
@@ -61,6 +64,8 @@ class Limits:
     max_series: int = 0
     max_read: int = 0
     """Limit on the total series and samples read from the storage. 0 means unlimited."""
+    lacks_memory: Callable[[int], bool] = lambda _size: False
+    """Whether the query must fail rather than allocate so many more bytes. It is often called with 0."""
 
 
 @dataclass(slots=True)
@@ -73,20 +78,23 @@ class Guard:
     series: int = 0
 
     def check(self) -> None:
-        """Check for timeout and cancellation.
+        """Check for timeout, cancellation and lack of memory.
 
         Raises:
             QueryTimeoutError: the query timed out.
             QueryCanceledError: the query was cancelled.
+            TooManySamplesError: memory has run short.
 
         """
         if self.limits.is_canceled():
             raise QueryCanceledError(f"query was canceled in {_DURING}")
         if self.limits.is_timed_out():
             raise QueryTimeoutError(f"query timed out in {_DURING}")
+        if self.limits.lacks_memory(0):
+            raise TooManySamplesError(OUT_OF_MEMORY)
 
     def expect(self, samples: int) -> None:
-        """Check the sample limit before allocating a result of this size.
+        """Check the sample limit and the free memory before allocating a result of this size.
 
         Raises:
             TooManySamplesError: the limit would be exceeded.
@@ -94,6 +102,8 @@ class Guard:
         """
         if samples > self.limits.max_samples:
             raise TooManySamplesError(TOO_MANY_SAMPLES)
+        if self.limits.lacks_memory(samples * _BYTES_PER_SAMPLE):
+            raise TooManySamplesError(OUT_OF_MEMORY)
 
     def charge(self, series: int, samples: int) -> None:
         self.series += series

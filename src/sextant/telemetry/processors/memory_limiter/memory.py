@@ -2,9 +2,10 @@
 
 import os
 import resource
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
+
+from sextant.foundation._free_memory import cgroup_limits
 
 _PAGE: Final = resource.getpagesize()
 _STATM: Final = Path("/proc/self/statm")
@@ -22,21 +23,4 @@ def total_bytes(groups: Path = Path("/proc/self/cgroup"), root: Path = Path("/sy
     ``groups`` is the file that lists the process's cgroups, and ``root`` is where the cgroup file system is mounted.
     """
     machine = os.sysconf("SC_PHYS_PAGES") * _PAGE
-    return min([machine, *_group_limits(groups, root)])
-
-
-def _group_limits(groups: Path, root: Path) -> Iterator[int]:
-    if not groups.exists():
-        return
-    for line in groups.read_text().splitlines():
-        _, controllers, path = line.split(":", 2)
-        if controllers not in ("", "memory"):
-            continue
-        base, name = (root / "memory", "memory.limit_in_bytes") if controllers else (root, "memory.max")
-        folder = base / path.lstrip("/")
-        for parent in (folder, *folder.parents):
-            file = parent / name
-            if file.is_file() and (text := file.read_text().strip()).isdigit():
-                yield int(text)
-            if parent == base:
-                break
+    return min([machine, *(limit for _, limit in cgroup_limits(groups, root))])
