@@ -3,7 +3,7 @@
 Both servers scrape the same targets, evaluate the same rules, send alerts and remote write, receive remote write, and
 read from a third server. The run has rounds. Each one changes all values and replaces a twentieth of the series, and
 waits until both servers agree. Every third one ends with a reload, and two early ones with SIGKILL. At the end, all
-earlier queries are asked again, and memory must not have grown since the last kill.
+earlier queries are asked again. Whether memory levels off is measured by ``bench.soak``.
 
 ``SEXTANT_BENCH_SOAK_MINUTES`` sets the duration, and ``SEXTANT_BENCH_SCALE`` multiplies the number of targets.
 """
@@ -55,8 +55,7 @@ POD_ROUNDS = 20
 KILL_ROUNDS = (2, 4)
 PATIENCE_SECONDS = 300
 BLOCK_MINUTES = 4
-"""Memory peaks in flushes and compactions, so each half of a run must have several."""
-MAX_GROWTH = 1.15
+"""Memory peaks in flushes and compactions, so the second half of a run must have several."""
 COMMANDS = {"sextant": OURS, "prometheus": PROMETHEUS}
 FORWARDED = {"action": "keep", "source_labels": ["__name__"], "regex": "soak_[0-4]"}
 """Remote write sends a tenth of the series, so that this process keeps up with both servers on a busy machine."""
@@ -296,20 +295,12 @@ async def _run(root: Path) -> tuple[Soak, Surroundings]:
 def soak_test() -> Iterable[Result]:
     with scratch() as root:
         soak, surroundings = asyncio.run(_run(root))
-    earlier, later = (half.max(axis=0) for half in np.array_split(np.array(soak.memory), 2))
+    later = np.array_split(np.array(soak.memory), 2)[1].max(axis=0)
     how = (
         f"{TARGETS * PODS * POD_SERIES:,} series; {surroundings.round} rounds with {len(soak.answers)} equal results"
         f" and {len(surroundings.alerts['sextant'])} equal alerts"
     )
     yield result("soak, memory", later.tolist(), "MiB", how, "Peak memory late in the soak test")
-    yield result(
-        "soak, growth",
-        (later / earlier).tolist(),
-        "times",
-        "the second half after the last kill to the first",
-        "Its growth since the first half after the last kill",
-    )
-    assert later[0] / earlier[0] < MAX_GROWTH, "memory grows"
 
 
 def scenarios() -> Iterable[Scenario]:

@@ -1,0 +1,62 @@
+"""Sped-up time: an event loop that jumps to its next timer whenever it would wait for nothing else.
+
+Work takes as long as it does, and every timer fires. So a busy machine slows a run down, but overloads no server in it.
+"""
+
+import asyncio
+import selectors
+from collections.abc import Callable, Coroutine
+from typing import Any, TypeVar
+from unittest.mock import patch
+
+from sextant.foundation.clock import SystemClock
+
+MIN_JUMP_SECONDS = 7.5
+"""Timers may be this late. Otherwise most of a run would go to loops that poll several times a second."""
+
+_T = TypeVar("_T")
+
+
+class _SkippingSelector(selectors.DefaultSelector):
+    def __init__(self, is_busy: Callable[[], bool]) -> None:
+        super().__init__()
+        self.skipped = 0.0
+        self._is_busy = is_busy
+
+    def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        if not timeout or self._is_busy():
+            return super().select(timeout)
+        events = super().select(0)
+        if not events:
+            self.skipped += max(timeout, MIN_JUMP_SECONDS)
+        return events
+
+
+class SkippingLoop(asyncio.SelectorEventLoop):
+    """Skips time unless a thread works for it. Both ends of every connection must be on this loop."""
+
+    def __init__(self) -> None:
+        self.is_busy: Callable[[], bool] = lambda: False
+        """Tells of work that ``run_in_executor`` has not started."""
+        self._jobs: set[asyncio.Future[Any]] = set()
+        self._skipping = _SkippingSelector(lambda: bool(self._jobs) or self.is_busy())
+        super().__init__(self._skipping)
+
+    def time(self) -> float:
+        return super().time() + self._skipping.skipped
+
+    def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:
+        job = super().run_in_executor(executor, func, *args)
+        self._jobs.add(job)
+        job.add_done_callback(self._jobs.discard)
+        return job
+
+    def run(self, work: Coroutine[Any, Any, _T]) -> _T:
+        """Run ``work`` with every ``SystemClock`` on this loop's time, and close the loop."""
+        origin = SystemClock.now() - self.time()
+        with (
+            patch.object(SystemClock, "monotonic", staticmethod(self.time)),
+            patch.object(SystemClock, "now", staticmethod(lambda: origin + self.time())),
+            asyncio.Runner(loop_factory=lambda: self) as runner,
+        ):
+            return runner.run(work)

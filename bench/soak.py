@@ -1,0 +1,17 @@
+"""Whether memory and disk use level off under churn, with time sped up.
+
+``SEXTANT_BENCH_SCALE`` multiplies the numbers of series and pods.
+"""
+
+from collections.abc import Iterable
+from functools import partial
+
+from bench import Scenario, _soak_cluster, _soak_metrics
+from bench._soak_thirds import levelling
+
+
+def scenarios() -> Iterable[Scenario]:
+    metrics = partial(levelling, _soak_metrics.soak, "Metrics server", _soak_metrics.HOW)
+    yield Scenario("metrics", "the metrics server through three retention periods", metrics)
+    cluster = partial(levelling, _soak_cluster.soak, "Cluster", _soak_cluster.HOW)
+    yield Scenario("cluster", "a control plane with simulated nodes through 20,000 pods", cluster)
