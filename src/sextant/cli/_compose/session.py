@@ -338,13 +338,13 @@ def run_verb(
             asyncio.get_running_loop().add_signal_handler(number, task.cancel)
         try:
             return await handler(session, flags) or exit_codes.OK
-        except asyncio.CancelledError:
-            return exit_codes.INTERRUPTED
         finally:
             await session.close()
 
     try:
         return asyncio.run(run())
+    except asyncio.CancelledError:  # also by a further signal, while the session closes
+        return exit_codes.INTERRUPTED
     except ExceptionGroup as group:
         first: Exception = group
         while isinstance(first, ExceptionGroup):

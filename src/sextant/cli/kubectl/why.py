@@ -15,7 +15,7 @@ from sextant._diagnosis.rule import registered_rules
 from sextant._diagnosis.sockets import application_sockets
 from sextant._diagnosis.urls import URL
 from sextant.apimachinery.status import StatusError, suppress_status
-from sextant.cli.kubectl._why_targets import implied_project, named_target
+from sextant.cli.kubectl._why_targets import NOT_RUNNING, implied_project, is_project_absent, named_target
 from sextant.cli.kubectl.session import Session
 from sextant.cli.local_cluster import running_settings
 from sextant.client.resources import NAMESPACES, PODS
@@ -86,8 +86,11 @@ async def _resolve(session: Session, request: WhyRequest) -> tuple[ObjectRef | s
         ref = await named_target(session, request.target)
         return ref, "" if request.all_namespaces else ref.namespace or ref.name
     is_unscoped = not (request.target or request.all_namespaces or session.is_namespace_given)
-    if is_unscoped and _local_settings(session) and (project := await implied_project(session)):
-        return project, project.namespace
+    if is_unscoped and _local_settings(session):
+        if project := await implied_project(session):
+            return project, project.namespace
+        if await is_project_absent(session):
+            click.echo(f"warning: this folder's Compose project {NOT_RUNNING}", err=True)
     if request.target and "://" not in request.target:
         kind, _, name = request.target.partition("/")
         if not name or "/" in name:
