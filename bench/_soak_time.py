@@ -6,7 +6,7 @@ Work takes as long as it does, and every timer fires. So a busy machine slows a 
 import asyncio
 import selectors
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any, TypeVar, TypeVarTuple
 from unittest.mock import patch
 
 from sextant.foundation.clock import SystemClock
@@ -15,6 +15,7 @@ MIN_JUMP_SECONDS = 7.5
 """Timers may be this late. Otherwise most of a run would go to loops that poll several times a second."""
 
 _T = TypeVar("_T")
+_Ts = TypeVarTuple("_Ts")
 
 
 class _SkippingSelector(selectors.DefaultSelector):
@@ -45,7 +46,7 @@ class SkippingLoop(asyncio.SelectorEventLoop):
     def time(self) -> float:
         return super().time() + self._skipping.skipped
 
-    def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:
+    def run_in_executor(self, executor: Any, func: Callable[[*_Ts], _T], *args: *_Ts) -> asyncio.Future[_T]:
         job = super().run_in_executor(executor, func, *args)
         self._jobs.add(job)
         job.add_done_callback(self._jobs.discard)
