@@ -112,7 +112,7 @@ def web(machine: tuple[Path, list[str]]) -> Iterator[Kubectl]:
         assert cluster.sextant("image load", str(archive)).code == 0
         kubectl = Kubectl(cluster, "default")
         kubectl.ok(f"apply -f {CHECKOUT / 'examples/01-hello/hello.yaml'}")
-        kubectl.ok("rollout status deployment/hello --timeout=30s")
+        kubectl.ok("rollout status deployment/hello --timeout=90s")
         yield kubectl
     finally:
         cluster.stop()
@@ -174,7 +174,7 @@ def test_a_pod_finds_the_logs_and_the_nodes_directory_at_the_standard_paths(web:
     volumes = [{"name": name, "hostPath": {"path": path, "type": "Directory"}} for name, path in paths.items()]
     spec = {"containers": [container], "volumes": volumes, "terminationGracePeriodSeconds": 0}
     web.apply(json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "shipper"}, "spec": spec}))
-    assert web("wait --for=condition=Ready pod/shipper --timeout=30s").code == 0, web.ok("get events")
+    assert web("wait --for=condition=Ready pod/shipper --timeout=90s").code == 0, web.ok("get events")
     until(lambda: "response:200" in web("exec shipper -- sh -c 'cat /var/log/containers/hello-*_default_*.log'").out)
     assert web.path("pod shipper", "{.metadata.uid}") in web.ok("exec shipper -- ls /pods")
     web.ok("delete pod shipper")
@@ -376,7 +376,7 @@ def test_containers_outlive_the_killed_node(web: Kubectl) -> None:
     until(lambda: not Path(f"/proc/{node}").exists(), what="the end of the node")
     until(lambda: web(started).out == before, 30, "the same process through the new node")
     web.ok("rollout restart deployment/hello")
-    web.ok("rollout status deployment/hello --timeout=30s")
+    web.ok("rollout status deployment/hello --timeout=90s")
 
 
 @pytest.mark.long

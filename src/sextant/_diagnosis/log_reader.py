@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Hashable, Iterator, Sequence
 from datetime import datetime
 
+from sextant._diagnosis.deadlines import SHORT_SECONDS
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.log_analysis import Run, analyze
 from sextant._diagnosis.log_records import parse_records
@@ -51,7 +52,9 @@ def _key(container: Container) -> Hashable:
     return meta.uid(container.pod), container.name, status.get("restartCount"), status.get("ready")
 
 
-async def read_log(client: RestClient, snapshot: Snapshot, container: Container, seconds: float) -> LogTail | None:
+async def read_log(
+    client: RestClient, snapshot: Snapshot, container: Container, seconds: float = SHORT_SECONDS
+) -> LogTail | None:
     """Return the log of a container's failed run if it has one, else of its current run; None if there is none.
 
     Of a ready container only the last five minutes are read, which may give a tail without lines.
