@@ -120,7 +120,7 @@ async def test_the_claims_of_a_stateful_set_go_only_with_the_volumes_whatever_it
             await deployer.roll_back(applied)
         else:
             _, kept = await deployer.prune([], everywhere=True, volumes=way == "volumes")
-            assert kept == (["persistentvolumeclaim/data-db-0"] if way == "delete" else [])
+            assert kept == ([] if way == "volumes" else ["persistentvolumeclaim/data-db-0"])
         await becomes(remaining, {} if way == "volumes" else {"data-db-0": False})
 
 
