@@ -16,7 +16,7 @@ from sextant.images.building.cache import BuildCache
 from sextant.images.building.dockerfile import Dockerfile
 from sextant.images.building.dockerfile_builders import build_dockerfile
 from sextant.images.building.dockerignore import DockerIgnore
-from sextant.images.building.leftovers import buildah_command
+from sextant.images.building.leftovers import buildah_command, storage_has_image
 from sextant.images.building.recipe import FromHost, Recipe
 from sextant.images.errors import InvalidArgumentError
 from sextant.images.oci.platform import host_platform
@@ -221,6 +221,48 @@ def test_a_storage_that_fell_back_to_vfs_is_opened_with_it(tmp_path, entries, is
     for name in entries:
         (tmp_path / "buildah/storage" / name).mkdir(parents=True)
     assert ("--storage-driver=vfs" in buildah_command(tmp_path)) == is_named
+
+
+@pytest.mark.parametrize(
+    ("user", "files", "options"),
+    [
+        (1000, ["overlay-images/images.lock"], ["--storage-driver=overlay"]),
+        (1000, ["overlay-images/images.json", "vfs-images/images.lock"], ["--storage-driver=overlay"]),
+        (1000, ["overlay-images/images.lock", "vfs-images/images.json"], []),
+        (0, ["overlay-images/images.json"], []),
+    ],
+)
+def test_a_users_overlay_storage_is_opened_with_that_driver(tmp_path, monkeypatch, user, files, options):
+    monkeypatch.setattr(os, "geteuid", lambda: user)
+    monkeypatch.delenv("STORAGE_DRIVER", raising=False)
+    for name in files:
+        file = tmp_path / "buildah/storage" / name
+        file.parent.mkdir(parents=True)
+        file.touch()
+    assert buildah_command(tmp_path)[3:] == options
+
+
+def test_an_image_of_another_driver_counts_as_missing(tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+    monkeypatch.delenv("STORAGE_DRIVER", raising=False)
+    (tmp_path / "overlay-images/aa").mkdir(parents=True)
+    (tmp_path / "overlay-images/images.json").touch()
+    (tmp_path / "vfs-images/bb").mkdir(parents=True)
+    assert storage_has_image(tmp_path, "aa")
+    assert not storage_has_image(tmp_path, "bb")
+
+
+@pytest.mark.long
+@needs_peer("buildah", "busybox")
+async def test_a_base_image_that_the_storage_has_lost_is_unpacked_again(cache, tmp_path):
+    (context := tmp_path / "app").mkdir()
+    (context / "Dockerfile").write_text("FROM base:1\nCOPY out /out")
+    (context / "out").write_text("built")
+    async with cache.locked(is_shared=True):
+        await with_base(cache)
+        await build_dockerfile(Dockerfile(context / "Dockerfile"), context, cache)
+        await asyncio.to_thread(subprocess.run, [*buildah_command(cache.root), "rmi", "--all", "--force"], check=True)
+        assert output_of(await build_dockerfile(Dockerfile(context / "Dockerfile"), context, cache)) == "built"
 
 
 async def test_only_deleting_the_cache_waits_for_builds(cache):

@@ -32,7 +32,7 @@ from sextant.images.building.buildah_dialect import KEEPS_VOLUME_WRITES, Buildah
 from sextant.images.building.cache import BuildCache, link_or_copy
 from sextant.images.building.dockerfile import Dockerfile
 from sextant.images.building.dockerignore import DockerIgnore, find_ignore_file
-from sextant.images.building.leftovers import WORK_PREFIX, buildah_command, storage_drivers
+from sextant.images.building.leftovers import WORK_PREFIX, buildah_command, storage_drivers, storage_has_image
 from sextant.images.building.rlimits import ulimit_options
 from sextant.images.building.steps import BuildError, Progress, run_step
 from sextant.images.building.tool_settings import MOUNT_POINT, overriding_variables, tool_settings
@@ -197,14 +197,14 @@ class _Buildah:
         self._env["DOCKER_CONFIG"] = ""  # buildah pulls nothing, but fails if that folder has no config.json
 
     async def _prefer_overlay(self) -> None:
-        """Select buildah's overlay storage driver if possible.
+        """Select buildah's overlay driver for a new storage if possible.
 
         Without root, older buildah defaults to the vfs driver, which copies the whole image for every step.
         """
         storage, option = self._home / "storage", "--storage-driver=overlay"
-        if os.geteuid() == 0 or "STORAGE_DRIVER" in os.environ or (storage / "vfs-images").exists():
+        if os.geteuid() == 0 or "STORAGE_DRIVER" in os.environ or storage_drivers(storage):
             return
-        if (storage / "overlay-images").exists() or not (await run_program(*self._command, option, "images")).code:
+        if not (await run_program(*self._command, option, "images")).code:
             self._command.append(option)
         else:  # this kernel or file system has no overlay mounts for users; the attempt's files would suggest it has
             await asyncio.to_thread(remove_tree, storage, ignore_errors=True)
@@ -386,7 +386,7 @@ class _Buildah:
         manifest = _as_base(image, hides_volumes=version < KEEPS_VOLUME_WRITES)
         marker = self._home / "storage" / f"imported-{_hex(manifest.config)}"  # saves asking buildah at every build
         async with self._cache.making(marker.name, name):
-            if not marker.exists():
+            if not marker.exists() or not storage_has_image(marker.parent, _hex(manifest.config)):
                 self._cache.progress(f"unpacking {name}")
                 await self._unpack(image, manifest, work)
                 marker.touch()

@@ -19,14 +19,30 @@ _POLL_SECONDS = 0.1
 
 
 def buildah_command(cache_root: Path) -> list[str]:
-    """Return the command that runs buildah on the storage inside the build cache.
-
-    A storage that uses vfs is opened with that driver by name. Left to guess, newer buildah insists on overlay, whose
-    directory remains from the attempt that failed.
-    """
+    """Return the command that runs buildah on the storage inside the build cache."""
     storage = cache_root / "buildah/storage"
-    driver = ["--storage-driver=vfs"] if storage_drivers(storage) == {"vfs"} else []
-    return [find_program("buildah"), f"--root={storage}", f"--runroot={cache_root}/buildah/run", *driver]
+    driver = _driver_to_name(storage)
+    options = [f"--storage-driver={driver}"] if driver else []
+    return [find_program("buildah"), f"--root={storage}", f"--runroot={cache_root}/buildah/run", *options]
+
+
+def _driver_to_name(storage: Path) -> str:
+    """Return the driver of a storage if buildah might guess another, which would see none of its images; else "".
+
+    In a vfs storage, newer buildah insists on overlay, whose directory remains from the attempt that failed.
+    Without root, older buildah opens an overlay storage with vfs, and leaves that driver's directories in it.
+    """
+    drivers = storage_drivers(storage)
+    if drivers == {"vfs"}:
+        return "vfs"
+    if os.geteuid() == 0 or "STORAGE_DRIVER" in os.environ:
+        return ""
+    return "overlay" if drivers == {"overlay"} or (storage / "overlay-images/images.json").exists() else ""
+
+
+def storage_has_image(storage: Path, image_id: str) -> bool:
+    """Whether the driver that ``buildah_command`` names has an image; if it names none, whether any driver has."""
+    return any(storage.glob(f"{_driver_to_name(storage) or '*'}-images/{image_id}"))
 
 
 def storage_drivers(storage: Path) -> set[str]:
