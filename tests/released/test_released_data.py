@@ -1,5 +1,6 @@
 """A cluster that a release ran goes on with today's code: objects, keys, images, volumes and routes."""
 
+import subprocess
 import sys
 
 import pytest
@@ -41,6 +42,15 @@ def routes(kubectl):
     return {*kubectl.ok_json("get --raw /")["paths"], *kubectl.ok("api-resources -o name").split()}
 
 
+@pytest.fixture
+def empty_disk(tmp_path):
+    """The first release starts no pod on a disk with less than a tenth free, however large that is."""
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4g,mode=700", "none", tmp_path], check=True)
+    yield
+    subprocess.run(["umount", "--lazy", tmp_path], check=True)
+
+
+@pytest.mark.usefixtures("empty_disk")
 def test_the_data_directory_and_the_operator_of_each_release_go_on(each_release, tmp_path):
     examples = each_release / "examples"
     with network_namespace() as prefix:

@@ -76,17 +76,17 @@ async def send_test_alert(
         "startsAt": _timestamp(now - _BACKDATE_SECONDS),
     }
     offset = status.st_size if (status := _status(log_file)) else 0
-    before = await _baseline(client)
+    before = await _counters(client, with_unfinished=False)
     await client.post_alert(alert | {"endsAt": _timestamp(now + seconds + 60)})
     try:
         expected = await _destinations(client, name)
         deadline = clock.monotonic() + seconds
         while clock.monotonic() < deadline:
-            counts = await client.samples(_BEGUN, _REQUESTS, _FAILURES) - before
+            counts = await _counters(client, with_unfinished=True) - before
             await clock.sleep(_POLL_SECONDS)  # also after the last request, whose failure is counted a moment later
             if all(counts[_REQUESTS, kind] >= max(number, counts[_BEGUN, kind]) for kind, number in expected.items()):
                 break
-        counts = await client.samples(_BEGUN, _REQUESTS, _FAILURES) - before
+        counts = await _counters(client, with_unfinished=True) - before
         await _destinations(client, name)  # a time interval mutes it only when it is due
     finally:
         await client.post_alert(alert | {"endsAt": _timestamp(clock.now())})
@@ -94,10 +94,10 @@ async def send_test_alert(
     return [_delivery(integration, number, counts, lines) for integration, number in sorted(expected.items())]
 
 
-async def _baseline(client: AlertmanagerClient) -> Samples:
-    """Return the counters, in which the notifications that are still under way count as not yet begun.
+async def _counters(client: AlertmanagerClient, *, with_unfinished: bool) -> Samples:
+    """Return the counters, without the notifications that had nothing to send, as a resolved alert's.
 
-    The counters cannot tell those from the ones that had nothing to send, as a resolved alert's. The stacks can.
+    The counters cannot tell those from the ones that are still under way. The stacks can.
     """
     earlier = await client.samples(_BEGUN)
     stacks = [stack for stack in await client.goroutines() if "RetryStage" in stack]
@@ -108,7 +108,8 @@ async def _baseline(client: AlertmanagerClient) -> Samples:
         sending = sum(f"/notify/{kind}." in stack for stack in stacks)
         retrying = pausing if counts[_FAILURES, kind] else 0
         newer = counts[_BEGUN, kind] - earlier[_BEGUN, kind]
-        counts[_BEGUN, kind] -= min(counts[_BEGUN, kind] - ended, sending + retrying + newer)
+        unfinished = min(counts[_BEGUN, kind] - ended, sending + retrying + newer)
+        counts[_BEGUN, kind] = ended + unfinished if with_unfinished else ended
     return counts
 
 
