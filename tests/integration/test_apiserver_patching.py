@@ -93,7 +93,7 @@ async def an_omitted_status_loses_its_owners_in_other_versions(client):
         await client.patch(resource, "status", {"status": report}, "default", subresource="status", options=by(manager))
     after = await client.patch(WIDGETS, "status", {"status": None}, "default")
     assert after["status"] == {"seen": 1, "ip": "192.0.2.1"}
-    assert (owned(after, "same"), owned(after, "other")) == ({".status.seen"}, set())
+    assert owned(after, "other") == set()
 
 
 async def an_object_that_an_apply_empties_is_null(client):
@@ -110,7 +110,7 @@ async def refused_patches_have_their_codes(client):
         (MERGE_PATCH, {"x": 1}, "422", unknown),
         (STRATEGIC_PATCH, {"x": 1}, "422", f'"map[x:1]": {unknown}'),
         (JSON_PATCH, [{"op": "add", "path": "/x", "value": 1}], "422", unknown),
-        (JSON_PATCH, [{"op": "test", "path": "/x", "z": 1}], "422", 'json patch unknown field "[0].z"'),
+        (JSON_PATCH, [{"op": "remove", "path": "/status", "z": 1}], "422", 'json patch unknown field "[0].z"'),
         (MERGE_PATCH, {"kind": "X"}, "422", ""),
         (MERGE_PATCH, {"metadata": {"namespace": "x"}}, "400", "the namespace sent on the request"),
         (STRATEGIC_PATCH, {"spec": {"$patch": "merge"}}, "500", "unknown patch type: merge in map: map[$patch:merge]"),
@@ -166,6 +166,8 @@ async def check_all(client, directory):
 async def test_patches_follow_kubernetes(tmp_path):
     async with bare_cluster() as cluster:
         await check_all(cluster.client(), tmp_path)
+        widget = await cluster.client().get(WIDGETS, "status", "default")
+        assert owned(widget, "same") == {".status.seen"}  # as in Kubernetes 1.37; 1.34 drops this owner too
 
 
 @needs_peer("kube-apiserver")
