@@ -1,5 +1,6 @@
 """Clusters from blueprints: an API server alone with its features and its dialer, and envtest's."""
 
+import asyncio
 import socket
 from contextlib import AsyncExitStack
 
@@ -15,6 +16,7 @@ from sextant.client.endpoint import client_for
 from sextant.simulation._builder import Blueprint, build_cluster
 from sextant.simulation.clock import SimulationClock
 from sextant.testing.envtest import control_plane
+from sextant.testing.envtest._interference import Interference
 from sextant.testing.options import SessionOptions
 from sextant.wire.http.server import TCPListener
 
@@ -66,7 +68,12 @@ async def test_the_cluster_of_an_envtest_suite_starts_again_on_its_store(tmp_pat
     (tmp_path / "control").mkdir(mode=0o700)
     uids = set()
     for _ in range(2):
-        async with control_plane._cluster(tmp_path, config, "http://127.0.0.1:1", SessionOptions()) as client:
+        stop = asyncio.Event()
+        cluster = control_plane._cluster(tmp_path, config, "http://127.0.0.1:1", SessionOptions(), Interference(), stop)
+        async with cluster as client:
             assert b"simulation ok" in (await client.request("GET", "/healthz", [("verbose", "1")])).body
             uids.add((await client.get(resources.NAMESPACES, "default"))["metadata"]["uid"])
+            stop.set()
+            with pytest.raises(StatusError, match="simulation failed"):
+                await client.request("GET", "/healthz")
     assert len(uids) == 1

@@ -40,7 +40,9 @@ USUAL_SECONDS = {"e2e": 70, "released": 70, "integration": 15, "conformance": 15
 LEAST_SECONDS = 5
 HEAVY_SECONDS = 90
 CPU_SECONDS = {
+    "compose-data": 300,
     "compose-meaning": 200,
+    "compose-needs": 200,
     "compose-verbs": 290,
     "demos": 250,
     "dev-compose": 250,
