@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""Write what the docs take from the code: the command line, the systems, ignored settings, the layers.
+"""Write what the docs take from the code: whole pages, and the blocks of scripts/doc_blocks inside pages.
 
-Usage: scripts/generate_docs.py [--check]; with --check nothing is written, and an outdated page is an error.
+Usage: scripts/generate_docs.py [--check] [PAGE...]
+With --check nothing is written, and an outdated page is an error. Without a PAGE, all are done.
 """
 
 import sys
@@ -10,6 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import click
+from doc_blocks import filled
 from settings_reference import settings_page
 
 from sextant.cli.main import EPILOG, GROUPS, cli
@@ -126,19 +128,27 @@ def layers_picture() -> str:
     return "\n".join([*lines, "</svg>\n"])
 
 
+WHOLE_PAGES = {
+    ROOT / "docs/reference/cli.md": command_line,
+    ROOT / "docs/reference/systems.md": systems,
+    ROOT / "docs/reference/settings-without-effect.md": settings_page,
+    ROOT / "docs/explanation/layers.svg": layers_picture,
+}
+
+
 def main() -> None:
-    pages = {
-        "reference/cli.md": command_line(),
-        "reference/systems.md": systems(),
-        "reference/settings-without-effect.md": settings_page(),
-        "explanation/layers.svg": layers_picture(),
-    }
-    for name, text in pages.items():
-        page = ROOT / "docs" / name
-        if "--check" not in sys.argv[1:]:
-            page.write_text(text)
-        elif page.read_text() != text:
+    chosen = [Path(argument).resolve() for argument in sys.argv[1:] if argument != "--check"]
+    for page in chosen or sorted({*WHOLE_PAGES, *ROOT.glob("docs/**/*.md")}):
+        old = page.read_text()
+        try:
+            new = WHOLE_PAGES[page]() if page in WHOLE_PAGES else filled(old)
+        except ValueError as error:
+            sys.exit(f"{page}: {error}")
+        if new == old:
+            continue
+        if "--check" in sys.argv[1:]:
             sys.exit(f"{page} is outdated: run 'make docs'")
+        page.write_text(new)
 
 
 if __name__ == "__main__":
