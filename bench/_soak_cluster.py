@@ -2,7 +2,8 @@
 
 Each wave creates Deployments, Services and Jobs, and deletes them once their pods have run. No name comes twice.
 Events and the change history are kept for ten minutes, so every retention passes within the first third.
-The store's compactions fall between two waves. If they drifted, the thirds would retain unlike numbers of waves.
+The store's compactions and the history's expiries fall between two waves. Otherwise the thirds would retain unlike
+numbers of waves. A scaled-down run may seem to grow, because the history's SQLite WAL takes long to reach its 4 MB.
 """
 
 import asyncio
@@ -107,6 +108,7 @@ async def soak(root: Path, loop: SkippingLoop) -> list[Peaks]:
     async with AsyncExitStack() as stack:
         # The store would take each jump of time for a pause of the machine, and extend the leases of Events by it.
         stack.enter_context(patch("sextant.store.maintenance.PAUSE_SECONDS", math.inf))
+        stack.enter_context(patch("sextant.apiserver.history.recorder._FIRST_EXPIRY_SECONDS", RETENTION_SECONDS))
         loop.is_busy = lambda: True
         loop.punctual_seconds = WAVE_SECONDS
         loop.set_pace(0.1)

@@ -143,6 +143,48 @@ def test_deletions_alone_do_not_fill_the_disk(log):
 
 
 @pytest.mark.usefixtures("small_files")
+@pytest.mark.parametrize("lifetime", [0, 30], ids=["within a file", "across files"])
+def test_tombstones_go_beside_keys_that_never_change(log, tmp_path, lifetime):
+    fill(log, range(2, 100))
+    unchanging = (tmp_path / "log/00000001.log").read_bytes()
+    for revision in range(100, 500, 2):
+        log.commit(LogBatch([put(revision, b"%d" % revision, b"x" * 180)]))
+        if (created := revision - 2 * lifetime) >= 100:
+            dead = [created << 12, (revision + 1) << 12]
+            log.commit(LogBatch([delete(revision + 1, b"%d" % created)], deleted_rows=dead))
+        while log.checkpoint():
+            pass
+    assert sum(row.kind == TOMBSTONE for row in log.scan()) < 50
+    kept = [*range(2, 100), *range(500 - 2 * lifetime, 500, 2)]
+    assert sorted(int(kv.key) for kv in log.read_at(b"\0", b"\0", 500)) == kept
+    assert lifetime or (tmp_path / "log/00000001.log").read_bytes() == unchanging
+
+
+@pytest.mark.usefixtures("small_files")
+@pytest.mark.parametrize("seed", range(3))
+def test_no_merge_brings_a_deleted_key_back(log, seed):
+    """Keys are created, changed and deleted again and again. Their old values stay in files that are mostly live."""
+    rng, current, dead = random.Random(seed), {}, []
+    for revision in range(2, 300):
+        is_lasting = revision // 40 % 2 == 0 and rng.random() < 0.8
+        key = b"%d" % (100 + revision if is_lasting else rng.randrange(12))
+        row = put(revision, key, b"x" * 180)
+        if old := current.pop(key, None):
+            dead.append(old.id)
+            row = rng.choice([delete(revision, key), row._replace(create_revision=old.create_revision)])
+        if row.kind == TOMBSTONE:
+            dead.append(row.id)
+        else:
+            current[key] = row
+        due = rng.randint(0, len(dead)) if revision % 5 == 0 else 0
+        log.commit(LogBatch([row], deleted_rows=dead[:due]))
+        del dead[:due]
+        if log.checkpoint():
+            assert log.read_at(b"\0", b"\0", revision) == sorted(row.kv for row in current.values())
+    assert list(log.scan()) == reopened(log)
+
+
+@pytest.mark.usefixtures("small_files")
 def test_an_old_copy_of_one_file_is_refused(log, tmp_path):
     """Else the key that was deleted would be there again: neither is its deletion."""
     fill(log, range(2, 19))

@@ -2,7 +2,7 @@
 
 import os
 from array import array
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -31,8 +31,8 @@ NO_ROW = (1 << 63) - 1
 class SegmentView(NamedTuple):
     """A point-in-time view of a segment's live rows, used as input to defragmentation.
 
-    Obsolete tombstones are dropped only if their row id is below ``forgets``, because a later one may still hide a row
-    in an earlier segment.
+    An obsolete tombstone is dropped if its row id is below ``forgets``, or if its key was created in the segments that
+    are rewritten. Any other may still hide a row in an earlier segment.
     """
 
     segment: Segment
@@ -43,13 +43,30 @@ class SegmentView(NamedTuple):
 
     def rows(self) -> Iterable[list[Row]]:
         """Yield the live rows, in slices."""
-        needed = iter(self.needed)
-        for frame in self.segment.verified(self.size):
-            for rows in row_slices(frame):
-                yield [row for row in rows if next(needed) or self._may_hide(row)]
+        return _kept_rows([self])
 
-    def _may_hide(self, row: Row) -> bool:
-        return row.kind == TOMBSTONE and stored_id(row.id) >= self.forgets
+
+def _kept_rows(parts: Sequence[SegmentView]) -> Iterator[list[Row]]:
+    """Yield the live rows of adjacent segments, and the tombstones that may hide a row before them, in slices."""
+    first_revision = 0
+    created_here: set[bytes] = set()
+
+    def may_hide(obsolete: Row, forgets: int) -> bool:
+        if obsolete.kind != TOMBSTONE:
+            if forgets != NO_ROW and obsolete.create_revision > first_revision:
+                created_here.add(obsolete.key)
+            return False
+        if obsolete.key in created_here:  # all that it hides goes with it
+            created_here.remove(obsolete.key)
+            return False
+        return stored_id(obsolete.id) >= forgets
+
+    for part in parts:
+        needed = iter(part.needed)
+        for frame in part.segment.verified(part.size):
+            for rows in row_slices(frame):
+                first_revision = first_revision or rows[0].revision
+                yield [row for row in rows if next(needed) or may_hide(row, part.forgets)]
 
 
 def view_of(segment: Segment, forgets: int = NO_ROW) -> SegmentView:
@@ -113,9 +130,8 @@ def rewrite(parts: Sequence[SegmentView], following: int, swept: int, path: Path
     target = SealedSegmentWriter(
         path, Header(new_salt(), first.store, 0, first.first, swept=swept, forgets=parts[0].forgets)
     )
-    for part in parts:
-        for rows in part.rows():
-            target.add(rows)
+    for rows in _kept_rows(parts):
+        target.add(rows)
     target.seal(following)
     segment = open_segment(path)
     for frame in segment.verified(segment.size):

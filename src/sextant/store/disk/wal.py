@@ -59,6 +59,8 @@ MAX_ASYNC_FRAME_BYTES: Final = 4 << 20
 """The largest frame written with asynchronous I/O. Larger ones go to the writer thread."""
 _EARLY_END_BYTES: Final = 1 << 20
 _EARLY_END_SHARE: Final = 32
+_LIVE_PER_HELD_BYTE: Final = 20
+"""Freeing held tombstones takes a rewrite of all live rows, so it waits until they amount to 5 % of those."""
 
 
 class Durability(Enum):
@@ -576,14 +578,15 @@ def check_neighbour(segment: Segment, before: Sequence[Segment]) -> None:
 def compaction_candidate(segments: Sequence[Segment], swept: int) -> int | None:
     """Return the index of a log segment worth rewriting, or None if there is none.
 
-    That is the first one that is more than half obsolete. Otherwise, if tombstones that cannot be dropped yet outweigh
-    the live rows, it is the segment cleaned longest ago, whose obsolete rows keep them needed. ``swept`` is the row id
+    That is the first one that is more than half obsolete. Otherwise, if tombstones that cannot be dropped yet have
+    piled up, it is the segment cleaned longest ago, whose obsolete rows keep them needed. ``swept`` is the row id
     up to which a rewrite would now drop obsolete rows; a segment already cleaned that far is not chosen.
     """
     for at, segment in enumerate(segments):
         if segment.size - HEADER_BYTES - segment.held_bytes > 2 * segment.live_bytes:
             return at
-    if sum(segment.held_bytes for segment in segments) <= sum(segment.live_bytes for segment in segments):
+    held_bytes = sum(segment.held_bytes for segment in segments)
+    if held_bytes * _LIVE_PER_HELD_BYTE <= sum(segment.live_bytes for segment in segments):
         return None
     oldest = min(range(len(segments)), key=lambda at: segments[at].header.swept)
     return oldest if segments[oldest].header.swept < swept else None
