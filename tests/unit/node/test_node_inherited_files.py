@@ -7,6 +7,7 @@ from sextant.client.resources import PODS
 from sextant.cri.annotations import KEPT_LAYER
 from sextant.node.lifecycle import _kept_files
 from sextant.node.lifecycle._kept_files import UNWANTED_SWEEPS
+from sextant.node.lifecycle.worker import PodWorker
 from sextant.node.volumes.layout import EMPTY_DIR
 
 
@@ -137,25 +138,28 @@ async def test_files_stay_while_a_successor_is_pending_or_they_are_to_be_collect
 
 
 @pytest.mark.parametrize("restarts", [False, pytest.param(True, marks=pytest.mark.long)])
-async def test_lingering_files_over_their_limit_stay_without_an_heir_up_to_a_number(world, monkeypatch, restarts):
-    monkeypatch.setattr(_kept_files, "MAX_OVER_LIMIT", 1, raising=False)
-    layers = {}
-    for name in ("first", "second"):
-        uid = await create(world, name, {FILES_LINGER: "true"})
-        layers[uid] = await layer(world, uid)
+async def test_files_over_their_limit_all_stay_and_hold_back_the_next_pod(world, monkeypatch, restarts):
+    monkeypatch.setattr(_kept_files, "MAX_OVER_LIMIT", 1)
+    uids = {name: await create(world, name, {FILES_LINGER: "true"}) for name in ("first", "second")}
+    layers = {uid: await layer(world, uid) for uid in uids.values()}
+    for name, uid in uids.items():
         worker = world.agent._workers[uid]
         await end(world, name, uid, "limit")
         await world.until(worker.released.is_set)
-        if restarts:
-            await world.kill()
-            await world.start()
-    first, second = layers
-    assert layers[first] != layers[second]
+    if restarts:
+        await world.kill()
+        await world.start()
     await sweep(world)
-    assert runs(world, first)
-    assert not runs(world, second)
-    assert [holder["isOverLimit"] for holder in await world.agent._kept_files.holders("default")] == [True]
-    assert await layer(world, await create(world, "reader", {FILES_OF: first})) == layers[first]
+    assert [holder["isOverLimit"] for holder in await world.agent._kept_files.holders("default")] == [True, True]
+    warnings = []
+    monkeypatch.setattr(PodWorker, "_warn", lambda _worker, _reason, message: warnings.append(message))
+    third = await create(world, "third", {FILES_LINGER: "true"})
+    await world.until(lambda: any("2 earlier pods were evicted" in message for message in warnings))
+    for uid, kept in layers.items():
+        assert await layer(world, await create(world, f"reader-{uid}", {FILES_OF: uid})) == kept
+        assert not runs(world, third)
+        await world.agent._kept_files.discard("default", uid)
+    assert await layer(world, third) not in layers.values()
 
 
 @pytest.mark.long

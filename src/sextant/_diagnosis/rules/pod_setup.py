@@ -26,6 +26,7 @@ _REMEDIES = (
         "hostPath.* /var/(lib/kubelet|log/pods|log/containers)/",
         "Pods see the node's own directory there: start the plug-in that creates the path, or use DirectoryOrCreate.",
     ),
+    ("files wait for a copy", "Raise its storage limit, and run 'sextant dev' in the project's folder."),
     ("hostPort .* administrator", "Remove these hostPorts from the pod, or have them allowed as the event says."),
     ("hostPath", "Create the path on the node, or use the type DirectoryOrCreate."),
     ("Multi-Attach", "A ReadWriteOnce volume serves one node: use the Recreate strategy, or a claim for each pod."),

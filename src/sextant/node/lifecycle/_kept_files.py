@@ -30,6 +30,7 @@ from sextant.apimachinery import meta
 from sextant.client.lookup import find
 from sextant.client.resources import NAMESPACES, PODS
 from sextant.client.rest import RestClient, Selection
+from sextant.foundation.errors import SextantError
 from sextant.foundation.files import fsync_dir, write_atomic
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.trees import remove_tree
@@ -40,11 +41,15 @@ SWEEP_SECONDS = 60.0
 UNWANTED_SWEEPS = 10
 """For so many sweeps in a row, files wait for a lineage that has no pod."""
 MAX_OVER_LIMIT = 3
-"""So many holders of a lineage are kept over their storage limit. Endless evictions must not fill the disk."""
+"""With so many holders over their storage limit, a lineage starts no pod. Endless evictions would fill the disk."""
 _RECORD = "record.json"
 _METADATA = ("name", "namespace", "uid", "creationTimestamp", "labels", "annotations", "ownerReferences")
 
 logger = logging.getLogger("sextant.node.pod")
+
+
+class UncopiedFilesError(SextantError):
+    """A pod may not start until its predecessors' files are discarded."""
 
 
 class _Record(msgspec.Struct, frozen=True):
@@ -100,7 +105,12 @@ class KeptFiles:
                 logger.warning("%s is not used: %s", file, error)
 
     async def claim(self, pod: JSONObject, *, is_new: bool) -> bool:
-        """Give a pod its files before it starts. Return False while their last holder is still ending."""
+        """Give a pod its files before it starts. Return False while their last holder is still ending.
+
+        Raises:
+            UncopiedFilesError: too many of its predecessors were evicted for their storage limit.
+
+        """
         if annotation(pod, FILES_OF) or not (annotation(pod, KEEP_FILES) or self._of_lineage(pod)):
             return True
         async with self._lock:
@@ -113,6 +123,8 @@ class KeptFiles:
             if record:
                 await asyncio.to_thread(self._return_volumes, record)
             elif kept := annotation(pod, KEEP_FILES):
+                if is_new:
+                    self._require_room(pod)
                 await self._save(_Record(1, meta.uid(pod), _as_holder(pod, kept)))
         return True
 
@@ -129,10 +141,6 @@ class KeptFiles:
         async with self._lock:
             record = self._record_of(uid)
             if not record or uid in record.former or not annotation(record.holder, FILES_LINGER):
-                return False
-            others = [one for one in self._of_lineage(record.holder) if one.is_over_limit and one is not record]
-            if len(others) >= MAX_OVER_LIMIT:
-                logger.warning("the files of %s are deleted: too many wait for a copy", meta.key_of(record.holder))
                 return False
             self._records[record.origin] = marked = msgspec.structs.replace(record, is_over_limit=True)
             try:
@@ -195,6 +203,14 @@ class KeptFiles:
     def _of_lineage(self, pod: JSONObject) -> list[_Record]:
         lineage = _lineage(pod)
         return [record for record in self._records.values() if lineage and _lineage(record.holder) == lineage]
+
+    def _require_room(self, pod: JSONObject) -> None:
+        waiting = sum(record.is_over_limit for record in self._of_lineage(pod))
+        if waiting >= MAX_OVER_LIMIT:
+            raise UncopiedFilesError(
+                f"{waiting} earlier pods were evicted for their storage limit, and their files wait for a copy: "
+                "run 'sextant dev' in the project's folder"
+            )
 
     def _offered_to(self, heir: JSONObject) -> list[_Record]:
         """Return the records whose holders ``heir`` may replace, the newest first."""

@@ -23,7 +23,7 @@ from sextant.foundation.files import write_atomic
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.tasks import TaskSet, first_of
 from sextant.node.cri import CRIError
-from sextant.node.lifecycle._kept_files import outlast_deletion
+from sextant.node.lifecycle._kept_files import UncopiedFilesError, outlast_deletion
 from sextant.node.lifecycle.containers import ContainerStarter, StartError
 from sextant.node.lifecycle.faults import FaultStreak, is_shutdown
 from sextant.node.lifecycle.hooks import PostStartHooks
@@ -374,8 +374,8 @@ class PodWorker:
         if (freezer := self._services.freezer) is not None and freezer.epoch() is None:
             self._is_stuck, self._retry = True, FROZEN_SECONDS
             return
-        if (kept := self._services.kept_files) and not await kept.claim(self.pod, is_new=observed.is_empty):
-            self._is_stuck, self._retry = True, _INHERIT_SECONDS
+        if not await self._claim_files(observed):
+            self._is_stuck = True
             return
         if plan.create_sandbox:
             await self._services.volumes.discard_secrets(self.pod)
@@ -398,6 +398,18 @@ class PodWorker:
         for start in plan.start:
             if not self._ending.is_set():
                 await self._start(start, volumes, observed)
+
+    async def _claim_files(self, observed: RuntimePodStatus) -> bool:
+        """Return whether the pod has its kept files, or needs none. Otherwise schedule the next attempt."""
+        kept = self._services.kept_files
+        try:
+            if not kept or await kept.claim(self.pod, is_new=observed.is_empty):
+                return True
+            self._retry = _INHERIT_SECONDS
+        except UncopiedFilesError as error:
+            self._warn("FailedCreatePodSandBox", str(error))
+            self._retry = RETRY_SECONDS
+        return False
 
     async def _new_sandbox(self, attempt: int, observed: RuntimePodStatus) -> None:
         services, pod = self._services, self._current()
