@@ -18,7 +18,7 @@ from sextant.client.discovery import Discovery
 from sextant.client.lookup import ensure, find
 from sextant.client.resources import JOBS, NAMESPACES, PERSISTENTVOLUMECLAIMS, PODS, STATEFULSETS, ResourceType
 from sextant.client.rest import RestClient, Selection
-from sextant.dev._hibernation import hibernate, wake
+from sextant.dev._hibernation import STOP_WITH, declared_switch, hibernate, is_hibernating, wake
 from sextant.dev._job_files import name_job_files
 from sextant.dev._shared_claims import is_lent
 from sextant.dev.errors import DevError
@@ -135,7 +135,10 @@ class Deployer:
             return
         if before and resource.kind == "Deployment" and _selector(before) == _selector(obj):
             obj["spec"]["selector"] = before["spec"]["selector"]  # it is immutable, and may be older than that label
-        if before:
+        is_declared = declared_switch(obj["metadata"]) is not None
+        if before and is_hibernating(before):
+            if is_declared or STOP_WITH in meta.annotations(before):  # a number of members must never be absent
+                before = await self._applier.apply(resource, obj)
             before = await wake(self._client, resource, before)
         await self._write(resource, obj, before, applied)
 
@@ -222,8 +225,8 @@ class Deployer:
             if await hibernate(self._client, resource, metadata):
                 logger.warning("%s is not deleted: its operator is asked to stop it until the next deployment", name)
             else:
-                logger.warning("%s keeps running: no way is known to stop it that is safe for its volumes", name)
-        except StatusError as error:
+                logger.warning("%s keeps running: the annotation %s can name its operator's switch", name, STOP_WITH)
+        except (StatusError, DevError) as error:
             logger.warning("%s keeps running: %s", name, one_sentence(error))
 
     async def own_objects(self, *, everywhere: bool) -> list[tuple[ResourceType, JSONObject]]:

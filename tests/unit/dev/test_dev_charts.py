@@ -182,6 +182,8 @@ def test_a_pod_that_is_a_hook_has_to_end():
 @pytest.mark.long
 async def test_an_operators_database_hibernates_while_its_project_is_deleted(site):
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    required = schema["openAPIV3Schema"] | {"required": ["instances"]}
+    schema["openAPIV3Schema"]["properties"] = {"spec": required}
     spec = {"group": "postgresql.cnpg.io", "scope": "Namespaced", "names": {"kind": "Cluster", "plural": "clusters"}}
     spec["versions"] = [{"name": "v1", "served": True, "storage": True, "schema": schema}]
     name = "clusters.postgresql.cnpg.io"
@@ -203,3 +205,17 @@ async def test_an_operators_database_hibernates_while_its_project_is_deleted(sit
     assert await annotations() == {"cnpg.io/hibernation": "on"}
     await site.deploy(lambda: [definition, database])
     assert not await annotations()
+
+    async def live_spec():
+        return (await site.client.get(resource, "db", "default"))["spec"]
+
+    for switch, stopped in (("spec.instances=0", {"instances": 0}), ('spec.stop="yes"', {"stop": "yes"})):
+        database["metadata"]["annotations"] = {"sextant.dev/stop-with": switch}
+        await site.deploy(lambda: [definition, database])
+        await site.pipeline.delete()
+        assert await live_spec() == database["spec"] | stopped
+        await site.deploy(lambda: [definition, database])
+        assert await live_spec() == database["spec"]
+    database["metadata"]["annotations"] = {"sextant.dev/stop-with": "pause"}
+    with pytest.raises(DevError, match="stop-with is 'pause', not spec"):
+        await site.deploy(lambda: [definition, database])
