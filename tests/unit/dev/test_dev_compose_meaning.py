@@ -134,3 +134,9 @@ def test_a_secrets_owner_and_a_networks_addresses_are_named_as_ignored(tmp_path,
     rest = "secrets: {s: {file: compose.yaml}}\nnetworks: {default: {ipam: {config: [{subnet: 10.1.0.0/24}]}}}"
     warnings = " ".join(options_of(tmp_path, service, rest, is_exact=is_exact).contents().compose.warnings)
     assert [key for key in ("secrets.uid", "secrets.gid: root owns", "ipam", "by name") if key not in warnings] == []
+
+
+@pytest.mark.parametrize("is_exact", [False, True])
+def test_an_update_of_a_linked_service_restarts_its_user(tmp_path, is_exact):
+    options = options_of(tmp_path / "shop", "db: {image: x}, web: {image: x, links: [db]}", is_exact=is_exact)
+    assert objects_of(options)["deployment/web"]["metadata"]["annotations"]["sextant.dev/restarts-with"] == "db"

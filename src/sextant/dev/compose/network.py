@@ -109,7 +109,7 @@ def _is_address(text: str) -> bool:
     return True
 
 
-def take_aliases(services: Mapping[str, Service]) -> dict[str, list[str]]:
+def take_aliases(services: Mapping[str, Service], *, is_local: bool = False) -> dict[str, list[str]]:
     """Return the further host names of each service, by its key. They hold for the whole project."""
     owners = {service.name: key for key, service in services.items()}
     memberships = []
@@ -120,7 +120,7 @@ def take_aliases(services: Mapping[str, Service]) -> dict[str, list[str]]:
             names += [(alias, key) for alias in (attachment or {}).pop("aliases", ())]
             service.warn_of_unread(attachment or {}, f"networks.{network}.")
         links = [link.partition(":") for link in service.take("links", ())]
-        for target, _, _ in links:  # a name follows its service, so the restart that a link implies is not needed
+        for target, _, _ in () if is_local else links:  # the restart that a link implies is not worth a warning
             service.unread.get("depends_on", {}).get(target, {}).pop("restart", None)
         names += [(alias, target) for target, _, alias in links if alias and target in services]
         for name, target in names:

@@ -113,7 +113,7 @@ class _Translator:
     def run(self) -> Translation:
         result, services = self._result, self._services()
         self._take_sources(services)
-        aliases = network.take_aliases(services)
+        aliases = network.take_aliases(services, is_local=self._is_local)
         for key, service in services.items():
             self._add_objects(service, services, aliases[key])
             service.take("label_file")  # it is part of the labels
