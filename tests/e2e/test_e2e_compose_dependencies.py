@@ -124,13 +124,15 @@ def test_projects_share_a_network_and_a_volume_and_keep_their_own_names(compose,
 
 
 def test_cp_reaches_the_files_and_volumes_of_a_stopped_container(compose):
-    script = "echo report >/tmp/report; cat /tmp/report.in /data/report"
+    script = "echo report >/tmp/report; cat /data/seed /tmp/report.in /data/report"
     compose.define(suite=service(script, volumes=["/data"]))
     compose("create")
     assert "has never run" in compose("cp compose.yaml suite:/tmp", code=1).err
     compose("cp suite:/etc/passwd .")
     assert "root" in (compose.folder / "passwd").read_text()
-    compose("up")
+    (compose.folder / "seed").write_text("seeded\n")
+    compose("cp seed suite:/data")
+    assert "suite-1  | seeded" in compose("up").lines
     compose("cp suite:/tmp/report .")
     compose("cp report suite:/tmp/report.in")
     compose("cp report suite:/data")

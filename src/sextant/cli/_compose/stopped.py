@@ -3,6 +3,7 @@
 import contextlib
 import posixpath
 from collections.abc import AsyncIterator
+from pathlib import PurePosixPath
 
 from sextant.api import docker_annotations as docker
 from sextant.api._projects import State, replica_of
@@ -18,6 +19,7 @@ from sextant.foundation.jsonio import JSONObject
 
 _INHERITED = (docker.KEEP_FILES, docker.FILL_VOLUMES, docker.SHARED_FOLDERS, docker.USER)
 _FIELDS = ("name", "image", "imagePullPolicy", "securityContext", "resources", "volumeMounts")
+_LASTING = ("persistentVolumeClaim", "hostPath")
 _LIFETIME_SECONDS = 3600
 """Ends a twin whose command was killed."""
 
@@ -45,18 +47,24 @@ async def opened(session: Session, container: Container, path: str, *, writes: b
 
 
 async def _require_files(session: Session, container: Container, path: str, *, writes: bool) -> None:
+    mount, volume = _volume_at(container.replica.pod, path)
     if not container.id:
-        if writes:
-            raise RefusalError(f"{container.name} has never run, so it cannot keep files: start it first")
+        if writes and volume.keys().isdisjoint(_LASTING):
+            raise RefusalError(f"{container.name} has never run, so only its volumes can keep files: start it first")
         return
     status = (await session.runtime.call("ContainerStatus", {"containerId": container.id}))["status"]
     if KEPT_LAYER not in (status.get("annotations") or ()):
         raise RefusalError(f"{container.name} is not running, and has not kept its files")
-    spec = container.replica.pod["spec"]
-    private = {volume["name"] for volume in spec.get("volumes") or () if "emptyDir" in volume}
-    for mount in spec["containers"][0].get("volumeMounts") or ():
-        if mount["name"] in private and f"{path}/".startswith(f"{mount['mountPath'].rstrip('/')}/"):
-            raise RefusalError(f"the volume at {mount['mountPath']} can be reached only while {container.name} runs")
+    if "emptyDir" in volume:
+        raise RefusalError(f"the volume at {mount} can be reached only while {container.name} runs")
+
+
+def _volume_at(pod: JSONObject, path: str) -> tuple[str, JSONObject]:
+    """Return the innermost mount point at or above ``path``, and its volume. Both are empty if there is none."""
+    volumes = {volume["name"]: volume for volume in pod["spec"].get("volumes") or ()}
+    mounted = {one["mountPath"]: volumes[one["name"]] for one in pod["spec"]["containers"][0].get("volumeMounts") or ()}
+    mount = max(filter(PurePosixPath(path).is_relative_to, mounted), key=len, default="")
+    return mount, mounted.get(mount, {})
 
 
 def _twin(container: Container) -> JSONObject:
@@ -69,6 +77,8 @@ def _twin(container: Container) -> JSONObject:
         metadata["ownerReferences"] = [owner]
     idle = {key: value for key, value in pod["spec"]["containers"][0].items() if key in _FIELDS}
     idle |= {"command": ["sh", "-c", "trap exit TERM; read line"], "stdin": True}
+    if not container.id:  # what a link leads out of a volume would end with the twin
+        idle["securityContext"] = (idle.get("securityContext") or {}) | {"readOnlyRootFilesystem": True}
     spec = pod["spec"] | {"containers": [idle], "initContainers": [], "ephemeralContainers": []}
     spec |= {"restartPolicy": "Never", "activeDeadlineSeconds": _LIFETIME_SECONDS}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
