@@ -201,3 +201,22 @@ def test_files_outlast_disk_pressure_and_deletions_that_nothing_watches(cluster)
     assert project.dev("--delete").code == 0
     assert sorted(file.name for file in project.folder.glob("*.pdf*")) == ["a.pdf", "b.pdf", "c.pdf"]
     until(lambda: not kept_layers(cluster), 60)
+
+
+def test_down_fails_while_a_node_that_may_have_files_is_not_ready(cluster):  # noqa: F811
+    project = Folder(cluster, "stranded", {"main.py": NOTES, "requirements.txt": ""})
+    compose, kubectl = Compose(cluster, cluster.root / "unaffected"), Kubectl(cluster, "default")
+    project.once("--no-instrument", "--port", "5091:5091")
+    compose.define(web=service())
+    compose("up -d")
+    status = {"nodeInfo": {"containerRuntimeVersion": "sextant://1"}}
+    node = cluster.root / "node.json"
+    node.write_text(json.dumps({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "far"}, "status": status}))
+    kubectl.ok(f"create -f {node}")
+    try:
+        assert "warning" not in compose("down").err
+        for _ in range(2):
+            assert "the node far is not ready" in project.sextant("compose", "down", code=1).err
+    finally:
+        kubectl.ok("delete node far")
+    project.sextant("compose", "down")

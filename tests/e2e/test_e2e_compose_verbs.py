@@ -345,6 +345,17 @@ def test_an_image_is_built_when_it_is_missing_or_asked_for(compose):
     assert (f"Image {compose.name}-web Removed" in removed, "own-base" in removed) == (True, False)
 
 
+@needs_buildah
+def test_down_removes_a_shared_image_with_its_last_user(compose):
+    (compose.folder / "Dockerfile").write_text(f"FROM {IMAGE}\nENV PROJECT={compose.name}")
+    compose.define(web=service(build="."), worker=service(build="."))
+    compose("up -d")
+    assert f"Image {compose.name}-web Resource is still in use" in compose("down --rmi local web").err
+    removed = compose("down --rmi local").err
+    assert [removed.count(f"Image {compose.name}-{name} Removed") for name in ("web", "worker")] == [1, 1]
+    assert "No such image" in compose("up -d --no-build", code=1).err
+
+
 def test_pull_reports_failures(compose):
     """PullImagePresentLocally, PullFailure, PullIgnoreFailures."""
     compose.define(here=service(pull_policy="missing"), gone=service(image="127.0.0.1:9/gone"))

@@ -24,7 +24,7 @@ from sextant.client._projects import list_services, start_service, stop_service
 from sextant.client.rest import RestClient
 from sextant.dev._container_files import execute, reader_of
 from sextant.dev._copy_back import CopyBack, Sources, copy_scope
-from sextant.dev._left_files import Holder, discard_files, list_holders, unready_nodes
+from sextant.dev._left_files import Holder, discard_files, list_holders
 from sextant.dev.errors import DevError
 from sextant.dev.languages.template import APP, APP_LINK
 from sextant.dev.records import read_record, run_lock
@@ -110,30 +110,35 @@ class ApplicationData:
         A call that ``waits`` gives ending pods some seconds, and repeats copies that have failed. A Job's files are
         discarded only after a removal, as it is also absent between two runs. Return whether all has arrived.
         """
-        is_complete = True
+        if not self._build_cache:
+            return True
         try:
-            for holder, is_wanted in await self._left_files(waits=waits, is_removal=is_removal):
-                if not holder.has_ended:
-                    is_complete = False
-                    if waits and annotation(holder.pod, FILES_LINGER):
-                        self._tell_kept(holder.pod, "it is slow to end")
-                elif not await self._copy_left(holder.pod, retries=waits):
-                    is_complete = False
-                elif holder.is_over_limit or not is_wanted:
-                    await discard_files(self._client, holder.pod)
-            for node in await unready_nodes(self._client) if is_removal and self._build_cache else ():
-                is_complete = False
-                self._tell_once(
-                    f"warning: the node {node} is not ready: "
-                    "what pods wrote last there, if anything, stays on it until the next dev or compose down"
-                )
+            left, gaps = await self._left_files(waits=waits, is_removal=is_removal)
+            settled = [await self._settle(holder, waits=waits, is_wanted=is_wanted) for holder, is_wanted in left]
         except _FAILURES as error:
-            self._tell_once(f"warning: the files of ended pods, if any, stay on their node: {one_sentence(error)}")
-            return False
-        return is_complete
+            settled, gaps = [], [one_sentence(error)]
+        for gap in gaps:
+            self._tell_once(f"warning: the files of ended pods, if any, are not copied, and stay on their node: {gap}")
+        return all(settled) and not gaps
 
-    async def _left_files(self, *, waits: bool, is_removal: bool) -> list[tuple[Holder, bool]]:
-        """Return the pods that have left files or are about to, and whether a service still makes such pods."""
+    async def _settle(self, holder: Holder, *, waits: bool, is_wanted: bool) -> bool:
+        """Copy and discard one pod's files as far as is due. Return whether nothing is left for a later command."""
+        if not holder.has_ended:
+            lingers = bool(annotation(holder.pod, FILES_LINGER))  # the node deletes the others by itself
+            if waits and lingers:
+                self._tell_kept(holder.pod, "it is slow to end")
+            return not lingers
+        if not await self._copy_left(holder.pod, retries=waits):
+            return False
+        if holder.is_over_limit or not is_wanted:
+            await discard_files(self._client, holder.pod)
+        return True
+
+    async def _left_files(self, *, waits: bool, is_removal: bool) -> tuple[list[tuple[Holder, bool]], list[str]]:
+        """Return the pods that have left files or are about to, and the gaps in that list.
+
+        Each comes with whether a service still makes such pods.
+        """
 
         def counts(holder: Holder) -> bool:
             if annotation(holder.pod, FILES_LINEAGE):
@@ -142,16 +147,18 @@ class ApplicationData:
 
         clock = self._client.clock
         deadline = clock.monotonic() + (_ENDING_SECONDS if waits else 0)
-        while self._build_cache and (holders := list(filter(counts, await list_holders(self._client, *self._place)))):
+        while True:
+            listing = await list_holders(self._client, *self._place)
+            if not (holders := list(filter(counts, listing.holders))):
+                return [], listing.gaps
             services = await list_services(self._client, *self._place)
             replicas = (replica for service in services for replica in service.replicas)
             staying = {meta.uid(replica.pod) for replica in replicas if replica.state is not State.REMOVING}
             left = [holder for holder in holders if holder.has_ended or meta.uid(holder.pod) not in staying]
             if all(holder.has_ended for holder in left) or clock.monotonic() >= deadline:
                 revisions = {annotation(one.workload["spec"]["template"], REVISION_ANNOTATION) for one in services}
-                return [(holder, annotation(holder.pod, REVISION_ANNOTATION) in revisions) for holder in left]
+                return [(one, annotation(one.pod, REVISION_ANNOTATION) in revisions) for one in left], listing.gaps
             await clock.sleep(_POLL_SECONDS)
-        return []
 
     async def _copy_left(self, pod: JSONObject, *, retries: bool) -> bool:
         marked = (Writer(meta.name(pod), pod, container) for container in _marked_containers(pod))

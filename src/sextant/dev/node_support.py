@@ -30,8 +30,10 @@ async def check_node_support(client: RestClient, objects: Sequence[JSONObject], 
 
     """
     warnings = await _check(client, objects, layout, docker.NODE_FEATURE, (*_ESSENTIAL, *_OTHERS))
-    warnings = warnings or await _check(client, objects, layout, docker.LIFECYCLE_FEATURE, _LATER)
-    return warnings or await _check_runtimes(client, objects)
+    with suppress_status(HTTPStatus.FORBIDDEN):  # without the annotations above, deploying takes no rights to nodes
+        warnings = warnings or await _check(client, objects, layout, docker.LIFECYCLE_FEATURE, _LATER)
+        return warnings or await _check_runtimes(client, objects)
+    return ["you may not list the nodes, so it is not checked that they keep the files of a container that restarts"]
 
 
 async def nodes_lend_ports(client: RestClient) -> bool:

@@ -25,6 +25,7 @@ from sextant.dev._charts.generated import GeneratedValues
 from sextant.dev._charts.hooks import Hooks
 from sextant.dev._earlier_pods import keep_earlier_pods
 from sextant.dev._external_claims import anonymous_in_use, possibly_external
+from sextant.dev._left_files import file_nodes
 from sextant.dev._networks import join_networks, leave_other_networks
 from sextant.dev._updates import UpdateRecorder
 from sextant.dev.approval import Approver
@@ -324,6 +325,12 @@ class Pipeline:
             attempt.record = changed
             await self.updates.flush()
 
+    async def _remember_file_nodes(self, attempt: _Attempt, objects: list[JSONObject]) -> None:
+        record = attempt.record  # without one, the project has no folder to take files
+        if record and (added := file_nodes(objects) - record.file_nodes):
+            attempt.record = replace(record, file_nodes=record.file_nodes | added)
+            await write_record(self.client, attempt.record)
+
     async def _deploy(self, attempt: _Attempt) -> None:
         """Apply a release and wait for its rollout.
 
@@ -495,6 +502,7 @@ class Pipeline:
         repeated = [] if attempt.has_applied else attempt.hooks.repeated
         self._warn_once(queue.warnings(release.project.manifest_names))
         is_retry, is_new_run = attempt.is_retry, attempt.is_new_run and not attempt.has_applied
+        await self._remember_file_nodes(attempt, objects)
 
         async def apply(due: list[JSONObject]) -> list[Applied]:
             first = len(release.applied)

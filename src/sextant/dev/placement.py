@@ -19,6 +19,7 @@ from sextant.client.resources import NAMESPACES, PERSISTENTVOLUMECLAIMS, SERVICE
 from sextant.client.rest import RestClient
 from sextant.cluster.invocation import to_type
 from sextant.dev import workloads
+from sextant.dev._left_files import list_holders
 from sextant.dev.deploying import Deployer, is_pruned
 from sextant.dev.errors import DevError
 from sextant.dev.options import DevOptions
@@ -88,6 +89,7 @@ class Placer:
         is_deployed = False
         if (conflict or not own) and all(other.name != name for other in neighbours):
             is_deployed = bool(await Deployer(self._client, name, record.namespace).own_objects(everywhere=False))
+            is_deployed = is_deployed or await self._has_left_files(record)
         if is_deployed and not own:  # by a release that kept no records, and left nothing that had failed
             record = replace(record, has_worked=True)
         external = await self._external_claim(project, record.namespace) if conflict or wants_own else ""
@@ -125,12 +127,21 @@ class Placer:
                 return name
         return ""
 
+    async def _has_left_files(self, record: Record) -> bool:
+        """Whether a node may have files that only this record leads to their folder."""
+        if not (record.file_nodes and os.access(record.folder, os.F_OK)):
+            return False
+        listing = await list_holders(self._client, record.name, record.namespace)
+        return bool(listing.holders or listing.gaps)
+
     async def _release_names(self, other: Record, wanted: frozenset[str]) -> bool:
-        """Delete a record that is in the way if its project has no objects and no ``dev``. Return whether it was."""
+        """Delete a record that is in the way if its project has no objects, files or ``dev``. Return whether it was."""
         is_in_the_way = other.name == self._options.name or not wanted.isdisjoint(other.object_names)
         if not is_in_the_way or other.instead_of or self._is_running(other):
             return False
         if await Deployer(self._client, other.name, other.namespace).own_objects(everywhere=True):
+            return False
+        if await self._has_left_files(other):
             return False
         await delete_record(self._client, other)
         return True

@@ -27,6 +27,7 @@ class Record:
     ``object_names``, such as ``service/web``, are reserved for it. ``instead_of`` is the namespace in which its names
     were taken, if it got one of its own. ``has_worked`` says that a version was seen to become ready.
     A Compose project also has Compose's name for it, and its files.
+    ``file_nodes`` are the nodes on which its pods may leave files for the folder; ``*`` stands for all.
     """
 
     name: str
@@ -37,6 +38,7 @@ class Record:
     has_worked: bool = False
     compose_name: str = ""
     compose_files: tuple[str, ...] = ()
+    file_nodes: frozenset[str] = frozenset()
 
 
 def path_text(path: Path) -> str:
@@ -96,6 +98,8 @@ async def write_record(client: RestClient, record: Record) -> None:
     }
     if record.compose_name:
         data |= {"composeName": record.compose_name, "composeFiles": "\n".join(record.compose_files)}
+    if record.file_nodes:
+        data["fileNodes"] = "\n".join(sorted(record.file_nodes))
     obj = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
     with suppress_status(HTTPStatus.FORBIDDEN):
         await client.apply(CONFIGMAPS, obj, field_manager=_FIELD_MANAGER, force=True)
@@ -126,4 +130,5 @@ def _decode(obj: JSONObject) -> Record:
         data.get("hasWorked") == "true",
         data.get("composeName", ""),
         tuple(data.get("composeFiles", "").splitlines()),
+        frozenset(data.get("fileNodes", "").splitlines()),
     )

@@ -13,9 +13,10 @@ from sextant.cli.commands.dev import dev
 from sextant.dev import _application_data
 from sextant.dev._container_files import _reader, execute
 from sextant.dev._job_files import name_job_files
-from sextant.dev._left_files import Holder
+from sextant.dev._left_files import Holder, Listing, file_nodes
 from sextant.dev.errors import DevError
 from sextant.dev.filesync.syncer import _is_starting
+from sextant.dev.records import Record
 from sextant.foundation.clock import VirtualClock
 from sextant.wire.http.messages import ClientResponse, Headers, UpgradeRefusedError
 from tests.support.cli_runner import CliRunner
@@ -59,7 +60,8 @@ async def test_left_files_are_discarded_once_copied_and_without_a_successor(
     monkeypatch.setattr(_application_data, "list_services", AsyncMock(return_value=[service]))
     monkeypatch.setattr(_application_data, "discard_files", discard)
     for has_ended, lines in ((False, 0), (True, 1), (True, 1)):
-        monkeypatch.setattr(_application_data, "list_holders", AsyncMock(return_value=[Holder(pod, has_ended)]))
+        listing = Listing([Holder(pod, has_ended)])
+        monkeypatch.setattr(_application_data, "list_holders", AsyncMock(return_value=listing))
         await data.copy_ended(waits=False)
         assert len(said) == lines
         assert discard.called == (has_ended and is_discarded)
@@ -69,7 +71,7 @@ async def test_left_files_are_discarded_once_copied_and_without_a_successor(
 async def test_files_over_their_limit_are_discarded_once_copied(tmp_path):
     client, pod = AsyncMock(), {"metadata": {"uid": "1"}, "spec": {"nodeName": "far", "containers": []}}
     data = _application_data.ApplicationData(client, "shop", "default", tmp_path, Mock())
-    data._left_files = AsyncMock(return_value=[(Holder(pod, has_ended=True, is_over_limit=True), True)])
+    data._left_files = AsyncMock(return_value=([(Holder(pod, has_ended=True, is_over_limit=True), True)], []))
     assert await data.copy_ended()
     assert client.request.call_args.args[0] == "DELETE"
 
@@ -80,16 +82,35 @@ def test_a_reader_has_no_storage_limit():
     assert reader["spec"]["containers"][0]["resources"] == {"limits": {"cpu": "1"}}
 
 
+def test_only_lingering_pods_leave_files_on_the_nodes_that_they_may_run_on():
+    def nodes(lingers, **spec):
+        template = {"metadata": {"annotations": {FILES_LINGER: lingers}}, "spec": spec | {"containers": []}}
+        return file_nodes([{"apiVersion": "apps/v1", "kind": "Deployment", "spec": {"template": template}}])
+
+    assert nodes("") == set()
+    assert nodes("true") == {"*"}
+    assert nodes("true", nodeSelector={"kubernetes.io/hostname": "near"}) == {"near"}
+
+
+@pytest.mark.parametrize("is_removal", [False, True])
 @pytest.mark.parametrize(
-    ("ready", "failing", "code", "warning"),
+    ("nodes", "ready", "failing", "code", "warning"),
     [
-        ("Unknown", "call", 503, "the node far is not ready"),
-        ("True", "call", 503, "stay on their node"),
-        ("True", "call", 403, ""),
-        ("True", "list", 403, ""),
+        (["far"], "Unknown", "call", 503, "the node far is not ready"),
+        (["near"], "Unknown", "call", 503, ""),
+        (["*"], "True", "call", 503, "the node far cannot be asked: refused"),
+        (["*"], "True", "call", 403, "the node far cannot be asked: refused"),
+        (["*"], "True", "call", 404, ""),
+        (["*"], "True", "list", 403, "are not copied, and stay on their node: refused"),
+        (None, "True", "list", 403, "are not copied"),
+        ([], "True", "list", 403, ""),
     ],
 )
-async def test_a_removal_warns_of_a_silent_node_unless_the_user_may_not_ask(tmp_path, ready, failing, code, warning):
+async def test_a_node_that_may_have_files_and_does_not_tell_is_not_taken_for_empty(
+    tmp_path, monkeypatch, is_removal, nodes, ready, failing, code, warning
+):
+    record = None if nodes is None else Record("shop", "default", file_nodes=frozenset(nodes))
+    monkeypatch.setattr("sextant.dev._left_files.read_record", AsyncMock(return_value=record))
     status = {
         "nodeInfo": {"containerRuntimeVersion": "sextant://1"},
         "conditions": [{"type": "Ready", "status": ready}],
@@ -98,7 +119,7 @@ async def test_a_removal_warns_of_a_silent_node_unless_the_user_may_not_ask(tmp_
     client.list.return_value = {"items": [{"metadata": {"name": "far"}, "status": status}]}
     getattr(client, failing).side_effect = failure(code, "", "refused")
     data = _application_data.ApplicationData(client, "shop", "default", tmp_path, said.append)
-    assert await data.copy_ended(is_removal=True) == (not warning)
+    assert await data.copy_ended(is_removal=is_removal) == (not warning)
     assert [warning in line for line in said] == ([True] if warning else [])
 
 

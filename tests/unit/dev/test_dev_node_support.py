@@ -1,11 +1,12 @@
 """A node of an older release ignores the annotations for Compose, and ``dev`` says so."""
 
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from sextant.api import docker_annotations
+from sextant.apimachinery.status import failure
 from sextant.cluster.layout import Layout
 from sextant.dev import workloads
 from sextant.dev.errors import DevError
@@ -27,3 +28,11 @@ async def test_an_older_node_is_refused_for_a_bind_mount_and_named_for_an_alias(
         await check_node_support(client, [deployment, service], Layout(tmp_path))
     (warning,) = await check_node_support(client, [service], Layout(tmp_path))
     assert "ignores sextant.dev/dns-aliases" in warning
+
+
+async def test_a_user_who_may_not_list_nodes_still_deploys_what_keeps_its_files(tmp_path):
+    client = Mock(list=AsyncMock(side_effect=failure(403, "Forbidden", "refused")))
+    metadata = {"name": "web", "annotations": {"sextant.dev/keep-files": "web"}}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"containers": []}}
+    (warning,) = await check_node_support(client, [pod], Layout(tmp_path))
+    assert "it is not checked" in warning

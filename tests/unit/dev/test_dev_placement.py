@@ -2,12 +2,13 @@
 
 import contextlib
 import shutil
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
 from sextant.apimachinery.status import StatusError
-from sextant.client.resources import CONFIGMAPS, NAMESPACES, PERSISTENTVOLUMECLAIMS, SERVICES
+from sextant.client.resources import CONFIGMAPS, NAMESPACES, NODES, PERSISTENTVOLUMECLAIMS, SERVICES
 from sextant.client.rest import RestClient
 from sextant.cluster.layout import Layout
 from sextant.dev import workloads
@@ -17,6 +18,7 @@ from sextant.dev.errors import DevError
 from sextant.dev.options import DevOptions
 from sextant.dev.pipeline import Pipeline
 from sextant.dev.placement import Placer, running, settle
+from sextant.dev.records import write_record
 from sextant.dev.release import Release, read_project
 from sextant.dev.target import Target
 from sextant.images.building.cache import BuildCache
@@ -91,6 +93,19 @@ async def test_names_are_free_again_after_a_stopped_first_build(client, placer, 
             assert namespace == ("default" if state == "stopped" else f"dev-{other.name}")
             again = (await settle(client, shop, target, cache, is_fixed=False)).namespace
             assert again == ("dev-shop" if state == "stopped" else "default")
+
+
+async def test_a_project_whose_files_may_be_on_a_node_keeps_its_place(client, placer, tmp_path):
+    layout = Layout(tmp_path / ".data")
+    target = Target(layout, None, "default", True)
+    cache = BuildCache(layout.build_cache, layout.runtime, Access(), print)
+    shop, namesake = (placer(path)._options for path in ("shop", "other/shop"))
+    with running(shop, cache):
+        record, _ = await placer("shop").place()
+    await write_record(client, replace(record, file_nodes=frozenset({"far"})))
+    status = {"nodeInfo": {"containerRuntimeVersion": "sextant://1"}}
+    await client.create(NODES, {"metadata": {"name": "far"}, "status": status})
+    assert (await settle(client, namesake, target, cache, is_fixed=False)).namespace == "dev-shop"
 
 
 async def test_a_start_writes_nothing_into_a_cache_that_is_being_pruned(client, placer, tmp_path):

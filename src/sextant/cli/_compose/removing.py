@@ -22,21 +22,30 @@ from sextant.dev._services.removal import Remover, anonymous_claims, named_claim
 from sextant.dev.compose.volumes import object_name
 from sextant.dev.deploying import Deployer
 from sextant.dev.options import DevOptions
+from sextant.foundation.jsonio import JSONObject
+
+FILES_LEFT = (
+    "the containers are removed, but files of theirs may be left on a node: mend what the warning names, and run 'down'"
+    "\nTo give them up, set SEXTANT_COPY_BACK=none, or delete a node that will not return"
+)
 
 
 async def down(session: Session, flags: SimpleNamespace) -> None:
     await session.open(flags.services, wakes=True)
     if not session.definition and (flags.rmi or not (session.record or session.given_name)):
         raise RefusalError("--rmi needs a Compose file" if flags.rmi else NO_FILE)
+    is_copied = True
     if not session.record:
         session.output.warn(f'No resource found to remove for project "{session.name}".')
     else:
-        await _take_down(session, flags)
+        is_copied = await _take_down(session, flags)
     if flags.rmi and session.definition and session.is_cluster_running():
         await _remove_images(session, session.definition, flags)
+    if not is_copied:
+        raise RefusalError(FILES_LEFT)
 
 
-async def _take_down(session: Session, flags: SimpleNamespace) -> None:
+async def _take_down(session: Session, flags: SimpleNamespace) -> bool:
     takes_orphans = flags.remove_orphans or session.is_set("COMPOSE_REMOVE_ORPHANS")
 
     def is_chosen(name: str) -> bool:
@@ -45,7 +54,7 @@ async def _take_down(session: Session, flags: SimpleNamespace) -> None:
     services = [service for service in await session.all_services() if is_chosen(service.name)]
     one_offs = [one for one in await session.one_offs() if is_chosen(one.service) or not flags.services]
     one_offs = [one for one in one_offs if takes_orphans or one.replica.state is State.EXITED]
-    await remove_containers(session, services, one_offs, flags.timeout)
+    is_copied = await remove_containers(session, services, one_offs, flags.timeout)
     left = [service.name for service in await session.all_services()]
     left += [container.name for container in await session.one_offs()]
     if left and not flags.services:
@@ -56,6 +65,7 @@ async def _take_down(session: Session, flags: SimpleNamespace) -> None:
         await _remove_volumes(session, flags.services, anonymous_in_use(services))
     else:
         await leave_dangling(session.client, *session.place, anonymous_in_use(services))
+    return is_copied
 
 
 async def remove(session: Session, flags: SimpleNamespace) -> None:
@@ -71,17 +81,20 @@ async def remove(session: Session, flags: SimpleNamespace) -> None:
     if flags.force:
         show(question)
     if flags.force or await confirm(question):
-        await remove_containers(session, stopped, [], None)
+        is_copied = await remove_containers(session, stopped, [], None)
         anonymous = anonymous_in_use(stopped)
         if flags.volumes:
             await _remove_volumes(session, [service.name for service in stopped], anonymous, only=anonymous)
         else:
             await leave_dangling(session.client, *session.place, anonymous)
+        if not is_copied:
+            raise RefusalError(FILES_LEFT)
 
 
 async def remove_containers(
     session: Session, services: Sequence[ProjectService], one_offs: Sequence[Container], grace_seconds: int | None
-) -> None:
+) -> bool:
+    """Return whether the nodes are known to have none of their files left. If not, a warning has said why."""
     remover = Remover(session.client, *session.place)
 
     async def remove_one_off(container: Container) -> None:
@@ -100,9 +113,10 @@ async def remove_containers(
     await stop_in_order(session, services, grace_seconds)
     await Deployer(session.client, *session.place).adopt_claims()
     await asyncio.gather(*map(remove_service, services))
-    await data.copy_ended(is_removal=True)
+    is_copied = await data.copy_ended(is_removal=True)
     generated = [one.workload for one in services if SERVICE_ANNOTATION in meta.annotations(one.workload)]
     await remover.remove_addresses(set(map(meta.name, generated)))
+    return is_copied
 
 
 async def _remove_volumes(
@@ -144,17 +158,33 @@ async def _remove_images(session: Session, definition: Definition, flags: Simple
         if flags.rmi == "all" or "image" not in definition.services[key]
     ]
     own = {str(parse_reference(definition.image(key))) for key in keys}
-    pods = (await session.client.list(PODS))["items"] or ()
-    wanted = {container["image"] for pod in pods for container in pod["spec"]["containers"]}
-    used = {await session.runtime.image_id(name) for name in wanted}
-    requests = {key: {"image": {"image": definition.node_image(key)}} for key in keys}
-    # Before any removal, which takes all names of an image that several services share.
-    statuses = {key: await session.runtime.call("ImageStatus", requests[key], "ImageService") for key in keys}
-    for key, request in requests.items():
-        if not (image := statuses[key].get("image")):
-            continue
+    used = await _used_images(session)
+    images: dict[str, JSONObject] = {}
+    names: dict[str, set[str]] = {}
+    for key in keys:  # before any removal, which takes all names of an image that several services share
+        request = {"image": {"image": definition.node_image(key)}}
+        if image := (await session.runtime.call("ImageStatus", request, "ImageService")).get("image"):
+            images[image["id"]] = image
+            names.setdefault(image["id"], set()).add(definition.image(key))
+
+    async def remove_image(image: JSONObject) -> None:
+        def report(status: str) -> None:
+            for name in sorted(names[image["id"]]):
+                session.output.event("Image", name, status)
+
+        report("Removing")
         is_own = all(tag in own or tag.startswith("sextant.local/") for tag in image.get("repoTags") or ())
-        is_removed = is_own and image["id"] not in used
-        if is_removed:
-            await session.runtime.call("RemoveImage", request, "ImageService")
-        session.output.event("Image", definition.image(key), "Removed" if is_removed else "Resource is still in use")
+        if is_own and image["id"] not in used:
+            await session.runtime.call("RemoveImage", {"image": {"image": image["id"]}}, "ImageService")
+            report("Removed")
+        else:
+            report("Resource is still in use")
+
+    await asyncio.gather(*map(remove_image, images.values()))
+
+
+async def _used_images(session: Session) -> set[str]:
+    """Return the ids of the images that any pod names."""
+    specs = (pod["spec"] for pod in (await session.client.list(PODS))["items"] or ())
+    names = {one["image"] for spec in specs for one in (*spec["containers"], *(spec.get("initContainers") or ()))}
+    return {await session.runtime.image_id(name) for name in names}

@@ -100,7 +100,7 @@ async def remove(session: Session, flags: SimpleNamespace) -> int:
 
 async def _remove(session: Session, flags: SimpleNamespace, name: str) -> None:
     from sextant.cli._compose.docker.volumes import release_anonymous
-    from sextant.cli._compose.removing import remove_containers
+    from sextant.cli._compose.removing import FILES_LEFT, remove_containers
 
     container = await _open(session, name)
     if container.replica.state not in (State.EXITED, State.CREATED) and not flags.force:
@@ -110,8 +110,10 @@ async def _remove(session: Session, flags: SimpleNamespace, name: str) -> None:
     if any(wanted_replicas(service.workload) > 1 for service in services):
         raise RefusalError(f"the replicas of {container.service} are removed together: use 'docker compose rm'")
     session.output.is_quiet = True
-    await remove_containers(session, services, [container] if container.is_one_off else [], 0)
+    is_copied = await remove_containers(session, services, [container] if container.is_one_off else [], 0)
     await release_anonymous(session, services, removes=flags.volumes)
+    if not is_copied:
+        raise RefusalError(FILES_LEFT)
 
 
 async def _start(session: Session, name: str, *, stops_first: bool = False, grace_seconds: int | None = None) -> None:
