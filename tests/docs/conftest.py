@@ -13,13 +13,11 @@ from tests.support.demos import ROOT, Demo, demos, matches, missing_for
 # Each starts a cluster to show what other quick tests check too.
 LONG_PAGES = {
     "docs/how-to/back-up-and-restore.md",
-    "docs/how-to/keep-data.md",
     "docs/how-to/monitor-an-application.md",
     "docs/how-to/run-an-application.md",
     "docs/how-to/use-kubernetes-from-python.md",
     "docs/how-to/use-macos-or-windows.md",
     "docs/how-to/use-the-cri-from-python.md",
-    "docs/how-to/use-your-kubectl.md",
     "docs/tutorials/test-with-go.md",
     "docs/tutorials/test-with-python.md",
     "examples/01-hello/README.md",

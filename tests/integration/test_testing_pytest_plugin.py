@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-PAGE = Path(__file__).parents[2] / "docs/how-to/test-an-operator.md"
+PAGE = Path(__file__).parents[2] / "docs/reference/pytest-fixture.md"
 
 
 @pytest.mark.ci
