@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from sextant.foundation._children.processes import Child
+from sextant.foundation.clock import SystemClock
 
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 Start = Callable[[int], Awaitable[Child]]
@@ -20,6 +21,12 @@ Start = Callable[[int], Awaitable[Child]]
 
 _CAN_PASS_SOCKETS = sys.platform != "win32"
 _POLL_SECONDS = 0.2
+_CALL_SECONDS = 300
+"""A first start compiles the modules, perhaps under a virus scanner."""
+
+
+class WorkerStartError(ConnectionError):
+    """A worker has exited, or was given up, before it connected."""
 
 
 async def connect_to_worker(start: Start) -> Connection:
@@ -56,9 +63,13 @@ async def _await_call(start: Start) -> Connection:
     try:
         os.write(writable, b"%d %s\n" % (server.sockets[0].getsockname()[1], secret))
         worker = await start(readable)
+        deadline = SystemClock().monotonic() + _CALL_SECONDS
         while not called.done():
             if worker.returncode is not None:
-                raise ConnectionError(f"the worker exited with code {worker.returncode}")
+                raise WorkerStartError(f"the worker exited with code {worker.returncode}")
+            if SystemClock().monotonic() >= deadline:
+                worker.kill()
+                raise WorkerStartError(f"the worker did not connect in {_CALL_SECONDS} seconds")
             await asyncio.wait([called], timeout=_POLL_SECONDS)
         return called.result()
     finally:

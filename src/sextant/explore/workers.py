@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from sextant.cluster.serve import run_loop
-from sextant.explore._connection import Connection, connect_to_explorer, connect_to_worker
+from sextant.explore._connection import Connection, WorkerStartError, connect_to_explorer, connect_to_worker
 from sextant.explore.records import Record
 from sextant.explore.run import RunSpec, execute
 from sextant.foundation._children.processes import Child, started, temporary_directory
@@ -34,8 +34,9 @@ class WorkerPool:
             reader, writer = self._free.pop() if self._free else await self._start()
             await _send(writer, spec)
             record: Record = await _receive(reader)
-        except (asyncio.IncompleteReadError, ConnectionError):
-            return Record(error=f"a worker process died:\n{self._log.read_text(errors='replace')[-3000:]}")
+        except (asyncio.IncompleteReadError, ConnectionError) as error:
+            reason = str(error) if isinstance(error, WorkerStartError) else "a worker process died"
+            return Record(error=f"{reason}:\n{self._log.read_text(errors='replace')[-3000:]}")
         self._free.append((reader, writer))
         return record
 

@@ -3,6 +3,7 @@
 import asyncio
 import os
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -37,3 +38,15 @@ async def test_a_worker_that_dies_is_not_awaited():
 
     with pytest.raises(ConnectionError, match="code 3"):
         await _connection.connect_to_worker(start)
+
+
+async def test_a_worker_that_never_calls_is_killed(monkeypatch):
+    monkeypatch.setattr(_connection, "_CALL_SECONDS", 0)
+    worker = Mock(returncode=None)
+
+    async def start(stdin):
+        return worker
+
+    with pytest.raises(ConnectionError, match="did not connect in 0 seconds"):
+        await _connection.connect_to_worker(start)
+    worker.kill.assert_called_once()
