@@ -23,8 +23,6 @@ jobs:
     runs-on: ${{ matrix.os }}
     timeout-minutes: 60
     steps:
-      - name: Keep the line ends of test data
-        run: git config --global core.autocrlf false
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # tests check out earlier releases
@@ -35,6 +33,9 @@ jobs:
       - uses: azure/setup-kubectl@v4
         with:
           version: v1.34.3
+      - uses: azure/setup-helm@v4
+        with:
+          version: v4.2.0
       - run: python -m pip install . -r tests/portable-requirements.txt -c requirements.lock
         env:
           SEXTANT_NATIVE: "0"
