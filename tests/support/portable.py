@@ -65,9 +65,7 @@ NEEDS_LINUX = {
 }
 NEEDS_UNIX = {
     "the test's program is a shell script or a Unix tool": """
-        foundation_programs::a_group_is_killed client_exec_plugin::failures_name_their_cause
-        client_exec_plugin::a_plugin_that_waits client_exec_plugin::a_plugin_that_hangs
-        cli_passthrough::kubectl_gets_the_verb plan_gitops_sources::ended_at_its_limits
+        foundation_programs::a_group_is_killed
     """,
     "Unix sockets": """
         wire_parity::unix wire_server::unix_listener wire_server::stale_unix_socket wire_grpc::unix_sockets
@@ -78,7 +76,6 @@ NEEDS_UNIX = {
         console_sessions::a_link_works_once console_sessions::data_needs_cookie
     """,
     "the test forks, or limits its files' size": """
-
         store_durability::a_file_that_cannot_grow
         store_takeover::a_crash_at_any_moment
     """,

@@ -5,13 +5,12 @@ import contextlib
 import http.cookiejar
 import json
 import os
+import shlex
 import signal
 import subprocess
 import sys
 import urllib.request
 from pathlib import Path
-
-from sextant.foundation._platform.launchers import shell_line
 
 SEXTANT = [sys.executable, "-m", "sextant"]
 STEP = [sys.executable, __file__]
@@ -163,7 +162,8 @@ def fail_as_a_suite():
 
 def explore():
     program = [sys.executable, "-I", str(Path(__file__).with_name("explored.py"))]
-    controller = shell_line([*program, "controller"])
+    join = subprocess.list2cmdline if sys.platform == "win32" else shlex.join
+    controller = join([*program, "controller"])
     flags = ["--jobs=1", "--replay=crash:1:create:secrets::1", "--controller", controller]
     assert "Faults: 1 passed" in sextant("test", "--explore", *flags, "--", *program, "scenario", "+a")
 

@@ -29,7 +29,7 @@ from sextant.client import kubeconfig
 from sextant.client.resources import NAMESPACES
 from sextant.cluster.serve import run_loop
 from sextant.foundation import exit_codes
-from sextant.foundation._platform import signals
+from sextant.foundation._platform import signals, terminals
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.terminal import escape_terminal
 from sextant.plan._gitops.change import GitOps, GitOpsOptions, gitops
@@ -172,7 +172,8 @@ def _progress() -> Iterator[Callable[[str], None]]:
     if not sys.stderr.isatty():
         yield log
         return
-    try:
-        yield overwrite
-    finally:
-        overwrite("")
+    with terminals.escape_sequences(2):
+        try:
+            yield overwrite
+        finally:
+            overwrite("")

@@ -13,6 +13,7 @@ import msgspec
 
 from sextant.foundation import yamlio
 from sextant.foundation._platform.processes import which
+from sextant.foundation._platform.terminals import is_terminal
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.programs import started_program
@@ -92,7 +93,7 @@ async def run_plugin(config: ExecConfig, cluster: JSONObject, clock: Clock) -> C
         ExecPluginError: it is missing, fails, hangs or prints no credential.
 
     """
-    is_interactive = config.interactive_mode != "Never" and os.isatty(0)
+    is_interactive = config.interactive_mode != "Never" and is_terminal(0)
     if config.interactive_mode == "Always" and not is_interactive:
         raise ExecPluginError(config.command, "is interactive, but standard input is not a terminal")
     spec = {"interactive": is_interactive, **({"cluster": cluster} if config.provide_cluster_info else {})}

@@ -1,6 +1,5 @@
 """Commands that add packages to Sextant's environment, for the tool that installed it: pip, uv or pipx."""
 
-import shlex
 import sys
 import tomllib
 from collections.abc import Mapping, Sequence
@@ -9,14 +8,16 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl
 
+from sextant.foundation._platform.launchers import shell_line
+
 
 def install_command(requirements: Sequence[str], editable: str = "") -> str:
     """Return the shell command that installs ``requirements``, and the project ``editable`` in editable mode."""
     prefix = Path(sys.prefix)
     if (receipt := prefix / "uv-receipt.toml").exists():
-        return _shell_command(_uv_tool_command(receipt, requirements, editable))
+        return shell_line(_uv_tool_command(receipt, requirements, editable))
     if (prefix / "pipx_metadata.json").exists():
-        return _shell_command(
+        return shell_line(
             ["pipx", "inject", prefix.name, *requirements, *(["--editable", editable] if editable else [])]
         )
     if find_spec("pip") is not None:
@@ -25,21 +26,12 @@ def install_command(requirements: Sequence[str], editable: str = "") -> str:
         program = ["uv", "pip", "install", "--python", sys.executable]
     else:
         program = ["python3", "-m", "pip", "--python", sys.executable, "install"]
-    return _shell_command([*program, *requirements, *(["-e", editable] if editable else [])])
+    return shell_line([*program, *requirements, *(["-e", editable] if editable else [])])
 
 
 def module_command(module: str, *arguments: str) -> str:
     """Return the shell command that runs a module of Sextant's environment, whose scripts need not be on PATH."""
-    return _shell_command([sys.executable, "-m", module, *arguments])
-
-
-def _shell_command(words: Sequence[str]) -> str:
-    """Join words for a POSIX shell or, on Windows, for PowerShell, which runs a quoted program only after ``&``."""
-    command = shlex.join(words)
-    if sys.platform == "win32":
-        command = command.replace("""'"'"'""", "''")
-        return f"& {command}" if command.startswith("'") else command
-    return command
+    return shell_line([sys.executable, "-m", module, *arguments])
 
 
 def _is_made_by_uv(prefix: Path) -> bool:

@@ -14,6 +14,7 @@ def sextant(tmp_path, *arguments):
 def test_kubectl_gets_the_verb_the_global_options_and_the_kubeconfig(tmp_path):
     (tmp_path / "kubectl").write_text('#!/bin/sh\necho "$KUBECONFIG $*"\nexit 7\n')
     (tmp_path / "kubectl").chmod(0o755)
+    (tmp_path / "kubectl.cmd").write_text("@echo %KUBECONFIG% %*\n@exit 7\n")
     done = sextant(tmp_path, "--kubeconfig", __file__, "-n", "shop", "scale", "deploy/web", "--replicas=2")
     assert (done.returncode, done.stdout) == (7, f"{__file__} --namespace=shop scale deploy/web --replicas=2\n")
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import sys
 from dataclasses import replace
 
 import orjson
@@ -13,23 +14,35 @@ from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.cli.errors import explain
 from sextant.cli.kubectl import session
 from sextant.cli.options import Connection
-from sextant.client import kubeconfig
+from sextant.client import exec_plugin, kubeconfig
 from sextant.client.endpoint import connect
 from sextant.client.exec_plugin import ExecPluginError
 from sextant.cluster.layout import Layout
 from sextant.console.web.config import ConsoleConfig
 from sextant.console.web.links import request_link
 from sextant.console.web.server import ConsoleServer
+from sextant.foundation._children.reaper import parents
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.lifecycle import running
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.wire.http.messages import Response, UpgradeRefusedError
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.tls import ServerTLS
+from tests.support.waits import until
 
 V1 = "client.authentication.k8s.io/v1"
 SCRIPT = '#!/bin/sh\necho "$KUBERNETES_EXEC_INFO" >> "$FOLDER/runs"\ncat "$FOLDER/$1"\n'
 BATCH_FILE = '@echo %KUBERNETES_EXEC_INFO% >> "%FOLDER%\\runs"\n@type "%FOLDER%\\%~1"\n'
+WAITING = """
+import os, time
+with open(os.environ["FOLDER"] + "/runs", "w") as runs:
+    print(os.getpid(), file=runs)
+time.sleep(600)
+"""
+
+
+def python(script):
+    return {"command": sys.executable, "args": ["-I", "-S", "-c", script]}
 
 
 class Setup:
@@ -121,7 +134,7 @@ async def test_a_new_client_certificate_gets_new_connections(setup):
 
 async def test_v1beta1_on_the_path_with_cluster_info(setup, monkeypatch):
     monkeypatch.setenv("PATH", str(setup.folder), prepend=os.pathsep)
-    monkeypatch.setattr(os, "isatty", lambda _: True)
+    monkeypatch.setattr(exec_plugin, "is_terminal", lambda _: True)
     setup.cluster["extensions"] = [{"name": "client.authentication.k8s.io/exec", "extension": {"audience": "a"}}]
     setup.prints(f"{V1}beta1", token="t")
     config = setup.config(apiVersion=f"{V1}beta1", command="plugin", interactiveMode=None, provideClusterInfo=True)
@@ -133,14 +146,14 @@ async def test_v1beta1_on_the_path_with_cluster_info(setup, monkeypatch):
 
 
 async def test_failures_name_their_cause_but_no_credential(setup, monkeypatch):
-    monkeypatch.setattr(os, "isatty", lambda _: False)
+    monkeypatch.setattr(exec_plugin, "is_terminal", lambda _: False)
     monkeypatch.chdir(setup.folder)
     monkeypatch.setenv("PATH", ".", prepend=os.pathsep)
     for overrides, status, said in [
         ({"command": "plugin", "installHint": "Ask Ann."}, {}, "was not found. Ask Ann."),
         ({"command": "./reply"}, {}, "cannot be run"),
-        ({"command": "false"}, {}, "exit code 1"),
-        ({"command": "echo", "args": ["{hunter2"]}, {}, "neither JSON nor YAML"),
+        (python("raise SystemExit(1)"), {}, "exit code 1"),
+        (python("print('{hunter2')"), {}, "neither JSON nor YAML"),
         ({"interactiveMode": "Always"}, {}, "not a terminal"),
         ({}, {}, "neither a token nor a certificate"),
         ({}, {"token": "hunter2\n"}, "invalid in a header"),
@@ -159,27 +172,25 @@ async def test_failures_name_their_cause_but_no_credential(setup, monkeypatch):
 
 
 async def test_closing_ends_a_plugin_that_waits(setup):
-    client = setup.client(setup.config(command="sh", args=["-c", 'echo $$ > "$FOLDER/runs"; exec sleep 600']))
+    client = setup.client(setup.config(**python(WAITING)))
     request = asyncio.create_task(client.call("GET", "/"))
     while not setup.runs():
         await SystemClock().sleep(0.01)
     request.cancel()
     await client.close()
-    with pytest.raises(ProcessLookupError):
-        os.kill(setup.runs()[0], 0)
+    await until(lambda: setup.runs()[0] not in parents())
 
 
 async def test_a_plugin_that_hangs_without_a_terminal_is_killed(setup):
     clock = VirtualClock()
-    client = setup.client(setup.config(command="sh", args=["-c", 'echo $$ > "$FOLDER/runs"; exec sleep 600']), clock)
+    client = setup.client(setup.config(**python(WAITING)), clock)
     request = asyncio.create_task(client.call("GET", "/"))
     while not setup.runs():
         await SystemClock().sleep(0.01)
     await clock.advance(15 * 60)
     with pytest.raises(ExecPluginError, match="did not finish in 15 minutes"):
         await request
-    with pytest.raises(ProcessLookupError):
-        os.kill(setup.runs()[0], 0)
+    await until(lambda: setup.runs()[0] not in parents())
 
 
 async def test_it_does_not_run_beside_another_credential_or_without_tls(setup):

@@ -7,11 +7,12 @@ import signal
 import socket
 import sys
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 
 from sextant.client import kubeconfig
-from sextant.foundation._platform import files, folders, loop, signals, sockets, text
+from sextant.foundation._platform import files, folders, launchers, loop, signals, sockets, terminals, text
 from sextant.foundation._platform.windows import commands
 from sextant.foundation.files import LockFile, LockHeldError, make_dir, write_atomic
 from sextant.foundation.trees import remove_tree
@@ -148,6 +149,25 @@ def test_a_batch_file_gets_no_argument_that_cmd_would_interpret(argument, tmp_pa
     assert commands.resolve(["npm", "Files (x86)"], path) == [str(tmp_path / "npm.cmd"), "Files (x86)"]
     with pytest.raises(OSError, match=r"would interpret .* in argument 1"):
         commands.resolve(["npm", argument], path)
+
+
+def test_the_null_device_is_no_terminal():
+    with Path(os.devnull).open("rb") as null:
+        assert not terminals.is_terminal(null.fileno())
+
+
+@pytest.mark.parametrize(
+    ("words", "line"),
+    [
+        (["sextant", "--replay=crash:1", "--", r".\bin\suite.exe"], r"sextant --replay=crash:1 -- .\bin\suite.exe"),
+        ([r"C:\My Tools\sextant.exe", ""], r"& 'C:\My Tools\sextant.exe' ''"),
+        (["go", "-run", "A|B", "$x y", "@a", "-test.v"], "go -run 'A|B' '$x y' '@a' '-test.v'"),
+        (["echo", "it's", "it\u2019s"], "echo 'it''s' 'it\u2019\u2019s'"),
+    ],
+)
+def test_a_command_to_paste_on_windows_is_for_powershell(words, line, monkeypatch):
+    monkeypatch.setattr(sys, "platform", "win32")
+    assert launchers.shell_line(words) == line
 
 
 if sys.platform == "win32":

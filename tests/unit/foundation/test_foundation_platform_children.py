@@ -70,6 +70,17 @@ async def test_a_grandchild_ends_with_its_group(server):
     assert has_ended(connection)
 
 
+def test_what_a_replacing_program_starts_lives_on(server):
+    """Such as the browser that kubectl's credential plug-in opens."""
+    browser = f"import socket; line = socket.create_connection({server.getsockname()}); line.send(line.recv(1))"
+    program = [*PYTHON, "import subprocess, sys; subprocess.Popen(sys.argv[1:]); sys.exit(7)", *PYTHON, browser]
+    script = "import sys; from sextant.foundation._platform import processes; processes.replace_process(sys.argv[1:])"
+    assert subprocess.call([sys.executable, "-c", script, *program]) == 7
+    with server.accept()[0] as connection:
+        connection.send(b"?")
+        assert connection.recv(1) == b"?"
+
+
 async def test_a_killed_starter_leaves_neither_process_nor_directory(server):
     with subprocess.Popen([sys.executable, "-c", STARTER, *with_grandchild(server)], stdout=-1, text=True) as starter:
         try:

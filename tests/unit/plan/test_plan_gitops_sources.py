@@ -233,7 +233,7 @@ async def test_a_program_is_ended_at_its_limits(tmp_path, monkeypatch):
         await tools.Tools(tmp_path).run(sys.executable, ["-Sc", "while True: print('x' * 9999)"])
     monkeypatch.setattr(tools, "DEADLINE_SECONDS", 1)
     with pytest.raises(UnavailableError, match="did not finish"):
-        await tools.Tools(tmp_path).run("sleep", ["600"])
+        await tools.Tools(tmp_path).run(sys.executable, ["-Sc", "import time; time.sleep(600)"])
 
 
 def test_deep_nesting_is_refused():

@@ -30,6 +30,7 @@ from sextant.cli.output import show
 from sextant.client.debug_container import image_for, start_debug_container
 from sextant.client.resources import PODS
 from sextant.cluster.invocation import to_type
+from sextant.foundation._platform.terminals import is_terminal
 from sextant.foundation.jsonio import JSONObject
 
 __all__ = [
@@ -70,7 +71,7 @@ async def run_command(session: Session, request: ExecRequest) -> int:
     phase = (pod.get("status") or {}).get("phase")
     if phase in {"Succeeded", "Failed"}:
         raise ExecError(f"cannot exec into a container in a completed pod; current phase is {phase}")
-    tty = request.tty and request.stdin and sys.stdin.isatty()
+    tty = request.tty and request.stdin and sys.stdin.isatty() and is_terminal(sys.stdin.fileno())
     if request.tty and not tty:
         click.echo("Unable to use a TTY - input is not a terminal or the right kind of file", err=True)
     container = choose_container(pod, request.container)

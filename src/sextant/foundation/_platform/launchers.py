@@ -1,14 +1,13 @@
 """What other programs need in order to start: an executable file, a shell, a temporary folder."""
 
 import os
+import re
 import shlex
 import sys
 from collections.abc import Sequence
 from pathlib import Path
 
 if sys.platform == "win32":
-    import subprocess
-
     _SCRIPT = """\
 import runpy, sys
 if {usage!a} and sys.argv[1:2] == ["--help"]:
@@ -34,10 +33,6 @@ else:
         script = "import subprocess, sys; sys.exit(subprocess.call(sys.argv[1], shell=True))"
         return [sys.executable, "-I", "-S", "-c", script, text]
 
-    def shell_line(words: Sequence[str]) -> str:
-        """Quote a command for the user to paste."""
-        return subprocess.list2cmdline(words)
-
 else:
     EXECUTABLE_SUFFIX = ""
     _TEMPORARY_VARIABLES = ("TMPDIR",)
@@ -53,9 +48,21 @@ else:
         """Return the command that runs ``text`` in the system's shell."""
         return ["/bin/sh", "-c", text]
 
-    def shell_line(words: Sequence[str]) -> str:
-        """Quote a command for the user to paste."""
-        return shlex.join(words)
+
+def shell_line(words: Sequence[str]) -> str:
+    """Quote a command for the user to paste into a POSIX shell or, on Windows, into PowerShell."""
+    if sys.platform == "win32":
+        line = " ".join(map(_powershell_word, words))
+        return f"& {line}" if line.startswith("'") else line  # a quoted program runs only after &
+    return shlex.join(words)
+
+
+def _powershell_word(word: str) -> str:
+    """Quote a word where needed. PowerShell splits ``-test.v`` in two, and takes typographic quotes for plain ones."""
+    if re.fullmatch(r"[\w+=:./\\-]+", word) and not re.match(r"-[^-].*[.:]", word):
+        return word
+    escaped = re.sub("['\u2018-\u201b]", r"\g<0>\g<0>", word)
+    return f"'{escaped}'"
 
 
 def temporary_variables(directory: Path) -> dict[str, str]:

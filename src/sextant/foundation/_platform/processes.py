@@ -80,6 +80,6 @@ def replace_process(argv: Sequence[str], env: Mapping[str, str] | None = None) -
     if sys.platform == "win32":
         for number in (signal.SIGINT, signal.SIGBREAK):
             signal.signal(number, lambda *_: None)  # the console sends them to the program too
-        with closing(jobs.Job()) as job:
+        with closing(jobs.Job(holds_descendants=False)) as job:  # it may open the user's browser or editor
             sys.exit(job.start(command_line(argv, env), env=env).wait())
     os.execvpe(argv[0], list(argv), os.environ if env is None else env)  # noqa: S606 - the caller's program

@@ -1,9 +1,10 @@
 """The user's terminal and standard streams."""
 
+import os
 import select
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 
 if sys.platform == "win32":
     import _winapi
@@ -15,10 +16,21 @@ if sys.platform == "win32":
     _VIRTUAL_TERMINAL_INPUT = 0x200
     _VIRTUAL_TERMINAL_PROCESSING = 0x4
 
+    def is_terminal(descriptor: int) -> bool:
+        """Like ``os.isatty``, which on Windows is true of every character device, even of NUL."""
+        if not os.isatty(descriptor):
+            return False
+        handle = wintypes.HANDLE(msvcrt.get_osfhandle(descriptor))
+        return bool(ctypes.WinDLL("kernel32").GetConsoleMode(handle, ctypes.byref(wintypes.DWORD())))
+
+    def escape_sequences(descriptor: int) -> AbstractContextManager[None]:
+        """Have the terminal obey escape sequences. Windows' classic console would print them."""
+        return _console_mode(descriptor, _VIRTUAL_TERMINAL_PROCESSING)
+
     @contextmanager
     def raw_mode() -> Iterator[None]:
         """Pass on each key of the terminal unchanged and without echo, Ctrl-C too."""
-        with _console_mode(0, _VIRTUAL_TERMINAL_INPUT, _COOKED_INPUT), _console_mode(1, _VIRTUAL_TERMINAL_PROCESSING):
+        with _console_mode(0, _VIRTUAL_TERMINAL_INPUT, _COOKED_INPUT), escape_sequences(1):
             yield
 
     @contextmanager
@@ -46,6 +58,12 @@ if sys.platform == "win32":
 else:
     import termios
     import tty
+
+    def is_terminal(descriptor: int) -> bool:
+        return os.isatty(descriptor)
+
+    def escape_sequences(descriptor: int) -> AbstractContextManager[None]:  # noqa: ARG001 - terminals here always obey
+        return nullcontext()
 
     @contextmanager
     def raw_mode() -> Iterator[None]:

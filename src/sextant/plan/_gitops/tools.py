@@ -69,7 +69,7 @@ class Tools:
             given.write(stdin)
             given.seek(0)
             async with started_program(
-                *argv, own_group=os.name == "posix", stdin=given, stdout=PIPE, stderr=errors, env=env, cwd=self._home
+                *argv, own_group=True, stdin=given, stdout=PIPE, stderr=errors, env=env, cwd=self._home
             ) as process:
                 _limit(process.pid)
                 assert process.stdout is not None

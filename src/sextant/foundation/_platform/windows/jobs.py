@@ -19,6 +19,7 @@ assert sys.platform == "win32" or not TYPE_CHECKING
 CREATE_SUSPENDED = 0x4
 _KILLED = 137
 """The exit code that a Unix shell reports after SIGKILL."""
+_SILENT_BREAKAWAY_OK = 0x1000
 _KILL_ON_JOB_CLOSE = 0x2000
 _ACCOUNTING_INFORMATION = 1
 _EXTENDED_LIMIT_INFORMATION = 9
@@ -53,12 +54,14 @@ class _Accounting(ctypes.Structure):
 
 
 class Job:
-    """A job object whose members are killed when it is closed."""
+    """A job object whose members are killed when it is closed. Without ``holds_descendants``, children do not join."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, holds_descendants: bool = True) -> None:
         self._handle = api.open_handle("CreateJobObjectW", None, None)
         self._is_closed = False
         limits = _Limits(flags=_KILL_ON_JOB_CLOSE)
+        if not holds_descendants:
+            limits.flags |= _SILENT_BREAKAWAY_OK
         self._call("SetInformationJobObject", _EXTENDED_LIMIT_INFORMATION, byref(limits), sizeof(limits))
 
     def start(self, argv: Sequence[str], *, creationflags: int = 0, **options: Any) -> subprocess.Popen[bytes]:
