@@ -51,6 +51,9 @@ async def test_it_says_how_far_the_project_came(folder, monkeypatch, capsys):  #
         await client.patch(CONFIGMAPS, f"{RECORD_PREFIX}shop", {"data": failure}, "default")
         [finding] = json.loads(await ask("db", "json"))["findings"]
         assert (finding["service"], finding["evidence"][0]["text"]) == ("my_web", "no gcc")
+        file.write_text(INVALID)
+        text = await ask()
+        assert ("no gcc" in text, "could not be read" in text, "imagee" in text) == (True, True, True)
         file.write_text("services: {my_web: {image: x}}")
         assert "no gcc" not in await ask()
 

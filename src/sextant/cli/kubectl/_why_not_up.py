@@ -1,6 +1,5 @@
 """Why the folder's Compose project, or a service of it, is not in the cluster, where the rules would see it."""
 
-import contextlib
 from collections.abc import Collection
 from pathlib import Path
 
@@ -79,23 +78,28 @@ async def _unfinished_builds(session: Session, record: Record) -> list[Finding]:
     if not names:
         return []
     names -= {resource_name(one.name) for one in await list_services(session.client, record.name, record.namespace)}
-    return [_build_finding(record, key, builds[resource_name(key)]) for key in _still_built(record, names)]
+    unread: tuple[Evidence, ...] = ()
+    try:
+        keys = _still_built(record, names)
+    except (SextantError, OSError) as error:  # the files may need the flags or variables that 'up' had
+        keys, reason = sorted(names), mask_secrets(one_sentence(error))
+        unread = (Evidence("spec", f"the Compose files may no longer build it; they could not be read: {reason}"),)
+    return [_build_finding(record, key, builds[resource_name(key)], *unread) for key in keys]
 
 
 def _still_built(record: Record, names: Collection[str]) -> list[str]:
     """Return the keys of the services ``names``, without those that the files no longer build."""
-    with contextlib.suppress(SextantError, OSError):  # they may need the flags or variables that 'up' had
-        if definition := load_definition(_choice(record)):
-            return [key for key in definition.services if resource_name(key) in names and definition.builder_of(key)]
+    if definition := load_definition(_choice(record)):
+        return [key for key in definition.services if resource_name(key) in names and definition.builder_of(key)]
     return sorted(names)
 
 
-def _build_finding(record: Record, service: str, build: Update) -> Finding:
+def _build_finding(record: Record, service: str, build: Update, *unread: Evidence) -> Finding:
     if build.outcome == "running":
         cause, step = "its build has not finished", f"Wait for it or, if it was killed, run {_UP}."
     else:
         cause, step = "its last build failed", f"Correct the Dockerfile or what it uses, and run {_UP}."
-    evidence = (Evidence("log", build.error),) if build.error else ()
+    evidence = (Evidence("log", build.error), *unread) if build.error else unread
     return _finding(record.compose_name, f"it is not running, as {cause}", step, evidence, service)
 
 
