@@ -68,6 +68,18 @@ def test_each_fault_is_named_and_a_healthy_project_beside_them_has_none(cluster,
     assert "only idle, task, web" in sextant(healthy, "why", "front").err
 
 
+def test_a_failed_write_is_compared_with_the_volumes_owner(cluster, tmp_path):
+    project = Compose(cluster, tmp_path / "files")
+    script = "while touch /data/a 2>/dev/null && rm /data/a 2>/dev/null; do sleep 1; done"
+    project.define(web=service(f"{script}; echo Could not save /data/b; sleep 900", user="1000", volumes=["/data"]))
+    project("up -d")
+    project("exec -T -u 0 web chmod 755 /data")
+    cause = "user 1000 may not write to /data, which belongs to root with mode 755"
+    until(lambda: cause in sextant(project, "why").out, 60)
+    project("exec -T -u 0 web chown 1000 /data")
+    assert causes(project) == {}
+
+
 def test_dev_and_why_name_the_same_mount(cluster, tmp_path):
     project = Compose(cluster, tmp_path / "site")
     (project.folder / "package.json").write_text("{}")

@@ -1,6 +1,16 @@
 """The built-in rules in order of precedence: of two findings about one object, the earlier may explain the later."""
 
-from sextant._diagnosis.compose import connections, databases, healthchecks, images, mounts, ports, states, variables
+from sextant._diagnosis.compose import (
+    connections,
+    databases,
+    healthchecks,
+    images,
+    mounts,
+    ports,
+    requests,
+    states,
+    variables,
+)
 from sextant._diagnosis.rule import Rule, Trait
 from sextant._diagnosis.rules import (
     alert,
@@ -82,6 +92,7 @@ BUILTIN_RULES = (
         traits=Trait.NOTED | Trait.SERVING | Trait.MAY_BE_REMOTE,
         refines=(*_ADDRESSES, *_FAILURES),
     ),
+    Rule("compose-request", requests.check, refines=("logged-error",)),
     Rule("sub-path", sub_path.check),
     Rule("line-ends", line_ends.check),
     Rule("container-start", container_start.check, traits=Trait.UNEXPLAINED),

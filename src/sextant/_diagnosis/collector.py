@@ -9,6 +9,7 @@ from functools import partial
 from sextant._diagnosis.calls import calls
 from sextant._diagnosis.compose import project as compose
 from sextant._diagnosis.compose.host_files import read_files
+from sextant._diagnosis.compose.permissions import read_access
 from sextant._diagnosis.deadlines import SHORT_SECONDS, NodeDeadline
 from sextant._diagnosis.engine import namespaces_behind
 from sextant._diagnosis.findings import ObjectRef
@@ -134,7 +135,11 @@ async def collect(
         if check_ports:
             await reader.check_ports(reader.snapshot(), ports)
     snapshot = reader.snapshot()
-    return replace(snapshot, files=await asyncio.to_thread(read_files, snapshot)) if is_local else snapshot
+    return await asyncio.to_thread(_with_local_files, snapshot) if is_local else snapshot
+
+
+def _with_local_files(snapshot: Snapshot) -> Snapshot:
+    return replace(snapshot, files=read_files(snapshot), access=read_access(snapshot))
 
 
 class _Reader:

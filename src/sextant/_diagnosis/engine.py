@@ -7,6 +7,7 @@ from itertools import islice
 from sextant._diagnosis.calls import called_services
 from sextant._diagnosis.catalog import BUILTIN_RULES
 from sextant._diagnosis.changes import changes_before
+from sextant._diagnosis.compose.commands import is_finished_task
 from sextant._diagnosis.compose.project import PROJECT_KIND, owners
 from sextant._diagnosis.compose.refinement import Result, refined
 from sextant._diagnosis.compose.translation import adapted, translated
@@ -89,9 +90,11 @@ def notes(snapshot: Snapshot, target: ObjectRef | str | None = None) -> list[Fin
     targets |= _called(snapshot, targets)
     harmless = (node for node in _forest(snapshot) if node.finding.severity == "info")
     noted = (node.finding for node in harmless if Trait.NOTED in node.rule.traits)
+    if is_brief := isinstance(target, ObjectRef) and target.kind == PROJECT_KIND:
+        noted = (note for note in noted if not is_finished_task(snapshot.derived(owners).get(note.object)))
     return [
         _presented(snapshot, note)
-        for note in (*noted, *leads(snapshot))
+        for note in (*noted, *leads(snapshot, is_brief=is_brief))
         if (not targets.isdisjoint(_reach(snapshot, note)) if targets else not isinstance(target, str))
         and snapshot.namespace in ("", note.object.namespace)
     ]

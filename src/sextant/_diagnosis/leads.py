@@ -32,22 +32,27 @@ _COMPOSE_NOTES = {
     "connection": connections.notes,
     "port": ports.notes,
 }
+_START_SECONDS = 30
 CHANGE_NOTE = "change"
 
 
-def leads(snapshot: Snapshot) -> Iterator[Finding]:
-    """Yield notes, with the severity info, those that most often explain a complaint first."""
+def leads(snapshot: Snapshot, *, is_brief: bool = False) -> Iterator[Finding]:
+    """Yield notes, with the severity info, those that most often explain a complaint first.
+
+    ``is_brief`` leaves out what working Compose projects usually have.
+    """
     for stale in snapshot.derived(stale_configuration.outdated):
         yield replace(stale, severity="info", rule="stale-configuration")
-    for rule, check in _COMPOSE_NOTES.items():
+    routine = () if is_brief else (("database", databases.routine_notes),)
+    for rule, check in (*_COMPOSE_NOTES.items(), *routine):
         yield from (replace(note, rule=f"compose-{rule}", compose_rule=f"compose-{rule}") for note in check(snapshot))
     yield from _suspicious_specs(snapshot)
-    yield from _restarts(snapshot)
-    yield from _closed_ports(snapshot)
+    yield from _restarts(snapshot, is_brief=is_brief)
+    yield from (note for note in _closed_ports(snapshot) if not (is_brief and _publishes_all(snapshot, note)))
     yield from _missing_services(snapshot)
     yield from _shared_services(snapshot)
     yield from _throttled(snapshot)
-    yield from logged_error.notes(snapshot)
+    yield from logged_error.notes(snapshot, is_brief=is_brief)
     yield from _failed_requests(snapshot)
     yield from _changes(snapshot)
 
@@ -75,13 +80,24 @@ def _suspicious_specs(snapshot: Snapshot) -> Iterator[Finding]:
             yield replace(pod_finding(snapshot, pods[0], text, "", severity="info"), rule="spec")
 
 
-def _restarts(snapshot: Snapshot) -> Iterator[Finding]:
+def _restarts(snapshot: Snapshot, *, is_brief: bool) -> Iterator[Finding]:
     for pods in snapshot.derived(replica_groups):
         for container in containers(pods[0]):
             ended = {} if has_ended_as_asked(container) else container.last_exit
+            lasted = snapshot.age(ended.get("startedAt")) - snapshot.age(ended.get("finishedAt"))
+            if is_brief and lasted < _START_SECONDS:  # restarts are a usual way to wait for a database
+                continue
             if container.running and ended and (age := snapshot.age(ended.get("finishedAt"))) < RECENT_SECONDS:
                 cause = f"{container.title} ended with code {ended.get('exitCode')} {ago(age)}, and has run since"
                 yield replace(pod_finding(snapshot, pods[0], cause, "", severity="info"), rule="crash")
+
+
+def _publishes_all(snapshot: Snapshot, note: Finding) -> bool:
+    """Whether a service's open ports are all published, so that a closed one is not a mistake for one of them."""
+    service = snapshot.derived(owners).get(note.object)
+    if not service or not service.listening.reachable:
+        return False
+    return {port.target for port in service.ports}.issuperset(service.listening.reachable)
 
 
 def _closed_ports(snapshot: Snapshot) -> Iterator[Finding]:

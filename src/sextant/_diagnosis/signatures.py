@@ -14,6 +14,9 @@ _AFTERMATH = re.compile(
     r"(?i)^\[signal |failed to boot|complete log of this run|^npm (error|ERR!)( +(code|path|errno|command|npm|To see"
     r"|Lifecycle|workspace|location)\b|$)|ELIFECYCLE|^error Command failed|app crashed - waiting"
     r"|^ ?\d+: 0x|^Kernel pid terminated|^Crash dump is being|^\(Background on this error"
+    r"|^make(\[\d+\])?: \*\*\* \[|Data Dictionary initialization failed|Failed to initialize (DD Storage|builtin plug)"
+    r"|designated data directory \S+ is unusable|Plugin '\w+' (init function returned|registration as a)"
+    r"|unsupported storage engine: InnoDB|Failed to initialize plugins"
 )
 """What runtimes, supervisors and package managers add after a program's own error."""
 _FAREWELL = re.compile(r"(?i)exit|giving up|abort|shutting")
@@ -24,6 +27,7 @@ _CONSEQUENCE = re.compile(
     r"|(unexpected|unknown|fatal) error( occurred)?)[.!]?$"
 )
 """An error that says that something failed, but not why."""
+_ERROR_CODE = re.compile(r"\s+(?:code|errno): '(E[A-Z_]+)'")
 _NESTED_CAUSE = re.compile(r"\s+\[?cause\]?: ")
 _MILD = re.compile(
     r"^(?:(?!(?i:error|fatal)).){0,70}?"
@@ -317,7 +321,7 @@ def key_line(lines: Iterable[str]) -> tuple[str, Signature | None]:
     vague = ""
     for line in latest[:15]:
         if signature := next((known for known in SIGNATURES if known.pattern.search(line)), None):
-            return line, signature
+            return _with_message(line, latest), signature
         if _ERROR.search(line) and (not line[0].isspace() or _NESTED_CAUSE.match(line)) and not _FAREWELL.search(line):
             if not is_consequence(line):
                 return line, None
@@ -327,3 +331,9 @@ def key_line(lines: Iterable[str]) -> tuple[str, Signature | None]:
         if headline:
             return key_line([headline])
     return vague or next(filter(_ERROR.search, latest), ""), None
+
+
+def _with_message(line: str, latest: list[str]) -> str:
+    """Return the message of a Node.js error in place of the field that has only its code."""
+    code = _ERROR_CODE.match(line)
+    return next((other for other in latest if code and code[1] in other and not _ERROR_CODE.match(other)), line)

@@ -169,6 +169,25 @@ class HostFile:
     """The first names in a ``requirements.txt``, spelled as modules are."""
 
 
+@dataclass(frozen=True, slots=True)
+class Access:
+    """A path in a container. ``rights`` are the three bits of its ``mode`` that apply to the program's ``user``."""
+
+    path: str
+    user: int
+    owner: int
+    mode: int
+    rights: int
+
+    @property
+    def may_read(self) -> bool:
+        return bool(self.rights & 0o4)
+
+    @property
+    def may_write(self) -> bool:
+        return bool(self.rights & 0o2)
+
+
 @dataclass(frozen=True)
 class Snapshot:
     """The state of a cluster at the Unix time ``now``.
@@ -199,6 +218,8 @@ class Snapshot:
     files: Mapping[str, HostFile] = field(default_factory=dict)
     timed_out_logs: frozenset[ObjectRef] = frozenset()
     """The pods of which a log did not come in time."""
+    access: Mapping[tuple[ObjectRef, str], Access] = field(default_factory=dict)
+    """For a local Compose service's pod and a path in its errors: that path, or the folder that decides about it."""
     _derived: dict[Any, Any] = field(default_factory=dict, init=False, repr=False, compare=False)
 
     def all(self, kind: str) -> Objects:

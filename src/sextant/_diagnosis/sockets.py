@@ -38,17 +38,21 @@ def _relayed_ports(pod: JSONObject) -> set[str]:
 
 
 def listening_sockets(pod_uid: str) -> list[tuple[str, int]]:
-    """Return the TCP addresses that a pod of this machine listens on; none if it runs elsewhere.
+    """Return the TCP addresses that a pod of this machine listens on; none if it runs elsewhere."""
+    for process in processes_of(pod_uid):
+        with contextlib.suppress(OSError):  # it has ended
+            tables = [table.read_text() for table in process.glob("net/tcp*")]
+            return sorted({address for table in tables for address in parse_listeners(table)})
+    return []
 
-    A process of the pod is found by its mounts, which come from the pod's directory on the node.
-    """
+
+def processes_of(pod_uid: str) -> Iterator[Path]:
+    """Yield the processes of a pod, found by their mounts, which come from the pod's directory on the node."""
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # it has ended, or is hidden
             mounts = (line.split(b" ") for line in (process / "mountinfo").read_bytes().split(b"\n") if line)
             if any(f"/pods/{pod_uid}/".encode() in fields[3] and fields[4].startswith(b"/dev/") for fields in mounts):
-                tables = [table.read_text() for table in process.glob("net/tcp*")]
-                return sorted({address for table in tables for address in parse_listeners(table)})
-    return []
+                yield process
 
 
 def parse_listeners(table: str) -> Iterator[tuple[str, int]]:

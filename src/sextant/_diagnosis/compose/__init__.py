@@ -2,6 +2,7 @@
 
 ``project`` reads those objects back as services. ``failures`` and ``attempts`` pick from the logs what goes wrong now.
 The rules (``images``, ``variables``, ``mounts``, ``databases``, ``connections``, ``ports``, ``healthchecks``,
-``states``) name a cause only where the project's definition and an observed failure agree. ``refinement`` merges their
+``requests``, ``states``) name a cause only where the project's definition and an observed failure agree.
+Only ``host_files`` and ``permissions`` do I/O, for the collector. ``refinement`` merges the rules'
 findings with those of the general rules, which ``translation`` puts into Compose's words.
 """

@@ -28,7 +28,16 @@ _Fault = tuple[str, str]
 
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
-    causes = (_advertised, _own_container, _unknown_name, _fixed_address, _separate_networks, _wrong_port, _too_early)
+    causes = (
+        _host_network,
+        _advertised,
+        _own_container,
+        _unknown_name,
+        _fixed_address,
+        _separate_networks,
+        _wrong_port,
+        _too_early,
+    )
     for service, failed in snapshot.derived(attempts).items():
         faults = ((attempt, fault) for cause in causes for attempt in failed if (fault := cause(attempt)))
         if first := next(faults, None):
@@ -50,6 +59,15 @@ def notes(snapshot: Snapshot) -> Iterator[Finding]:
                     f"{name} names {server}, which a browser cannot resolve: that needs localhost and a published port"
                 )
                 yield service.finding(cause, "", severity="info")
+            if url and (local := re.match(r"\w+://(?:localhost|127\.0\.0\.1):(\d{1,5})", value)):
+                yield from _unpublished(service, name, int(local[1]))
+
+
+def _unpublished(service: Service, variable: str, port: int) -> Iterator[Finding]:
+    servers = [other for other in service.others if other.listens_on(port)]
+    if servers and not any(one.target_of(port) for one in (service, *service.others)):
+        cause = f"{variable} sends browsers to localhost:{port}, but {servers[0]} does not publish its port as {port}"
+        yield service.finding(cause, f"Make it agree with ports in {service.file}.", severity="info")
 
 
 def _silent_faults(client: Service) -> Iterator[Finding]:
@@ -91,6 +109,16 @@ def _fixed_address(attempt: Attempt) -> _Fault | None:
         return None
     cause = f"it connects to the fixed address {attempt.host}, which no service has"
     return cause, f"If {provider[0]} is meant, use {provider[0]}:{provider[1]}: a container's address changes."
+
+
+def _host_network(attempt: Attempt) -> _Fault | None:
+    if not attempt.server or not attempt.server.container.running or not LOOKUP_FAILURE.search(attempt.failure.text):
+        return None
+    for service in (attempt.client, attempt.server):
+        if service.container.pod["spec"].get("hostNetwork"):
+            cause = f"it cannot look up {attempt.host}, as network_mode: host takes {service} off the project's network"
+            return cause, f"Remove network_mode in {service.file}, or connect to a port of the machine."
+    return None
 
 
 def _advertised(attempt: Attempt) -> _Fault | None:

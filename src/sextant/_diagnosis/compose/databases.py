@@ -20,7 +20,7 @@ from sextant._diagnosis.dependencies import usual_ports
 from sextant._diagnosis.findings import Evidence, Finding
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.suspicions import data_folder
-from sextant._diagnosis.wording import listing
+from sextant._diagnosis.wording import listing, shorten
 
 _INIT_FOLDER = "/docker-entrypoint-initdb.d"
 _USER = r"""(?:for user|role|credentials for) \\?["'`]([^"'`\\]+)"""
@@ -84,12 +84,16 @@ class _Database:
 
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
-    return explain(snapshot, _other_version, _refusal)
+    return explain(snapshot, _other_version, _failed_script, _redis_login, _unawaited_migration, _refusal)
 
 
 def notes(snapshot: Snapshot) -> Iterator[Finding]:
     for service in services(snapshot):
         yield from _misplaced_volume(service)
+
+
+def routine_notes(snapshot: Snapshot) -> Iterator[Finding]:
+    for service in services(snapshot):
         test = " ".join((healthcheck_of(service).get("exec") or {}).get("command") or ())
         refusals = [
             line for line in log_lines(service) if re.search(r"FATAL: +(role|database) \S+ does not exist", line)
@@ -105,7 +109,11 @@ def _misplaced_volume(service: Service) -> Iterator[Finding]:
     own = [mount for mount in service.mounts if mount.source and not _ANONYMOUS.search(mount.source)]
     used = [mount for mount in service.mounts if mount.source and mount not in own and mount.target.startswith(folder)]
     meant = [mount for mount in own if re.match(r"/var/lib/|/data\b", mount.target)]
-    if folder and used and meant:
+    is_saved = any(mount.covers(folder) or mount.target.startswith(f"{folder}/") for mount in service.mounts)
+    if folder and meant and not is_saved and not service.words:
+        cause = f"its data is in {folder}, not on {meant[0]}, so it is lost with the container"
+        yield service.finding(cause, f"Dump the data, then correct the path in {service.file}.", severity="info")
+    elif folder and used and meant:
         cause = f"its data is in an anonymous volume at {used[0].target}, not on {meant[0]}, so it is easily lost"
         yield service.finding(cause, f"Dump the data, then correct the path in {service.file}.", severity="info")
 
@@ -119,6 +127,43 @@ def _other_version(failure: Failure) -> Finding | None:
     cause = f"the data in its volume was written by another version than {failure.service.container.spec.get('image')}"
     step = f"Name the earlier version in {failure.service.file}. To change it, dump and restore the data."
     return failure.finding(cause, step)
+
+
+def _failed_script(failure: Failure) -> Finding | None:
+    service = failure.service
+    scripts = re.findall(rf"running {_INIT_FOLDER}/(\S+)", "\n".join(log_lines(service)))
+    if not scripts or not failure.says(rf"^psql:{_INIT_FOLDER}|^ERROR \d+ .{{0,10}}at line"):
+        return None
+    step = "Correct the script, and start with an empty volume: a restart skips the init scripts."
+    if failure.says("already exists|database exists"):
+        step = f"The image creates the user and database of its variables first. {step}"
+    return failure.finding(f"its init script {scripts[-1]} fails: {shorten(failure.text)}", step)
+
+
+def _redis_login(failure: Failure) -> Finding | None:
+    servers = [other for other in failure.service.others if "--requirepass" in " ".join(other.words)]
+    if len(servers) != 1 or _calls_another(failure.service, servers[0]):
+        return None
+    step = f"Give it that password in {failure.service.file}, as in redis://:PASSWORD@{servers[0]}."
+    if failure.says("NOAUTH|redis.*Authentication required"):
+        return failure.finding(f"it logs in without a password, but the command of {servers[0]} sets one", step)
+    if failure.says("WRONGPASS|invalid username-password pair"):
+        return failure.finding(f"its login differs from the one that the command of {servers[0]} sets", step)
+    return None
+
+
+def _unawaited_migration(failure: Failure) -> Finding | None:
+    """Explain a service that ended for a missing table before the project's migrations had finished."""
+    service, age = failure.service, failure.service.snapshot.age
+    for other in service.others if failure.kind == "schema" and service.container.terminated else ():
+        ended = other.container.terminated
+        is_migration = re.search(r"migrat|flyway|alembic|liquibase", " ".join((str(other), *other.words)))
+        is_later = age(ended.get("finishedAt")) < age(service.container.terminated.get("startedAt"))
+        if is_migration and is_later and ended.get("exitCode") == 0:
+            cause = f"a table or column was missing: it started before {other} had finished its migrations"
+            step = f"Give it a depends_on with condition: service_completed_successfully in {service.file}."
+            return failure.finding(cause, step)
+    return None
 
 
 def _database_for(failure: Failure) -> _Database | None:
@@ -257,5 +302,8 @@ def _skipped_scripts(database: _Database) -> tuple[str, str] | None:
         return f"{server} has ignored {ignored[0].rpartition('ignoring ')[2]}", step
     if not scripts or not (data := database.old_data):
         return None
+    if server.container.last_exit.get("exitCode") in (1, 2, 3, 126, 127):
+        cause = f"{server} has failed, perhaps in {scripts[0].source}, and was restarted without its init scripts"
+        return cause, f"Look for the script's error: {server.command('logs')}\n{database.reset}"
     cause = f"{server} has not run {scripts[0].source} at this start, since {data} had data already"
     return cause, f"Run that script, or the application's migrations, by hand. {database.reset}"

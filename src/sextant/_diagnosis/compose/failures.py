@@ -6,7 +6,9 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 
 from sextant._diagnosis.compose.project import Service, services
+from sextant._diagnosis.excuses import excuse
 from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
+from sextant._diagnosis.log_records import Record
 from sextant._diagnosis.network_errors import NETWORK_FAILURE
 from sextant._diagnosis.pods import analysis_of, failed_exit, log_of
 from sextant._diagnosis.rules.container_start import start_failure
@@ -21,6 +23,10 @@ _REPORTER = re.compile(r"^\S+: (?:line )?\d+: | in /\S+(?: on line |:)\d+| impor
 _WAITS_FOR_EDIT = re.compile(r"app crashed - waiting|^Failed running '")
 _LIBPQ_HINT = re.compile(r"Is the server running (?:on host|locally).* accepting\n.*")
 _MAX_PATHS = 6
+MISSING = (
+    r"no such file|ENOENT|not found|(cannot|can't|could not|unable to|failed( to)?) (find|open|locate|access)"
+    r"|does not exist|No module named"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +80,13 @@ def explain(snapshot: Snapshot, *causes: Callable[[Failure], Finding | None]) ->
     for own in snapshot.derived(failures).values():
         if finding := next(filter(None, (cause(failure) for cause in causes for failure in own)), None):
             yield finding
+
+
+def all_errors(service: Service) -> list[Failure]:
+    """Return its failures, and then the errors that count only if something else confirms them."""
+    errors = analysis_of(service.snapshot, service.container).errors if service.container.running else ()
+    grave = (one.message for one in errors if not one.is_warning and not excuse(Record(one.last, one.message)))
+    return [*service.snapshot.derived(failures)[service], *(Failure(service, text, _kind(text)) for text in grave)]
 
 
 def log_lines(service: Service) -> tuple[str, ...]:

@@ -19,6 +19,7 @@ _MISSING = re.compile(
 )
 _PORT = re.compile(r"(?:(?:localhost|127\.0\.0\.1|0\.0\.0\.0)[:/ ]|\s-[pP] |--port[= ])(\d{2,5})\b")
 _STATUS = re.compile(r"(?i)(?:error:?|HTTP/[\d.]+|response\.\.\.) (40[0-5])\b")
+_RENAMED = {"mongo": "mongosh", "mysqladmin": "mariadb-admin"}
 _DEFAULT_RETRIES = 3
 _SETTLING_SECONDS = 10
 
@@ -57,7 +58,7 @@ def _judge(service: Service) -> Iterator[Finding]:
     if has_given_up or service.uptime > _SETTLING_SECONDS:
         fault = fault or _wrong_address(service, test, output, has_given_up=has_given_up)
     if has_given_up:
-        fault = fault or _refused_request(output)
+        fault = fault or _misread(words, output) or _refused_request(output)
     if fault:
         step = f"{fault[1]} It is set in {service.file}, or by the image's HEALTHCHECK."
         finding = service.finding(f"its healthcheck fails: {fault[0]}", step, *evidence, *service.listening.evidence)
@@ -76,6 +77,8 @@ def _missing_program(output: str) -> tuple[str, str] | None:
     program = missing[1] or missing[2]
     if " " in program:
         return "CMD takes its whole command line for a program's name", "Use CMD-SHELL, or one list item for each word."
+    if program in _RENAMED:
+        return f"the image has no {program}: newer ones have {_RENAMED[program]}", f"Use {_RENAMED[program]}."
     return f"the image has no {program}", f"Install {program}, or let the check use a program that the image has."
 
 
@@ -97,6 +100,17 @@ def _wrong_address(service: Service, test: str, output: str, *, has_given_up: bo
         return f"it asks localhost, but the service listens only on {listing(sorted(bound))}", step
     if "localhost" in test and "curl" not in test and not any(":" in host for host in bound):
         return "localhost is probably tried as ::1, and the service listens on IPv4 only", "Check 127.0.0.1 instead."
+    return None
+
+
+def _misread(words: list[str], output: str) -> tuple[str, str] | None:
+    has_shell = any(word in ("-c", "-ec", "-e", "--eval") for word in words)
+    if not has_shell and any(re.search(r"\$\{?[A-Z]|(^| )(\|\|?|&&)( |$)", word) for word in words):
+        return "it has a variable or an operator, but CMD runs it without a shell", "Use CMD-SHELL."
+    if re.search(r"requires an argument", output):
+        return "an option has no value", "Compose fills in $NAME from .env; write $$NAME for the container's variable."
+    if re.search(r"(?i)wrong.version.number", output):
+        return "it speaks TLS to a port that has none", "Check an http:// URL."
     return None
 
 

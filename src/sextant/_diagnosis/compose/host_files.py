@@ -45,6 +45,7 @@ def read_files(snapshot: Snapshot) -> dict[str, HostFile]:
         if own and service.folder in files:
             bound = [(mount, path) for one in own for mount, path in mounted_paths(one) if mount.host_path]
             named = [Path(mount.on_host(path)) for mount, path in bound]
+            named += [path.parent for path in named]
             named += map(Path, requirement_files(service))
             deeper = (Path(one) for mount, path in bound for one in deeper_paths(service, mount, path))
             names = {name for failure in own for name in script_names(failure)}

@@ -4,7 +4,9 @@ import posixpath
 import re
 from collections.abc import Iterator
 
-from sextant._diagnosis.compose.failures import Failure, explain
+from sextant._diagnosis.compose import storage
+from sextant._diagnosis.compose.commands import has_base_image
+from sextant._diagnosis.compose.failures import MISSING, Failure, explain
 from sextant._diagnosis.compose.project import Mount, Service, services
 from sextant._diagnosis.findings import Evidence, Finding
 from sextant._diagnosis.snapshot import HostFile, Snapshot
@@ -22,10 +24,7 @@ DEPENDENCY_FOLDERS = {
 _FILE_NAME = re.compile(
     r"(\.(sql|conf|cnf|cfg|ini|ya?ml|json|toml|xml|env|sh|js|py|php|pem|crt|key|db|sqlite3?|txt)|file)$"
 )
-_MISSING = (
-    r"no such file|ENOENT|not found|(cannot|can't|could not|unable to|failed( to)?) (find|open|locate|access)"
-    r"|does not exist|No module named"
-)
+_SAMPLE = re.compile(r"[._-](example|sample|dist|template)\b")
 _REMOVAL = r"(?<![\w/.-])(unlink|remove|rename)[ (]"
 _UPLOADS = re.compile(r"(/(?!tmp/)(?:.*?/)??(?:uploads|attachments))/.*\.(?:jpe?g|png|gif|webp|pdf|mp[34])")
 _SOURCE_FOLDERS = ("/app", "/code", "/src", "/usr/src/app", "/var/www/html")
@@ -33,8 +32,10 @@ _SYSTEM_TOOL = r"\b(bash|curl|wget|git|nc|make|python3?|psql|yarn|pnpm|npm|node)
 
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
-    absences = (_never_written, _in_subfolder, _absent_file, _empty_sources, _lost_upload)
-    return explain(snapshot, _folder_for_file, _script, _packages, *absences, _unshared_scripts, _access)
+    absences = (_never_written, _in_subfolder, _absent_file, _empty_sources, _lost_upload, _stale_volume)
+    causes = (_folder_for_file, _script, storage.wrong_owner, _packages, *absences, _unshared_scripts, _access)
+    yield from explain(snapshot, *causes, *storage.CAUSES)
+    yield from storage.quiet_denials(snapshot)
 
 
 def notes(snapshot: Snapshot) -> Iterator[Finding]:
@@ -133,7 +134,7 @@ def _script(failure: Failure) -> Finding | None:
 def _packages(failure: Failure) -> Finding | None:
     service = failure.service
     for folder, (manifest, error) in DEPENDENCY_FOLDERS.items():
-        is_missing = failure.says(error) and failure.says(_MISSING) and not failure.says(_SYSTEM_TOOL)
+        is_missing = failure.says(error) and failure.says(MISSING) and not failure.says(_SYSTEM_TOOL)
         is_foreign = folder == "node_modules" and failure.says("invalid ELF|another platform|NODE_MODULE_VERSION")
         for mount in service.mounts if is_missing or is_foreign else ():
             inner = f"{mount.target}/{folder}"
@@ -144,6 +145,10 @@ def _packages(failure: Failure) -> Finding | None:
                 )
             if manifest not in _entries(service, mount.host_path) or service.mount_at(inner) is not mount:
                 continue
+            if has_base_image(service) and not is_foreign:
+                cause = f"a package is not installed: neither {mount.source}/{folder} nor its plain image has it"
+                step = f"See that {manifest} lists it, and install it: {service.command('run --rm')} COMMAND"
+                return failure.finding(cause, step)
             step = f"Add '{inner}' to the volumes of {service} in {service.file}, which keeps the image's."
             step += f" If the image has none, install them: {service.command('run --rm')} COMMAND"
             own = "the machine's own" if _entries(service, f"{mount.host_path}/{folder}") else "none"
@@ -158,7 +163,7 @@ def _is_kind(service: Service, path: str, kind: str) -> bool:
 
 
 def _absent_paths(failure: Failure) -> Iterator[tuple[Mount, str]]:
-    for mount, path in mounted_paths(failure) if failure.says(_MISSING) else ():
+    for mount, path in mounted_paths(failure) if failure.says(MISSING) else ():
         if mount.host_path and _is_kind(failure.service, mount.on_host(path), "absent"):
             yield mount, path
 
@@ -205,20 +210,28 @@ def _absent_file(failure: Failure) -> Finding | None:
         file = service.snapshot.files.get(mount.on_host(path)) if mount.host_path else None
         if file and failure.says("directory index of|No matching DirectoryIndex"):
             lack = f"{service.relative(mount.on_host(path))} has no index file that the server looks for"
-        elif file and file.kind == "absent" and failure.says(_MISSING):
+        elif file and file.kind == "absent" and failure.says(MISSING):
             lack = f"{service.relative(mount.on_host(path))} does not exist"
         else:
             continue
         step = f"If the image has it, narrow the mount in {service.file}. If not, create it or correct the path."
         contents = Evidence("spec", f"files in {mount.source}: {listing(_entries(service, mount.host_path), 8)}")
-        return failure.finding(f"{lack}, and {mount} hides whatever the image has there", step, contents)
+        folder, name = posixpath.split(mount.on_host(path))
+        if twins := [entry for entry in _entries(service, folder) if entry != name and entry.lower() == name.lower()]:
+            return failure.finding(f"{lack}, but {twins[0]} does: letter case counts on Linux", "Rename one of them.")
+        if samples := [entry for entry in _entries(service, folder) if _SAMPLE.sub("", entry) == name != entry]:
+            return failure.finding(f"{lack}, only its sample {samples[0]}", "Copy the sample, and fill it in.")
+        hiding = (
+            f"so {mount} lacks it" if has_base_image(service) else f"and {mount} hides whatever the image has there"
+        )
+        return failure.finding(f"{lack}, {hiding}", step, contents)
     return None
 
 
 def _empty_sources(failure: Failure) -> Finding | None:
     service = failure.service
     folders = (service.container.spec.get("workingDir", ""), *_SOURCE_FOLDERS)
-    for mount in service.mounts if failure.says(f"{_MISSING}|could not import") else ():
+    for mount in service.mounts if failure.says(f"{MISSING}|could not import") else ():
         if mount.target in folders and _is_empty(service, mount.host_path):
             cause = f"{mount.source} is empty or did not exist, and {mount} hides whatever the image has there"
             return failure.finding(cause, f"Correct or remove that mount in {service.file}.")
@@ -244,9 +257,17 @@ def _access(failure: Failure) -> Finding | None:
             return failure.finding(f"it writes to {path}, but {mount} is read-only", step)
         if failure.kind == "permission" and service.container.last_exit.get("exitCode") != 126:
             cause = f"{_user(service)} may not use {path}, which is on {mount}"
-            step = "A new volume gets the owner that the folder has in the image, or else root."
-            step += " Create and chown the folder in the Dockerfile, and chown the existing volume once."
-            if mount.host_path:
-                step = f"Correct the owner and mode of {mount.source}, or set user in {service.file}."
-            return failure.finding(cause, step)
+            return failure.finding(cause, storage.ownership_step(service, mount))
+        if failure.says("resource busy|EBUSY") and path == mount.target:
+            cause = f"it replaces or removes {path}, which it cannot do with the target of {mount}"
+            return failure.finding(cause, f"Mount the folder above it instead, in {service.file}.")
+    return None
+
+
+def _stale_volume(failure: Failure) -> Finding | None:
+    service = failure.service
+    for mount, path in mounted_paths(failure) if service.is_built and failure.says(MISSING) else ():
+        if mount.source and not mount.host_path and path.endswith((".js", ".py", ".php", ".sh", ".jar", ".html")):
+            cause = f"{path} is missing from {mount}, which hides the image's files and is not updated by a build"
+            return failure.finding(cause, f"Keep only data on volumes in {service.file}, or remove that volume.")
     return None

@@ -1,11 +1,10 @@
 """A service does not run although nothing in it has failed: it waits for another, was stopped, or has finished."""
 
-import re
 from collections.abc import Iterator
 from dataclasses import replace
 
 from sextant._diagnosis.compose.attempts import attempts_by_server
-from sextant._diagnosis.compose.failures import log_lines
+from sextant._diagnosis.compose.commands import why_it_ends
 from sextant._diagnosis.compose.healthchecks import healthcheck_of
 from sextant._diagnosis.compose.project import Service, services
 from sextant._diagnosis.findings import Evidence, Finding
@@ -21,8 +20,6 @@ STAY_IN_FOREGROUND = (
     "not as a daemon or with &. Without sh -c, a command ends at its first && or ;. "
     "A shell, or a program that reads its input, needs stdin_open: true and tty: true."
 )
-_NODE_COMMAND = re.compile(r"(node|npm|npx|yarn|pnpm) (?!.*(&|pm2|forever|daemon))")
-_SERVER_START = re.compile(r"(?i)\blistening (on|at)\b|starting the development server")
 _GOALS = {"service_healthy": "be healthy", "service_completed_successfully": "complete"}
 _RELEASE_SECONDS = 5
 """How long ``up`` may take to start a service once its dependencies are met."""
@@ -53,19 +50,12 @@ def _idle(service: Service) -> Finding | None:
         return None
     is_awaited = "service_healthy" in goals
     cause = "its command has ended with code 0, so it no longer runs"
-    if _ends_with_input(service):
-        cause += ": its server ended without a word, probably because its input is closed without stdin_open: true"
+    if reason := why_it_ends(service):
+        cause += f": {reason}"
     log = quote_log(log_of(service.snapshot, container))
     if service.words:
         log = (Evidence("spec", f"command: {shorten(' '.join(service.words))}", service.pods[0]), *log)
     return service.finding(cause, STAY_IN_FOREGROUND, *log, severity="error" if service.ports or is_awaited else "info")
-
-
-def _ends_with_input(service: Service) -> bool:
-    """Whether a Node.js server's start is its last word. Its socket would keep it alive, so it has chosen to exit."""
-    last = next((line for line in reversed(log_lines(service)) if line.strip()), "")
-    is_node = _NODE_COMMAND.match(" ".join(service.words))
-    return bool(is_node and _SERVER_START.search(last)) and not service.container.spec.get("stdin")
 
 
 def _not_started(service: Service) -> Finding:

@@ -5,9 +5,11 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from sextant._diagnosis.compose.attempts import attempts
+from sextant._diagnosis.compose.commands import why_it_ends
 from sextant._diagnosis.compose.mounts import describe_phantom, phantom_files
 from sextant._diagnosis.compose.project import Service, owners
 from sextant._diagnosis.compose.states import STAY_IN_FOREGROUND
+from sextant._diagnosis.compose.storage import unwritable_mounts
 from sextant._diagnosis.compose.variables import sample_advice
 from sextant._diagnosis.findings import Evidence, Finding
 from sextant._diagnosis.rule import Rule, Trait
@@ -83,12 +85,15 @@ def adapted(snapshot: Snapshot, rule: Rule, finding: Finding) -> Finding:
         return finding
     servers = (attempt.server.ref for attempt in snapshot.derived(attempts)[service] if attempt.server)
     evidence = (*finding.evidence, *(Evidence("spec", text) for text in _oddities(service)))
+    if rule.name == "crash" and (reason := why_it_ends(service)):
+        finding = replace(finding, cause=f"{finding.cause}: {reason}")
     return replace(finding, evidence=evidence, depends_on=(*finding.depends_on, *service.pods, *servers))
 
 
 def _oddities(service: Service) -> Iterator[str]:
     """Describe what often explains a failure, although no message points to it."""
     yield from (describe_phantom(service, mount)[0] for mount in phantom_files(service))
+    yield from unwritable_mounts(service)
     if empty := [name for name, value in service.variables.items() if not value]:
         yield f"empty variables: {listing(empty)}"
     if quoted := [name for name, value in service.variables.items() if stray_characters(value.encode()) == '"']:

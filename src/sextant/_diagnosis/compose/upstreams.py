@@ -1,14 +1,22 @@
-"""nginx speaks plain HTTP to a service's TLS port, or keeps the address that a service had before."""
+"""nginx speaks another protocol than a service, or keeps the address that a service had before."""
 
+import re
 from collections.abc import Iterable
 
-from sextant._diagnosis.compose.failures import Failure
+from sextant._diagnosis.compose.failures import Failure, log_lines
 from sextant._diagnosis.findings import Finding
 from sextant._diagnosis.pods import status_of
 
+_PROTOCOLS = {
+    "http": r"gunicorn|[Uu]vicorn|runserver|--http|uWSGI http|nginx|[Aa]pache",
+    "fastcgi": r"-fpm|fpm is running",
+    "uwsgi": r"uwsgi .{0,200}--socket|invalid request block size",
+}
+"""What a server's image, command or log has if it speaks each protocol."""
+
 
 def explain(failures: Iterable[Failure]) -> Finding | None:
-    findings = (_plain_to_tls(failure) or _former_address(failure) for failure in failures)
+    findings = (_plain_to_tls(failure) or _other_protocol(failure) or _former_address(failure) for failure in failures)
     return next(filter(None, findings), None)
 
 
@@ -22,6 +30,24 @@ def _plain_to_tls(failure: Failure) -> Finding | None:
             cause = f"it speaks plain HTTP to {server}:{port}, which probably expects TLS"
             return failure.finding(cause, f"Use https://{server}:{port} in proxy_pass, or the server's port for HTTP.")
     return None
+
+
+def _other_protocol(failure: Failure) -> Finding | None:
+    upstream = failure.says(r'upstream: "(\w+)://([\w.-]+):(\d+)')
+    server = next((other for other in failure.service.others if upstream and upstream[2] in other.hosts), None)
+    if not upstream or not server:
+        return None
+    scheme, address = upstream[1], f"{server}:{upstream[3]}"
+    if scheme == "https" and failure.says("wrong version number"):
+        return failure.finding(f"it speaks TLS to {address}, which has none", f"Use http://{address} in proxy_pass.")
+    if not failure.says("prematurely closed|reset by peer|unsupported FastCGI"):
+        return None
+    program = " ".join((server.container.spec.get("image", ""), *server.words, *log_lines(server)))
+    spoken = next((name for name, sign in _PROTOCOLS.items() if re.search(sign, program)), scheme)
+    if spoken == scheme:
+        return None
+    step = f"Use {'proxy' if spoken == 'http' else spoken}_pass for it."
+    return failure.finding(f"it speaks {scheme} to {address}, which speaks {spoken}", step)
 
 
 def _former_address(failure: Failure) -> Finding | None:

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterator
 
+from sextant._diagnosis.compose.commands import misread
 from sextant._diagnosis.compose.failures import Failure, explain, log_lines
 from sextant._diagnosis.compose.project import Service, services
 from sextant._diagnosis.env_samples import missing_env_sample
@@ -10,7 +11,7 @@ from sextant._diagnosis.findings import Finding
 from sextant._diagnosis.network_errors import LOOKUP_FAILURE
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.suspicions import stray_characters
-from sextant._diagnosis.wording import closest
+from sextant._diagnosis.wording import closest, listing, shorten
 from sextant.foundation._secrets import is_secret_name
 
 _NAME = re.compile(r"\b(?!ERR?_)[A-Z][A-Z\d]*(?:_[A-Z\d]+)+\b")  # ERR_… is an error code
@@ -19,11 +20,15 @@ _UNSET = (
 )
 _BAD_URL = r"invalid (port|ur[li]|dsn)|(pars|malformed).{0,40}ur[li]|ur[li] (malformed|must)|unescaped|scheme"
 _UNESCAPED_LOGIN = re.compile(r"[\w+]+://[^:/@]*:(?!\d+/)[^@#/?]*[@#/?](.*)@[^@]+")
+_BLANK = r"""(?<![\w"'])(''|"")(?![\w"'])|\bNaN\b|empty string"""
+_GAP_IN_URL = re.compile(r"(?!sqlite|file|unix)[\w+]+://(:@|([^/@]*@)?(:\d*(/|$)|[\w.-]+:(/|$)))")
+_LOOKUP = re.compile(r"""(?:getenv\(["']|environ\.get\(["']|process\.env\.)([A-Z]\w+)\b(?!["'],| ?(?:\|\||\?))""")
+_INTERPOLATION = "If {} takes it from ${{…}}, set that in .env or the shell; env_file does not count there."
 _OPERATORS = ("&&", "||", "|", ";")
 
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
-    yield from explain(snapshot, _malformed, _unexpanded, _unset)
+    yield from explain(snapshot, _malformed, _unexpanded, _unset, _blank, _read_in_vain, _commented, misread)
     for service in services(snapshot):
         if not service.container.running and service.container.last_exit and not service.is_stopped:
             yield from _without_shell(service)
@@ -103,12 +108,56 @@ def _unset(failure: Failure) -> Finding | None:
     if any(map(service.variables.get, wanted)):
         return None
     if empty := [name for name in wanted if name in service.variables]:
-        step = f"If {service.file} takes it from ${{…}}, set that in .env or the shell; env_file does not count there."
+        step = _INTERPOLATION.format(service.file)
         return failure.finding(f"the variable {empty[0]} is empty", step + sample_advice(service))
     if not wanted or not (failure.kind or is_settings or failure.says(r"\benv|variable|specif")):
         return None
-    cause = f"it asks for the variable {wanted[0]}, which {service.file} does not give it"
+    return _not_given(failure, wanted[0])
+
+
+def _not_given(failure: Failure, name: str) -> Finding:
+    service = failure.service
+    cause = f"it asks for the variable {name}, which {service.file} does not give it"
     step = f"Add it to the environment or env_file of {service}; .env alone does not reach a container."
-    if similar := closest(wanted[0], service.variables):
+    if similar := closest(name, service.variables):
         step += f" Its nearest variable is {similar}."
     return failure.finding(cause, step + sample_advice(service))
+
+
+def _blank(failure: Failure) -> Finding | None:
+    """Explain an error about an empty value by the empty variable that its log names, or by a URL with a gap."""
+    service, log = failure.service, "\n".join(log_lines(failure.service))
+    step = _INTERPOLATION.format(service.file) + sample_advice(service)
+    for name, value in service.variables.items():
+        if not value and failure.says(_BLANK) and re.search(rf"\b{re.escape(name)}\b", log):
+            return failure.finding(f"the variable {name} is empty", step)
+        if _GAP_IN_URL.match(value[:2000]) and (failure.says(f"{_BLANK}|{_BAD_URL}") or "credentials" in failure.kind):
+            return failure.finding(f"the login, host or port in {name} is empty", step)
+    if "--requirepass" in service.words and re.search(r""">>> 'requirepass( "--.*)?'""", log):
+        return failure.finding("--requirepass has no value in its command", step)
+    return None
+
+
+def _read_in_vain(failure: Failure) -> Finding | None:
+    """Explain a None or undefined by the variable that a line of source code in the stack trace reads."""
+    service = failure.service
+    if not failure.says(r"(?-i:\bNone(Type)?\b|\bundefined\b)"):
+        return None
+    read = (name for line in log_lines(service) for name in _LOOKUP.findall(line))
+    if len(absent := set(read).difference(service.variables)) == 1:
+        return _not_given(failure, absent.pop())
+    if failure.says(
+        r"""(ENOTFOUND|EAI_AGAIN|host name|user|role|database|must be a string, got) \W?(None|undefined)"""
+    ):
+        cause = f"a setting of its connection is not set, probably for want of a variable: {shorten(failure.text)}"
+        step = f"Compare the names that its code reads with those in {service.file}: {listing(service.variables, 12)}."
+        return failure.finding(cause, step + sample_advice(service))
+    return None
+
+
+def _commented(failure: Failure) -> Finding | None:
+    for name, value in failure.service.variables.items():
+        if re.fullmatch(r"[\w.:/-]+([,;]| *#.*| +)", value) and failure.says(rf"""["']{re.escape(value)}["']"""):
+            cause = f"the value of {name} ends in a comment, a space or a separator, which is part of it"
+            return failure.finding(cause, f"Remove that in {failure.service.file} or the env file.")
+    return None

@@ -112,10 +112,12 @@ def _is_meant_to_serve(snapshot: Snapshot, log: ContainerLog) -> bool:
     return False
 
 
-def notes(snapshot: Snapshot) -> Iterator[Finding]:
+def notes(snapshot: Snapshot, *, is_brief: bool = False) -> Iterator[Finding]:
     """Yield the gravest error of each container that is not reported, with the reason. They have the severity info."""
     for log in snapshot.derived(container_logs):
         error = None if log.trouble else log.error
+        if error and is_brief and _is_routine(error):
+            continue
         if error and (error.count >= REPETITIONS or error.has_trace or key_line([error.message])[1]):
             verdict = "not reported" if _is_grave(error) else "probably harmless"
             cause = f"{log.container.title} logged this {_times(error.count)}; {verdict}, since {error.reason}"
@@ -219,6 +221,14 @@ def _error_finding(snapshot: Snapshot, log: ContainerLog, error: LoggedError) ->
     return replace(finding, affected=log.pods, since=error.since)
 
 
+def _is_routine(error: LoggedError) -> bool:
+    """Whether working programs log such an error too: a wait for a server, a client's mistake, a health check."""
+    if _is_grave(error) and not re.search(r", client: |Access denied|FATAL: ", error.message):
+        return False
+    is_wait = error.is_early and NETWORK_FAILURE.search(error.message)
+    return error.verdict == "harmless" or bool(is_wait)
+
+
 def _is_grave(error: LoggedError) -> bool:
     is_single = error.count == 1 and is_well_known(error.message)
     return is_single or bool(OWN_RESOURCE.search(error.message))
@@ -298,6 +308,8 @@ def _echoing(server: ContainerLog, clients: list[ContainerLog]) -> list[Containe
     core = re.sub(r" at character #$", "", re.split(r"(?:ERROR|FATAL|\]):? +", text)[-1])
     troubles = ((client, fingerprint(client.trouble.message)) for client in clients if client.trouble)
     echoing = (client for client, own in troubles if len(core) >= _MIN_ECHO and core in own and own != text)
+    if server.error and REFUSED_USER.search(server.error.message):
+        return [client for client in echoing if client.trouble and not REFUSED_USER.search(client.trouble.message)]
     return [
         client for client in echoing if client.trouble and (client.trouble.has_trace or client.analysis.failing_routes)
     ]

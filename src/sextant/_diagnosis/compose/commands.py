@@ -1,0 +1,75 @@
+"""A command needs a shell that it does not get, or leaves nothing running in the foreground."""
+
+import re
+
+from sextant._diagnosis.compose.failures import Failure, log_lines
+from sextant._diagnosis.compose.project import Service
+from sextant._diagnosis.findings import Finding
+
+_BACKGROUND = re.compile(
+    r"(?:^|-c |&& |; )(nginx|service \S+ (?:re)?start|/etc/init\.d/\S+ start|apache2?ctl (?:-k )?start|crond?"
+    r"|(?:npx )?(?:pm2|forever) start [\w./-]+|pg_ctl [^&;]{0,200}start)$"
+    r"|\s(--daemon|--daemonize yes|--detach|--fork)(?: [^&;]*)?$|[^&](&)$"
+)
+_PROMPT = re.compile(r"(/usr)?(/bin/)?((ba|a|z)?sh|python3?|node|irb)")
+_BASE_IMAGES = ("alpine", "busybox", "debian", "ubuntu", "fedora", "centos", "python", "node", "ruby", "golang")
+_NODE_COMMAND = re.compile(r"(node|npm|npx|yarn|pnpm) (?!.*(&|pm2|forever|daemon))")
+_SERVER_START = re.compile(r"(?i)\blistening (on|at)\b")
+_TASK = re.compile(
+    r"(?i)migrat|seed|init|setup|bootstrap|prepare|ch(own|mod)|build|install|test|job|task|fixture|creat|collect|backup"
+)
+
+
+def has_base_image(service: Service) -> bool:
+    """Whether it runs a distribution's or a language's image, which has no application."""
+    return not service.is_built and service.container.image_name in _BASE_IMAGES
+
+
+def is_finished_task(service: Service | None) -> bool:
+    """Whether it has ended with code 0, and its name or command says that it is meant to."""
+    if not service or service.is_stopped or service.container.terminated.get("exitCode") != 0:
+        return False
+    return bool(_TASK.search(" ".join((str(service), *service.words[-2:])))) and not why_it_ends(service)
+
+
+def why_it_ends(service: Service) -> str:
+    """Return why a command has ended with code 0, if that shows."""
+    command, spec, lines = " ".join(service.words).strip(), service.container.spec, log_lines(service)
+    if service.container.last_exit.get("exitCode") != 0:
+        return ""
+    if background := _BACKGROUND.search(command):
+        return f"'{next(filter(None, background.groups()))}' puts the server in the background"
+    if spec.get("stdin"):
+        return ""
+    if _PROMPT.fullmatch(command):
+        return f"{command} alone reads its input, which is closed without stdin_open: true"
+    if not (command or lines) and has_base_image(service):
+        return "it has no command, and the image's own is a prompt, which ends without stdin_open: true"
+    last = next((line for line in reversed(lines) if line.strip()), "")
+    # A Node.js server's socket would keep it alive, so it has chosen to exit.
+    if "Starting the development server" in last or _SERVER_START.search(last):
+        is_node = _NODE_COMMAND.match(command) or (not command and any(line.startswith("> ") for line in lines))
+        if is_node:
+            return "its server ended without a word, probably because its input is closed without stdin_open: true"
+    return ""
+
+
+def misread(failure: Failure) -> Finding | None:
+    """Explain a first word that only a shell understands, or that is passed to an entrypoint as an argument."""
+    service = failure.service
+    first = next(iter(service.words), "")
+    if not first or not failure.names(first):
+        return None
+    if failure.says("not found|no such file|cannot find module"):
+        step = f'Write sh -c "…" around the whole command line in {service.file}.'
+        if " " in first:
+            return failure.finding("its whole command line is one list item, and is taken for a program's name", step)
+        if re.fullmatch(r"cd|source|export|\w+=.*", first):
+            return failure.finding("its command begins with a shell's syntax, but no shell runs it", step)
+    refusal = r"(unknown|no such|unrecognized|unexpected|invalid) (sub)?(command|arguments?|choice)|can't open file"
+    is_program = _PROMPT.fullmatch(first) or first in ("npm", "celery", service.container.image_name)
+    is_refused = failure.says(rf"({refusal})\W+([\w/]*/)?{re.escape(first)}(?![\w.-])")
+    if is_program and is_refused and not service.container.spec.get("command"):
+        cause = f"its command is appended to the image's ENTRYPOINT, which gets {first} as an argument"
+        return failure.finding(cause, f"Give command only the arguments, or set entrypoint in {service.file}.")
+    return None

@@ -1,0 +1,112 @@
+"""A server refuses a request for its host name or size, or nginx has no route or no site for it.
+
+A developer tries a request once, so one is enough here, if the log and the project show that it cannot succeed.
+"""
+
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+
+from sextant._diagnosis.compose.failures import Failure, log_lines
+from sextant._diagnosis.compose.project import Service, services
+from sextant._diagnosis.dependencies import usual_ports
+from sextant._diagnosis.findings import Finding
+from sextant._diagnosis.pods import analysis_of
+from sextant._diagnosis.snapshot import FailingRoute, Snapshot
+from sextant._diagnosis.wording import listing
+
+_REFUSED_HOST = re.compile(r"""(?:HTTP_HOST header: '|Blocked hosts?: |This host \("|The host \[)([\w.-]+)""")
+_API = re.compile(r"/(api|graphql|backend|socket\.io|v\d)(?=/|$)")
+_ASSETS = re.compile(r"/(static|media|assets)(?=/)")
+_OWN_405 = re.compile(r'" 405 (15[078]|55[29]|560) ')
+"""The sizes of nginx's own error page: with and without its version, and its padding for browsers."""
+_WELCOME = re.compile(r'"GET / HTTP/[\d.]+" 200 61[25] ')
+_NGINX_ROOT = "/usr/share/nginx/html"
+
+
+def check(snapshot: Snapshot) -> Iterator[Finding]:
+    for service in services(snapshot):
+        if service.container.running and (finding := next(_faults(service), None)):
+            yield replace(finding, severity="warning")
+
+
+def _faults(service: Service) -> Iterator[Finding]:
+    analysis = analysis_of(service.snapshot, service.container)
+    errors = [Failure(service, error.message, "") for error in analysis.errors]
+    yield from filter(None, map(_refused_host, errors))
+    for route in analysis.refused_routes:
+        request = Failure(service, route.line, "")
+        reason = next((one for one in errors if f'request: "{route.method} {route.path}' in one.text), request)
+        yield from filter(None, (cause(route, reason) for cause in (_too_large, _unrouted, _unserved_assets)))
+    yield from _default_site(service)
+
+
+def _refused_host(failure: Failure) -> Finding | None:
+    """Explain the refusal of a name of the project. A stranger's name is refused on purpose."""
+    service, host = failure.service, _REFUSED_HOST.search(failure.text)
+    if not host:
+        return None
+    if "_" in host[1] and failure.says("not valid"):
+        cause = f"it refuses requests for {host[1]}, as a host name may not have an underscore"
+        return failure.finding(cause, "Call it by a name without one, or let the proxy pass on the client's Host.")
+    if host[1] not in (*service.hosts, "localhost", "127.0.0.1"):
+        return None
+    cause = f"it refuses requests for {host[1]}, which is not among its allowed hosts"
+    return failure.finding(cause, "Add that name to them, or let the proxy pass on the client's Host header.")
+
+
+def _too_large(route: FailingRoute, reason: Failure) -> Finding | None:
+    if not reason.says("client intended to send too large") or _has_served(reason.service, route.path, route.method):
+        return None
+    cause = f"it refuses {route.method} {route.path}, whose body exceeds nginx's client_max_body_size"
+    return reason.finding(cause, "Raise that limit, which is 1 MiB by default.")
+
+
+def _unrouted(route: FailingRoute, reason: Failure) -> Finding | None:
+    proxy, prefix = reason.service, _API.match(route.path)
+    is_static = reason.says(r"No such file or directory\), client") or _OWN_405.search(route.line)
+    if not prefix or not is_static or not _is_nginx(proxy) or _has_served(proxy, prefix[0]):
+        return None
+    servers = [one for one in proxy.others if one.listening.reachable and not usual_ports(one.container.image_name)]
+    if not servers or any(route.path in line for one in servers for line in log_lines(one)):
+        return None
+    cause = f"it takes {route.method} {route.path} for a static file, and answers {route.status}: "
+    cause += f"no location passes {prefix[0]} on to {listing(servers)}"
+    address = f"http://{servers[0]}:{servers[0].listening.reachable[0]}"
+    step = f"Add one such as 'location {prefix[0]} {{ proxy_pass {address}; }}', in a file that nginx loads."
+    return reason.finding(cause, step)
+
+
+def _unserved_assets(route: FailingRoute, reason: Failure) -> Finding | None:
+    """Explain a folder of static files of which nginx has found none, as it has no mount there."""
+    proxy, prefix = reason.service, _ASSETS.match(route.path)
+    file = reason.says(r'open\(\) "([^"]+)" failed \(2:')
+    if not prefix or not file or proxy.is_built or _has_served(proxy, prefix[0]) or proxy.mount_at(file[1]):
+        return None
+    cause = f"it looks for {route.path} at {file[1]}, where it has no mount, so it sees no other service's files"
+    step = f"Mount them there in {proxy.file}, or correct root or alias."
+    return reason.finding(cause, f"{step} It has: {listing(mount for mount in proxy.mounts if mount.source)}.")
+
+
+def _default_site(service: Service) -> Iterator[Finding]:
+    """Explain the image's welcome page in a service that mounts a site, but replaces neither page nor default."""
+    defaults = ("/etc/nginx/nginx.conf", "/etc/nginx/conf.d/default.conf", "/etc/nginx/templates/default.conf.template")
+    own = [mount for mount in service.mounts if mount.host_path and re.search("conf|html|www", mount.target)]
+    if service.container.image_name != "nginx" or any(map(service.mount_at, (*defaults, f"{_NGINX_ROOT}/index.html"))):
+        return
+    pages = [line for line in log_lines(service) if '"GET / ' in line]
+    if own and pages and not service.is_built and all(map(_WELCOME.search, pages)):
+        cause = f"it shows nginx's welcome page: the image's default site answers, in spite of {listing(own)}"
+        step = f"Mount the configuration at {defaults[1]}, or the pages at {_NGINX_ROOT}."
+        yield Failure(service, pages[-1], "").finding(cause, step)
+
+
+def _has_served(service: Service, prefix: str, method: str = "") -> bool:
+    tallies = analysis_of(service.snapshot, service.container).tallies.items()
+    own = (counts for (verb, path), counts in tallies if path.startswith(prefix) and method in ("", verb))
+    return any(failed < total for failed, total in own)
+
+
+def _is_nginx(service: Service) -> bool:
+    texts = (service.container.image_name, *(mount.target for mount in service.mounts), *log_lines(service))
+    return any("nginx" in text for text in texts)

@@ -1,0 +1,111 @@
+"""A service's files have the wrong owner, are another service's, or are left over from an earlier run."""
+
+import posixpath
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+
+from sextant._diagnosis.compose.failures import MISSING, Failure, all_errors, failures
+from sextant._diagnosis.compose.project import Mount, Service
+from sextant._diagnosis.findings import Finding
+from sextant._diagnosis.snapshot import Access, Snapshot
+from sextant._diagnosis.wording import listing
+
+_WRITE = r"(?<![\w/.-])(creat|writ|sav(e|ing)|stor(e|ing)|mkdir|touch|upload|unlink|renam|remov|mov(e|ing)|file_put)"
+_SECRETS = "/run/secrets/"
+
+
+def quiet_denials(snapshot: Snapshot) -> Iterator[Finding]:
+    """Report a failed use of a mount whose owner still forbids it, even if it was logged once and work goes on."""
+    for service, own in snapshot.derived(failures).items():
+        mounted = (error for error in all_errors(service) if any(map(service.mount_at, error.paths)))
+        if not own and (finding := next(filter(None, map(wrong_owner, mounted)), None)):
+            yield replace(finding, severity="warning")
+
+
+def wrong_owner(failure: Failure) -> Finding | None:
+    """Compare the owner and mode of the paths in a denial or a failed write with the user that the program has."""
+    service = failure.service
+    is_denied = failure.kind == "permission" and service.container.last_exit.get("exitCode") != 126
+    is_write = failure.kind in ("", "file") and failure.says(_WRITE)
+    for path in failure.paths if is_denied or is_write else ():
+        access, mount = service.snapshot.access.get((service.pods[0], path)), service.mount_at(path)
+        if not access or access.may_write or not (is_denied or mount):
+            continue
+        if not (mount and mount.is_read_only and access.may_read):
+            place = f"; it is on {mount}" if mount else ""
+            return failure.finding(_denial(access) + place, ownership_step(service, mount))
+    return None
+
+
+def ownership_step(service: Service, mount: Mount | None) -> str:
+    if not mount:
+        return f"Create and chown that path in the Dockerfile, or change user in {service.file}."
+    if mount.host_path:
+        return f"Correct the owner and mode of {mount.source}, or set user in {service.file}."
+    step = "A new volume gets the owner that the folder has in the image, or else root."
+    return f"{step} Create and chown the folder in the Dockerfile, and chown the existing volume once."
+
+
+def unwritable_mounts(service: Service) -> Iterator[str]:
+    for mount in service.mounts:
+        access = service.snapshot.access.get((service.pods[0], mount.target))
+        if access and not access.may_write and not mount.is_read_only:
+            yield _denial(access)
+
+
+def _denial(access: Access) -> str:
+    verb, owner = "write to" if access.may_read else "read", f"user {access.owner}" if access.owner else "root"
+    return f"its user {access.user} may not {verb} {access.path}, which belongs to {owner} with mode {access.mode:o}"
+
+
+def _ungranted_secret(failure: Failure) -> Finding | None:
+    service = failure.service
+    for path in failure.paths if failure.says(MISSING) else ():
+        if path.startswith(_SECRETS) and not service.mount_at(path):
+            given = listing(posixpath.basename(one.target) for one in service.mounts if one.target.startswith(_SECRETS))
+            cause = f"it reads the secret {path.removeprefix(_SECRETS)}, but its secrets are: {given}"
+            return failure.finding(cause, f"List it under the secrets of {service} in {service.file}, by that name.")
+    return None
+
+
+def _shared_data(failure: Failure) -> Finding | None:
+    service = failure.service
+    for mount in service.mounts if failure.kind == "lock" else ():
+        is_named = any(map(mount.covers, failure.paths)) or re.match(r"/var/lib/|/data\b", mount.target)
+        sharers = [one for one in service.others if one.container.running and mount in one.mounts]
+        if mount.source and is_named and sharers:
+            cause = f"its data is locked, and {listing(sharers)} runs on the same files through {mount}"
+            return failure.finding(cause, f"Give each server a volume of its own in {service.file}.")
+    return None
+
+
+def _stale_pid_file(failure: Failure) -> Finding | None:
+    if failure.service.container.running or not failure.says("already (running|exists)"):
+        return None
+    if not (file := next((path for path in failure.paths if path.endswith(".pid")), "")):
+        return None
+    cause = f"{file} is probably left from an earlier run, so it takes itself to be running already"
+    return failure.finding(cause, "Remove that file before the server starts, or keep it on a tmpfs.")
+
+
+def _mounted_elsewhere(failure: Failure) -> Finding | None:
+    """Explain a missing file that the service has at another path, or that only another service has mounted."""
+    service = failure.service
+    for path in failure.paths if failure.says(MISSING) and failure.kind != "interpreter" else ():
+        name = posixpath.basename(path)
+        if service.mount_at(path) or not path.startswith("/") or "." not in name:
+            continue
+        for mount in (mount for mount in service.mounts if mount.host_path):
+            source = service.snapshot.files.get(mount.host_path)
+            if name in (posixpath.basename(mount.host_path), *(source.entries if source else ())):
+                cause = f"it looks for {path}, but {mount} puts {name} elsewhere"
+                return failure.finding(cause, f"Make the path, working_dir and that mount agree in {service.file}.")
+        for other in () if service.is_built or failure.says("connect") else service.others:
+            if (theirs := other.mount_at(path)) and theirs.source:
+                cause = f"it looks for {path}, but lacks {theirs} that {other} has"
+                return failure.finding(cause, f"If they are to share those files, mount it in both in {service.file}.")
+    return None
+
+
+CAUSES = (_ungranted_secret, _shared_data, _stale_pid_file, _mounted_elsewhere)
