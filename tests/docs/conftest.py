@@ -42,6 +42,7 @@ class DemoShell:
         self.data = directory / "data"
         (directory / ".venv").symlink_to(sys.prefix)
         (directory / "src").symlink_to(ROOT / "src")
+        (directory / ".gitconfig").write_text("[user]\nname = reader\nemail = reader@example.com\n")
 
     def run(self, demo: Demo, tree: Path = ROOT) -> list[list[str]]:
         """The output of each step, with the examples of ``tree``."""
@@ -49,6 +50,7 @@ class DemoShell:
         marker = "@@@ next step @@@"
         port = "" if os.geteuid() == 0 else f"--port {free_port()}"  # root has a network of its own
         for name, text in demo.files:
+            (self.directory / name).parent.mkdir(exist_ok=True)
             (self.directory / name).write_text(text)
         setup = ["exec 2>&1 </dev/null", "ip link set lo up 2>/dev/null"]
         if demo.needs_cluster:
@@ -65,8 +67,11 @@ class DemoShell:
                 "touch up.log data/logs/none.log",
                 "set +m",
             ]
-        body = [line for step in demo.steps for line in (f"echo; echo '{marker}'", step.command)]
-        script = "\n".join([*setup, *body, f"echo; echo '{marker}'", "cat up.log", "cat data/logs/*.log >logs"])
+        body = [line for step in demo.steps for line in (f"echo; echo '{marker}'", step.script)]
+        ending = [f"echo; echo '{marker}'", f"cd '{self.directory}'", "cat up.log", "cat data/logs/*.log >logs"]
+        script = self._script("demo.sh", [*setup, *body, *ending])
+        if "simulated" in demo.kinds:
+            script = self._script("outer.sh", ["ip link set lo up 2>/dev/null", "exec sextant test -- bash demo.sh"])
         private = ["unshare", "--net"] if os.geteuid() == 0 else []
         path = f"{Path(sys.prefix) / 'bin'}:{os.environ['PATH']}"
         environment = {"PATH": path, "HOME": str(self.directory), "SEXTANT_DATA_DIR": str(self.data), "LANG": "C.UTF-8"}
@@ -75,7 +80,7 @@ class DemoShell:
         if "go" in demo.kinds:  # Go needs its settings, its caches and the network
             private, environment = [], {**os.environ, **environment, "HOME": str(Path.home())}
         result = subprocess.run(
-            [*private, "timeout", str(demo.timeout_seconds), "bash", self._script(script)],
+            [*private, "timeout", str(demo.timeout_seconds), "bash", script],
             cwd=self.directory,
             env=environment,
             capture_output=True,
@@ -88,9 +93,9 @@ class DemoShell:
         assert len(outputs) == len(demo.steps) + 2, result.stdout + result.stderr
         return outputs[1:]
 
-    def _script(self, text: str) -> Path:
-        path = self.directory / "demo.sh"
-        path.write_text(text)
+    def _script(self, name: str, lines: list[str]) -> Path:
+        path = self.directory / name
+        path.write_text("\n".join(lines))
         return path
 
 

@@ -39,6 +39,31 @@ def test_how_outputs_are_compared(compare, shown, seen, same):
     assert compare(shown, seen) is same
 
 
+FIRST_PAGE = """<!-- demo: programs -->
+```console
+$ sh -c 'trap "echo stopped >state; exit" INT; echo started; while :; do sleep 0.1; done'  # keeps running
+started
+$ echo >>attempts; wc -l <attempts  # after a moment
+2
+```"""
+NEXT_PAGE = """<!-- continues: docs/first.md -->
+<!-- demo: programs -->
+```console
+$ cat state  # after Ctrl-C
+stopped
+```"""
+
+
+@long_test
+def test_a_page_continues_another_and_comments_are_followed(demo_shell):
+    tree = demo_shell.directory
+    (tree / "docs").mkdir()
+    (tree / "docs/first.md").write_text(FIRST_PAGE)
+    (tree / "README.md").write_text(NEXT_PAGE)
+    (demo,) = demos(tree)
+    assert demo_shell.run(demo)[:-1] == [["started"], ["2"], ["stopped"]]
+
+
 RELEASED_PAGES = [
     "README.md",
     "docs/how-to/back-up-and-restore.md",

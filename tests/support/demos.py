@@ -3,7 +3,14 @@
 KIND is ``cluster`` (the control plane and a node; needs root, runc and a network namespace of its own), ``stack`` (the
 same with all default systems, as after ``make up``), ``api`` (the control plane alone), ``programs`` (nothing but what
 the page starts), or the same with more: ``go`` (Go and its module proxy), ``etcd`` (the real one) or ``runtime`` (what
-a node needs).
+a node needs). With ``simulated``, the shell runs under ``sextant test``.
+
+A page with ``<!-- continues: docs/PAGE.md -->`` goes on in that page's shell and cluster, and is part of its test.
+Three comments at the end of a command tell the test what they tell the reader:
+
+- ``# after a moment``: it is repeated until its output has the last line that the page shows.
+- ``# keeps running``: it goes to the background, and the next command waits for that line.
+- ``# after Ctrl-C``: the command that kept running is interrupted first.
 
 What is compared: the commands' output, with names, addresses, digests and ages made equal. A line ``...`` stands for
 any lines. A code block after ``<!-- file: NAME -->`` is a file in the folder of the shell.
@@ -11,13 +18,16 @@ any lines. A code block after ``<!-- file: NAME -->`` is a file in the folder of
 
 import os
 import re
+import shlex
 import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 _BLOCK = re.compile(r"<!-- demo: (\w+) -->\n```console\n(.*?)```", re.DOTALL)
-_FILE = re.compile(r"<!-- file: ([\w.]+) -->\n```\w+\n(.*?)```", re.DOTALL)
+_FILE = re.compile(r"<!-- file: ([\w./]+) -->\n```\w+\n(.*?)```", re.DOTALL)
+_CONTINUES = re.compile(r"<!-- continues: (\S+) -->")
+_PATIENCE_SECONDS = 150
 _VARYING = [
     (r"sha256:[0-9a-f]{64}", "DIGEST"),
     (r"#sign-in=\S+", "#sign-in=CODE"),
@@ -37,6 +47,28 @@ _VARYING = [
 class Step:
     command: str
     expected: list[str]
+
+    @property
+    def script(self) -> str:
+        """The command for bash, with what its comment asks of the reader."""
+        command, _, comment = self.command.rpartition("  # ")
+        match comment:
+            case "after a moment":
+                return self._repeated(command)
+            case "keeps running":
+                start = f"env --default-signal=INT {command} >~/running.log 2>&1 & running=$!"
+                return f"{start}\n{self._repeated('cat ~/running.log')}"
+            case "after Ctrl-C":
+                return f"kill -INT $running; wait $running; rm ~/running.log\n{command}"
+        return self.command
+
+    def _repeated(self, command: str) -> str:
+        awaited = shlex.quote(next(line for line in reversed(self.expected) if line != "..."))
+        return f"""
+            deadline=$((SECONDS + {_PATIENCE_SECONDS}))
+            until seen=$(exec 2>&1; {command}); [[ $seen == *{awaited}* ]] || ((SECONDS > deadline)); do sleep 1; done
+            echo "$seen"
+        """
 
 
 @dataclass(frozen=True)
@@ -59,7 +91,7 @@ class Demo:
 
     @property
     def needs_cluster(self) -> bool:
-        return not self.kinds <= {"programs", "go", "etcd", "runtime"}
+        return not self.kinds <= {"programs", "go", "etcd", "runtime", "simulated"}
 
     @property
     def timeout_seconds(self) -> int:
@@ -71,9 +103,12 @@ class Demo:
 
 def demos(tree: Path = ROOT) -> list[Demo]:
     pages = [tree / "README.md", *sorted(tree.glob("docs/**/*.md")), *sorted(tree.glob("examples/*/README.md"))]
+    texts = {page: page.read_text() for page in pages}
+    for page, text in list(texts.items()):
+        if continued := _CONTINUES.search(text):
+            texts[tree / continued[1]] += texts.pop(page)
     found = []
-    for page in pages:
-        text = page.read_text()
+    for page, text in texts.items():
         blocks = _BLOCK.findall(text)
         steps = tuple(step for _, block in blocks for step in _steps(block))
         if steps:
