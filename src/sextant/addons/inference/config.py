@@ -17,12 +17,15 @@ class Stage(Struct, frozen=True, forbid_unknown_fields=True):
     image_policy: ReadPath[str] = ""
     """A file of image policies, one of which must accept the module."""
     args: tuple[str, ...] = ()
+    """The module's arguments."""
     models: tuple[str, ...] = ()
     """The models that the module may call besides the source's own."""
     instances: Annotated[int, Meta(ge=1, le=64)] = 1
+    """Several instances take frames in turn, which lets the model batch them."""
     timeout_seconds: Annotated[float, Meta(gt=0, le=3600)] = 5
     """The time limit for one frame, including the models that the module calls."""
     memory_bytes: Annotated[int, Meta(gt=0, le=4 << 30)] = 256 << 20
+    """The memory limit of an instance."""
 
 
 class Source(Struct, frozen=True, forbid_unknown_fields=True):
@@ -32,11 +35,17 @@ class Source(Struct, frozen=True, forbid_unknown_fields=True):
     """
 
     model: str
+    """The model that gets the frames."""
     command: Annotated[tuple[str, ...], Meta(min_length=1)]
+    """The program and its arguments."""
     shape: tuple[Annotated[int, Meta(gt=0)], ...] = ()
+    """A frame's shape. It is needed if the model leaves it open, and with ``wasm``."""
     deadline_ms: Annotated[float, Meta(gt=0)] = 100
+    """A frame that has waited longer is dropped."""
     queue: Annotated[int, Meta(gt=0)] = 8
+    """When more frames wait, the oldest is dropped."""
     results: OutputFile[str] = os.devnull
+    """The file that gets a line of JSON for each frame."""
     results_max_bytes: Annotated[int, Meta(ge=0)] = 100 << 20
     """The size at which the results file is rotated to ``NAME.1``, replacing the previous one. 0 disables rotation."""
     name: str = ""
@@ -46,6 +55,7 @@ class Source(Struct, frozen=True, forbid_unknown_fields=True):
     silence_seconds: Annotated[float, Meta(ge=0, le=1e9)] = 15
     """How long the program may go without a frame before it is restarted. 0 means no limit."""
     wasm: Stage | None = None
+    """A WebAssembly module that gets the frames in place of the model."""
 
     def __post_init__(self) -> None:
         if self.wasm and not self.shape:

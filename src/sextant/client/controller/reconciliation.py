@@ -205,6 +205,7 @@ class Context(Generic[C]):
             await self._in.client.delete(resource, name, namespace, options=options)
 
     def event(self, kind: EventType, reason: str, message: str) -> None:
+        """Record a "Normal" or "Warning" event. After 25 events, an object gets only one every five minutes."""
         self._in.recorder.event(self._raw, kind, reason, message)
 
     async def prune(self, owned: list[SharedInformer]) -> None:

@@ -1,4 +1,4 @@
-"""What ``why`` would newly find: those of its rules that need neither logs nor connections, run before and after.
+"""New findings of ``sextant why``, from those of its rules that need neither logs nor connections.
 
 The rules about starting pods and about backends run in ``workloads`` and ``traffic``; ``clients`` has host names.
 """

@@ -1,4 +1,4 @@
-"""Paths that network policies close, where no variable or command proves that they are used."""
+"""Connections that NetworkPolicies no longer allow, even if no variable or command names them."""
 
 from collections.abc import Iterator
 

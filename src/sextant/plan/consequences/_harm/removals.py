@@ -1,4 +1,4 @@
-"""Removals that no reference in a pod's spec shows: whole programs, and what programs read through the API."""
+"""Deleted workloads, and deleted objects that programs read through the API rather than by a pod's spec."""
 
 import re
 from collections.abc import Iterator

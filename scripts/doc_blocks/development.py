@@ -1,0 +1,207 @@
+"""Lists for the developer's reference pages: Compose, test, plan, pipelines, inference and operators."""
+
+import ast
+import inspect
+import re
+from collections.abc import Callable, Iterator
+from dataclasses import fields
+from itertools import pairwise
+from pathlib import Path
+from typing import Any
+
+import click
+import msgspec
+import yaml
+
+from doc_blocks import names, table
+from sextant.addons.inference.config import Source, Stage
+from sextant.apimachinery.admission import Review, admission_rule
+from sextant.cli._compose.docker.syntax import docker
+from sextant.cli.main import cli
+from sextant.client.controller import Context, Operator, crd
+from sextant.dev.composefile.schema import SERVICE
+from sextant.dev.composefile.shapes import Record
+from sextant.plan.consequences._harm.checks import _JUDGES
+
+SOURCE = Path(__file__).resolve().parents[2] / "src/sextant"
+
+COMPOSE_SECTIONS = {
+    "build", "develop", "deploy", "deploy.resources", "deploy.resources.limits", "deploy.resources.reservations",
+    "deploy.restart_policy",
+}  # fmt: skip
+READ_INDIRECTLY = {
+    "attach", "build.additional_contexts", "cap_add", "cap_drop", "configs", "cpus", "deploy.resources.limits.cpus",
+    "deploy.resources.limits.memory", "deploy.resources.reservations.memory", "env_file", "extends", "ipc", "mem_limit",
+    "mem_reservation", "pid", "secrets",
+}  # fmt: skip
+"""The keys that are read by a computed name, or outside the translation."""
+
+
+def compose_keys() -> str:
+    """Divide the schema's keys by whether the translation takes them. It warns of those that it leaves."""
+    code = "".join(path.read_text() for path in (SOURCE / "dev/compose").glob("*.py"))
+    taken = READ_INDIRECTLY.union(re.findall(r'service\.take\("([\w.]+)"', code))
+    taken.discard("label_file")  # it only adds to the labels
+    keys = set(_compose_paths(SERVICE)) - {"provider"}  # such a service is left out
+    return (
+        f"**Supported:** {names(sorted(keys & taken))}.\n\n**Ignored with a warning:** {names(sorted(keys - taken))}."
+    )
+
+
+def _compose_paths(record: Record, prefix: str = "") -> Iterator[str]:
+    for key, shape in record.fields.items():
+        if isinstance(shape, Record) and prefix + key in COMPOSE_SECTIONS:
+            yield from _compose_paths(shape, f"{prefix}{key}.")
+        else:
+            yield prefix + key
+
+
+def compose_commands() -> str:
+    rows = [
+        (f"[`{name}`](cli.md#sextant-compose-{name})", _flags(command))
+        for name, command in _subcommands(_command("compose"))
+    ]
+    return table(["Command", "Flags"], rows)
+
+
+def docker_commands() -> str:
+    rows = [
+        (f"`{name}`", _flags(command))
+        for name, command in _subcommands(docker)
+        if not name.startswith(("compose", "container"))  # listed above, and synonyms
+    ]
+    return table(["Command", "Flags"], rows)
+
+
+def test_commands() -> str:
+    rows = [
+        (f"[`sextant test {name}`](cli.md#sextant-test-{name})", command.get_short_help_str(200))
+        for name, command in _subcommands(_command("test"))
+    ]
+    return table(["Command", "Effect"], rows)
+
+
+def _command(name: str) -> click.Command | None:
+    return cli.get_command(click.Context(cli), name)
+
+
+def _subcommands(group: click.Command | None, prefix: str = "") -> Iterator[tuple[str, click.Command]]:
+    assert isinstance(group, click.Group), "it has subcommands"
+    context = click.Context(group)
+    for name in group.list_commands(context):
+        command = group.get_command(context, name)
+        if isinstance(command, click.Group):
+            yield from _subcommands(command, f"{prefix}{name} ")
+        elif command and not command.hidden:
+            yield prefix + name, command
+
+
+def _flags(command: click.Command) -> str:
+    return names(max(one.opts, key=len) for one in command.params if isinstance(one, click.Option) and not one.hidden)
+
+
+def plan_checks() -> str:
+    return "\n".join(f"- {_docstring(judge).splitlines()[0]}" for judge in _JUDGES)
+
+
+def pipeline_tasks() -> str:
+    rows = []
+    for task in yaml.safe_load_all((SOURCE / "addons/pipelines/catalogue.yaml").read_text()):
+        spec = task["spec"]
+        parameters = "<br>".join(map(_task_parameter, spec.get("params", ())))
+        workspaces = ", ".join(
+            f"`{one['name']}`" + (" (optional)" if one.get("optional") else "") for one in spec.get("workspaces", ())
+        )
+        rows.append((f"`{task['metadata']['name']}`", spec["description"], parameters, workspaces))
+    return table(["Task", "Purpose", "Parameters and defaults", "Workspaces"], rows)
+
+
+def _task_parameter(parameter: dict[str, Any]) -> str:
+    default = f"={_json(parameter['default'])}" if "default" in parameter else ""
+    return f"`{parameter['name']}{default}` {parameter.get('description', '')}".strip()
+
+
+def instrumentation_packages() -> str:
+    assets = SOURCE / "addons/instrumentation/assets"
+    python, nodejs, java = ((assets / f"{name}.lock").read_text() for name in ("python", "nodejs", "java"))
+    python_sdks = re.findall(r"(\S+) opentelemetry-sdk==(\S+)", python)
+    (nodejs_sdk,) = re.findall(r"sdk-trace-node (\S+)", nodejs)
+    (agent,) = re.findall(r"javaagent-(\S+)\.jar", java)
+    rows = [
+        ("Python", ", ".join(f"{sdk} from Python {oldest}" for oldest, sdk in python_sdks), _instrumented(python)),
+        ("Node.js", nodejs_sdk, _instrumented(nodejs)),
+        ("Java", agent, "all of the agent's"),
+    ]
+    return table(["Language", "SDK or agent", "Instrumentations"], rows)
+
+
+def _instrumented(lock: str) -> str:
+    return ", ".join(sorted(set(re.findall(r"opentelemetry[-/]instrumentation-([\w-]+)", lock))))
+
+
+def frame_source_keys() -> str:
+    return _keys(Source)
+
+
+def camera_stage_keys() -> str:
+    return _keys(Stage)
+
+
+def _keys(struct: type[msgspec.Struct]) -> str:
+    """Return a table of a configuration's fields, each with the docstring below it."""
+    (definition,) = ast.parse(inspect.getsource(struct)).body
+    assert isinstance(definition, ast.ClassDef), "a struct is a class"
+    meanings = {
+        ast.unparse(field.target): ast.literal_eval(below.value).replace("``", "`")
+        for field, below in pairwise(definition.body)
+        if isinstance(field, ast.AnnAssign) and isinstance(below, ast.Expr)
+    }
+    rows = [
+        (f"`{field.name}`", "required" if field.required else f"`{_json(field.default)}`", meanings[field.name])
+        for field in msgspec.structs.fields(struct)
+    ]
+    return table(["Key", "Default", "Meaning"], rows)
+
+
+def operator_kinds() -> str:
+    return _function("@", crd)
+
+
+def operator_decorators() -> str:
+    members = (
+        "reconciler", "timer", "daemon", "on_delete", "on_startup", "on_shutdown", "health_check", "validator",
+        "mutator", "converter",
+    )  # fmt: skip
+    return "\n\n".join(_function("@app.", getattr(Operator, name)) for name in members)
+
+
+def operator_context() -> str:
+    methods = [
+        _function("ctx.", getattr(Context, name)) for name in ("apply", "get", "patch", "delete", "event", "now")
+    ]
+    properties = [f"**`ctx.{name}`**<br>\n{_docstring(getattr(Context, name))}" for name in ("client", "logger")]
+    return "\n\n".join(methods + properties)
+
+
+def admission_rules() -> str:
+    return f"{_function('@', admission_rule)}\n\n`review` has {names(field.name for field in fields(Review))}."
+
+
+def _function(prefix: str, function: Callable[..., object]) -> str:
+    """Return how a function is called, without types, and its docstring."""
+    parameters = [one for one in inspect.signature(function).parameters.values() if one.name != "self"]
+    signature = str(inspect.Signature([one.replace(annotation=one.empty) for one in parameters]))
+    signature = re.sub(r"<(?:class '|function )(\w+)[^>]*>", r"\1", signature)
+    if signature == "(function)":  # a decorator without arguments
+        signature = ""
+    return f"**`{prefix}{function.__name__}{signature}`**<br>\n{_docstring(function)}"
+
+
+def _docstring(member: object) -> str:
+    text = inspect.getdoc(member)
+    assert text, f"{member} has a docstring"
+    return text.replace("``", "`")
+
+
+def _json(value: object) -> str:
+    return msgspec.json.encode(value).decode()
