@@ -1,6 +1,6 @@
 """Install each Helm chart of a folder with stand-in images, and report what does not start.
 
-Each chart gets a throwaway cluster in namespaces of its own. See docs/how-to/check-charts.md.
+Each chart gets a throwaway cluster in namespaces of its own. See docs/contributing/check-charts.md.
 """
 
 import argparse
