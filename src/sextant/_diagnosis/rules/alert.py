@@ -1,4 +1,4 @@
-"""A Prometheus alert is firing."""
+"""A Prometheus alert is firing, other than ``Watchdog``, ``InfoInhibitor`` and those of severity info or none."""
 
 from collections.abc import Iterator, Mapping
 

@@ -1,4 +1,7 @@
-"""An Application of Argo CD cannot be rendered or synced, or is degraded. It has no Ready condition to say so."""
+"""An Application of Argo CD cannot be rendered or synced, or is degraded.
+
+It has no Ready condition to say so.
+"""
 
 from collections.abc import Iterator
 
