@@ -112,7 +112,8 @@ def connect(
         )
 
     # As in client-go, any other credential takes precedence, and a plug-in's is never sent in the clear.
-    plugin = config.exec_plugin if is_tls and not (has_token or config.username or config.cert_data) else None
+    program = None if config.cert_data else config.exec_plugin
+    plugin = (config.oidc_user or program) if is_tls and not (has_token or config.username) else None
     return RestClient(
         exec_transport.ExecTransport(plugin, config, open_transport, used_clock) if plugin else open_transport(config),
         user_agent=user_agent,
@@ -140,9 +141,10 @@ def _following(config: ClientConfig) -> ClientTLS:
     if config.source is None or config.cert_data is None:
         return tls
     file, cluster, user = config.source
+    is_trusted = bool(config.exec_plugin or config.oidc_user)
 
     def read() -> ClientTLS:
-        fresh = load_file(file).client_config(cluster=cluster, user=user, allow_exec=bool(config.exec_plugin))
+        fresh = load_file(file).client_config(cluster=cluster, user=user, allow_exec=is_trusted)
         if fresh.server != config.server or not _is_same_user(fresh, config):
             return tls  # the file is about another cluster or user now, or the caller has chosen its own
         authority = fresh.ca_data if config.ca_data else None

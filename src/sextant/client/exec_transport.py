@@ -5,11 +5,13 @@ import base64
 import ssl
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
+from sextant.client._oidc_user import OIDCUser
 from sextant.client.exec_plugin import Credential, ExecConfig, ExecPluginError, run_plugin
 from sextant.client.kubeconfig import ClientConfig
 from sextant.foundation.clock import Clock
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import (
     ClientResponse,
@@ -21,6 +23,11 @@ from sextant.wire.http.messages import (
     UpgradeRefusedError,
     WebSocket,
 )
+
+if TYPE_CHECKING:
+    from sextant.client import _oidc as oidc
+else:
+    oidc = DeferredModule("sextant.client._oidc")
 
 T = TypeVar("T")
 Pairs = Iterable[tuple[str, str]]
@@ -35,7 +42,7 @@ class ExecTransport:
 
     def __init__(
         self,
-        plugin: ExecConfig,
+        plugin: ExecConfig | OIDCUser,
         config: ClientConfig,
         open_transport: Callable[[ClientConfig], Transport],
         clock: Clock,
@@ -118,6 +125,9 @@ class ExecTransport:
         return await send(self._transports[-1], [*headers, *bearer])
 
     async def _renew(self) -> Credential:
+        if isinstance(self._plugin, OIDCUser):
+            self._credential = await oidc.id_token(self._plugin, self._clock)
+            return self._credential
         credential = await run_plugin(self._plugin, self._cluster_info(), self._clock)
         certificate = (credential.client_certificate_data or "").encode() or None
         if certificate != self._config.cert_data:

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
+from sextant.client._oidc_user import OIDCUser
 from sextant.foundation import yamlio
 from sextant.foundation._platform.folders import kube_home
 from sextant.foundation._platform.text import read_text
@@ -69,6 +70,8 @@ class ClientConfig:
     """The kubeconfig file, cluster name and user name this came from, for reloading renewed certificates."""
     exec_plugin: "plugins.ExecConfig | None" = field(default=None, hash=False, repr=False, kw_only=True)
     """The program that gives the credential if no other is set. It must not come from an untrusted place."""
+    oidc_user: OIDCUser | None = field(default=None, repr=False, kw_only=True)
+    """Where the ID token is kept and renewed, if no other token is set. It must not come from an untrusted place."""
 
     def current_token(self) -> str:
         """Return the bearer token. A token file is reread on each call, because it is rotated in place.
@@ -113,6 +116,8 @@ class Kubeconfig:
     extensions: list[JSONObject] = field(default_factory=list)
     file: Path | None = field(default=None, compare=False, repr=False, kw_only=True)
     """The path of the kubeconfig file, if it was loaded from a single file."""
+    user_files: dict[str, Path] = field(default_factory=dict, compare=False, repr=False, kw_only=True)
+    """The file that defines each user."""
 
     @classmethod
     def from_document(cls, document: Mapping[str, Any], base: Path | None = None) -> "Kubeconfig":
@@ -130,6 +135,7 @@ class Kubeconfig:
 
     def merge(self, other: "Kubeconfig") -> None:
         """Merge in the entries of ``other`` that are not defined here."""
+        self.user_files |= {name: file for name, file in other.user_files.items() if name not in self.users}
         for section in _SECTIONS:
             mine: dict[str, JSONObject] = getattr(self, section)
             for name, value in getattr(other, section).items():
@@ -159,7 +165,7 @@ class Kubeconfig:
         """Resolve a kubeconfig context, by default the current one, to a client configuration.
 
         ``cluster`` and ``user`` override the names in the context. ``allow_exec`` lets the kubeconfig name a program to
-        run: pass it only for a file that the process's user has chosen.
+        run, or an OIDC issuer to call: pass it only for a file that the process's user has chosen.
 
         Raises:
             KubeconfigError: the context, cluster or user is missing or unusable.
@@ -173,7 +179,9 @@ class Kubeconfig:
         found = _named(self.clusters, "cluster", cluster_name)
         user_name = user or entry.get("user", "")
         identity = _named(self.users, "user", user_name) if user_name else {}
-        resolved = _resolve(found, identity, entry.get("namespace") or "default")
+        file = self.user_files.get(user_name) if allow_exec else None
+        oidc_user = OIDCUser.of(file, user_name, identity.get("auth-provider")) if file else None
+        resolved = _resolve(found, identity, entry.get("namespace") or "default", oidc_user)
         if identity.get("exec") is not None:
             resolved = replace(resolved, exec_plugin=_exec_plugin(found, identity, is_allowed=allow_exec))
         return replace(resolved, source=(self.file, cluster_name, user_name)) if self.file else resolved
@@ -233,6 +241,7 @@ def load_file(path: Path) -> Kubeconfig:
             raise KubeconfigError(f'error loading config file "{path}": {section}: want a list of "name" and "{entry}"')
     config = Kubeconfig.from_document(document, path.absolute().parent)
     config.file = path.absolute() if path.is_file() else None
+    config.user_files = dict.fromkeys(config.users, config.file) if config.file else {}
     return config
 
 
@@ -323,7 +332,7 @@ def _exec_plugin(cluster: JSONObject, user: JSONObject, *, is_allowed: bool) -> 
 
 
 def _provider_token(provider: object) -> str:
-    """Return the ID token that kubectl keeps in an ``auth-provider``. Renewing it is left to kubectl."""
+    """Return the ID token that kubectl keeps in an ``auth-provider``, for a client that may not renew it."""
     match provider:
         case None:
             return ""
@@ -342,7 +351,7 @@ def _provider_token(provider: object) -> str:
     )
 
 
-def _resolve(cluster: JSONObject, user: JSONObject, namespace: str) -> ClientConfig:
+def _resolve(cluster: JSONObject, user: JSONObject, namespace: str, oidc_user: OIDCUser | None) -> ClientConfig:
     if not cluster.get("server"):
         raise KubeconfigError("the cluster has no server address")
     scheme = (cluster.get("proxy-url") or "http").partition("://")[0].rpartition("@")[2]
@@ -357,7 +366,8 @@ def _resolve(cluster: JSONObject, user: JSONObject, namespace: str) -> ClientCon
         server_name=cluster.get("tls-server-name", ""),
         cert_data=_bytes(user, "client-certificate"),
         key_data=_bytes(user, "client-key"),
-        token=user.get("token") or _provider_token(user.get("auth-provider")),
+        token=user.get("token") or ("" if oidc_user else _provider_token(user.get("auth-provider"))),
+        oidc_user=oidc_user,
         token_file=Path(token_file) if token_file else None,
         username=user.get("username", ""),
         password=user.get("password", ""),

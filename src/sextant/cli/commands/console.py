@@ -87,7 +87,8 @@ def console(print_url: bool, data_dir: Path | None, port: int | None, connection
         config = client_config(connection)
     config = replace(config, namespace=connection.namespace or config.namespace)
     known, has_console = _local_sources(layout, config)
-    if port or any(sources.values()) or not has_console or config.exec_plugin:  # a plug-in runs as the user
+    has_plugin = config.exec_plugin or config.oidc_user  # it runs as the user
+    if port or any(sources.values()) or not has_console or has_plugin:
         given = known | {name: url for name, url in sources.items() if url}
         return _serve_for(config, _configuration(port or 0, given), layout, print_url=print_url)
 

@@ -71,7 +71,7 @@ class ConsoleServer:
     async def _serve_link(self, request: Request) -> Response:
         try:
             config = msgspec.json.decode(await request.body(_MAX_CREDENTIALS_BYTES), type=ClientConfig)
-            if config.exec_plugin is not None:
+            if config.exec_plugin is not None or config.oidc_user is not None:
                 return refusal(failure(400, "BadRequest", "the cluster's console runs no credential plug-in"))
             query = request.query()
             toolbox = Toolbox(query["toolbox"][0], query["node"][0]) if {"toolbox", "node"} <= query.keys() else None
