@@ -14,10 +14,14 @@ from tests.support.demos import ROOT, Demo, demos, matches, missing_for
 LONG_PAGES = {
     "docs/how-to/back-up-and-restore.md",
     "docs/how-to/monitor-an-application.md",
+    "docs/how-to/operate-the-store.md",
     "docs/how-to/run-an-application.md",
+    "docs/how-to/save-and-restore-snapshots.md",
+    "docs/how-to/serve-models.md",
     "docs/how-to/use-kubernetes-from-python.md",
     "docs/how-to/use-macos-or-windows.md",
     "docs/how-to/use-the-cri-from-python.md",
+    "docs/how-to/use-the-mesh.md",
     "docs/tutorials/test-with-go.md",
     "docs/tutorials/test-with-python.md",
     "examples/01-hello/README.md",
@@ -40,6 +44,8 @@ class DemoShell:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.data = directory / "data"
+        self.stand_ins = {"/var/lib/sextant": self.data, "/mnt/ssd": directory / "ssd"}
+        (directory / "ssd").mkdir()
         (directory / ".venv").symlink_to(sys.prefix)
         (directory / "src").symlink_to(ROOT / "src")
         (directory / ".gitconfig").write_text("[user]\nname = reader\nemail = reader@example.com\n")
@@ -53,6 +59,8 @@ class DemoShell:
             (self.directory / name).parent.mkdir(exist_ok=True)
             (self.directory / name).write_text(text)
         setup = ["exec 2>&1 </dev/null", "ip link set lo up 2>/dev/null"]
+        if "lan" in demo.kinds:
+            setup.append("ip link add lan up type bridge && ip address add 192.0.2.1/24 dev lan")
         if demo.needs_cluster:
             setup += [
                 "trap 'kill $(jobs -p) 2>/dev/null; sextant down' EXIT",
@@ -67,7 +75,7 @@ class DemoShell:
                 "touch up.log data/logs/none.log",
                 "set +m",
             ]
-        body = [line for step in demo.steps for line in (f"echo; echo '{marker}'", step.script)]
+        body = [line for step in demo.steps for line in (f"echo; echo '{marker}'", self._with_own_paths(step.script))]
         ending = [f"echo; echo '{marker}'", f"cd '{self.directory}'", "cat up.log", "cat data/logs/*.log >logs"]
         script = self._script("demo.sh", [*setup, *body, *ending])
         if "simulated" in demo.kinds:
@@ -89,9 +97,19 @@ class DemoShell:
             check=False,
         )
         assert result.returncode == 0, result.stdout
-        outputs = [part.strip("\n").split("\n") for part in result.stdout.split(marker)]
+        outputs = [part.strip("\n").split("\n") for part in self._with_shown_paths(result.stdout).split(marker)]
         assert len(outputs) == len(demo.steps) + 2, result.stdout + result.stderr
         return outputs[1:]
+
+    def _with_own_paths(self, script: str) -> str:
+        for shown, own in self.stand_ins.items():
+            script = script.replace(shown, str(own))
+        return script
+
+    def _with_shown_paths(self, output: str) -> str:
+        for shown, own in self.stand_ins.items():
+            output = output.replace(str(own), shown)
+        return output
 
     def _script(self, name: str, lines: list[str]) -> Path:
         path = self.directory / name

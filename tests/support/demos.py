@@ -3,7 +3,8 @@
 KIND is ``cluster`` (the control plane and a node; needs root, runc and a network namespace of its own), ``stack`` (the
 same with all default systems, as after ``make up``), ``api`` (the control plane alone), ``programs`` (nothing but what
 the page starts), or the same with more: ``go`` (Go and its module proxy), ``etcd`` (the real one) or ``runtime`` (what
-a node needs). With ``simulated``, the shell runs under ``sextant test``.
+a node needs). With ``simulated``, the shell runs under ``sextant test``. ``kubectl`` and ``ctr`` need that program,
+``lan`` gives the machine the address 192.0.2.1, and ``ports`` are programs on well-known ports.
 
 A page with ``<!-- continues: docs/PAGE.md -->`` goes on in that page's shell and cluster, and is part of its test.
 Three comments at the end of a command tell the test what they tell the reader:
@@ -14,6 +15,9 @@ Three comments at the end of a command tell the test what they tell the reader:
 
 What is compared: the commands' output, with names, addresses, digests and ages made equal. A line ``...`` stands for
 any lines. A code block after ``<!-- file: NAME -->`` is a file in the folder of the shell.
+``/var/lib/sextant`` and ``/mnt/ssd`` stand for folders of the test.
+
+A transcript that needs more, such as several machines, has no mark. A test that has those calls ``assert_shown``.
 """
 
 import os
@@ -32,13 +36,16 @@ _VARYING = [
     (r"sha256:[0-9a-f]{64}", "DIGEST"),
     (r"#sign-in=\S+", "#sign-in=CODE"),
     (r"hello-[a-z0-9]{6,10}-[a-z0-9]{5}\b", "hello-POD"),
+    (r"payments-[a-z0-9]{6,10}-[a-z0-9]{5}\b", "payments-POD"),
     (r"\b[0-9a-f]{12}\b", "ID"),
-    (r"\b1(0|27)(\.\d+){3}\b", "IP"),
+    (r"\b1(0|27)(\.\d+){3}(?!\d)", "IP"),
+    (r"(ready(:| at) https://IP):\d+", r"\1:PORT"),
+    (r"(leader|follower) +healthy +[\d.]+", "voter healthy VERSION"),
     (r"\b\d{4}-\d\d-\d\dT[0-9:.]+Z", "TIME"),
     (r"\b(\d+[dhms])+\b", "AGE"),
     (r"v\d+\.\d+\.\d+(\+sextant[.\d]*)?", "VERSION"),
     (r"(Python )\d+\.\d+\.\d+", r"\1VERSION"),
-    (r"\b\d+\.\d+MB\b", "SIZE"),
+    (r"\b\d+\.\d+ ?MB\b", "SIZE"),
     (r"(process|pid) \d+", r"\1 N"),
 ]
 
@@ -91,7 +98,7 @@ class Demo:
 
     @property
     def needs_cluster(self) -> bool:
-        return not self.kinds <= {"programs", "go", "etcd", "runtime", "simulated"}
+        return not self.kinds <= {"programs", "go", "etcd", "runtime", "simulated", "ports"}
 
     @property
     def timeout_seconds(self) -> int:
@@ -155,11 +162,25 @@ def matches(expected: list[str], actual: list[str]) -> bool:
     return re.fullmatch(pattern, "".join(f"{line}\n" for line in normal(actual))) is not None
 
 
+def transcripts(text: str) -> list[Step]:
+    """The steps of all ``console`` blocks, with or without a mark."""
+    return [step for block in re.findall(r"```console\n(.*?)```", text, re.DOTALL) for step in _steps(block)]
+
+
+def assert_shown(how_to: str, command: str, output: str) -> None:
+    """Fail unless the how-to shows this output for the command."""
+    text = (ROOT / "docs/how-to" / how_to).read_text()
+    (step,) = (step for step in transcripts(text) if step.command == command)
+    assert matches(step.expected, output.splitlines()), f"{how_to} does not show this for {command}:\n{output}"
+
+
 def missing_for(demo: Demo) -> str:
     """Why the demonstration cannot run here; empty if it can."""
-    for program in demo.kinds & {"go", "etcd"}:
+    for program in demo.kinds & {"ctr", "kubectl", "go", "etcd"}:
         if not shutil.which(program):
             return f"{program} is not installed"
+    if "ports" in demo.kinds and os.geteuid() != 0:
+        return "well-known ports need a network of their own, and so root"
     if not demo.needs_node and "runtime" not in demo.kinds:
         return ""
     if os.geteuid() != 0:
