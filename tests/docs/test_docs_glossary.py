@@ -1,4 +1,4 @@
-"""The glossary points at modules that exist."""
+"""The package map's terms point at modules that exist."""
 
 import re
 from pathlib import Path
@@ -7,7 +7,7 @@ ROOT = Path(__file__).parents[2]
 
 
 def test_every_module_in_the_glossary_exists():
-    lines = (ROOT / "docs/explanation/glossary.md").read_text().splitlines()
+    lines = (ROOT / "docs/contributing/package-map.md").read_text().partition("\n## etcd\n")[2].splitlines()
     last_cells = [line.split("|")[-2] for line in lines if line.startswith("|")]
     paths = [ROOT.joinpath("src/sextant", *name.split(".")) for name in re.findall(r"`(.+?)`", " ".join(last_cells))]
     assert paths

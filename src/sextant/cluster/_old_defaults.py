@@ -1,7 +1,7 @@
 """The defaults of release 0.1.0, which a cluster keeps if that release, or an earlier one, made it.
 
 Release 0.2.0 changed some defaults on which a cluster's workloads and scripts can depend. ``ClusterSettings.defaults``
-names the release whose defaults apply, and ``up --defaults`` changes it. docs/how-to/upgrade.md has the differences.
+names the release whose defaults apply, and ``up --defaults`` changes it. See docs/reference/old-defaults.md.
 """
 
 from typing import Final
