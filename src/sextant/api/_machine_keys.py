@@ -1,4 +1,4 @@
-"""Binds a node's name to the machine that has joined under it. See docs/format/removed-nodes.md.
+"""Binds a node's name to the machine that has joined under it. See docs/format/machines.md.
 
 A machine makes a key once, and notes the public half on its Node. While that Node exists, a join token yields a
 certificate of its name only for a request that the key has signed. Upstream counterpart: k3s's node password.

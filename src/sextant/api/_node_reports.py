@@ -1,4 +1,4 @@
-"""How the ports that a rootless node has on loopback reach the status of Services: docs/format/published-ports.md."""
+"""How the ports that a rootless node has on loopback reach the status of Services: docs/format/node.md."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""The ConfigMap in which control planes record the state of the bundled parts. See docs/format/bundled-parts.md."""
+"""The ConfigMap in which control planes record the state of the bundled parts. See docs/format/control-plane.md."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""The records of the change history, as the API server stores and serves them; see ``docs/format/history.md``."""
+"""The records of the change history, as the API server stores and serves them; see ``docs/format/control-plane.md``."""
 
 from collections.abc import Iterator
 from typing import Any, Final, Literal

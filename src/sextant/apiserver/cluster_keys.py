@@ -1,7 +1,7 @@
 """Checks that all API servers on a shared store have the same certificate authorities and token signing key.
 
 Otherwise one server would reject the tokens and certificates of another. The first server records fingerprints of its
-public keys; see docs/format/shared-store.md.
+public keys; see docs/format/machines.md.
 """
 
 from pathlib import Path

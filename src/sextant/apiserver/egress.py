@@ -2,7 +2,7 @@
 
 Exemptions cover the destinations that stored objects already use. They are recorded once per store, at the first start
 of a release that has the policy. No request has been served by then, so nobody can gain an exemption by creating or
-editing an object. See docs/format/egress-exemptions.md.
+editing an object. See docs/format/control-plane.md.
 """
 
 import logging

@@ -1,7 +1,7 @@
 """Records the ports and addresses that stored objects claim, so that nodes go on honouring them.
 
 That happens once per store, before the first request of a release that has the port policy, so nobody can gain an
-exemption by creating or editing an object. See docs/format/port-exemptions.md.
+exemption by creating or editing an object. See docs/format/control-plane.md.
 """
 
 import logging

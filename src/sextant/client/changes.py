@@ -12,7 +12,7 @@ from sextant.foundation.errors import SextantError
 async def list_changes(client: RestClient, since: float = 0, **parameters: str | int) -> ChangeList | None:
     """Return the records from the Unix time ``since`` on, or None if the server keeps no history.
 
-    ``parameters`` are those of the query, as in ``docs/format/history.md``; empty and false ones are left out.
+    ``parameters`` are those of the query, as in ``docs/format/control-plane.md``; empty and false ones are left out.
 
     Raises:
         StatusError: the user may not read the kind or the object that is named, or the archive is unavailable.

@@ -1,4 +1,4 @@
-"""Asks the nodes for the files that a project's pods have left there, as docs/format/kept-layers.md describes."""
+"""Asks the nodes for the files that a project's pods have left there, as docs/format/node.md describes."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field

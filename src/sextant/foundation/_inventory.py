@@ -7,7 +7,7 @@ it is kept outside the directories that it describes:
 - A volume belongs to a pod, so it has no such file and may be empty. An empty one is missing if it is not the directory
   that was last seen with data or as a mount point. Stray files on an unused mount point of fstab count for nothing.
 
-The file is described in docs/format/inventory.md.
+The file is described in docs/format/cluster.md.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""A cache of blobs that several content stores share, and that outlasts them. See docs/format/test-image-cache.md.
+"""A cache of blobs that several content stores share, and that outlasts them. See docs/format/simulation.md.
 
 It knows digests and no names, so it cannot change what a tag means. A store takes a hard link or a copy and verifies
 that, so the cache may lose or damage any file at any time. A failure of the cache only costs a download.

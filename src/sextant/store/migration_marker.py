@@ -1,4 +1,4 @@
-"""The file that marks an embedded store as migrated to etcd. See docs/format/shared-store.md."""
+"""The file that marks an embedded store as migrated to etcd. See docs/format/machines.md."""
 
 from pathlib import Path
 from typing import Final, Literal

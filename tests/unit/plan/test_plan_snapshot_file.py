@@ -13,8 +13,8 @@ from sextant.plan import snapshot_file
 from sextant.plan.model import PlanError
 from sextant.plan.snapshot_file import load, save
 
-PAGE = (Path(__file__).parents[3] / "docs/format/plan-snapshot.md").read_bytes()
-EXAMPLE = PAGE.split(b"```")[1].removeprefix(b"json")
+PAGE = (Path(__file__).parents[3] / "docs/format/simulation.md").read_bytes()
+EXAMPLE = PAGE.partition(b"```json")[2].partition(b"```")[0]
 VALUES = st.recursive(
     st.none() | st.booleans() | st.integers(-9, 2**60) | st.text(max_size=3),
     lambda inner: st.lists(inner) | st.dictionaries(st.text(max_size=3), inner),

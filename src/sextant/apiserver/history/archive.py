@@ -1,4 +1,4 @@
-"""The history's SQLite database, bounded in age and size; the format is described in ``docs/format/history.md``."""
+"""The history's SQLite database, bounded in age and size; see ``docs/format/control-plane.md``."""
 
 import logging
 import shutil

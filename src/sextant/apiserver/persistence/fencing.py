@@ -3,7 +3,7 @@
 A server takes a fence by writing its key; the revision of that write is its fencing token. It then catches up with the
 store and checks the invariant, and stores the object in a transaction that requires the token to be current. So no
 other server's write can come between the check and the write. Nothing is reserved apart from the object itself, so a
-crash leaks nothing. Concurrent writes of one server are the caller's concern. See docs/format/shared-store.md.
+crash leaks nothing. Concurrent writes of one server are the caller's concern. See docs/format/machines.md.
 """
 
 import asyncio

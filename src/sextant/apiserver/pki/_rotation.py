@@ -1,4 +1,4 @@
-"""What a rotation leaves in the PKI directory, beside the new keys. See docs/format/key-rotation.md."""
+"""What a rotation leaves in the PKI directory, beside the new keys. See docs/format/machines.md."""
 
 import hashlib
 from pathlib import Path

@@ -20,7 +20,7 @@ _REQUIRED: Final = {"pki/ca.crt", "pki/ca.key", RECORD}
 
 
 class KeySet(msgspec.Struct, frozen=True):
-    """The contents of ``KEY_FILES``, as far as the cluster has them. See docs/format/key-rotation.md."""
+    """The contents of ``KEY_FILES``, as far as the cluster has them. See docs/format/machines.md."""
 
     version: Literal[1]
     files: dict[str, bytes]

@@ -55,7 +55,7 @@ class BalancerConfig(msgspec.Struct, frozen=True):
 
 
 class SavedServers(msgspec.Struct, frozen=True):
-    """The content of the state file; see docs/format/api-servers.md."""
+    """The content of the state file; see docs/format/machines.md."""
 
     version: Literal[1]
     listed: list[str]

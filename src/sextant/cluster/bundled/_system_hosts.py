@@ -1,7 +1,7 @@
 """Removes a system's objects from a shared store when the last control plane has turned that system off.
 
 Each machine keeps a key for each such system that it is set to run, also while it is down: a mesh that only reboots
-must keep its webhooks, or pods would start without their sidecars. See docs/format/shared-store.md.
+must keep its webhooks, or pods would start without their sidecars. See docs/format/machines.md.
 """
 
 import logging

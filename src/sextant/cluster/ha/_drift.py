@@ -1,4 +1,4 @@
-"""Finds the keys and configuration files that differ between control planes. See docs/format/shared-store.md.
+"""Finds the keys and configuration files that differ between control planes. See docs/format/machines.md.
 
 Each running supervisor keeps digests of its files in etcd. They are keyed with the key of etcd's CA, so that a copy of
 etcd's data does not help to guess a password in a file.

@@ -1,4 +1,4 @@
-"""How a control plane follows another one that has restored a snapshot. See docs/format/etcd-member.md.
+"""How a control plane follows another one that has restored a snapshot. See docs/format/machines.md.
 
 The restore makes a new etcd cluster, with an invitation for each former member. A supervisor that finds its invitation
 marks its etcd data as outdated and restarts its systems. Its etcd then joins the new cluster instead of starting.

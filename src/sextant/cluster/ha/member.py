@@ -1,4 +1,4 @@
-"""The record of this machine's etcd member, ``etcd/member.json``. See docs/format/etcd-member.md."""
+"""The record of this machine's etcd member, ``etcd/member.json``. See docs/format/machines.md."""
 
 from pathlib import Path
 from typing import Literal

@@ -2,7 +2,7 @@
 
 They are encrypted into a Secret that one bootstrap token may read, and that is deleted with that token. The encryption
 key is the last part of the control-plane token and never reaches the API server, so neither a node's token nor the
-right to read Secrets reveals them. See docs/format/etcd-member.md.
+right to read Secrets reveals them. See docs/format/machines.md.
 """
 
 import base64

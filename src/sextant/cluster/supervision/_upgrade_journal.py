@@ -7,7 +7,7 @@
     trial --> done or returned                       (a stopped cluster; see ``_trial``)
 
 It is the one file ``run/upgrade/PHASE.json``. A step renames it, which needs no room on the disk. A rollback is an
-upgrade whose new build is the earlier one. See ``docs/format/upgrade.md``.
+upgrade whose new build is the earlier one. See ``docs/format/cluster.md``.
 """
 
 import contextlib

@@ -1,4 +1,4 @@
-"""Lets the files of a pod with ``KEEP_FILES`` outlast it, as Docker never evicts. See docs/format/kept-layers.md.
+"""Lets the files of a pod with ``KEEP_FILES`` outlast it, as Docker never evicts. See docs/format/node.md.
 
 The files are writable layers and anonymous volumes. One pod at a time is their *holder*. Pods that replace each other
 form a *lineage*, and a new one inherits from a holder of its lineage that has ended.

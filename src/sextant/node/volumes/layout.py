@@ -1,4 +1,4 @@
-"""Where a pod's volumes are in its directory. The format is in docs/format/pod-directory.md.
+"""Where a pod's volumes are in its directory. The format is in docs/format/node.md.
 
 Promises: a pod keeps the version of the layout with which it was started, so an upgrade moves no volume.
 """

@@ -1,6 +1,6 @@
 """The API's metadata: records by kind, namespace and key, held in memory and each stored in a file.
 
-The format is described in docs/format/containerd-records.md.
+The format is described in docs/format/node.md.
 """
 
 import hashlib

@@ -1,4 +1,4 @@
-"""The SQLite database of pods' output; the format is described in ``docs/format/telemetry-explorer.md``."""
+"""The SQLite database of pods' output; the format is described in ``docs/format/telemetry.md``."""
 
 import logging
 import shutil

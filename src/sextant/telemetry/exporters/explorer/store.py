@@ -1,4 +1,4 @@
-"""SQLite databases of bounded size; the format is described in ``docs/format/telemetry-explorer.md``."""
+"""SQLite databases of bounded size; the format is described in ``docs/format/telemetry.md``."""
 
 import logging
 import sqlite3
