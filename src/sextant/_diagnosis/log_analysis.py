@@ -16,7 +16,14 @@ from sextant._diagnosis.excuses import HANG_UP, LOGIN, REFUSED_USER, excuse, is_
 from sextant._diagnosis.log_records import READY, Record, Request, reports_success
 from sextant._diagnosis.network_errors import NETWORK_FAILURE
 from sextant._diagnosis.outcomes import REPETITIONS, is_failing, rate_text
-from sextant._diagnosis.signatures import OWN_RESOURCE, REJECTED_LOGIN, is_consequence, is_well_known, key_line
+from sextant._diagnosis.signatures import (
+    OWN_RESOURCE,
+    REJECTED_LOGIN,
+    is_aftermath,
+    is_consequence,
+    is_well_known,
+    key_line,
+)
 from sextant._diagnosis.snapshot import TROUBLE, FailingRoute, LogAnalysis, LoggedError, Verdict, group
 
 _VARYING = re.compile(r"""\b[0-9a-f-]{8,}\b|(["'])[^"'\s]{0,200}[\d/@][^"'\s]{0,200}\1|\b\w*\d\w*""")
@@ -45,7 +52,7 @@ _OUTAGE = re.compile(
     r"(?i)\b(re|dis)?connect(ion|ing)?\b|unavailable|not (be )?available|unreachable|timed out"
     r"|is (starting up|shutting down)"
 )
-_CONNECTED = re.compile(
+CONNECTED = re.compile(
     r"(?i)(?<!not )(?<!client )\b((re)?connected|connection (\w+ )?(established|succe)"
     r"|(db|database|\w*sql|postgres|redis|broker) is (up|ready))"
 )
@@ -99,7 +106,8 @@ def analyze(records: Sequence[Record], run: Run) -> LogAnalysis:
         )
     )
     errors = _with_reason_first(errors)
-    ending = (record for record in reversed(records[-5:]) if records[-1].time - record.time <= _STARTUP_SECONDS)
+    own = [record for record in records[-_QUOTED_RECORDS:] if not is_aftermath(record.message)]
+    ending = (record for record in reversed(own[-5:]) if records[-1].time - record.time <= _STARTUP_SECONDS)
     final = next((record for record in ending if record.has_trace and record.is_failure), None)
     return LogAnalysis(
         tuple(errors[:_MAX_KEPT]),
@@ -314,7 +322,7 @@ class _Log:
         """Whether a server rejected the program's login at its start, and it has neither connected nor worked since."""
         record, later = self._records[index], self._records[index + 1 :]
         is_rejected = REJECTED_LOGIN.search(record.message) and re.search(r"(?i)connect", record.message)
-        has_gone_on = any(self.is_success[index:]) or any(_CONNECTED.search(other.message) for other in later)
+        has_gone_on = any(self.is_success[index:]) or any(CONNECTED.search(other.message) for other in later)
         return bool(is_rejected) and record.time - self._run.started <= _STARTUP_SECONDS and not has_gone_on
 
     def _is_long_past(self, index: int) -> bool:
@@ -334,7 +342,7 @@ class _Log:
         later = [record for record in self._records[failed[-1] + 1 :] if not record.is_failure]
         is_early = self._records[failed[-1]].time - self._run.started <= _STARTUP_SECONDS
         works = any(record.request and _is_success(record) for record in later) or sum(map(_is_success, later)) > 2
-        return any(_CONNECTED.search(record.message) for record in later) or (is_early and works)
+        return any(CONNECTED.search(record.message) for record in later) or (is_early and works)
 
     def redirect_loops(self) -> Iterator[FailingRoute]:
         """Yield the routes whose last requests are a burst of redirects, as from a client that follows a loop."""
@@ -454,7 +462,7 @@ class _Log:
         if has_worked and any(map(_RETRY.search, (last.excerpt[0], *context))):
             work = max(sum(self.is_success[indexes[0] :]), self._steady_work(indexes[0]))
             return "its retries succeed" if work >= len(indexes) / REPETITIONS else ""
-        reconnections = sum(any(_CONNECTED.search(one.message) for one in self._records[sequel]) for sequel in sequels)
+        reconnections = sum(any(CONNECTED.search(one.message) for one in self._records[sequel]) for sequel in sequels)
         is_seldom = _interval(self._times(indexes)) > _STARTUP_SECONDS
         return (
             "it connects again each time"

@@ -10,7 +10,8 @@ LOOKUP_FAILURE = re.compile(
 UNAVAILABLE = r"is (still )?unavailable(?! (because|without|unless|outside|(in|on|for) this)\b)"
 """Said of a server. With a reason or a condition it is said of a feature, unless that reason is a network failure."""
 NETWORK_FAILURE = re.compile(
-    r"(?i)refused|timed out|time ?out(?!s?\w*\"? ?(=|: ?\d|(is |set to )\d))|unreachable|no route to host|reset by peer"
+    r"(?i)refused|timed out|(?<!argument ')time ?out(?!s?\w*\"? ?(=|: ?\d|(is |set to )\d))"
+    r"|unreachable|no route to host|reset by peer"
     r"|\bECONN|\bETIMEDOUT|(can't|cannot|not|unable to|failed to) (re)?(connect|reach)|link failure|deadline exceeded"
     rf"|connect(ion)? ?(attempt )?(error|failed|failure)|{UNAVAILABLE}|:\d+ - no response"
     r"|\b(database|db|redis|broker|backend|upstream)( is)? (not (ready|available|reachable|up)|unavailable|down)\b"

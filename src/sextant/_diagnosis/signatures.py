@@ -8,7 +8,7 @@ from sextant._diagnosis.network_errors import NETWORK_FAILURE
 
 _ERROR = re.compile(
     r"(?i)error(?![-_.]?log)|exception|fatal|panic|emerg|fail|cannot|can't|invalid|missing|denied|unknown|required"
-    r"|could not|unable to|must be"
+    r"|could not|unable to|must be|unrecognized configuration parameter"
 )
 _AFTERMATH = re.compile(
     r"(?i)^\[signal |failed to boot|complete log of this run|^npm (error|ERR!)( +(code|path|errno|command|npm|To see"
@@ -16,7 +16,8 @@ _AFTERMATH = re.compile(
     r"|^ ?\d+: 0x|^Kernel pid terminated|^Crash dump is being|^\(Background on this error"
     r"|^make(\[\d+\])?: \*\*\* \[|Data Dictionary initialization failed|Failed to initialize (DD Storage|builtin plug)"
     r"|designated data directory \S+ is unusable|Plugin '\w+' (init function returned|registration as a)"
-    r"|unsupported storage engine: InnoDB|Failed to initialize plugins"
+    r"|unsupported storage engine: InnoDB|Failed to initialize plugins|App failed to load|^npm \S+ Did you mean"
+    r"|^During handling of the above|^The above exception was|configuration file \S+ contains errors|\bHINT:  "
 )
 """What runtimes, supervisors and package managers add after a program's own error."""
 _FAREWELL = re.compile(r"(?i)exit|giving up|abort|shutting")
@@ -307,6 +308,10 @@ def is_well_known(message: str) -> bool:
 
 def is_consequence(message: str) -> bool:
     return bool(_CONSEQUENCE.search(message))
+
+
+def is_aftermath(line: str) -> bool:
+    return bool(_AFTERMATH.search(line))
 
 
 def is_error(line: str) -> bool:

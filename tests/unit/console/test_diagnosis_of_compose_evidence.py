@@ -15,7 +15,7 @@ from sextant._diagnosis.log_records import parse_records
 from sextant._diagnosis.signatures import key_line
 from sextant._diagnosis.snapshot import Access
 from tests.unit.console.test_diagnosis_of_compose_lookalikes import proxy
-from tests.unit.console.test_diagnosis_of_compose_projects import SOURCES, fails, project, serves, uses
+from tests.unit.console.test_diagnosis_of_compose_projects import DB, SOURCES, fails, project, serves, uses
 from tests.unit.console.test_diagnosis_rules import NOW
 
 WEB = ObjectRef("Pod", "shop", "web-0")
@@ -23,9 +23,9 @@ WEB = ObjectRef("Pod", "shop", "web-0")
 
 def analyzed(folder, **services):
     state = project(folder, **services)
-    records = [parse_records((NOW - 295, line) for line in tail.lines) for tail in state.logs]
+    records = [parse_records((NOW - 15, line) for line in tail.lines) for tail in state.logs]
     pairs = zip(state.logs, records, strict=True)
-    return replace(state, logs=[replace(tail, analysis=analyze(own, Run(NOW - 300, NOW))) for tail, own in pairs])
+    return replace(state, logs=[replace(tail, analysis=analyze(own, Run(NOW - 20, NOW))) for tail, own in pairs])
 
 
 def causes(state):
@@ -66,7 +66,26 @@ def checks(test, output):
 HOME = request("GET /", 200)
 TOO_LARGE = '[error] 7#7: *1 client intended to send too large body: 9 bytes, request: "POST /f HTTP/1.1"'
 HOST = "Invalid HTTP_HOST header: '{}:80'. {}"
+CAUGHT = "Error: connect ECONNREFUSED 127.0.0.1:5432"
+HALT = raises("HaltServer: Worker failed to boot.", *["gunicorn"] * 50)["web"]["log"]
 BROKEN = {
+    "code 1: NameError": {"web": fails(*raises("NameError: x", "")["web"]["log"], *HALT)},
+    "its last line is: No config": {"web": fails("No config")},
+    "not the service db": {"web": serves(80, log=[CAUGHT, HOME]), "db": DB},
+    "differs from POSTGRES_PASSWORD": {
+        "web": serves(80, environment={"DB_URL": "postgres://app:other@db/shop"}),
+        "db": DB | {"log": ['FATAL:  password authentication failed for user "app"'] * 3},
+    },
+    "/data has .keep": {
+        "db": fails('error: directory "/data" exists but is not empty', volumes=["./d:/data"]),
+        "files": {"d": None, "d/.keep": ""},
+    },
+    "cannot open /x/a.db": {"web": uses("sqlite:////x/a.db", "Error: unable to open database file")},
+    "without its prefix": nginx(HOME, request("GET /api/a", 404)) | {"api": {"log": [request("GET /a", 404)]}},
+    "pass Upgrade on": nginx(HOME, request("GET /ws", 426)),
+    "not collected": nginx(HOME, request("GET /static/admin/a.css", 404)),
+    "read timeout": nginx(*proxy("upstream timed out while reading", "api:5000")["log"], request("GET /", 504)),
+    "refuses forms": {"web": {"log": ["Forbidden (http://localhost:81 does not match any trusted origins.)"]}},
     "no location passes /api on to api": nginx(HOME, request("POST /api/login", 405, 157)),
     "takes GET /api/users for a static file": nginx(HOME, *not_found("/api/users")),
     "where it has no mount": nginx(HOME, *not_found("/static/a.css")),
@@ -119,6 +138,7 @@ BROKEN = {
     "is in conf.d": {"web": fails('[emerg] "events" directive is not allowed here in /etc/nginx/conf.d/a.conf:1')},
 }
 HEALTHY = {
+    "a second address": {"web": serves(80, log=[CAUGHT, "Connected to db", HOME]), "db": DB},
     "the server's own 405": nginx(HOME, request("POST /api/login", 405, 31)),
     "a POST to a page": nginx(HOME, request("POST /", 405, 157)),
     "one missing file": nginx(request("GET /static/b.css", 200), *not_found("/static/a.css")),
@@ -135,7 +155,7 @@ def test_the_cause_is_named(tmp_path, expected):
 
 
 @pytest.mark.parametrize("name", HEALTHY)
-def test_a_refused_request_alone_is_no_finding(tmp_path, name):
+def test_a_refusal_alone_is_no_finding(tmp_path, name):
     assert causes(analyzed(tmp_path, **HEALTHY[name])) == []
 
 

@@ -6,17 +6,18 @@ either differ from the server's, or they agree and the data is older than they a
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from urllib.parse import unquote
 
 from sextant._diagnosis.calls import called_services
 from sextant._diagnosis.compose.attempts import OWN_HOSTS, service_calls
-from sextant._diagnosis.compose.failures import Failure, explain, log_lines
+from sextant._diagnosis.compose.failures import Failure, explain, failures, log_lines
 from sextant._diagnosis.compose.healthchecks import healthcheck_of
-from sextant._diagnosis.compose.mounts import describe_phantom, phantom_files
+from sextant._diagnosis.compose.mounts import describe_phantom, mounted_paths, phantom_files
 from sextant._diagnosis.compose.project import Mount, Service, services
 from sextant._diagnosis.compose.variables import sample_advice
 from sextant._diagnosis.dependencies import usual_ports
+from sextant._diagnosis.excuses import REFUSED_USER
 from sextant._diagnosis.findings import Evidence, Finding
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.suspicions import data_folder
@@ -84,7 +85,16 @@ class _Database:
 
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
-    return explain(snapshot, _other_version, _failed_script, _redis_login, _unawaited_migration, _refusal)
+    return explain(
+        snapshot,
+        _other_version,
+        _failed_script,
+        _redis_login,
+        _unawaited_migration,
+        _refusal,
+        _silent_client,
+        _stray_files,
+    )
 
 
 def notes(snapshot: Snapshot) -> Iterator[Finding]:
@@ -207,6 +217,28 @@ def _refusal(failure: Failure) -> Finding | None:
     else:
         fault = _missing_table(database) if failure.kind == "schema" and not failure.says("column") else None
     return failure.finding(*fault) if fault else None
+
+
+def _silent_client(failure: Failure) -> Finding | None:
+    """Explain a refusal that only the database logs by the settings of its one client."""
+    server, snapshot = failure.service, failure.service.snapshot
+    known = snapshot.derived(service_calls)
+    clients = [one for one in server.others if any(call.host in server.hosts for call in known.get(one, ()))]
+    if not REFUSED_USER.search(failure.text) or len(clients) != 1 or failure.says(r"@'(localhost|127\.)"):
+        return None
+    finding = None if snapshot.derived(failures)[clients[0]] else _refusal(replace(failure, service=clients[0]))
+    return replace(finding, evidence=(failure.quote,), affected=(*finding.affected, *server.pods)) if finding else None
+
+
+def _stray_files(failure: Failure) -> Finding | None:
+    service = failure.service
+    for mount, path in mounted_paths(failure) if failure.kind == "lost-found" else ():
+        folder = service.snapshot.files.get(mount.on_host(path))
+        inner = [str(one) for one in service.mounts if one.target.startswith(f"{path}/")]
+        if contents := inner or (folder.entries if folder else ()):
+            cause = f"it needs an empty data folder for its first start, but {path} has {listing(contents)}"
+            return failure.finding(cause, "Move that elsewhere, or name a subfolder in PGDATA.")
+    return None
 
 
 def _missing_table(database: _Database) -> tuple[str, str] | None:

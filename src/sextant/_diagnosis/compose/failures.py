@@ -4,17 +4,20 @@ import posixpath
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
+from itertools import takewhile
 
 from sextant._diagnosis.compose.project import Service, services
+from sextant._diagnosis.dependencies import usual_ports
 from sextant._diagnosis.excuses import excuse
 from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
+from sextant._diagnosis.log_analysis import CONNECTED
 from sextant._diagnosis.log_records import Record
 from sextant._diagnosis.network_errors import NETWORK_FAILURE
 from sextant._diagnosis.pods import analysis_of, failed_exit, log_of
 from sextant._diagnosis.rules.container_start import start_failure
 from sextant._diagnosis.rules.logged_error import container_logs
 from sextant._diagnosis.signatures import is_consequence, key_line
-from sextant._diagnosis.snapshot import TROUBLE, Snapshot
+from sextant._diagnosis.snapshot import TROUBLE, LoggedError, Snapshot
 from sextant._diagnosis.wording import shorten
 
 _PATH = re.compile(r"(?<![\w/:.@-])(?:\.{0,2}/[\w@./+-]{1,300}|[\w-][\w/-]{0,200}\.[a-z]{2,4}(?![\w./]))")
@@ -71,6 +74,7 @@ def failures(snapshot: Snapshot) -> dict[Service, list[Failure]]:
         if not texts and (analysis := running.get((ObjectRef.of(service.container.pod), service.container.name))):
             is_refusing = any(route.is_total for route in analysis.refused_routes)
             texts = [error.message for error in analysis.errors if error.verdict in TROUBLE or is_refusing][:3]
+            texts = texts or [error.message for error in analysis.errors if _is_lasting(service, error)]
         found[service] = [Failure(service, text, _kind(text)) for text in dict.fromkeys(texts)]
     return found
 
@@ -92,6 +96,16 @@ def all_errors(service: Service) -> list[Failure]:
 def log_lines(service: Service) -> tuple[str, ...]:
     tail = log_of(service.snapshot, service.container)
     return tail.lines if tail else ()
+
+
+def _is_lasting(service: Service, error: LoggedError) -> bool:
+    """Whether a client has caught an error that waiting does not cure, and has not said since that it is connected."""
+    if error.is_warning or excuse(Record(error.last, error.message)) or usual_ports(service.container.image_name):
+        return False
+    later = takewhile(lambda line: error.message not in line, reversed(log_lines(service)))
+    kind = _kind(error.message)
+    is_unresolved = kind == "localhost" or (kind.endswith("credentials") and error.verdict == "isolated")
+    return is_unresolved and not any(map(CONNECTED.search, later))
 
 
 def _kind(text: str) -> str:

@@ -221,9 +221,8 @@ def _absent_file(failure: Failure) -> Finding | None:
             return failure.finding(f"{lack}, but {twins[0]} does: letter case counts on Linux", "Rename one of them.")
         if samples := [entry for entry in _entries(service, folder) if _SAMPLE.sub("", entry) == name != entry]:
             return failure.finding(f"{lack}, only its sample {samples[0]}", "Copy the sample, and fill it in.")
-        hiding = (
-            f"so {mount} lacks it" if has_base_image(service) else f"and {mount} hides whatever the image has there"
-        )
+        may_hide = service.is_built or not (has_base_image(service) or path.endswith((".pem", ".crt", ".key")))
+        hiding = f"and {mount} hides whatever the image has there" if may_hide else f"so {mount} lacks it"
         return failure.finding(f"{lack}, {hiding}", step, contents)
     return None
 

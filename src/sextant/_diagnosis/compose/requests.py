@@ -37,13 +37,18 @@ def _faults(service: Service) -> Iterator[Finding]:
     for route in analysis.refused_routes:
         request = Failure(service, route.line, "")
         reason = next((one for one in errors if f'request: "{route.method} {route.path}' in one.text), request)
-        yield from filter(None, (cause(route, reason) for cause in (_too_large, _unrouted, _unserved_assets)))
+        causes = (_too_large, _unrouted, _other_prefix, _no_upgrade, _unserved_assets, _django_assets)
+        yield from filter(None, (cause(route, reason) for cause in causes))
     yield from _default_site(service)
 
 
 def _refused_host(failure: Failure) -> Finding | None:
     """Explain the refusal of a name of the project. A stranger's name is refused on purpose."""
     service, host = failure.service, _REFUSED_HOST.search(failure.text)
+    origin = failure.says(r"(https?://(localhost|127\.0\.0\.1)[:\d]*) does not match any trusted origins")
+    if origin:
+        cause = f"it refuses forms from {origin[1]}, which is neither the host that it is told nor a trusted origin"
+        return failure.finding(cause, "Let the proxy pass on Host with its port, or add it to CSRF_TRUSTED_ORIGINS.")
     if not host:
         return None
     if "_" in host[1] and failure.says("not valid"):
@@ -75,6 +80,40 @@ def _unrouted(route: FailingRoute, reason: Failure) -> Finding | None:
     address = f"http://{servers[0]}:{servers[0].listening.reachable[0]}"
     step = f"Add one such as 'location {prefix[0]} {{ proxy_pass {address}; }}', in a file that nginx loads."
     return reason.finding(cause, step)
+
+
+def _other_prefix(route: FailingRoute, reason: Failure) -> Finding | None:
+    """Compare the path in a proxy's log with that in the server's, if nothing under its prefix has been found."""
+    proxy, prefix = reason.service, _API.match(route.path)
+    if not prefix or route.status != 404 or not _is_nginx(proxy) or _has_served(proxy, prefix[0]):
+        return None
+    rest = route.path.removeprefix(prefix[0])
+    for server in (other for other in proxy.others if not _has_served(other, prefix[0])):
+        for seen in analysis_of(server.snapshot, server.container).refused_routes:
+            if seen.status == 404 and seen.path in (route.path, rest, f"/{rest}"):
+                how = "with" if seen.path == route.path else "without"
+                cause = f"it passes {route.path} on {how} its prefix {prefix[0]}, and {server} has no {seen.path}"
+                step = "A path in proxy_pass, even a lone /, replaces the location's prefix. Without one it is kept."
+                finding = reason.finding(cause, step, Failure(server, seen.line, "").quote)
+                return replace(finding, affected=(*finding.affected, *server.pods))
+    return None
+
+
+def _no_upgrade(route: FailingRoute, reason: Failure) -> Finding | None:
+    proxy = reason.service
+    is_handshake = route.status == 426 or (route.status == 400 and reason.says(r"websocket|/ws\b"))
+    if not is_handshake or not _is_nginx(proxy) or any('" 101 ' in line for line in log_lines(proxy)):
+        return None
+    cause = f"a WebSocket at {route.path} gets {route.status}, probably because nginx does not pass Upgrade on"
+    step = "Set proxy_http_version 1.1, and the headers Upgrade and Connection with proxy_set_header."
+    return reason.finding(cause, step)
+
+
+def _django_assets(route: FailingRoute, reason: Failure) -> Finding | None:
+    if route.status != 404 or not route.path.startswith("/static/admin/") or _has_served(reason.service, "/static/"):
+        return None
+    cause = "Django's static files are not collected or not served: only runserver with DEBUG does without that"
+    return reason.finding(cause, "Run collectstatic, and let a proxy or WhiteNoise serve STATIC_ROOT.")
 
 
 def _unserved_assets(route: FailingRoute, reason: Failure) -> Finding | None:

@@ -7,11 +7,12 @@ from dataclasses import replace
 
 from sextant._diagnosis.compose.failures import MISSING, Failure, all_errors, failures
 from sextant._diagnosis.compose.project import Mount, Service
-from sextant._diagnosis.findings import Finding
+from sextant._diagnosis.findings import Evidence, Finding
 from sextant._diagnosis.snapshot import Access, Snapshot
 from sextant._diagnosis.wording import listing
 
 _WRITE = r"(?<![\w/.-])(creat|writ|sav(e|ing)|stor(e|ing)|mkdir|touch|upload|unlink|renam|remov|mov(e|ing)|file_put)"
+_SQLITE_FILE = re.compile(r"^(?:sqlite[\w+]*:///|file:)?([\w./-]+\.(?:db|sqlite3?))$")
 _SECRETS = "/run/secrets/"
 
 
@@ -108,4 +109,15 @@ def _mounted_elsewhere(failure: Failure) -> Finding | None:
     return None
 
 
-CAUSES = (_ungranted_secret, _shared_data, _stale_pid_file, _mounted_elsewhere)
+def _sqlite_file(failure: Failure) -> Finding | None:
+    service = failure.service
+    if not failure.says("unable to open database file"):
+        return None
+    named = (path for value in service.variables.values() for path in _SQLITE_FILE.findall(value[:500]))
+    cause = f"SQLite cannot open {next(named, 'its file')}: the folder is missing, or its user may not write there"
+    mounts = listing(mount for mount in service.mounts if mount.source)
+    facts = (Evidence("spec", text) for text in (f"it has: {mounts}", *unwritable_mounts(service)))
+    return failure.finding(cause, f"Compare that path with working_dir and volumes in {service.file}.", *facts)
+
+
+CAUSES = (_sqlite_file, _ungranted_secret, _shared_data, _stale_pid_file, _mounted_elsewhere)

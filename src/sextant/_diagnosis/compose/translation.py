@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from sextant._diagnosis.compose.attempts import attempts
 from sextant._diagnosis.compose.commands import why_it_ends
+from sextant._diagnosis.compose.failures import log_lines
 from sextant._diagnosis.compose.mounts import describe_phantom, phantom_files
 from sextant._diagnosis.compose.project import Service, owners
 from sextant._diagnosis.compose.states import STAY_IN_FOREGROUND
@@ -17,7 +18,7 @@ from sextant._diagnosis.rules.container_start import UNHIDE
 from sextant._diagnosis.signatures import SIGNATURES
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.suspicions import stray_characters
-from sextant._diagnosis.wording import listing
+from sextant._diagnosis.wording import listing, shorten
 from sextant.api._projects import COMPOSE_PROJECT_ANNOTATION
 from sextant.api.docker_annotations import annotation
 
@@ -85,9 +86,17 @@ def adapted(snapshot: Snapshot, rule: Rule, finding: Finding) -> Finding:
         return finding
     servers = (attempt.server.ref for attempt in snapshot.derived(attempts)[service] if attempt.server)
     evidence = (*finding.evidence, *(Evidence("spec", text) for text in _oddities(service)))
-    if rule.name == "crash" and (reason := why_it_ends(service)):
+    if rule.name == "crash" and (reason := why_it_ends(service) or _last_line(service, finding)):
         finding = replace(finding, cause=f"{finding.cause}: {reason}")
     return replace(finding, evidence=evidence, depends_on=(*finding.depends_on, *service.pods, *servers))
+
+
+def _last_line(service: Service, crash: Finding) -> str:
+    """Quote the end of a log whose error has no word of failure, or only a heading."""
+    lines = log_lines(service)
+    if crash.cause.endswith("***"):  # Redis then quotes the setting, and says what is wrong with it
+        return shorten(" ".join(lines[-2:]))
+    return f"its last line is: {shorten(lines[-1])}" if lines and re.search(r"code [1-9]\d?$", crash.cause) else ""
 
 
 def _oddities(service: Service) -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterable
+from dataclasses import replace
 
 from sextant._diagnosis.compose.failures import Failure, log_lines
 from sextant._diagnosis.findings import Finding
@@ -16,7 +17,7 @@ _PROTOCOLS = {
 
 
 def explain(failures: Iterable[Failure]) -> Finding | None:
-    findings = (_plain_to_tls(failure) or _other_protocol(failure) or _former_address(failure) for failure in failures)
+    findings = (_plain_to_tls(failure) or _no_answer(failure) or _former_address(failure) for failure in failures)
     return next(filter(None, findings), None)
 
 
@@ -32,7 +33,7 @@ def _plain_to_tls(failure: Failure) -> Finding | None:
     return None
 
 
-def _other_protocol(failure: Failure) -> Finding | None:
+def _no_answer(failure: Failure) -> Finding | None:
     upstream = failure.says(r'upstream: "(\w+)://([\w.-]+):(\d+)')
     server = next((other for other in failure.service.others if upstream and upstream[2] in other.hosts), None)
     if not upstream or not server:
@@ -40,6 +41,10 @@ def _other_protocol(failure: Failure) -> Finding | None:
     scheme, address = upstream[1], f"{server}:{upstream[3]}"
     if scheme == "https" and failure.says("wrong version number"):
         return failure.finding(f"it speaks TLS to {address}, which has none", f"Use http://{address} in proxy_pass.")
+    if failure.says("timed out.{0,40} while reading"):
+        cause = f"{address} accepts the request, but does not answer within nginx's read timeout"
+        finding = failure.finding(cause, f"See what {server} waits for. If it is just slow, raise proxy_read_timeout.")
+        return replace(finding, depends_on=(*finding.depends_on, server.ref))
     if not failure.says("prematurely closed|reset by peer|unsupported FastCGI"):
         return None
     program = " ".join((server.container.spec.get("image", ""), *server.words, *log_lines(server)))

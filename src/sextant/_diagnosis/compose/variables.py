@@ -134,7 +134,7 @@ def _blank(failure: Failure) -> Finding | None:
         if _GAP_IN_URL.match(value[:2000]) and (failure.says(f"{_BLANK}|{_BAD_URL}") or "credentials" in failure.kind):
             return failure.finding(f"the login, host or port in {name} is empty", step)
     if "--requirepass" in service.words and re.search(r""">>> 'requirepass( "--.*)?'""", log):
-        return failure.finding("--requirepass has no value in its command", step)
+        return failure.finding("its command has no value after --requirepass", step)
     return None
 
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
 from sextant._diagnosis.calls import calls, environment, suspected_services
-from sextant._diagnosis.dependencies import implicated_services
+from sextant._diagnosis.dependencies import implicated_services, usual_ports
 from sextant._diagnosis.excuses import REFUSED_USER, is_hang_up
 from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
 from sextant._diagnosis.log_analysis import ASSET, LIMIT_STATUSES, Run, analyze, fingerprint
@@ -118,8 +118,9 @@ def notes(snapshot: Snapshot, *, is_brief: bool = False) -> Iterator[Finding]:
         error = None if log.trouble else log.error
         if error and is_brief and _is_routine(error):
             continue
-        if error and (error.count >= REPETITIONS or error.has_trace or key_line([error.message])[1]):
-            verdict = "not reported" if _is_grave(error) else "probably harmless"
+        is_lead = is_brief and error and error.verdict == "isolated" and not error.is_warning and not _is_store(log)
+        if error and (is_lead or error.count >= REPETITIONS or error.has_trace or key_line([error.message])[1]):
+            verdict = "not reported" if is_lead or _is_grave(error) else "probably harmless"
             cause = f"{log.container.title} logged this {_times(error.count)}; {verdict}, since {error.reason}"
             evidence = (log.quote(shorten(error.message, 300)),)
             finding = pod_finding(snapshot, log.container.pod, cause, "", evidence, severity="info")
@@ -221,11 +222,16 @@ def _error_finding(snapshot: Snapshot, log: ContainerLog, error: LoggedError) ->
     return replace(finding, affected=log.pods, since=error.since)
 
 
+def _is_store(log: ContainerLog) -> bool:
+    return bool(usual_ports(log.container.image_name))
+
+
 def _is_routine(error: LoggedError) -> bool:
     """Whether working programs log such an error too: a wait for a server, a client's mistake, a health check."""
     if _is_grave(error) and not re.search(r", client: |Access denied|FATAL: ", error.message):
         return False
-    is_wait = error.is_early and NETWORK_FAILURE.search(error.message)
+    is_retried = error.count > 1 or re.search(r"(?i)wait|retr", error.message)
+    is_wait = is_retried and error.is_early and NETWORK_FAILURE.search(error.message)
     return error.verdict == "harmless" or bool(is_wait)
 
 
