@@ -7,14 +7,17 @@ nobody sees half of a payload. A reload waits for this work before it stops what
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable, Iterable
+import logging
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property, partial
 from typing import Final, TypeVar
 
-from sextant.foundation._timeslices import LONG_SLICE_SECONDS, run_in_slices
+from sextant.foundation._timeslices import CHEAP_ITEMS, LONG_SLICE_SECONDS, run_in_slices, with_checkpoints
 from sextant.foundation.clock import SystemClock, timeout
+from sextant.foundation.errors import one_sentence
 from sextant.telemetry.component import Consumer, Payload
 
+K = TypeVar("K")
 T = TypeVar("T")
 DECODED_ITEMS_AT_ONCE: Final = 1024
 ENCODED_ITEMS_AT_ONCE: Final = 4096
@@ -22,6 +25,10 @@ BYTES_AT_ONCE: Final = 64 * 1024
 """For requests that are translated item by item."""
 _GRACE_SECONDS: Final = 5.0
 """How long the pipeline may take for a result whose sender has gone."""
+_ITERATIONS_PER_SHIELD: Final = 3
+"""A shielded job that never waits takes one iteration of the loop to run, and two to wake its caller."""
+
+_logger = logging.getLogger("sextant.telemetry")
 
 
 class Sliced:
@@ -62,16 +69,16 @@ class Sliced:
         self, work: Callable[[], Payload | None], next_: Consumer | None = None, *, is_long: bool
     ) -> None:
         """Run ``work`` alone and to its end, and pass on the payload that it returns."""
-        if is_long or self._jobs_in_turn:
+        if is_long or self._jobs_in_turn or next_ is not None:
             await self._run_shielded(work, next_, is_long=is_long)
         else:
-            await _pass_on(work(), next_)
+            work()
 
     async def _run_shielded(self, work: Callable[[], Payload | None], next_: Consumer | None, *, is_long: bool) -> None:
-        """Put off one cancellation until the result has passed the later stages, which take slices too.
+        """Put off one cancellation until the result has passed the later stages, where it may have to wait.
 
-        A sender's retry would not bring back what the state has taken in. A short payload is shielded while it waits
-        too, as an earlier stage with state has passed it on without a shield.
+        A sender's retry would not bring back what the state has taken in. A long payload that still waits for its turn
+        is given up.
         """
         has_begun, has_worked = asyncio.Event(), asyncio.Event()
         self._jobs_in_turn += 1  # before the task starts, so that no payload overtakes this one
@@ -84,25 +91,58 @@ class Sliced:
             finally:
                 self._jobs_in_turn -= 1
                 has_worked.set()
-            await _pass_on(result, next_)
+            if result is not None and next_ is not None:
+                await next_.consume(result)
 
         job = asyncio.ensure_future(run())
         try:
             await asyncio.shield(job)
-        except asyncio.CancelledError as cancellation:
-            try:
-                if has_begun.is_set() or not is_long:
-                    await has_worked.wait()
-                    async with timeout(SystemClock(), _GRACE_SECONDS):
-                        await job
-            finally:
+        except asyncio.CancelledError:
+            if has_begun.is_set() or not is_long:
+                await _wind_up(job, has_worked.wait())
+            else:
                 job.cancel()
-                raise cancellation
+            raise
+
+    async def _run_on_state(self, work: Callable[[], T], items: int) -> T:
+        """Run ``work`` between two payloads. It goes through so many ``items`` that the component holds."""
+        async with self._in_turn():
+            if items <= self._items_at_once() or self._may_run_user_code():
+                return work()
+            return await _in_slices(work)
+
+    async def _see_through(self, delivery: Awaitable[T]) -> T:
+        """Await the translation and delivery of data that nobody would send again, and put off one cancellation."""
+        job = asyncio.ensure_future(delivery)
+        try:
+            return await asyncio.shield(job)
+        except asyncio.CancelledError:
+            await _wind_up(job, drain([self]))
+            raise
 
 
-async def _pass_on(payload: Payload | None, next_: Consumer | None) -> None:
-    if payload is not None and next_ is not None:
-        await next_.consume(payload)
+async def _wind_up(job: asyncio.Future[T], own_work: Awaitable[object]) -> None:
+    """Wait for a job whose caller was cancelled: for its ``own_work``, and then a while for the later stages."""
+    try:
+        await own_work
+        async with timeout(SystemClock(), _GRACE_SECONDS):
+            await job
+    except Exception as error:  # noqa: BLE001 - no caller is left to report it
+        cause = f"not taken within {_GRACE_SECONDS:g} s" if job.cancelled() else one_sentence(error)
+        _logger.warning("Data whose sender has gone is dropped: %s", cause)
+    finally:
+        job.cancel()
+
+
+def stale_keys(series: Mapping[K, T], is_stale: Callable[[T], bool]) -> Iterator[K]:
+    """Yield the keys of the stale series, with checkpoints. The caller may delete each."""
+    return (key for key in with_checkpoints(list(series), CHEAP_ITEMS) if is_stale(series[key]))
+
+
+def clear_with_checkpoints(held: dict[K, T]) -> None:
+    """Empty a large dict. Freeing all its values in one step would be a stall."""
+    for _ in with_checkpoints(range(len(held)), CHEAP_ITEMS):
+        held.popitem()
 
 
 async def _in_slices(work: Callable[[], T]) -> T:
@@ -118,6 +158,18 @@ async def drain(components: Iterable[object]) -> bool:
             async with component._in_turn():  # noqa: SLF001
                 has_waited = True
     return has_waited
+
+
+async def settle(components: Sequence[object]) -> None:
+    """Let the payloads that are in the components get as far as they can without waiting for an exporter."""
+
+    async def pass_shields() -> None:
+        for _ in range(_ITERATIONS_PER_SHIELD * len(components)):
+            await SystemClock().sleep(0)
+
+    await pass_shields()
+    if await drain(components):
+        await pass_shields()
 
 
 async def split_in_slices(

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from sextant.foundation.component import Component
 from sextant.foundation.errors import SextantError, one_sentence
-from sextant.telemetry._slicing import drain
+from sextant.telemetry._slicing import drain, settle
 from sextant.telemetry.component import ComponentID, Settings
 from sextant.telemetry.config import CollectorConfig, ConfiguredComponent
 from sextant.telemetry.interfaces import Reloadable
@@ -149,7 +149,7 @@ class Pipelines:
             raise
         self._state = state
         # a payload in a component that stays may be on its way through a fan-out of before
-        await drain(member.component for member in reversed(before.members.values()))
+        await settle([member.component for member in reversed(before.members.values())])
         return await self._stop([m for node, m in before.members.items() if state.members.get(node) is not m])
 
     async def stop(self) -> list[Exception]:

@@ -12,15 +12,16 @@ from google.protobuf.json_format import MessageToDict
 from sextant.foundation._timeslices import TimeSlice, run_in_slices
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.telemetry._slicing import Sliced, drain, split_in_slices
+from sextant.telemetry._slicing import Sliced, drain, settle, split_in_slices
 from sextant.telemetry.component import Payload, Signal
 from sextant.telemetry.isolation import encoded
 from sextant.telemetry.ottl.functions.standard import STANDARD
 from sextant.telemetry.ottl.signature import declare_builder
 from sextant.telemetry.pdata.batches import split_items
 from sextant.telemetry.pdata.otlp_json import from_json, to_json
+from sextant.telemetry.pipeline.links import Fanout
 from sextant.testing.telemetry import Sink, settings_for
-from sextant.testing.telemetry_data import SinkOutlets, connector, items, payload, processor
+from sextant.testing.telemetry_data import SinkOutlets, connector, exporter, items, payload, processor
 
 
 @pytest.fixture
@@ -155,6 +156,41 @@ async def test_what_state_has_taken_in_is_passed_on_although_its_sender_goes(mea
     with pytest.raises(asyncio.CancelledError):
         await sender
     assert values(sink) == [[1, 1, 1]]
+
+
+async def test_a_short_payload_reaches_a_busy_exporter_although_its_sender_goes(tmp_path):
+    file, senders = exporter("file", f"path: '{tmp_path / 'out'}'"), []
+    stage = processor("delta_to_cumulative", "{}", Signal.METRICS, file)
+    async with file._in_turn():
+        await start(senders, stage.consume(deltas(1)))
+        await settle([stage])
+        senders[0].cancel()
+        await settle([stage])
+    with pytest.raises(asyncio.CancelledError):
+        await senders[0]
+    await file.stop()
+    assert (tmp_path / "out").read_text().count("asInt") == 3
+
+
+async def test_a_stuck_exporter_does_not_keep_the_payloads_of_senders_that_have_gone(monkeypatch, caplog):
+    class Stuck(Sink):
+        async def consume(self, _):
+            sender.cancel()
+            await asyncio.Future()
+
+    monkeypatch.setattr("sextant.telemetry._slicing._GRACE_SECONDS", 0.001)
+    sender = asyncio.create_task(processor("delta_to_cumulative", "{}", Signal.METRICS, Stuck()).consume(deltas(1)))
+    with pytest.raises(asyncio.CancelledError):
+        await sender
+    assert "is dropped: not taken within" in caplog.text
+
+
+async def test_a_reload_lets_a_short_payload_reach_the_last_branch_of_a_fan_out():
+    last, senders = Sink(), []
+    stages = [processor("delta_to_cumulative", "{}", Signal.METRICS, Sink()) for _ in range(5)]
+    await start(senders, Fanout([*stages, last]).consume(deltas(1)))
+    await settle([last, *reversed(stages)])
+    assert values(last) == [[1, 1, 1]]
 
 
 @pytest.mark.usefixtures("three_are_long")

@@ -62,6 +62,10 @@ class EdgeStore:
         self._edges: dict[EdgeKey, Edge] = {}
         self._waiting: dict[EdgeKey, dict[EdgeKey, None]] = {}
 
+    @property
+    def size(self) -> int:
+        return len(self._edges)
+
     def put(self, key: EdgeKey, update: Callable[[Edge], None], now: float) -> bool:
         """Call ``update`` on the edge with this key, creating the edge if needed. Return whether it is new.
 

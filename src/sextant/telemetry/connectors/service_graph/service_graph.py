@@ -9,8 +9,9 @@ from opentelemetry.proto.common.v1.common_pb2 import KeyValue
 from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, MetricsData
 from opentelemetry.proto.trace.v1.trace_pb2 import Span
 
+from sextant.foundation._timeslices import checkpoint
 from sextant.foundation.component import Host
-from sextant.telemetry._slicing import Sliced
+from sextant.telemetry._slicing import Sliced, stale_keys
 from sextant.telemetry.component import Outlets, Payload, Settings, Signal
 from sextant.telemetry.connectors.base import Connector
 from sextant.telemetry.connectors.histograms import ExplicitHistogram, ExponentialHistogram, histogram_maker
@@ -24,6 +25,7 @@ _CLIENTS: Final = (Span.SPAN_KIND_CLIENT, Span.SPAN_KIND_PRODUCER)
 _SERVERS: Final = (Span.SPAN_KIND_SERVER, Span.SPAN_KIND_CONSUMER)
 _MESSAGES: Final = (Span.SPAN_KIND_PRODUCER, Span.SPAN_KIND_CONSUMER)
 _FAILED: Final = 2
+_POINTS_PER_SERIES: Final = 4
 _STALE_SECONDS: Final = 900.0
 
 
@@ -78,8 +80,7 @@ class ServiceGraph(Connector, Sliced):
     async def _repeat(self, seconds: float, work: Callable[[], None]) -> None:
         while True:
             await self._clock.sleep(seconds)
-            async with self._in_turn():
-                work()
+            await self._run_on_state(work, len(self._calls) + self._edges.size)
 
     async def _flush_on(self) -> None:
         while True:
@@ -145,6 +146,7 @@ class ServiceGraph(Connector, Sliced):
 
     def _expire(self, edge: Edge) -> None:
         """Handle an expired edge, whose other side is uninstrumented or whose span was lost."""
+        checkpoint()
         if not edge.is_matched:
             self._expired.add()
         peers = self._config.virtual_node_peer_attributes
@@ -181,14 +183,15 @@ class ServiceGraph(Connector, Sliced):
 
     def _forget(self) -> None:
         oldest = self._clock.monotonic() - _STALE_SECONDS
-        for key in [key for key, calls in self._calls.items() if calls.seen_at < oldest]:
+        for key in stale_keys(self._calls, lambda calls: calls.seen_at < oldest):
             del self._calls[key]
 
     async def _flush(self) -> None:
-        if not self._calls:
-            return
-        async with self._in_turn():
-            message = self._message()
+        if self._calls:
+            await self._see_through(self._send_metrics())
+
+    async def _send_metrics(self) -> None:
+        message = await self._run_on_state(self._message, _POINTS_PER_SERIES * len(self._calls))
         await send_detached(
             self.next, Payload.of(Signal.METRICS, message), self._settings.logger, "failed to flush metrics"
         )
@@ -214,6 +217,7 @@ class ServiceGraph(Connector, Sliced):
         return message
 
     def _point(self, data: Any, calls: EdgeMetrics, now: int) -> Any:
+        checkpoint()
         point = data.data_points.add(start_time_unix_nano=self._started_at, time_unix_nano=now)
         point.attributes.extend(calls.attributes)
         return point

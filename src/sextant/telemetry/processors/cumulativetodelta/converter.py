@@ -8,7 +8,7 @@ from typing import Any, Final
 from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, DataPointFlags
 
 from sextant.foundation.component import Host
-from sextant.telemetry._slicing import ENCODED_ITEMS_AT_ONCE, Sliced
+from sextant.telemetry._slicing import ENCODED_ITEMS_AT_ONCE, Sliced, stale_keys
 from sextant.telemetry.component import Consumer, Level, Payload, Processor, Settings
 from sextant.telemetry.isolation import Faults
 from sextant.telemetry.ottl.walk import remove_if
@@ -97,11 +97,13 @@ class Converter(Processor, Sliced):
     async def _forget_on(self) -> None:
         while True:
             await self._settings.clock.sleep(self._config.max_staleness)
-            oldest = int((self._settings.clock.now() - self._config.max_staleness) * 1e9)
-            async with self._in_turn():
-                self._encoded.forget(oldest)
-            for key in [key for key, point in self._previous.items() if point.time_unix_nano < oldest]:
-                del self._previous[key]
+            await self._run_on_state(self._sweep, len(self._previous) + self._encoded.streams())
+
+    def _sweep(self) -> None:
+        oldest = int((self._settings.clock.now() - self._config.max_staleness) * 1e9)
+        self._encoded.forget(oldest)
+        for key in stale_keys(self._previous, lambda point: point.time_unix_nano < oldest):
+            del self._previous[key]
 
     def _empties_resource(self, holder: Any) -> bool:
         key = identity(holder.resource.attributes)

@@ -8,6 +8,7 @@ from typing import Any, Final, final
 from librt.strings import BytesWriter, read_f64_le, read_i64_le
 from mypy_extensions import i64, mypyc_attr
 
+from sextant.foundation._timeslices import CHEAP_ITEMS, with_checkpoints
 from sextant.telemetry.pdata.wire_reader import next_field
 from sextant.telemetry.pdata.wire_writer import write_bytes, write_double, write_fixed64
 from sextant.telemetry.wireplan.nodes import Cursor, Matcher, Predicate
@@ -84,9 +85,11 @@ class EncodedDeltas(Predicate):
 
     def forget(self, oldest: int) -> None:
         """Forget the streams whose last point is from before ``oldest``."""
-        for metric, streams in list(self._previous.items()):
-            for key in [key for key, number in streams.items() if 0 <= int(number.time) < oldest]:
-                del streams[key]
+        for metric in list(self._previous):
+            streams = self._previous[metric]
+            for key in with_checkpoints(list(streams), CHEAP_ITEMS):
+                if 0 <= int(streams[key].time) < oldest:
+                    del streams[key]
             if not streams:
                 del self._previous[metric]
 

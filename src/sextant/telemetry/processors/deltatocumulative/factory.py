@@ -7,7 +7,7 @@ from typing import Any, Final
 from opentelemetry.proto.metrics.v1 import metrics_pb2
 
 from sextant.foundation.component import Host
-from sextant.telemetry._slicing import Sliced
+from sextant.telemetry._slicing import Sliced, stale_keys
 from sextant.telemetry.component import (
     Config,
     Consumer,
@@ -106,12 +106,14 @@ class Accumulator(Processor, Sliced):
         return ""
 
     async def _expire(self) -> None:
-        clock = self._settings.clock
         while True:
-            await clock.sleep(_SWEEP_SECONDS)
-            oldest = clock.monotonic() - self._config.max_stale
-            for key in [key for key, seen_at in self._seen_at.items() if seen_at < oldest]:
-                del self._seen_at[key], self._totals[key]
+            await self._settings.clock.sleep(_SWEEP_SECONDS)
+            await self._run_on_state(self._sweep, len(self._seen_at))
+
+    def _sweep(self) -> None:
+        oldest = self._settings.clock.monotonic() - self._config.max_stale
+        for key in stale_keys(self._seen_at, lambda seen_at: seen_at < oldest):
+            del self._seen_at[key], self._totals[key]
 
 
 FACTORY = processor("delta_to_cumulative", DeltaToCumulativeConfig, Accumulator, {Signal.METRICS: Stability.ALPHA})

@@ -7,7 +7,7 @@ from typing import Any, Final
 from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality
 
 from sextant.foundation.component import Host
-from sextant.telemetry._slicing import Sliced
+from sextant.telemetry._slicing import Sliced, clear_with_checkpoints
 from sextant.telemetry.component import Consumer, Payload, Processor, Settings, Signal
 from sextant.telemetry.isolation import Faults, send_detached
 from sextant.telemetry.ottl.walk import remove_if
@@ -54,13 +54,17 @@ class Interval(Processor, Sliced):
                 await self._export()
 
     async def _export(self) -> None:
-        async with self._in_turn():
-            message, self._groups, self._points = self._groups.message, MetricGroups(), {}
+        message = await self._run_on_state(self._take_held, len(self._points))
         if not message.resource_metrics:
             return
         await send_detached(
             self.next, Payload.of(Signal.METRICS, message), self._settings.logger, "Metrics export failed"
         )
+
+    def _take_held(self) -> Any:
+        clear_with_checkpoints(self._points)
+        message, self._groups = self._groups.message, MetricGroups()
+        return message
 
     def _takes_resource(self, holder: Any) -> bool:
         remove_if(holder.scope_metrics, lambda scope: self._takes_scope(holder, scope))

@@ -9,8 +9,9 @@ from typing import Any, Final
 from opentelemetry.proto.common.v1.common_pb2 import AnyValue, KeyValueList
 from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 
+from sextant.foundation._timeslices import with_checkpoints
 from sextant.foundation.component import Host
-from sextant.telemetry._slicing import Sliced
+from sextant.telemetry._slicing import Sliced, clear_with_checkpoints
 from sextant.telemetry.component import Consumer, Payload, PermanentError, Processor, Settings, Signal
 from sextant.telemetry.isolation import Faults, send_detached
 from sextant.telemetry.ottl.conditions import read_conditions
@@ -146,22 +147,27 @@ class LogDedup(Processor, Sliced):
 
     async def export(self) -> None:
         """Pass on everything that is held. What the pipeline refuses is logged and lost."""
-        async with self._turn:
-            async with self._in_turn():
-                held, self._held, self._size = self._held, {}, 0
-            for metadata, one in held.items():
-                if not one.counts:
-                    continue
-                for count in one.counts.values():
-                    self._finish(count)
-                await send_detached(
-                    self.next,
-                    Payload.of(Signal.LOGS, one.message, Client(metadata=dict(metadata))),
-                    self._settings.logger,
-                    "Failed to consume logs",
-                )
+        await self._see_through(self._send_held())
 
-    def _finish(self, count: _Count) -> None:
+    async def _send_held(self) -> None:
+        async with self._turn:
+            records = sum(len(held.counts) for held in self._held.values())
+            for payload in await self._run_on_state(self._take_held, records):
+                await send_detached(self.next, payload, self._settings.logger, "Failed to consume logs")
+
+    def _take_held(self) -> list[Payload]:
+        held, self._held, self._size = self._held, {}, 0
+        payloads = []
+        for metadata, one in held.items():
+            if not one.counts:
+                continue
+            for count in with_checkpoints(one.counts.values()):
+                self._write_count(count)
+            clear_with_checkpoints(one.counts)
+            payloads.append(Payload.of(Signal.LOGS, one.message, Client(metadata=dict(metadata))))
+        return payloads
+
+    def _write_count(self, count: _Count) -> None:
         record, zone = count.record, zone_named(self._config.timezone)
         record.time_unix_nano = record.observed_time_unix_nano = int(self._settings.clock.now() * 1e9)
         attributes = Map(record.attributes)

@@ -7,9 +7,10 @@ from typing import Any, Final, Literal
 
 from opentelemetry.proto.metrics.v1 import metrics_pb2
 
+from sextant.foundation._timeslices import CHEAP_ITEMS, with_checkpoints
 from sextant.foundation.component import Host
 from sextant.foundation.regex import PatternError, Regex
-from sextant.telemetry._slicing import Sliced
+from sextant.telemetry._slicing import Sliced, stale_keys
 from sextant.telemetry.component import (
     Config,
     Consumer,
@@ -150,9 +151,13 @@ class StartTimeAdjuster(Processor, Sliced):
     async def _expire(self) -> None:
         while True:
             await self._clock.sleep(self._config.gc_interval)
-            self._series = {key: series for key, series in self._series.items() if series.is_fresh}
-            for series in self._series.values():
-                series.is_fresh = False
+            await self._run_on_state(self._sweep, len(self._series))
+
+    def _sweep(self) -> None:
+        for key in stale_keys(self._series, lambda series: not series.is_fresh):
+            del self._series[key]
+        for series in with_checkpoints(self._series.values(), CHEAP_ITEMS):
+            series.is_fresh = False
 
 
 FACTORY = processor("metric_start_time", StartTimeConfig, StartTimeAdjuster, {Signal.METRICS: Stability.BETA})

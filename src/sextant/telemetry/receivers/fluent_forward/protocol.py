@@ -8,6 +8,7 @@ from typing import Any, Final
 import msgpack
 import orjson
 
+from sextant.foundation._timeslices import CHEAP_ITEMS, checkpoint, with_checkpoints
 from sextant.telemetry.net.compression import decompress
 from sextant.telemetry.receivers.stanza.entry import Entry
 
@@ -77,6 +78,8 @@ class _Decoder:
 
     def _count(self, value: Any) -> Any:
         self._room -= 1
+        if not self._room % CHEAP_ITEMS:
+            checkpoint()
         if self._room < 0:
             raise ValueError(f"an event has more than {MAX_CONTAINERS} maps and lists")
         return value
@@ -116,7 +119,8 @@ def read_event(data: bytes) -> Event:
         raise ValueError(f"the tag of an event, repeated for each entry, takes more than {MAX_TAG_BYTES} bytes")
     chunk, name = options.get(b"chunk"), tag.decode(errors="replace")
     return Event(
-        [_entry(name, pair) for pair in pairs], chunk.decode(errors="replace") if isinstance(chunk, bytes) else ""
+        [_entry(name, pair) for pair in with_checkpoints(pairs)],
+        chunk.decode(errors="replace") if isinstance(chunk, bytes) else "",
     )
 
 

@@ -1,14 +1,16 @@
 """The ``fluent_forward`` receiver."""
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from functools import partial
 from typing import Final
 
 from sextant.foundation.component import Host
+from sextant.telemetry._slicing import BYTES_AT_ONCE, Sliced
 from sextant.telemetry.component import Config, Consumer, Payload, Settings, Signal
 from sextant.telemetry.errors import is_retryable
 from sextant.telemetry.net.listeners import host_and_port
-from sextant.telemetry.receivers.fluent_forward.protocol import Framing, acknowledgement, read_event
+from sextant.telemetry.receivers.fluent_forward.protocol import Event, Framing, acknowledgement, read_event
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.telemetry.receivers.sockets.streams import ConnectionAddresses, StreamServer
 from sextant.telemetry.receivers.stanza.records import log_records
@@ -30,7 +32,7 @@ class FluentForwardConfig(Config, frozen=True):
             raise ValueError("max_connections must not be negative")
 
 
-class FluentForward:
+class FluentForward(Sliced):
     """The ``fluent_forward`` receiver. A chunk is acknowledged only once it need not be sent again."""
 
     def __init__(self, config: FluentForwardConfig, settings: Settings, next_: Mapping[Signal, Consumer]) -> None:
@@ -50,15 +52,26 @@ class FluentForward:
         framing, writer = Framing(), self.tcp.writers[reader]
         try:
             while data := await reader.read(_READ_BYTES):
-                for value in framing.feed(data):
-                    event = read_event(value)
-                    payload = Payload.of(Signal.LOGS, log_records(event.entries))
-                    error = await self._counters.deliver(self._next, payload, "Events were refused")
-                    if not event.chunk:
-                        continue
-                    if error is not None and is_retryable(error):
-                        return
-                    writer.write(acknowledgement(event))
-                    await writer.drain()
+                if not await self._see_through(self._take(framing.feed(data), writer)):
+                    return
+                await writer.drain()
         except ValueError as error:
             self._logger.warning("Failed to parse an event", extra={"error": str(error), "client": ends.peer[0]})
+
+    async def _take(self, values: Iterable[bytes], writer: asyncio.StreamWriter) -> bool:
+        """Deliver and acknowledge encoded events. Return False at one that the client has to send again."""
+        for value in values:
+            is_long = len(value) > BYTES_AT_ONCE or b"compressed" in value
+            event, payload = await self._run_stateless(partial(_translated, value), is_long=is_long)
+            error = await self._counters.deliver(self._next, payload, "Events were refused")
+            if not event.chunk:
+                continue
+            if writer.is_closing() or (error is not None and is_retryable(error)):
+                return False
+            writer.write(acknowledgement(event))
+        return True
+
+
+def _translated(value: bytes) -> tuple[Event, Payload]:
+    event = read_event(value)
+    return event, Payload.of(Signal.LOGS, log_records(event.entries))

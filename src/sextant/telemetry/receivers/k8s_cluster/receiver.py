@@ -1,10 +1,16 @@
 """The receiver ``k8s_cluster``."""
 
 from collections.abc import Mapping
+from functools import partial
+from itertools import repeat
+from typing import Final
 
 from opentelemetry.proto.metrics.v1.metrics_pb2 import MetricsData
 
+from sextant.foundation._timeslices import with_checkpoints
 from sextant.foundation.component import Host
+from sextant.foundation.jsonio import JSONObject
+from sextant.telemetry._slicing import Sliced
 from sextant.telemetry.cluster import Discovery, InformerFactory, ResourceType, RestClient
 from sextant.telemetry.component import Consumer, Duration, Payload, Settings, Signal
 from sextant.telemetry.receivers.k8s_cluster.config import K8sClusterConfig
@@ -12,8 +18,10 @@ from sextant.telemetry.receivers.k8s_cluster.objects import KINDS, ClusterMetric
 from sextant.telemetry.receivers.scraping.controller import Controller
 from sextant.telemetry.receivers.scraping.settings import IntervalConfig
 
+_OBJECTS_AT_ONCE: Final = 100
 
-class K8sCluster(Controller):
+
+class K8sCluster(Controller, Sliced):
     """The ``k8s_cluster`` receiver, which caches objects through watches and emits their metrics at an interval."""
 
     def __init__(self, config: K8sClusterConfig, settings: Settings, next_: Mapping[Signal, Consumer]) -> None:
@@ -50,10 +58,15 @@ class K8sCluster(Controller):
             await client.close()
 
     async def _measure(self) -> Payload:
-        message = MetricsData()
-        now = round(self._settings.clock.now() * 1e9)
+        objects: list[tuple[str, JSONObject]] = []
         if self._factory is not None:
             for resource, namespace in self._followed:
-                for obj in self._factory.informer(resource, namespace).store.list():
-                    self._metrics.add(message, resource.plural, obj, now)
+                objects += zip(repeat(resource.plural), self._factory.informer(resource, namespace).store.list())
+        return await self._run_stateless(partial(self._translate, objects), is_long=len(objects) > _OBJECTS_AT_ONCE)
+
+    def _translate(self, objects: list[tuple[str, JSONObject]]) -> Payload:
+        message = MetricsData()
+        now = round(self._settings.clock.now() * 1e9)
+        for plural, obj in with_checkpoints(objects):
+            self._metrics.add(message, plural, obj, now)
         return Payload.of(Signal.METRICS, message)

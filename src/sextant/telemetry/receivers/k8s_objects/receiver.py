@@ -3,12 +3,14 @@
 import asyncio
 import threading
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import orjson
 from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 
+from sextant.foundation._timeslices import LONG_SLICE_SECONDS, run_in_slices
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.files import write_atomic
@@ -106,7 +108,10 @@ class K8sObjects:
         while True:
             try:
                 async for page in client.list_pages(resource, namespace, selection=selection):
-                    await self._send(self._convert(typed_items(page, resource), resource.plural, self._now(), ""))
+                    convert = partial(
+                        self._convert, list(typed_items(page, resource)), resource.plural, self._now(), ""
+                    )
+                    await self._send(await run_in_slices(convert, seconds=LONG_SLICE_SECONDS))
             except (StatusError, TransportError, TimeoutError) as error:
                 self._settings.logger.error("error in pulling object %s: %s", resource, one_sentence(error))  # noqa: TRY400
             await clock.sleep(self._config.interval_of(one))

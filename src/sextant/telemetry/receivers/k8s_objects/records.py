@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 
+from sextant.foundation._timeslices import with_checkpoints
 from sextant.telemetry.ottl.values import set_value
 from sextant.telemetry.receivers.sanitize import sanitize_value
 
@@ -15,7 +16,7 @@ def records(objects: Iterable[Mapping[str, Any]], resource: str, now: int, chang
     """Convert objects to log records, grouped by namespace. ``change`` is the watch event type, if any."""
     message = LogsData()
     scopes: dict[str, Any] = {}
-    for obj in objects:
+    for obj in with_checkpoints(objects):
         metadata = obj.get("metadata") or {}
         namespace = metadata.get("namespace", "")
         if namespace not in scopes:

@@ -4,12 +4,15 @@ import asyncio
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
+from sextant.foundation._timeslices import LONG_SLICE_SECONDS, TimeSlice
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.tasks import TaskSet
+from sextant.telemetry._slicing import BYTES_AT_ONCE, Sliced
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.errors import PermanentError, is_retryable, is_unexpected
 from sextant.telemetry.kafka.client import ClientThread, KafkaError, library
@@ -30,7 +33,7 @@ class _Refusal:
     pauses: Backoff
 
 
-class SignalConsumer:
+class SignalConsumer(Sliced):
     """Delivers the records of one signal's topics, in order within each partition."""
 
     def __init__(self, signal: Signal, config: KafkaReceiverConfig, settings: Settings, next_: Consumer) -> None:
@@ -80,7 +83,9 @@ class SignalConsumer:
         self._offsets = {}
         # A partition that was assigned anew starts at its last commit, and nothing would bring a skipped record back.
         rewound = self._paused_until.keys() - member.assigned
+        piece = TimeSlice(seconds=LONG_SLICE_SECONDS)
         for record in records:
+            await piece.next()
             partition = record.topic(), record.partition()
             if partition in rewound:
                 continue
@@ -94,8 +99,9 @@ class SignalConsumer:
                 await thread.run(member.rewind, partition, record.offset())
 
     async def _deliver(self, record: Any) -> Exception | None:
+        is_long = len(record.value() or b"") > BYTES_AT_ONCE
         try:
-            payload = self._payload(record)
+            payload = await self._run_stateless(partial(self._payload, record), is_long=is_long)
         except Exception as error:
             place = {"topic": record.topic(), "partition": record.partition(), "offset": record.offset()}
             self._settings.logger.error(  # noqa: TRY400 - a traceback only for our own faults

@@ -1,5 +1,6 @@
 """The ``kafka_metrics`` receiver: asks a cluster for its brokers, partitions and consumer groups."""
 
+import asyncio
 from collections.abc import Mapping
 from typing import Any, Final, Literal
 
@@ -175,5 +176,6 @@ class KafkaMetrics:
         if scrape.problems:
             self._settings.logger.warning("Error scraping metrics", extra={"error": "; ".join(scrape.problems[:5])})
         resource = {"kafka.cluster.alias": self._config.cluster_alias}
-        scrape.metrics.emit(message, int(self._settings.clock.now() * 1e9), self._started, resource)
+        now = int(self._settings.clock.now() * 1e9)
+        await asyncio.to_thread(scrape.metrics.emit, message, now, self._started, resource)
         return Payload.of(Signal.METRICS, message)

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from opentelemetry.proto.metrics.v1.metrics_pb2 import MetricsData
 
+from sextant.foundation._timeslices import with_checkpoints
 from sextant.telemetry.receivers.kubelet_stats.config import CATALOG, KubeletStatsConfig
 from sextant.telemetry.receivers.kubelet_stats.pod_metadata import (
     CLAIM,
@@ -67,7 +68,7 @@ class MetricAccumulator:
         message, groups = MetricsData(), self._config.metric_groups
         if "node" in groups:
             self._add_node(message, summary.get("node") or {})
-        for pod in summary.get("pods") or ():
+        for pod in with_checkpoints(summary.get("pods") or ()):
             reference = pod["podRef"]
             uid = reference["uid"]
             resource = {

@@ -1,9 +1,11 @@
 """The receiver ``kubelet_stats``."""
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Any, Final
 
 from sextant.foundation.component import Host
+from sextant.telemetry._slicing import Sliced
 from sextant.telemetry.cluster import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, RestClient
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.receivers.kubelet_stats.accumulator import MetricAccumulator
@@ -21,9 +23,10 @@ from sextant.telemetry.receivers.scraping.controller import Controller
 
 _NODE_SECONDS: Final = 300
 """How long the node's capacity is cached."""
+_PODS_AT_ONCE: Final = 20
 
 
-class KubeletStats(Controller):
+class KubeletStats(Controller, Sliced):
     """The ``kubelet_stats`` receiver."""
 
     def __init__(self, config: KubeletStatsConfig, settings: Settings, next_: Mapping[Signal, Consumer]) -> None:
@@ -62,7 +65,8 @@ class KubeletStats(Controller):
         facts = facts_of(pods, await self._size())
         await self._look_up_claims(summary, facts)
         now = round(self._clock.now() * 1e9)
-        message = self._collection.metrics(summary, facts, now, lambda *key: self._claims.get(key, ""))
+        translate = partial(self._collection.metrics, summary, facts, now, lambda *key: self._claims.get(key, ""))
+        message = await self._run_stateless(translate, is_long=len(summary.get("pods") or ()) > _PODS_AT_ONCE)
         return Payload.of(Signal.METRICS, message)
 
     async def _size(self) -> NodeCapacity:

@@ -2,9 +2,12 @@
 
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
+from sextant.foundation._timeslices import with_checkpoints
 from sextant.foundation.component import Host
+from sextant.telemetry._slicing import BYTES_AT_ONCE, Sliced
 from sextant.telemetry.component import Consumer, Level, Payload, Settings, Signal
 from sextant.telemetry.meter import Instruments
 from sextant.telemetry.pdata.json_lines import payload_of, records_of, signal_of
@@ -28,7 +31,7 @@ class OTLPJSONFileConfig(FileLogConfig, frozen=True):
             raise ValueError("'retry_on_failure' is not supported")
 
 
-class OTLPJSONFile:
+class OTLPJSONFile(Sliced):
     """The ``otlp_json_file`` receiver. A line that is malformed or refused does not affect the others."""
 
     needs = Level.FULL
@@ -53,14 +56,17 @@ class OTLPJSONFile:
             try:
                 if not text or (signal := signal_of(text)) not in self._next:
                     continue
-                request = _with_file_attributes(payload_of(signal, text), line.attributes)
+                translate = partial(_request, signal, text, line.attributes)
+                request = await self._run_stateless(translate, is_long=len(text) > BYTES_AT_ONCE)
             except MalformedError as error:
                 self._logger.warning("A line is not an OTLP request", extra={"error": str(error)})
                 continue
             await self._counters[signal].deliver(self._next[signal], request, "A line was refused")
 
 
-def _with_file_attributes(payload: Payload, attributes: Any) -> Payload:
+def _request(signal: Signal, text: str, attributes: Any) -> Payload:
+    """Parse a line, and add its file's ``attributes``."""
+    payload = payload_of(signal, text)
     if not attributes or payload.signal not in (Signal.LOGS, Signal.METRICS):
         return payload
     message = payload.editable()
@@ -68,7 +74,7 @@ def _with_file_attributes(payload: Payload, attributes: Any) -> Payload:
         targets = [one.attributes for r in message.resource_logs for s in r.scope_logs for one in s.log_records]
     else:
         targets = [one.metadata for r in message.resource_metrics for s in r.scope_metrics for one in s.metrics]
-    for pairs in targets:
+    for pairs in with_checkpoints(targets):
         for attribute in attributes:
             same = next((pair for pair in pairs if pair.key == attribute.key), None)
             (pairs.add() if same is None else same).CopyFrom(attribute)

@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, MetricsData
 
+from sextant.foundation._timeslices import with_checkpoints
 from sextant.prometheus.model.batch import Batch, Metadata
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS
 from sextant.prometheus.model.labels import Labels
@@ -49,6 +50,7 @@ class Conversion:
         self._planner = Planner(labels, external)
         self._discovered = discovered
         self._trims_suffixes = trims_suffixes
+        self._new_metadata: dict[str, Metadata] = {}
         self._series: Any = None
         self._forms: tuple[frozenset[int], frozenset[int]] = (frozenset(), frozenset())
         self._layout = Layout()
@@ -56,13 +58,18 @@ class Conversion:
         """The last batch's native histograms, exponential and with custom buckets: a stale marker has no type."""
 
     def set_metadata(self, metric: str, metadata: Metadata) -> None:
-        """Update a metric's metadata."""
-        if self._planner.metadata.get(metric) != metadata:
-            self._planner.metadata[metric] = metadata
+        """Update a metric's metadata. A conversion that is under way in time slices keeps the earlier one."""
+        self._new_metadata[metric] = metadata
+
+    def _adopt_metadata(self) -> None:
+        new, self._new_metadata = self._new_metadata, {}
+        if not new.items() <= self._planner.metadata.items():
+            self._planner.metadata |= new
             self._series = None
 
     def metrics(self, batch: Batch) -> MetricsData:
         """Convert one scrape's batch of samples, including its stale markers, to OTLP metrics."""
+        self._adopt_metadata()
         custom = frozenset(at for at, one in batch.histograms.items() if one.schema == CUSTOM_BUCKETS)
         forms = (frozenset(batch.histograms) - custom, custom)
         if batch.vanished:
@@ -108,7 +115,7 @@ class Conversion:
         if is_sum:
             data.is_monotonic = family.metadata.type == "counter"
         write = _WRITERS[family.kind]
-        for group in family.groups.values():
+        for group in with_checkpoints(family.groups.values()):
             write(data.data_points, group, scrape)
         if not data.data_points:
             del metrics[-1]

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from opentelemetry.proto.common.v1.common_pb2 import KeyValue
 
+from sextant.foundation._timeslices import with_checkpoints
 from sextant.prometheus.model.batch import Metadata
 from sextant.prometheus.model.labels import Labels
 from sextant.telemetry.receivers.prometheus.names import OWN, without_suffix
@@ -80,7 +81,7 @@ class Planner:
         ``native`` has the indexes of exponential native histograms, and ``custom`` of those with custom buckets.
         """
         layout = Layout()
-        for place, labels in enumerate(series):
+        for place, labels in enumerate(with_checkpoints(series)):
             values = {**dict(labels), **self._external}
             name = values["__name__"]
             key = tuple(values.get(label) or self._target.get(label, "") for label in ("job", "instance"))

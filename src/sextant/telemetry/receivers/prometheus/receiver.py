@@ -2,6 +2,7 @@
 
 from collections import deque
 from collections.abc import Mapping
+from functools import partial
 from typing import Final
 
 from sextant.foundation.component import Host
@@ -11,6 +12,7 @@ from sextant.prometheus.model.batch import Batch, Metadata
 from sextant.prometheus.model.labels import Labels
 from sextant.prometheus.scrape.loop import Options
 from sextant.prometheus.scrape.manager import ScrapeManager
+from sextant.telemetry._slicing import Sliced
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.telemetry.receivers.prometheus.config import PrometheusReceiverConfig, jobs_of, part_of
@@ -21,7 +23,7 @@ MAX_WAITING: Final = 3
 """Maximum pending batches per target. Beyond it, scrapes fail."""
 
 
-class PrometheusReceiver:
+class PrometheusReceiver(Sliced):
     """The ``prometheus`` receiver, which is the ``Sink`` of its own scrape manager."""
 
     def __init__(self, config: PrometheusReceiverConfig, settings: Settings, next_: Mapping[Signal, Consumer]) -> None:
@@ -71,7 +73,14 @@ class PrometheusReceiver:
 
     async def consume(self, conversion: Conversion, batch: Batch) -> None:
         """Send one batch to the pipeline. Refused data is not retried, because the next scrape brings newer values."""
-        payload = Payload.of(Signal.METRICS, conversion.metrics(batch))
+        if len(batch.series) + len(batch.vanished) > self._items_at_once():
+            await self._see_through(self._deliver(conversion, batch, is_long=True))
+        else:
+            await self._deliver(conversion, batch, is_long=False)
+
+    async def _deliver(self, conversion: Conversion, batch: Batch, *, is_long: bool) -> None:
+        message = await self._run_stateless(partial(conversion.metrics, batch), is_long=is_long)
+        payload = Payload.of(Signal.METRICS, message)
         await self._counters.deliver(self._next, payload, "Scraped metrics were refused")
 
     def _discovered(self, labels: Labels) -> Mapping[str, str]:

@@ -7,6 +7,7 @@ from librt.strings import BytesWriter
 from mypy_extensions import i64
 from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 
+from sextant.foundation._timeslices import CHEAP_ITEMS, with_checkpoints
 from sextant.telemetry.expr.runtime import to_string
 from sextant.telemetry.pdata.wire_writer import (
     field_size,
@@ -52,7 +53,7 @@ def log_records(entries: Iterable[Entry], scope: str = "") -> LogsData:
 def encode_logs(entries: list[Entry], scope: str = "") -> bytes:
     """Return the message of ``log_records``, encoded. Values that OTLP cannot hold are written as strings."""
     request = _Request(scope)
-    for entry in entries:
+    for entry in with_checkpoints(entries, CHEAP_ITEMS):
         try:
             request.add(entry)
         except (ValueError, TypeError):

@@ -2,10 +2,12 @@
 
 from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass, field
+from operator import itemgetter
 from typing import Any, Final
 
 from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, MetricsData
 
+from sextant.foundation._timeslices import CHEAP_ITEMS, checkpoint, sorted_with_checkpoints, with_checkpoints
 from sextant.foundation.regex import Regex
 from sextant.telemetry.connectors.histograms import ExplicitHistogram, ExponentialHistogram
 from sextant.telemetry.receivers.statsd.config import Mapping, StatsDConfig
@@ -112,6 +114,11 @@ class Aggregator:
                 return ExplicitHistogram(bounds)
         return ExponentialHistogram(mapping.histogram.max_size or _BUCKETS)
 
+    @property
+    def size(self) -> int:
+        """The number of series and individual values in this interval."""
+        return self._held
+
     def take(self, now: int) -> Iterator[tuple[str, MetricsData]]:
         """Yield each sender's address and aggregated metrics, and start a new interval."""
         senders, self._senders, self._held = self._senders, {}, 0
@@ -144,6 +151,7 @@ class Aggregator:
 
 
 def _point(metrics: Any, of: Description, kind: str, start: int, time: int) -> Any:
+    checkpoint()
     point = getattr(metrics.add(name=of.name), kind).data_points.add(start_time_unix_nano=start, time_unix_nano=time)
     for key, value in of.tags:
         point.attributes.add(key=key).value.string_value = value
@@ -152,13 +160,13 @@ def _point(metrics: Any, of: Description, kind: str, start: int, time: int) -> A
 
 def _write_summary(point: Any, values: list[tuple[float, float]], percentiles: Any) -> None:
     """Write percentiles by the weighted nearest-rank method."""
-    values.sort()
+    values = sorted_with_checkpoints(values, itemgetter(0))
     total = sum(weight for _, weight in values)
     point.count = int(total)
     point.sum = sum(value * weight for value, weight in values)
     for percentile in percentiles:
         reached, chosen = 0.0, values[-1][0]
-        for value, weight in values:
+        for value, weight in with_checkpoints(values, CHEAP_ITEMS):
             reached += weight
             if reached >= percentile / 100 * total:
                 chosen = value

@@ -10,6 +10,7 @@ from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.lines import LineTooLongError, read_lines
 from sextant.foundation.tasks import TaskSet
+from sextant.telemetry._slicing import Sliced
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.pdata.payload import Client
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
@@ -22,7 +23,7 @@ from sextant.telemetry.receivers.statsd.lines import LineError
 _LONGEST_LINE: Final = 1 << 16
 
 
-class StatsD:
+class StatsD(Sliced):
     """The ``statsd`` receiver, which aggregates measurements and emits them as metrics at an interval."""
 
     def __init__(self, config: StatsDConfig, settings: Settings, next_: Mapping[Signal, Consumer]) -> None:
@@ -67,7 +68,11 @@ class StatsD:
 
     async def flush(self) -> None:
         """Send the metrics aggregated since the last flush to the pipeline."""
-        for address, message in self._aggregator.take(self._now()):
+        await self._see_through(self._send_interval())
+
+    async def _send_interval(self) -> None:
+        messages = await self._run_on_state(lambda: list(self._aggregator.take(self._now())), self._aggregator.size)
+        for address, message in messages:
             payload = Payload.of(Signal.METRICS, message, Client(address))
             await self._counters.deliver(self._next, payload, "Error flushing metrics")
 
