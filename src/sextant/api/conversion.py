@@ -77,7 +77,6 @@ def _autoscaler_to_v2(obj: JSONObject) -> JSONObject:
     target = spec.pop("targetCPUUtilizationPercentage", None)
     if target is not None:
         spec["metrics"] = [_cpu_metric("target", target), *spec.get("metrics", [])]
-    status.setdefault("currentMetrics", None)
     current = status.pop("currentCPUUtilizationPercentage", None)
     if current is not None:
         status["currentMetrics"] = [_cpu_metric("current", current), *(status.get("currentMetrics") or ())]

@@ -34,19 +34,19 @@ def test_unknown_keys_below_a_union_of_a_crds_schema_are_dropped_without_a_word(
 
 
 @pytest.mark.parametrize("version", ["v1", "v2"])
-async def test_an_autoscaler_without_metrics_has_a_null_for_them(api, version):
+async def test_an_autoscaler_without_metrics_has_no_null_for_them(api, version):
     path = "/apis/autoscaling/{}/namespaces/default/horizontalpodautoscalers".format
     spec = {"maxReplicas": 2, "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "a"}}
     made = (await api.post(path(version), {"metadata": {"name": "a"}, "spec": spec})).json
-    assert ("currentMetrics" in made["status"]) == (version == "v2")
-    assert (await api.get(f"{path('v2')}/a")).json["status"]["currentMetrics"] is None
+    assert "currentMetrics" not in made["status"]
+    assert (await api.get(f"{path('v2')}/a")).json["status"] == {"desiredReplicas": 0}
     assert (await api.patch(f"{path(version)}/a/status", {"status": {"desiredReplicas": 1}})).status == 200
-    assert (await api.get(f"{path('v2')}/a")).json["status"]["currentMetrics"] is None
+    assert (await api.get(f"{path('v2')}/a")).json["status"] == {"desiredReplicas": 1}
 
 
-async def test_an_azure_file_has_a_null_for_its_secrets_namespace(api):
+async def test_an_azure_file_has_no_null_for_its_secrets_namespace(api):
     source = {"secretName": "s", "shareName": "s"}
     spec = {"capacity": {"storage": "1"}, "accessModes": ["ReadWriteOnce"], "azureFile": source}
     made = (await api.post("/api/v1/persistentvolumes", {"metadata": {"name": "a"}, "spec": spec})).json
-    assert made["spec"]["azureFile"] == source | {"secretNamespace": None}
+    assert made["spec"]["azureFile"] == source
     assert (await api.patch("/api/v1/persistentvolumes/a", {"spec": spec})).json == made

@@ -126,6 +126,16 @@ def test_a_time_with_an_offset_keeps_its_fraction():
     assert decode_message(message, data) == {"renewTime": "2026-01-01T00:00:00.250000Z"}
 
 
+def test_no_value_in_a_crds_schema_fails_its_encoding():
+    message = "k8s.io.apiextensions_apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps"
+    scalars = [None, True, "x", 1, 0.5, 1e30, [], {}]
+    structs = [dict.fromkeys(("url", "rule", "optionalOldSelf", "required"), value) for value in (*scalars, scalars)]
+    for name in set(json_names(message)) - {"title"}:
+        for value in (*scalars, scalars, *structs, structs):
+            data = encode_message(message, {"items": {name: value, "title": "kept"}})
+            assert decode_message(message, data)["items"]["title"] == "kept"
+
+
 def test_null_in_a_list_is_the_zero_value():
     message = "k8s.io.apiextensions_apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps"
     data = encode_message(message, {"items": {"allOf": [None], "required": [None], "enum": [None]}})

@@ -58,8 +58,6 @@ def _fill_hpa_v1(obj: JSONObject) -> None:
 def _fill_hpa_v2(obj: JSONObject) -> None:
     spec = obj.setdefault("spec", {})
     spec.setdefault("minReplicas", 1)
-    if "status" in obj:
-        obj["status"].setdefault("currentMetrics", None)
     if not spec.get("metrics"):
         target = {"type": "Utilization", "averageUtilization": 80}
         spec["metrics"] = [{"type": "Resource", "resource": {"name": "cpu", "target": target}}]

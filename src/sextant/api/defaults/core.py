@@ -89,8 +89,6 @@ def _fill_persistent_volume(obj: JSONObject) -> None:
     spec.setdefault("persistentVolumeReclaimPolicy", "Retain")
     spec.setdefault("volumeMode", "Filesystem")
     fill_volume_source(spec)
-    if source := spec.get("azureFile"):
-        source.setdefault("secretNamespace", None)
     obj.setdefault("status", {}).setdefault("phase", "Pending")
 
 

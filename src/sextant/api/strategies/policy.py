@@ -43,7 +43,7 @@ class HorizontalPodAutoscalerStrategy(Strategy):
     The spec fields validated here are the same in v1.
     """
 
-    new_status: ClassVar[JSONObject] = {"desiredReplicas": 0, "currentMetrics": None}
+    new_status: ClassVar[JSONObject] = {"desiredReplicas": 0}
     generation_fields = ("spec",)
 
     def check(self, obj: JSONObject) -> list[FieldError]:

@@ -157,7 +157,7 @@ class HorizontalAutoscaler:
         to zero is left at zero.
         """
         minimum, maximum = reconciliation.spec.get("minReplicas", 1), reconciliation.spec["maxReplicas"]
-        reconciliation.status["currentMetrics"] = None
+        reconciliation.status.pop("currentMetrics", None)
         if not current and not conditions.is_true(reconciliation.status["conditions"], "ScaledToZero"):
             reconciliation.note("ScalingActive", "ScalingDisabled", holds=False)
             return 0, ""
