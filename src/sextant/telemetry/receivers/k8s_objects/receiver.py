@@ -5,17 +5,17 @@ import threading
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import orjson
 from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 
-from sextant.foundation._timeslices import LONG_SLICE_SECONDS, run_in_slices
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.files import write_atomic
 from sextant.foundation.regex import Regex
 from sextant.foundation.tasks import TaskSet
+from sextant.telemetry._slicing import Sliced
 from sextant.telemetry.cluster import NAMESPACES, Discovery, ResourceType, RestClient, Selection, StatusError
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.interfaces import Storage
@@ -25,12 +25,14 @@ from sextant.telemetry.receivers.k8s_objects.watch import ResumableWatch, typed_
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.wire.http.messages import TransportError
 
+_OBJECTS_AT_ONCE: Final = 32
+
 
 class NoObjectsError(SextantError):
     """The cluster serves none of the configured resources."""
 
 
-class K8sObjects:
+class K8sObjects(Sliced):
     """The ``k8s_objects`` receiver, which pulls or watches each resource in its own tasks."""
 
     def __init__(
@@ -108,10 +110,10 @@ class K8sObjects:
         while True:
             try:
                 async for page in client.list_pages(resource, namespace, selection=selection):
-                    convert = partial(
-                        self._convert, list(typed_items(page, resource)), resource.plural, self._now(), ""
-                    )
-                    await self._send(await run_in_slices(convert, seconds=LONG_SLICE_SECONDS))
+                    objects = typed_items(page, resource)
+                    is_long = len(objects) > _OBJECTS_AT_ONCE and self._convert is records
+                    convert = partial(self._convert, objects, resource.plural, self._now(), "")
+                    await self._send(await self._run_stateless(convert, is_long=is_long))
             except (StatusError, TransportError, TimeoutError) as error:
                 self._settings.logger.error("error in pulling object %s: %s", resource, one_sentence(error))  # noqa: TRY400
             await clock.sleep(self._config.interval_of(one))
