@@ -12,6 +12,7 @@ from sextant.api import removed_nodes
 from sextant.apimachinery.status import StatusError
 from sextant.apiserver.factory import CompleteApiServer, ServerConfig
 from sextant.apiserver.pki.cluster import ClusterPKI
+from sextant.client._node_epochs import read_record, write_epoch
 from sextant.client.endpoint import client_for
 from sextant.client.kubeconfig import ClientConfig, load_file
 from sextant.client.lookup import find
@@ -26,7 +27,7 @@ from sextant.foundation.lifecycle import running
 from sextant.node.machine.tls_bootstrap import BootstrapError, certificate_request, request_certificate
 from sextant.wire.http.messages import TransportError
 from tests.support.apiservers import CLOCK, bare_cluster, eventually
-from tests.support.joining import JOIN_CONTROLLERS, invite, join
+from tests.support.joining import JOIN_CONTROLLERS, TOKEN, invite, join
 from tests.support.waits import becomes
 
 FIRST = ClusterSettings(node_name="first")
@@ -63,9 +64,9 @@ async def status_for(config):
     return 200
 
 
-async def renewed(config):
+async def renewed(config, name="worker"):
     async with connected(config) as client:
-        pair = await request_certificate(client, "worker")
+        pair = await request_certificate(client, name)
     return ClientConfig(config.server, ca_data=config.ca_data, cert_data=pair.certificate, key_data=pair.key)
 
 
@@ -169,6 +170,43 @@ async def test_a_token_gives_the_name_of_a_node_only_to_its_machine(cluster, tmp
         with pytest.raises(BootstrapError, match=f'Denied: another machine is the node "{name}"'):
             await joined(cluster, tmp_path / "other", name)
     assert await status_for(await joined(cluster, tmp_path / "own")) == 200
+
+
+async def certified(cluster, name="worker"):
+    """Get a certificate with the token and no machine key, as 0.2.0 does, and register no Node."""
+    admin = load_file(cluster.kubeconfig).client_config()
+    return await renewed(ClientConfig(admin.server, ca_data=admin.ca_data, token=TOKEN), name)
+
+
+async def test_a_join_revokes_the_certificates_that_tokens_got_for_its_name_before(cluster, tmp_path):
+    interrupted, repeated = await certified(cluster), await certified(cluster)
+    renewal = await renewed(repeated)
+    await becomes(lambda: status_for(interrupted), 401)
+    own = await joined(cluster, tmp_path)
+    await becomes(lambda: status_for(repeated), 401)
+    assert [await status_for(renewal), await status_for(own)] == [401, 200]
+    early = await certified(cluster, "cp2")
+    await _claim_pod_range(home(cluster), own.server, "cp2", "192.0.2.2")
+    await becomes(lambda: status_for(early), 401)
+
+
+async def test_a_token_gets_no_name_that_cannot_be_recorded(cluster, monkeypatch):
+    signer = client_for(cluster.api, "system:serviceaccount:kube-system:certificate-controller")
+    await write_epoch(signer, await read_record(signer), "damaged", "x")
+    with pytest.raises(StatusError, match="forbidden"):
+        await signer.create(CONFIGMAPS, {"metadata": {"name": "other"}}, "kube-system")
+    monkeypatch.setattr("sextant.controllers._node_names.MAX_RECORD_BYTES", 10)
+    for name, cause in (("damaged", "is damaged"), ("new", "no room"), ("a b", "valid name")):
+        with pytest.raises(BootstrapError, match=cause):
+            await certified(cluster, name)
+
+
+async def test_a_request_that_was_approved_before_the_node_came_is_not_signed(cluster, tmp_path, monkeypatch):
+    own = await joined(cluster, tmp_path)
+    monkeypatch.setattr("sextant.controllers.bootstrap_tokens.KubeletApprover._name_in_use", lambda *_: "")
+    with pytest.raises(BootstrapError, match="Failed: another machine"):
+        await certified(cluster)
+    assert await status_for(own) == 200
 
 
 async def test_a_worker_of_an_earlier_release_gets_a_machine_key(cluster, tmp_path):

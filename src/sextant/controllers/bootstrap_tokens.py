@@ -17,6 +17,7 @@ from sextant.client.controller.runner import Result, Runner
 from sextant.client.resources import CERTIFICATESIGNINGREQUESTS, CONFIGMAPS, NODES, SECRETS
 from sextant.client.rest import DeleteOptions, Selection
 from sextant.controllers import conditions
+from sextant.controllers._node_names import name_in_use
 from sextant.controllers.certificates import check_kubelet_client, read_request
 from sextant.controllers.context import ControllerContext
 from sextant.foundation.jsonio import JSONObject
@@ -109,8 +110,7 @@ class KubeletApprover:
         text = f"Auto approving {'self ' if is_renewal else ''}kubelet client certificate after SubjectAccessReview."
         verdict = conditions.make("Approved", "True", "AutoApproved", text, self._clock.now())
         if taken := self._name_in_use(request, names):
-            text = f"another machine is the node \"{taken}\": give --node-name, or run 'sextant node remove {taken}'"
-            verdict = conditions.make("Denied", "True", "NodeNameInUse", text, self._clock.now())
+            verdict = conditions.make("Denied", "True", "NodeNameInUse", name_in_use(taken), self._clock.now())
         status = {"conditions": [verdict]}
         await self._client.update(CERTIFICATESIGNINGREQUESTS, {**request, "status": status}, subresource="approval")
         return None

@@ -16,11 +16,14 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from sextant.api import removed_nodes
+from sextant.api._machine_keys import TOKEN_GROUP, is_from_machine_of
 from sextant.apimachinery.meta import rfc3339
 from sextant.apimachinery.status import suppress_status
 from sextant.client.controller.runner import Result, Runner, TerminalError
-from sextant.client.resources import CERTIFICATESIGNINGREQUESTS, CONFIGMAPS
+from sextant.client.lookup import find
+from sextant.client.resources import CERTIFICATESIGNINGREQUESTS, CONFIGMAPS, NODES
 from sextant.controllers import conditions
+from sextant.controllers._node_names import NameRefusedError, give_out, name_in_use, node_name
 from sextant.controllers.context import ControllerContext
 from sextant.foundation.clock import real_time
 from sextant.foundation.jsonio import JSONObject
@@ -70,6 +73,7 @@ class CertificateSigner:
         self._requests = requests.store
         self.runner = Runner("certificate-signer", self.sync, context.clock)
         self.runner.watch(requests)
+        self._nodes = context.informers.informer(NODES)
 
     async def run(self) -> None:
         await self.runner.run()
@@ -78,35 +82,69 @@ class CertificateSigner:
         request = self._requests.get(key)
         if request is None or not self._config.signing_key_file or not is_due(request):
             return None
-        spec, status = request["spec"], request.get("status") or {}
-        wanted, usages = read_request(spec["request"]), set(spec.get("usages") or ())
-        if refusal := SIGNERS[spec["signerName"]](wanted, usages):
-            found = conditions.make("Failed", "True", "SignerValidationFailure", refusal, self._clock.now())
-            found["lastUpdateTime"] = rfc3339(self._clock.now())
-            status = {**status, "conditions": [*(status.get("conditions") or ()), found]}
-        else:
-            authority = Authority.read(self._config.signing_certificate_file, self._config.signing_key_file)
-            groups = removed_nodes.epoch_groups(await self._node_epoch(spec, wanted))
-            now = real_time(self._clock).now()
-            pem = sign(authority, wanted, usages, spec.get("expirationSeconds"), now, groups=groups)
-            status = {**status, "certificate": base64.b64encode(pem).decode()}
+        if _is_from_join_token(request):  # signing a stale copy again would revoke the certificate that it has got
+            request = await find(self._client, CERTIFICATESIGNINGREQUESTS, key)
+            if request is None or not is_due(request):
+                return None
+        try:
+            outcome = await self._issue(request)
+        except NameRefusedError as error:
+            outcome = self._failure(request, str(error))
+        status = {**request["status"], **outcome}
         await self._client.update_status(CERTIFICATESIGNINGREQUESTS, {**request, "status": status})
         return None
 
-    async def _node_epoch(self, spec: JSONObject, wanted: x509.CertificateSigningRequest) -> int:
+    async def _issue(self, request: JSONObject) -> JSONObject:
+        """Return the fields of the status that hold the certificate, or the reason why there is none."""
+        spec = request["spec"]
+        wanted, usages = read_request(spec["request"]), set(spec.get("usages") or ())
+        if refusal := SIGNERS[spec["signerName"]](wanted, usages):
+            return self._failure(request, refusal)
+        authority = Authority.read(self._config.signing_certificate_file, self._config.signing_key_file)
+        groups = removed_nodes.epoch_groups(await self._node_epoch(request, wanted))
+        now = real_time(self._clock).now()
+        pem = sign(authority, wanted, usages, spec.get("expirationSeconds"), now, groups=groups)
+        return {"certificate": base64.b64encode(pem).decode()}
+
+    def _failure(self, request: JSONObject, message: str) -> JSONObject:
+        found = conditions.make("Failed", "True", "SignerValidationFailure", message, self._clock.now())
+        found["lastUpdateTime"] = rfc3339(self._clock.now())
+        return {"conditions": [*request["status"]["conditions"], found]}
+
+    async def _node_epoch(self, request: JSONObject, wanted: x509.CertificateSigningRequest) -> int:
         """Return the epoch for a kubelet's client certificate, and 0 for any other.
 
         A renewal keeps the requester's, so a request from just before a removal yields a revoked certificate.
         """
+        spec = request["spec"]
         if SIGNERS[spec["signerName"]] is not check_kubelet_client:
             return 0
         if spec.get("username", "").startswith(removed_nodes.USER_PREFIX):
             return removed_nodes.epoch_in(spec.get("groups") or ())
-        user = str(wanted.subject.get_attributes_for_oid(NameOID.COMMON_NAME)[0].value)
-        with suppress_status(403, 404):  # another API server than Sextant's has neither the record nor its role
-            record = await self._client.get(CONFIGMAPS, removed_nodes.CONFIG_MAP, removed_nodes.NAMESPACE)
-            return removed_nodes.recorded_epochs(record).get(user.removeprefix(removed_nodes.USER_PREFIX), 0)
-        return 0
+        users = [str(attribute.value) for attribute in wanted.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
+        epochs = await self._recorded_epochs()
+        if epochs is None:
+            return 0
+        if _is_from_join_token(request):
+            name = node_name(users)
+            await self._nodes.wait_synced()
+            node = self._nodes.store.get(name)
+            if node is None:
+                return await give_out(self._client, name)
+            if not is_from_machine_of(node, request):  # it has registered since the approval
+                raise NameRefusedError(name_in_use(name))
+        return epochs.get(users[0].removeprefix(removed_nodes.USER_PREFIX), 0)
+
+    async def _recorded_epochs(self) -> dict[str, int] | None:
+        """Return None with another API server than Sextant's, which has neither the record nor its role."""
+        with suppress_status(403):
+            record = await find(self._client, CONFIGMAPS, removed_nodes.CONFIG_MAP, removed_nodes.NAMESPACE)
+            return removed_nodes.recorded_epochs(record)
+        return None
+
+
+def _is_from_join_token(request: JSONObject) -> bool:
+    return TOKEN_GROUP in (request["spec"].get("groups") or ())
 
 
 def read_request(text: str) -> x509.CertificateSigningRequest:

@@ -152,7 +152,7 @@ def test_a_rollback_that_would_open_something_names_it_and_stops_nothing(tmp_pat
         annotations = {f"nginx.ingress.kubernetes.io/{annotation}": "x"}
         return {"metadata": {"namespace": "shop", "name": name, "annotations": annotations}}
 
-    removed = {"metadata": {"name": "sextant-removed-nodes.v1"}, "data": {"stolen": "1"}}
+    removed = {"metadata": {"name": "sextant-removed-nodes.v1"}, "data": {"stolen": "1798404552", "worker-7": "1"}}
     lists = [{"items": [ingress("admin", "auth-secret"), ingress("public", "rewrite-target")]}, {"items": [removed]}]
     monkeypatch.setattr(_lost_protections, "load_file", Mock())
     monkeypatch.setattr(_lost_protections, "connect", lambda *_, **__: AsyncMock(list=AsyncMock(side_effect=lists)))
@@ -166,6 +166,7 @@ def test_a_rollback_that_would_open_something_names_it_and_stops_nothing(tmp_pat
     with pytest.raises(SextantError, match=r"(?s)shop/admin.*stolen.*16686.*nothing was stopped") as refusal:
         procedure.prepare_rollback(Layout(tmp_path), ClusterSettings(), force=False)
     assert "public" not in str(refusal.value)
+    assert "worker-7" not in str(refusal.value)
     stop.assert_not_called()
     procedure.prepare_rollback(Layout(tmp_path), ClusterSettings(), force=True)
     stop.assert_called_once()

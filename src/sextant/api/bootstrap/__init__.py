@@ -53,7 +53,7 @@ _ROLES: dict[tuple[str, str], tuple[str, ...]] = {
     (_SYSTEM, _READER): (f"{READ} | core | configmaps | extension-apiserver-authentication",),
     (_SYSTEM, _SIGNER): (f"{READ} | core | secrets",),
     (_SYSTEM, _CLOUD): (f"create update {READ} | core | configmaps",),
-    (_SYSTEM, _REMOVALS): (f"get | core | configmaps | {removed_nodes.CONFIG_MAP}",),
+    (_SYSTEM, _REMOVALS): (f"create get patch update | core | configmaps | {removed_nodes.CONFIG_MAP}",),
     (_SYSTEM, _CLEANER): (f"delete {READ} | core | secrets", EVENTS),
     **{
         (_SYSTEM, _LOCKING + component): (

@@ -46,7 +46,9 @@ class NodeRevocation:
             return await handler(context)
         if self._is_revoked(user):
             name = user.name.removeprefix(removed_nodes.USER_PREFIX)
-            raise unauthorized(f'the node "{name}" was removed, and this certificate revoked: it must join again')
+            raise unauthorized(
+                f'the node "{name}" was removed or replaced, and this certificate revoked: it must join again'
+            )
         reply = await handler(context)
         if isinstance(reply, StreamingResponse):
             return replace(reply, start=partial(self._start_watch, user, reply.start))

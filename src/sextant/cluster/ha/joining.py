@@ -10,9 +10,9 @@ from msgspec.structs import replace
 
 from sextant.api import removed_nodes
 from sextant.apiserver.pki.cluster import ClusterPKI
+from sextant.client._node_epochs import read_record, write_epoch
 from sextant.client.kubeconfig import ClientConfig
-from sextant.client.lookup import find
-from sextant.client.resources import CONFIGMAPS
+from sextant.client.rest import RestClient
 from sextant.cluster.ha import shared_keys
 from sextant.cluster.ha.certificates import EtcdPKI
 from sextant.cluster.ha.founding import retire_data
@@ -102,14 +102,24 @@ async def _addresses_of(server: str) -> list[str]:
 
 
 async def _claim_pod_range(layout: Layout, server: str, name: str, address: str) -> str:
-    """Create the Node and return its pod range. If its name was once removed, take on the name's epoch."""
+    """Create the Node and return its pod range. Earlier certificates of its name are revoked."""
     pki = ClusterPKI(layout.pki, SystemClock())
     admin = pki.admin()
     config = ClientConfig(
         server, ca_data=pki.ca_bundle(), cert_data=admin.certificate.read_bytes(), key_data=admin.key.read_bytes()
     )
     async with connected(config) as client:
-        read = partial(find, client, CONFIGMAPS, removed_nodes.CONFIG_MAP, removed_nodes.NAMESPACE)
-        record = await join_step("reading the record of removed nodes", read)
-        pki.set_node_epoch(name, removed_nodes.recorded_epochs(record).get(name, 0))
-        return await join_step("registering the node", lambda: claim_range(client, name, address))
+        pod_range = await join_step("registering the node", lambda: claim_range(client, name, address))
+        epoch = await join_step("revoking the name's earlier certificates", partial(_take_name, client, name))
+    pki.set_node_epoch(name, epoch)
+    return pod_range
+
+
+async def _take_name(client: RestClient, name: str) -> int:
+    """Return an epoch that no certificate of the name has yet; 0 if the name has never been used."""
+    record = await read_record(client)
+    former = removed_nodes.recorded_epochs(record).get(name, 0)
+    if former in (0, removed_nodes.DAMAGED):
+        return former
+    await write_epoch(client, record, name, former + 1)
+    return former + 1

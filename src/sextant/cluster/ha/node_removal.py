@@ -10,9 +10,10 @@ from sextant.api import removed_nodes
 from sextant.apimachinery.status import StatusError, suppress_status
 from sextant.apiserver.pki.certificates import Subject, issue
 from sextant.apiserver.pki.cluster import ClusterPKI
+from sextant.client._node_epochs import read_record, write_epoch
 from sextant.client.kubeconfig import ClientConfig, load_file
 from sextant.client.lookup import find
-from sextant.client.resources import CONFIGMAPS, ENDPOINTSLICES, NODES
+from sextant.client.resources import ENDPOINTSLICES, NODES
 from sextant.client.rest import RestClient, Selection
 from sextant.client.retries import retrying
 from sextant.cluster.balancer.servers import addresses_in
@@ -66,15 +67,10 @@ async def remove_node(client: RestClient, name: str) -> int:
 
     Return the name's new epoch. It is at least the time, so that it rises even after an older state was restored.
     """
-    record = await find(client, CONFIGMAPS, removed_nodes.CONFIG_MAP, removed_nodes.NAMESPACE)
-    if record is None:
-        metadata = {"name": removed_nodes.CONFIG_MAP, "namespace": removed_nodes.NAMESPACE}
-        with suppress_status("AlreadyExists"):
-            await client.create(CONFIGMAPS, {"metadata": metadata})
-        record = await client.get(CONFIGMAPS, removed_nodes.CONFIG_MAP, removed_nodes.NAMESPACE)
+    record = await read_record(client)
     former = removed_nodes.recorded_epochs(record).get(name, 0)
     epoch = max(0 if former == removed_nodes.DAMAGED else former + 1, int(client.clock.now()))
-    await client.update(CONFIGMAPS, {**record, "data": {**(record.get("data") or {}), name: str(epoch)}})
+    await write_epoch(client, record, name, epoch)
     with suppress_status("NotFound"):
         await client.delete(NODES, name)
     return epoch

@@ -5,7 +5,7 @@ import contextlib
 import re
 import sqlite3
 
-from sextant.api.removed_nodes import CONFIG_MAP
+from sextant.api.removed_nodes import CONFIG_MAP, LEAST_REMOVAL_EPOCH, recorded_epochs
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
 from sextant.client.resources import CONFIGMAPS, INGRESSES
@@ -49,7 +49,8 @@ async def _of_objects(layout: Layout) -> list[str]:
     lines = [f"the Ingress {one['namespace']}/{one['name']}, to everybody: delete it" for one in restricted]
     for config_map in config_maps["items"]:
         if config_map["metadata"]["name"] == CONFIG_MAP:
-            lines += [f"the API, to the removed node {name}" for name in config_map.get("data") or {}]
+            removed = [name for name, epoch in recorded_epochs(config_map).items() if epoch >= LEAST_REMOVAL_EPOCH]
+            lines += [f"the API, to the removed node {name}" for name in removed]
     return lines
 
 
