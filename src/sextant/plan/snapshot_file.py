@@ -50,6 +50,7 @@ class _File(_TypeMeta):
     served: list[ResourceType]
     objects: list[_List]
     other_pods: list[JSONObject] | None
+    clock_lead: Annotated[float, msgspec.Meta(ge=0, le=1e9)] = 0.0
 
 
 _SHARED_FIELDS = [name for name in _File.__struct_fields__ if name not in {"api_version", "kind", "objects"}]

@@ -146,6 +146,22 @@ def test_a_cloned_disk_begins_its_own_series_in_a_bucket(s3, tmp_path):
     assert (originals < set(s3.objects), len(s3.objects)) == (True, 3)
 
 
+@pytest.mark.long
+@pytest.mark.parametrize(("knows_conditions", "moment"), [(True, "POST"), (False, "PUT")])
+def test_a_clones_archive_of_the_same_name_is_not_replaced(s3, tmp_path, knows_conditions, moment):
+    def clone_finishes(method, query):
+        if method == moment and "uploadId" in query and not s3.objects:
+            s3.put(s3.uploads[query["uploadId"]][0], b"the clone's")
+
+    root = site(tmp_path / "a").root
+    s3.refused, s3.knows_conditions = clone_finishes, knows_conditions
+    with pytest.raises(SextantError, match="exists already"):
+        run(backup, root, FOLDER)
+    run(backup, root, FOLDER, "--keep", "1")
+    assert [data == b"the clone's" for _, data in s3.objects.values()] == [True, False]
+    assert not s3.uploads
+
+
 def test_a_terminated_upload_is_aborted_and_what_a_killed_one_left_is_cleaned_up(s3, key, tmp_path):
     def terminate(method, query):
         if query.get("partNumber") == "2":

@@ -350,6 +350,27 @@ async def test_cloned_disks_each_keep_their_own_backups(tmp_path, monkeypatch, c
     assert caplog.text.count("was not written from this data directory") == 1
 
 
+async def test_clones_that_back_up_in_the_same_second_get_different_names(tmp_path, monkeypatch):
+    data, schedule = tmp_path / "data", f"{{directory: {tmp_path / 'shared'}}}"
+
+    async def back_up(_layout, archive, _floor):
+        if (tmp_path / "clone").exists():
+            data.rename(tmp_path / "original")
+            (tmp_path / "clone").rename(data)
+            await back_up_if_due(Layout(data), schedule, 48)
+            shutil.rmtree(data)
+            (tmp_path / "original").rename(data)
+        archive.touch(exist_ok=False)
+
+    monkeypatch.setattr(backup_schedule, "_back_up", back_up)
+    monkeypatch.setattr(backup_schedule, "least_free_bytes", lambda *_: 0)
+    data.mkdir()
+    await back_up_if_due(Layout(data), schedule, 0)
+    shutil.copytree(data, tmp_path / "clone")
+    await back_up_if_due(Layout(data), schedule, 48)
+    assert [file.suffix for file in (tmp_path / "shared").iterdir()] == [".gz"] * 3
+
+
 async def test_a_scheduled_backup_does_not_start_near_the_eviction_threshold(tmp_path):
     (tmp_path / "kubelet.yaml").write_text("evictionHard: {nodefs.available: 99.99%}")
     with pytest.raises(SextantError, match="MiB free, and needs"):

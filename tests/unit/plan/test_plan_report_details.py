@@ -6,6 +6,7 @@ import pytest
 
 from sextant._diagnosis.findings import ObjectRef
 from sextant.client.resources import CONFIGMAPS
+from sextant.plan import snapshot_file
 from sextant.plan.changes._chart_values import Chart
 from sextant.plan.changes._helm_failures import foreign_objects, place_of_error
 from sextant.plan.consequences import restarts, uncopied
@@ -56,8 +57,9 @@ def test_notes_are_counted_and_a_heading_is_not_repeated():
     assert text.endswith("0 to restart. 1 note. Not checked: ports.")
 
 
-def test_a_simulated_source_is_dated_by_real_time():
-    source = Snapshot("test", {}, 600, clock_lead=600)
+def test_a_simulated_source_is_dated_by_real_time(tmp_path):
+    snapshot_file.save(Snapshot("test", {}, 600, clock_lead=600), tmp_path / "saved")
+    source = snapshot_file.load(tmp_path / "saved")
     assert analyze(Transition(source, [], [], Applied())).taken_at == "1970-01-01T00:00:00Z"
 
 

@@ -144,6 +144,11 @@ def leave_shared_series(layout: Layout, names: Iterable[NumberedName], now: floa
         return ""
     if all(time < written.since for _, time in set(found) - set(written.archives)):
         return ""
+    return leave_series(layout)
+
+
+def leave_series(layout: Layout) -> str:
+    """Begin a new series, since a clone of this data directory writes to the present one. Return a warning."""
     shared = own_series(layout)
     _begin_series(layout)
     return (

@@ -21,6 +21,7 @@ from sextant.cluster.offsite.locations import (
     NumberedName,
     S3Location,
     S3Settings,
+    leave_series,
     leave_shared_series,
     note_archive,
     own_series,
@@ -232,11 +233,39 @@ async def _write_if_due(layout: Layout, schedule: Schedule, now: float) -> None:
     floor = await asyncio.to_thread(least_free_bytes, layout, directory)
     await asyncio.to_thread(_require_room, directory, floor + (found[-1].size if found else 0))
     name = NumberedName(series, found[-1].number + 1 if found else 1, now)
-    note_archive(layout, name)
-    await _back_up(layout, directory / name.text(is_encrypted=bool(schedule.recipients)), floor)
+    if not await asyncio.to_thread(_reserve, directory, name):
+        logger.warning("%s", leave_series(layout))
+        series = own_series(layout)
+        name = NumberedName(series, 1, now)
+    try:
+        note_archive(layout, name)
+        await _back_up(layout, directory / name.text(is_encrypted=bool(schedule.recipients)), floor)
+    except (SextantError, OSError):
+        await asyncio.to_thread(_release, directory, series)
+        raise
+    await asyncio.to_thread(_release, directory, series)
     note_consistency(layout, name)
     await asyncio.to_thread(_delete_expired, layout, directory, series, schedule)
     _note_success(layout, schedule, now)
+
+
+def _reserve(directory: Path, name: NumberedName) -> bool:
+    """Take a name, unless a clone of this data directory has chosen it in the same second."""
+    reservation = directory / f".{name.text(is_encrypted=False)}.reserved"
+    try:
+        reservation.touch(mode=0o600, exist_ok=False)
+    except FileExistsError:
+        return False
+    if any((directory / name.text(is_encrypted=is_encrypted)).exists() for is_encrypted in (False, True)):
+        reservation.unlink(missing_ok=True)
+        return False
+    return True
+
+
+def _release(directory: Path, series: str) -> None:
+    """Delete a series' reservations. An interrupted backup leaves its own, since the directory may hang."""
+    for reservation in directory.glob(f".{series}*.reserved"):
+        reservation.unlink(missing_ok=True)
 
 
 def _require_mounted(layout: Layout, schedule: Schedule, directory: Path) -> None:
