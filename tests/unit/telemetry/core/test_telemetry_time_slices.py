@@ -219,7 +219,7 @@ async def test_a_short_payload_keeps_its_place_at_a_busy_stage_although_its_send
         for sender in senders:
             sender.cancel()
         await start(senders, first.consume(deltas(3, count=2)))
-    assert await drain([second])
+    await settle([first, second])
     assert values(sink) == [[1], [2, 1]]
     await asyncio.wait(senders)
     assert [sender.cancelled() for sender in senders] == [True, True, False]
