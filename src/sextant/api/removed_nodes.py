@@ -1,4 +1,4 @@
-"""The record of removed nodes, which revokes their certificates. See docs/format/removed-nodes.md.
+"""The record of removed nodes, which revokes their certificates. See docs/format/machines.md.
 
 Removing a node gives its name a new, higher epoch. Certificates that are issued for that name afterwards carry the
 epoch as a group, and the API server refuses those with a lower one or none. No clocks are compared.

@@ -1,4 +1,4 @@
-"""The snapshot file of ``--save`` and ``--from``: versioned JSON in gzip. See docs/format/plan-snapshot.md."""
+"""The snapshot file of ``--save`` and ``--from``: versioned JSON in gzip. See docs/format/simulation.md."""
 
 import gzip
 import io

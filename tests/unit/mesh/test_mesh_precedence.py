@@ -7,7 +7,7 @@ from sextant.mesh.generate.config_generator import snapshot_for
 from sextant.mesh.model.config import walk
 from sextant.mesh.model.kinds import KUBERNETES_GATEWAY
 from sextant.mesh.model.locality import Locality
-from sextant.mesh.model.settings import MeshSettings, SettingsError, read_settings
+from sextant.mesh.model.settings import MeshSettings, SettingsError, read_settings, with_valid_fields
 from sextant.mesh.model.workloads import GATEWAY_NAME, Workload, pod_workload
 from sextant.mesh.validation.analyzers import analyze
 from sextant.mesh.xds.documents import document_of
@@ -446,6 +446,22 @@ def test_patches_reach_the_default_chain_and_the_socket_of_automatic_mutual_tls(
 def test_settings_that_generation_cannot_use_are_refused_by_name(text):
     with pytest.raises(SettingsError, match=text.partition(":")[0]):
         read_settings(text, MeshSettings())
+
+
+@pytest.mark.parametrize(
+    ("text", "is_blocked"),
+    [
+        ("outboundTrafficPolicy: {mode: REGISTRY_ONLY}\n[", True),
+        ("outboundTrafficPolicy: {mode: REGISTRY}", True),
+        ("outbound_traffic_policy: registry_only", True),
+        ("outboundTrafficPolicy: {mode: ALLOW_ANY}\n# REGISTRY_ONLY\n[", False),
+        ("outboundTrafficPolicy: {mode: ALLOW_ANY}  # not REGISTRY_ONLY\ntrustDomain: []", False),
+        ("[", False),
+    ],
+)
+def test_an_unreadable_outbound_policy_blocks_after_a_restart(text, is_blocked):
+    policy = with_valid_fields(text, MeshSettings()).outbound_traffic_policy
+    assert (policy.get("mode") == "REGISTRY_ONLY") == is_blocked
 
 
 def test_nested_settings_without_effect_are_named():

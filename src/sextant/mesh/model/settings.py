@@ -133,12 +133,23 @@ def read_settings(text: str | bytes, base: MeshSettings) -> tuple[MeshSettings, 
 
 
 def with_valid_fields(text: str, settings: MeshSettings) -> MeshSettings:
-    """Merge the valid top-level fields of an invalid MeshConfig over ``settings``."""
+    """Merge the valid top-level fields of an invalid MeshConfig over ``settings``.
+
+    An outbound traffic policy that cannot be read fails closed: after a restart, the earlier one is unknown.
+    """
+    if _may_restrict_outbound(text):
+        settings = msgspec.structs.replace(settings, outbound_traffic_policy={"mode": "REGISTRY_ONLY"})
     with suppress(SettingsError):
         for name, value in [*_fields(text).items()] * 2:  # a field may be valid only together with a later one
             with suppress(SettingsError):
                 settings, _ = _merged({name: value}, settings)
     return settings
+
+
+def _may_restrict_outbound(text: str) -> bool:
+    """Whether a text, which need not be YAML, names an outbound traffic policy other than ALLOW_ANY."""
+    letters = re.sub(r"(?m)^[ \t]*#.*|[_-]", "", text).lower()
+    return "registryonly" in letters or ("outboundtrafficpolicy" in letters and "allowany" not in letters)
 
 
 def _fields(text: str | bytes) -> JSONObject:
