@@ -40,7 +40,7 @@ class _List(msgspec.Struct):
     items: list[JSONObject]
 
 
-class _File(_TypeMeta):
+class _File(_TypeMeta, omit_defaults=True):
     context: str
     version: JSONObject
     taken_at: Annotated[float, msgspec.Meta(ge=0, le=1e11)]

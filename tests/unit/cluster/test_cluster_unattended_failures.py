@@ -176,7 +176,7 @@ def test_a_backup_restores_although_the_first_name_of_a_hard_link_vanished(tmp_p
 
 async def test_lowering_keep_makes_room_on_a_full_backup_disk(tmp_path, monkeypatch):
     async def back_up(_layout, archive, _floor):
-        if len(list(archive.parent.iterdir())) == 3:
+        if len(list(archive.parent.glob("*.gz"))) == 3:
             raise SextantError("no room")
         write_earlier_archive(layout.root, archive)
 
