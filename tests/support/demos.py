@@ -43,6 +43,7 @@ _VARYING = [
     (r"(leader|follower) +healthy +[\d.]+", "voter healthy VERSION"),
     (r"\b\d{4}-\d\d-\d\dT[0-9:.]+Z", "TIME"),
     (r"\b(\d+[dhms])+\b", "AGE"),
+    (r"\b\d+ (s|min) ago", "AGE ago"),
     (r"v\d+\.\d+\.\d+(\+sextant[.\d]*)?", "VERSION"),
     (r"(Python )\d+\.\d+\.\d+", r"\1VERSION"),
     (r"\b\d+\.\d+ ?MB\b", "SIZE"),
