@@ -128,7 +128,7 @@ class ExecTransport:
         if isinstance(self._plugin, OIDCUser):
             self._credential = await oidc.id_token(self._plugin, self._clock)
             return self._credential
-        credential = await run_plugin(self._plugin, self._cluster_info(), self._clock)
+        credential = await run_plugin(self._plugin, self._cluster_info(self._plugin), self._clock)
         certificate = (credential.client_certificate_data or "").encode() or None
         if certificate != self._config.cert_data:
             config = replace(
@@ -146,7 +146,7 @@ class ExecTransport:
             await self._transports.pop(0).close()
         return credential
 
-    def _cluster_info(self) -> JSONObject:
+    def _cluster_info(self, plugin: ExecConfig) -> JSONObject:
         config = self._config
         fields = {
             "server": config.server,
@@ -155,4 +155,4 @@ class ExecTransport:
             "certificate-authority-data": base64.b64encode(config.ca_data or b"").decode(),
             "proxy-url": config.proxy_url,
         }
-        return {**{key: value for key, value in fields.items() if value}, "config": self._plugin.cluster_config}
+        return {**{key: value for key, value in fields.items() if value}, "config": plugin.cluster_config}
