@@ -104,6 +104,7 @@ def test_the_command_starts_without_the_servers() -> None:
 def test_a_resource_command_loads_only_the_plain_client() -> None:
     unused = {"cryptography", "msgspec", "wsproto", "importlib.metadata", "sextant.wire.http.h2", "sextant.api"}
     unused |= {"sextant.apimachinery.status", "sextant.foundation.files", "sextant.wire.http.h1_lenient"}
+    unused |= {"shutil", "sextant.cluster._new_directory"}
     assert (
         modules_loaded_by("import sextant.cli.main, sextant.cli.commands.get, sextant.cli.kubectl.get") & unused
         == set()

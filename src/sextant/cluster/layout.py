@@ -1,13 +1,11 @@
 """The layout of a cluster's data directory."""
 
 import os
-import shlex
 import sys
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from sextant.cluster._new_directory import require_disk
 from sextant.foundation._platform.folders import state_home
 from sextant.foundation._platform.processes import is_root
 from sextant.foundation._reporting import CommandError
@@ -141,6 +139,10 @@ class Layout:
 
     def create(self) -> "Layout":
         """Create the data directory and its subdirectories, accessible only to their owner."""
+        import shlex  # here and below: every client command loads this module, to find the kubeconfig
+
+        from sextant.cluster._new_directory import require_disk
+
         require_disk(self.root)
         for path in (self.root, self.store, self.runtime, self.node, self.run, self.logs):
             if path.is_symlink() and not path.exists():

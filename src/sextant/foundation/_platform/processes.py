@@ -1,13 +1,19 @@
 """Finding and starting programs, and killing them together with their children."""
 
 import os
-import shutil
 import signal
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from sextant.foundation.deferred import DeferredModule
+
+if TYPE_CHECKING:
+    import shutil
+else:
+    shutil = DeferredModule("shutil")  # it loads three compression libraries
 
 if sys.platform == "win32":
     from sextant.foundation._platform.windows import commands, jobs
