@@ -293,7 +293,9 @@ def test_a_pods_row_needs_only_the_printed_fields():
     }
     kind, now = GroupVersionKind("", "v1", "Pod"), meta.parse_rfc3339(time) + 5
     wanted = ["p", "1/2", "Terminating", "0", "5s", "10.0.0.1", "n", "<none>", "0/1"]
-    assert printers.row(kind, parse_printed_fields(orjson.dumps(pod)), now) == printers.row(kind, pod, now) == wanted
+    fields, metadata_text = parse_printed_fields(orjson.dumps(pod))
+    assert orjson.loads(bytes(metadata_text)) == pod["metadata"]
+    assert printers.row(kind, fields, now) == printers.row(kind, pod, now) == wanted
 
 
 async def test_a_compaction_within_a_page_makes_the_client_skip_nothing(large, monkeypatch):

@@ -26,13 +26,18 @@ class _Spec(TypedDict, total=False):
 
 
 class _Pod(TypedDict, total=False):
-    metadata: _Metadata
+    metadata: msgspec.Raw
     spec: _Spec | None
     status: Any
 
 
 _DECODER = msgspec.json.Decoder(_Pod)
+_METADATA_DECODER = msgspec.json.Decoder(_Metadata)
 
 
-def parse_printed_fields(pod: bytes) -> JSONObject:
-    return cast("JSONObject", _DECODER.decode(pod))
+def parse_printed_fields(pod: bytes) -> tuple[JSONObject, msgspec.Raw]:
+    """Return the fields for a row's cells, and the text of the whole metadata, which a row usually carries."""
+    fields = cast("JSONObject", _DECODER.decode(pod))
+    metadata = fields["metadata"]
+    fields["metadata"] = _METADATA_DECODER.decode(metadata)
+    return fields, metadata

@@ -107,8 +107,11 @@ def template_containers(obj: JSONObject) -> tuple[str, str]:
 
 def condition(obj: JSONObject, kind: str) -> JSONObject | None:
     """Return the entry of an object's ``status.conditions`` whose type is ``kind``, or None."""
-    found = (obj.get("status") or {}).get("conditions") or []
-    return next((row for row in found if row.get("type") == kind), None)
+    found: list[JSONObject] = (obj.get("status") or {}).get("conditions") or []
+    for row in found:
+        if row.get("type") == kind:
+            return row
+    return None
 
 
 def condition_is_true(obj: JSONObject, kind: str) -> bool:

@@ -1,7 +1,5 @@
 """Functions that encode one stored object as an item of a list: as JSON, as protobuf or as a table row."""
 
-from collections.abc import Callable
-
 import orjson
 
 from sextant.api.printers._pod_fields import parse_printed_fields
@@ -10,8 +8,9 @@ from sextant.apimachinery.protobuf._framing import as_item
 from sextant.apimachinery.protobuf._from_json import encode_json
 from sextant.apiserver.cache._encodings import Encode
 from sextant.apiserver.objects.resources import RegisteredResource
-from sextant.apiserver.persistence.encoded import StoredObject
-from sextant.foundation.jsonio import JSONObject
+from sextant.apiserver.persistence.encoded import StoredObject, _as_partial
+
+_ROW = b'{"cells":%b,"object":%b}'
 
 
 def json_item(registered: RegisteredResource, *, is_partial: bool) -> Encode:
@@ -44,16 +43,20 @@ def row_item(registered: RegisteredResource, include: str, now: float) -> Encode
     """``include`` is the ``includeObject`` parameter. Cells hold ages, so they are not kept."""
     version, cells_of = registered.api_version, registered.row
     carried = None if include == "None" else json_item(registered, is_partial=include != "Object")
-    parse: Callable[[StoredObject], JSONObject] = (
-        (lambda stored: parse_printed_fields(stored.value))
-        if registered.key == ("", "v1", "pods")
-        else (lambda stored: orjson.loads(stored.json(version)))
-    )
+    carries_metadata = include not in {"None", "Object"}
+
+    def row(cells: bytes, stored: StoredObject) -> bytes:
+        return b'{"cells":%b}' % cells if carried is None else _ROW % (cells, carried(stored))
 
     def encode(stored: StoredObject) -> bytes:
-        cells = orjson.dumps(cells_of(parse(stored), now))
-        if carried is None:
-            return b'{"cells":%b}' % cells
-        return b'{"cells":%b,"object":%b}' % (cells, carried(stored))
+        document = orjson.loads(stored.json(version))
+        return row(orjson.dumps(cells_of(document, now)), stored)
 
-    return encode
+    def encode_pod(stored: StoredObject) -> bytes:
+        fields, metadata = parse_printed_fields(stored.views.get(version) or stored.value)
+        cells = orjson.dumps(cells_of(fields, now))
+        if carries_metadata:  # it is at hand, so a copy in the encoding cache would save nothing
+            return _ROW % (cells, _as_partial(metadata, stored.revision))
+        return row(cells, stored)
+
+    return encode_pod if registered.key == ("", "v1", "pods") else encode

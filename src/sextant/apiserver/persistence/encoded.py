@@ -80,6 +80,11 @@ def without_type(value: bytes) -> bytes:
     return b"{" + value[value.index(_METADATA) :]
 
 
+def _as_partial(metadata: msgspec.Raw, revision: int) -> bytes:
+    """Return the PartialObjectMetadata for the metadata of a stored value."""
+    return _PARTIAL % (revision, memoryview(metadata)[1:])
+
+
 def api_version_of(value: bytes) -> str:
     return value[len(_API_VERSION) : value.index(b'"', len(_API_VERSION))].decode()
 
@@ -127,7 +132,7 @@ class StoredObject:
     def partial(self, api_version: str) -> bytes:
         """Return the object's PartialObjectMetadata without parsing the rest."""
         metadata = _METADATA_ONLY.decode(self.views.get(api_version) or self.value).metadata
-        return _PARTIAL % (self.revision, memoryview(metadata)[1:])
+        return _as_partial(metadata, self.revision)
 
     @property
     def labels(self) -> Mapping[str, str]:
