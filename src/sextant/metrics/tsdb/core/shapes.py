@@ -21,10 +21,13 @@ _ROWS_AT_ONCE: Final = 1024
 
 def mix(numbers: NDArray[np.uint64]) -> NDArray[np.uint64]:
     """Scramble 64-bit integers, as a hash finalizer."""
-    mixed = (numbers ^ (numbers >> np.uint64(30))) * np.uint64(0xBF58476D1CE4E5B9)
-    mixed = (mixed ^ (mixed >> np.uint64(27))) * np.uint64(0x94D049BB133111EB)
-    result: NDArray[np.uint64] = mixed ^ (mixed >> np.uint64(31))
-    return result
+    mixed: NDArray[np.uint64] = numbers >> np.uint64(30)
+    mixed ^= numbers
+    mixed *= np.uint64(0xBF58476D1CE4E5B9)
+    mixed ^= mixed >> np.uint64(27)
+    mixed *= np.uint64(0x94D049BB133111EB)
+    mixed ^= mixed >> np.uint64(31)
+    return mixed
 
 
 def fingerprints(names: Sequence[int], rows: Ids, hashes: NDArray[np.uint64]) -> NDArray[np.uint64]:

@@ -17,7 +17,14 @@ from sextant.metrics.tsdb.core.options import DAY
 from sextant.metrics.tsdb.core.series_set import Source, Values
 from sextant.metrics.tsdb.core.shapes import Ids
 from sextant.metrics.tsdb.disk.meta import BlockMeta, Compaction, Stats, encode_meta
-from sextant.metrics.tsdb.disk.pages import PAGE_VALUES, encode_histograms, encode_times, encode_values
+from sextant.metrics.tsdb.disk.pages import (
+    PAGE_VALUES,
+    PROVISIONAL_LEVEL,
+    PROVISIONAL_PAGE_VALUES,
+    encode_histograms,
+    encode_times,
+    encode_values,
+)
 from sextant.metrics.tsdb.disk.sections import HEAD, create_file, sync_file, write_sections
 
 SAMPLES_MAGIC: Final = b"sxtmsmpl"
@@ -77,7 +84,8 @@ class _SamplesFile:
         times = group.times
         offset, size = self._write_page(encode_times(times, self.level))
         entry = (int(times[0]), int(times[-1]), first_column, len(group.numbers), len(times), size, offset)
-        series_per_page = max(1, PAGE_VALUES // len(times))
+        page_values = PROVISIONAL_PAGE_VALUES if self.level == PROVISIONAL_LEVEL else PAGE_VALUES
+        series_per_page = max(1, page_values // len(times))
         for first_row in range(0, len(group.numbers), series_per_page):
             values = group.values[first_row : first_row + series_per_page]
             offset, size = self._write_page(encode_values(values, self.level))

@@ -29,6 +29,8 @@ PAGE_VALUES: Final = 4096
 
 PROVISIONAL_LEVEL: Final = 3
 """The compression level of blocks that will be compacted soon. All their pages are packed as plain deltas."""
+PROVISIONAL_PAGE_VALUES: Final = 4 * PAGE_VALUES
+"""Their pages are larger, since about half the time to write a usual one does not depend on its size."""
 _FLUSH_LEVEL: Final = 4
 _SHORT_SERIES: Final = 40
 """A flushed page of many series with up to so many samples, as from an imported WAL, is packed as plain deltas.

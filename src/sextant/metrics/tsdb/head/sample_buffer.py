@@ -136,7 +136,7 @@ def pieces_of(run: Run, wanted: Refs, histograms: Mapping[tuple[int, int], Histo
     firsts = np.flatnonzero(np.append(True, run.refs[1:] != run.refs[:-1]))
     counts = np.diff(np.append(firsts, len(run.refs)))
     # Series are grouped by a hash of their timestamps.
-    time_hashes = np.add.reduceat(mix(run.times.astype(np.uint64)), firsts)
+    time_hashes = np.add.reduceat(mix(run.times.view(np.uint64)), firsts)
     _, representatives, group_of = np.unique(
         time_hashes + mix(counts.astype(np.uint64)), return_index=True, return_inverse=True
     )

@@ -13,6 +13,7 @@ from sextant.metrics.tsdb.prometheus.parallel_bitstreams import PADDING
 
 _HEADER_BYTES = 17
 """The record type, then the base series reference and timestamp that the samples are relative to."""
+_MAX_VARINT_BYTES = 10
 
 
 def decode_samples(records: Sequence[bytes]) -> tuple[NDArray[np.int64], Times, Values]:
@@ -35,16 +36,22 @@ def decode_samples(records: Sequence[bytes]) -> tuple[NDArray[np.int64], Times, 
 
 def _read_varints(data: NDArray[np.uint8], offsets: NDArray[np.int64]) -> NDArray[np.int64]:
     """Read a signed varint at each of ``offsets``, and move those past them."""
-    zigzag = np.zeros(len(offsets), np.uint64)
-    is_open = np.ones(len(offsets), np.bool_)
-    for shift in range(0, 70, 7):
-        digits = data.take(offsets) * is_open
-        offsets += is_open
-        zigzag |= (digits & 0x7F).astype(np.uint64) << shift
-        is_open = digits >= 0x80
-        if not is_open.any():
-            return (zigzag >> 1).view(np.int64) ^ -(zigzag & 1).view(np.int64)
-    raise ValueError("a number has too many bytes")
+    # The n-th byte of each number, or 0 if it has fewer. Arrays stay narrow for as long as they can.
+    digits = [data.take(offsets)]
+    sizes = np.ones(len(offsets), np.uint8)
+    while (is_open := digits[-1] >= 0x80).any():
+        if len(digits) == _MAX_VARINT_BYTES:
+            raise ValueError("a number has too many bytes")
+        digits.append(data[len(digits) :].take(offsets) * is_open)
+        sizes += is_open
+    offsets += sizes
+    width = 4 if len(digits) <= 4 else 8
+    zigzag = digits.pop().astype(f"u{width}")
+    for digit in reversed(digits):
+        zigzag <<= 7
+        zigzag |= digit & 0x7F
+    numbers = (zigzag >> 1) ^ -(zigzag & 1)
+    return np.asarray(numbers.view(f"i{width}"), np.int64)
 
 
 class SampleHeaderDecoder:
