@@ -5,10 +5,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-
-from cryptography import x509
+from typing import TYPE_CHECKING
 
 from sextant.foundation.clock import Clock
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.token_bucket import TokenBucket
 from sextant.metrics.config.web import read_web_config
 from sextant.metrics.web.router import Handler
@@ -18,6 +18,11 @@ from sextant.wire.http.dispatch import plain
 from sextant.wire.http.messages import Reply, Request, TLSIdentity
 from sextant.wire.http.passwords import PasswordVerifier
 from sextant.wire.tls import ServerTLS
+
+if TYPE_CHECKING:
+    from cryptography import x509
+else:
+    x509 = DeferredModule("cryptography.x509")
 
 logger = logging.getLogger(__name__)
 

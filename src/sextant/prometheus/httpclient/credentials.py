@@ -4,18 +4,25 @@ from base64 import urlsafe_b64encode
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
-from typing import Final, cast
+from typing import TYPE_CHECKING, Final, cast
 
 import orjson
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import padding, rsa
 
 from sextant.foundation.clock import Clock
 from sextant.foundation.credentials_file import WatchedFile
+from sextant.foundation.deferred import DeferredModule
 from sextant.prometheus.config.http_client import JWT_BEARER, BasicAuth, HttpClient, OAuth2
 from sextant.prometheus.httpclient.errors import RequestError, StatusError
 from sextant.wire.http.basic_auth import basic_header
 from sextant.wire.http.oauth2 import Token, TokenCache, TokenError, client_credentials_grant, request_token
+
+if TYPE_CHECKING:
+    from cryptography.hazmat.primitives import hashes, serialization
+    from cryptography.hazmat.primitives.asymmetric import padding, rsa
+else:
+    hashes = DeferredModule("cryptography.hazmat.primitives.hashes")
+    padding = DeferredModule("cryptography.hazmat.primitives.asymmetric.padding")
+    serialization = DeferredModule("cryptography.hazmat.primitives.serialization")
 
 Pairs = list[tuple[str, str]]
 Post = Callable[[str, Pairs, bytes], Awaitable[bytes]]
@@ -23,7 +30,6 @@ Post = Callable[[str, Pairs, bytes], Awaitable[bytes]]
 
 EARLY_SECONDS: Final = 10.0
 """A token is refreshed this long before it expires."""
-_HASHES: Final = {"RS256": hashes.SHA256(), "RS384": hashes.SHA384(), "RS512": hashes.SHA512()}
 _CLAIMED_SECONDS: Final = 3600
 
 
@@ -147,5 +153,6 @@ class TokenSource:
             key = serialization.load_pem_private_key(self._key().encode(), None)
         except ValueError as error:
             raise RequestError(f"oauth2 client_certificate_key: {error}") from error
-        signature = cast("rsa.RSAPrivateKey", key).sign(text, padding.PKCS1v15(), _HASHES[algorithm])
+        digest = {"RS256": hashes.SHA256(), "RS384": hashes.SHA384(), "RS512": hashes.SHA512()}[algorithm]
+        signature = cast("rsa.RSAPrivateKey", key).sign(text, padding.PKCS1v15(), digest)
         return b".".join((text, urlsafe_b64encode(signature).rstrip(b"="))).decode()
