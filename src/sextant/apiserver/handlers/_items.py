@@ -55,7 +55,7 @@ def row_item(registered: RegisteredResource, include: str, now: float) -> Encode
     def encode_pod(stored: StoredObject) -> bytes:
         fields, metadata = parse_printed_fields(stored.views.get(version) or stored.value)
         cells = orjson.dumps(cells_of(fields, now))
-        if carries_metadata:  # it is at hand, so a copy in the encoding cache would save nothing
+        if carries_metadata:  # it is at hand, and a copy in the encoding cache would be over half the pod's size
             return _ROW % (cells, _as_partial(metadata, stored.revision))
         return row(cells, stored)
 

@@ -106,6 +106,16 @@ def test_wal_samples_are_decoded_exactly_and_a_cut_one_is_refused():
             decode_samples([records[-1][:size]])
 
 
+def test_wal_varints_of_every_length_are_decoded_and_a_longer_one_is_refused():
+    header = struct.pack(">Bqq", 2, 0, 0)
+    for bits in range(64):
+        numbers = [-(1 << bits), 0, (1 << bits) - 1]
+        refs, times, _ = decode_samples([header + b"".join(2 * encode_varint(one) + bytes(8) for one in numbers)])
+        assert refs.tolist() == times.tolist() == numbers
+    with pytest.raises(ValueError, match="too many bytes"):
+        decode_samples([header + b"\x80" * 10 + bytes(10)])
+
+
 @pytest.mark.parametrize("size", [0, 127, 128])
 def test_labels_are_decoded_at_any_length_and_cut_ones_are_refused(size):
     labels = (("a" * size, "é"), ("b", "c" * size))

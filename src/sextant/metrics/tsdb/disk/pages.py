@@ -30,7 +30,7 @@ PAGE_VALUES: Final = 4096
 PROVISIONAL_LEVEL: Final = 3
 """The compression level of blocks that will be compacted soon. All their pages are packed as plain deltas."""
 PROVISIONAL_PAGE_VALUES: Final = 4 * PAGE_VALUES
-"""Their pages are larger, since about half the time to write a usual one does not depend on its size."""
+"""Their pages are larger, since writing each has a fixed cost."""
 _FLUSH_LEVEL: Final = 4
 _SHORT_SERIES: Final = 40
 """A flushed page of many series with up to so many samples, as from an imported WAL, is packed as plain deltas.
