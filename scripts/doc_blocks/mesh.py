@@ -24,7 +24,7 @@ def unsupported_fields() -> str:
 class _Lookups(UserDict[str, str]):
     """Annotations that gain an empty entry for each key that is looked up."""
 
-    def get(self, key: str, _default: object = None) -> str:  # type: ignore[override]
+    def get(self, key: str, _default: object = None) -> str:
         return self.data.setdefault(key, "")
 
 
