@@ -140,3 +140,7 @@ def test_a_secrets_owner_and_a_networks_addresses_are_named_as_ignored(tmp_path,
 def test_an_update_of_a_linked_service_restarts_its_user(tmp_path, is_exact):
     options = options_of(tmp_path / "shop", "db: {image: x}, web: {image: x, links: [db]}", is_exact=is_exact)
     assert objects_of(options)["deployment/web"]["metadata"]["annotations"]["sextant.dev/restarts-with"] == "db"
+
+
+def test_compose_does_not_call_attach_ignored(tmp_path):
+    assert options_of(tmp_path / "shop", "db: {image: x, attach: false}").contents().compose.warnings == []

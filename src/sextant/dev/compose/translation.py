@@ -118,6 +118,8 @@ class _Translator:
             self._add_objects(service, services, aliases[key])
             service.take("label_file")  # it is part of the labels
             service.take("profiles")
+            if service.is_exact:  # `compose up` and `logs` read it themselves
+                service.take("attach")
             service.warn_of_unread(service.unread)
         for key, definition in self._model.document.get("networks", {}).items():
             ignored = {name: value for name, value in definition.items() if name != "name" and value != "bridge"}
