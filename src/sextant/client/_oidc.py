@@ -6,6 +6,7 @@ in case another process has been first, and writes the new tokens back.
 
 import contextlib
 import os
+import sys
 from base64 import b64decode
 from collections.abc import AsyncIterator, Mapping
 from datetime import UTC, datetime
@@ -85,16 +86,24 @@ def _unexpired(settings: JSONObject, clock: Clock) -> Credential | None:
 
 @contextlib.asynccontextmanager
 async def _locked(file: Path, clock: Clock) -> AsyncIterator[None]:
-    lock = LockFile(file.with_name(f".{file.name}.oidc-lock"))  # kubectl takes FILE.lock as held while it exists
+    path = file.with_name(f".{file.name}.oidc-lock")  # kubectl takes FILE.lock as held while it exists
+    lock = LockFile(path)
     while not lock.is_held:
         try:
             lock.acquire()
         except LockHeldError:
             await clock.sleep(_LOCK_POLL_SECONDS)
     try:
+        _keep_owner(path, file.stat())  # noqa: ASYNC240 - as quick as taking the lock
         yield
     finally:
         lock.release()
+
+
+def _keep_owner(path: Path, kubeconfig: os.stat_result) -> None:
+    """Give a new private file to the kubeconfig's owner, whom a command under sudo would otherwise lock out."""
+    if sys.platform != "win32" and os.geteuid() == 0 and path.stat().st_uid != kubeconfig.st_uid:
+        os.chown(path, kubeconfig.st_uid, kubeconfig.st_gid, follow_symlinks=False)
 
 
 async def _refresh(user: OIDCUser, settings: JSONObject, clock: Clock) -> _Tokens:
@@ -144,7 +153,10 @@ def _store(user: OIDCUser, tokens: _Tokens) -> Credential:
     document, settings = _read(user)  # with the edits that were made meanwhile
     fresh = {"id-token": tokens.id_token, "refresh-token": tokens.refresh_token}
     settings.update({key: value for key, value in fresh.items() if value})
-    write_atomic(user.file.resolve(), yamlio.dump(document))
+    file = user.file.resolve()
+    former = file.stat()
+    write_atomic(file, yamlio.dump(document))
+    _keep_owner(file, former)
     if not tokens.id_token:
         raise SextantError("the issuer's answer has no id_token: sign in again with the scope openid")
     return _credential(tokens.id_token)

@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import json
+import os
 from urllib.parse import parse_qsl
 
 import pytest
@@ -113,3 +114,12 @@ async def test_each_failure_names_its_cause(site, issuer):
     await fails(config, "no HTTPS URL")
     with pytest.raises(kubeconfig.KubeconfigError, match="expired"):
         configure(site, allow_exec=False)
+
+
+@pytest.mark.root
+async def test_a_renewal_under_sudo_leaves_the_files_to_their_owner(site):
+    config = configure(site)
+    os.chown(site.file, 1234, 5678)
+    assert await bearer(site.client(config)) == NEW
+    for file in (site.file, site.file.with_name(f".{site.file.name}.oidc-lock")):
+        assert (file.stat().st_uid, file.stat().st_gid) == (1234, 5678)
