@@ -1,6 +1,7 @@
 """Emitting, sweeping and translating take time slices, and a cancellation in between loses nothing."""
 
 import asyncio
+from unittest.mock import AsyncMock, Mock
 
 import msgpack
 import numpy as np
@@ -14,6 +15,8 @@ from sextant.prometheus.model.labels import labels_of
 from sextant.telemetry._slicing import Sliced, drain
 from sextant.telemetry.component import Signal
 from sextant.telemetry.pdata.otlp_json import to_json
+from sextant.telemetry.receivers.kafka import receiver as kafka
+from sextant.telemetry.receivers.kafka.config import KafkaReceiverConfig
 from sextant.telemetry.receivers.prometheus.conversion import Conversion
 from sextant.testing.telemetry import Sink, settings_for
 from sextant.testing.telemetry_data import SinkOutlets, connector, items, payload, processor, receiver
@@ -145,3 +148,29 @@ async def test_a_long_line_of_otlp_json_is_translated_in_slices(pauses, tmp_path
     pauses.append(lambda: None)
     await files.consume(lines)
     assert items(*sink.payloads) == items(spans)
+
+
+@pytest.mark.parametrize("is_stuck", [False, True])
+async def test_kafka_commits_exactly_what_was_delivered_when_it_stops(monkeypatch, is_stuck):
+    stage = processor("delta_to_cumulative", "{}", Signal.METRICS, sink := Sink())
+    has_begun, member = asyncio.Event(), Mock(assigned=set())
+
+    async def consume(given):
+        has_begun.set()
+        await (asyncio.Event().wait() if is_stuck else stage.consume(given))
+
+    def record(offset):
+        value = sums(offset + 1, 1).message().SerializeToString
+        return Mock(topic=lambda: "t", partition=lambda: 0, offset=lambda: offset, headers=list, value=value)
+
+    thread = Mock(run=AsyncMock(return_value=[record(0), record(1)]), close=AsyncMock(side_effect=lambda last: last()))
+    monkeypatch.setattr(kafka, "library", Mock())
+    monkeypatch.setattr(kafka, "ClientThread", Mock(return_value=thread))
+    monkeypatch.setattr(kafka, "GroupMember", Mock(return_value=member))
+    monkeypatch.setattr(kafka, "_STOP_SECONDS", 0.001 if is_stuck else 60)
+    consumer = kafka.SignalConsumer(Signal.METRICS, KafkaReceiverConfig(), settings_for("kafka"), Mock(consume=consume))
+    await consumer.start(is_alone=True)
+    await has_begun.wait()
+    await consumer.stop()
+    assert len(sink.payloads) == (0 if is_stuck else 1)
+    member.leave.assert_called_once_with({} if is_stuck else {("t", 0): 1})

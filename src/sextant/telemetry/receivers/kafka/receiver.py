@@ -3,12 +3,14 @@
 import asyncio
 import math
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from sextant.foundation._timeslices import LONG_SLICE_SECONDS, TimeSlice
 from sextant.foundation.backoff import Backoff
+from sextant.foundation.clock import SystemClock, timeout
 from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.tasks import TaskSet
@@ -22,6 +24,9 @@ from sextant.telemetry.receivers.kafka.config import KafkaReceiverConfig
 from sextant.telemetry.receivers.kafka.decoding import decoder
 from sextant.telemetry.receivers.kafka.group import GroupMember, Partition
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
+
+_STOP_SECONDS: Final = 2.0
+"""How long a stop waits for the record in the pipeline. After that it stays uncommitted, and is read again."""
 
 
 @dataclass(slots=True)
@@ -46,6 +51,7 @@ class SignalConsumer(Sliced):
         self._offsets: dict[Partition, int] = {}
         self._paused_until: dict[Partition, float] = {}
         self._refusals: dict[Partition, _Refusal] = {}
+        self._delivering = asyncio.Lock()
         self._running: tuple[ClientThread, GroupMember] | None = None
         self._tasks = TaskSet(lambda error: settings.logger.error("%s", one_sentence(error), exc_info=error))
 
@@ -60,6 +66,9 @@ class SignalConsumer(Sliced):
     async def stop(self) -> None:
         """Commit what was delivered, and leave the group."""
         running, self._running = self._running, None
+        with suppress(TimeoutError):  # a processor with state passes on even a record whose delivery is cancelled
+            async with timeout(SystemClock(), _STOP_SECONDS), self._delivering:
+                pass
         await self._tasks.cancel()
         if running is not None:
             thread, member = running
@@ -89,7 +98,8 @@ class SignalConsumer(Sliced):
             partition = record.topic(), record.partition()
             if partition in rewound:
                 continue
-            error = await self._deliver(record)
+            async with self._delivering:
+                error = await self._deliver(record)
             pause = None if error is None else self._pause(partition, record.offset(), error)
             self._offsets[partition] = record.offset() + (pause is None)
             if pause is not None:
