@@ -69,6 +69,15 @@ HOST = "Invalid HTTP_HOST header: '{}:80'. {}"
 CAUGHT = "Error: connect ECONNREFUSED 127.0.0.1:5432"
 HALT = raises("HaltServer: Worker failed to boot.", *["gunicorn"] * 50)["web"]["log"]
 BROKEN = {
+    "not to the service db; variable PG_HOST of web": {
+        "web": fails("db: getaddrinfo ENOTFOUND host.docker.internal", environment={"PG_HOST": "localhost"}),
+        "db": DB,
+    },
+    "only Docker Desktop": {"web": fails("mail: getaddrinfo ENOTFOUND host.docker.internal"), "db": DB},
+    "of ::1 only": {"web": serves(80, "::1", ports=["80:80"])},
+    "gunicorn, which is not installed": {"web": fails("sh: 1: gunicorn: not found", code=127)},
+    "a word of bash": {"web": fails("sh: 1: source: not found", code=127)},
+    "hides any node_modules": {"web": fails("sh: 1: vite: not found", code=127, volumes=[".:/app"]), "files": SOURCES},
     "code 1: NameError": {"web": fails(*raises("NameError: x", "")["web"]["log"], *HALT)},
     "its last line is: No config": {"web": fails("No config")},
     "not the service db": {"web": serves(80, log=[CAUGHT, HOME]), "db": DB},

@@ -73,3 +73,13 @@ def misread(failure: Failure) -> Finding | None:
         cause = f"its command is appended to the image's ENTRYPOINT, which gets {first} as an argument"
         return failure.finding(cause, f"Give command only the arguments, or set entrypoint in {service.file}.")
     return None
+
+
+def absent_program(failure: Failure) -> Finding | None:
+    service, missing = failure.service, failure.says(r"(?:sh|\d|exec): ([a-z][\w-]+): (?:command )?not found$")
+    if not missing or service.container.last_exit.get("exitCode") != 127:
+        return None
+    if missing[1] in ("source", "function", "declare", "pushd"):
+        return failure.finding(f"{missing[1]} is a word of bash, but sh runs it", "Run the command with bash.")
+    cause = f"it runs {missing[1]}, which is not installed in its image or not on its PATH"
+    return failure.finding(cause, "Add it to the Dockerfile or to the packages that this installs, and build again.")

@@ -99,7 +99,7 @@ def _only_database(attempt: Attempt) -> tuple[Service, int] | None:
     text = " ".join((attempt.failure.text, *(one.text for one in attempt.setting)))
     databases = [other for other in attempt.client.others if data_folder(other.container)]
     found = [(other, port) for other in databases for port in usual_ports(other.container.image_name)]
-    return found[0] if len(found) == 1 and re.search(r"(?i)\bDB_|database|sql|postgres|mongo", text) else None
+    return found[0] if len(found) == 1 and re.search(r"(?i)\bDB(_|\b)|database|sql|postgres|mongo", text) else None
 
 
 def _fixed_address(attempt: Attempt) -> _Fault | None:
@@ -166,9 +166,7 @@ def _unknown_name(attempt: Attempt) -> _Fault | None:
         return None
     provider = _provider(attempt)
     if host == _MACHINE:
-        step = f'To reach the machine, add extra_hosts: ["{_MACHINE}:host-gateway"] to {client} in {client.file}.'
-        step += f" To reach the service {provider[0]}, use {provider[0]}:{provider[1]}." if provider else ""
-        return f"it connects to {host}, a name that only Docker Desktop defines by itself", step
+        return _machine_name(attempt)
     if "." in host or not client.snapshot.lacks("Service", client.ref.namespace, host):
         return None
     if attempt.failure.says(_AFTER_LOOKUP) and not LOOKUP_FAILURE.search(attempt.failure.text):
@@ -181,6 +179,20 @@ def _unknown_name(attempt: Attempt) -> _Fault | None:
     step += f" Otherwise add {host} to {client.file}, or start it with its profile."
     step += " Another project's service needs an external network that both are on."
     return f"it connects to {host}, but no service that was started has that name", step
+
+
+def _machine_name(attempt: Attempt) -> _Fault:
+    """Explain a call to the machine. Defining its name is no remedy if the server is one of the project's."""
+    client = attempt.client
+    step = f'To reach the machine, add extra_hosts: ["{_MACHINE}:host-gateway"] to {client} in {client.file}.'
+    if not (provider := _provider(attempt)):
+        return f"it connects to {_MACHINE}, a name that only Docker Desktop defines by itself", step
+    server, port = provider
+    cause = f"it connects to {_MACHINE}, Docker Desktop's name for the machine, and not to the service {server}"
+    calls = client.snapshot.derived(service_calls).get(client, ())
+    local = (call.evidence for call in calls if call.host in (_MACHINE, *OWN_HOSTS) and call.port in (None, port))
+    cause += next((f"; {setting.text}" for setting in local if setting.source == "spec"), "")
+    return cause, f"If {server} is meant, use {server}:{port}. {step}"
 
 
 def _unknown_on_shared_networks(attempt: Attempt) -> _Fault | None:

@@ -21,6 +21,7 @@ DEPENDENCY_FOLDERS = {
     ".venv": ("uv.lock", r"\.venv/|No module named|executable file not found"),
 }
 """Where images install packages inside the sources: with the file that lists them, and the errors if they are gone."""
+_INSTALL = {"node_modules": "npm install", "vendor": "composer install", ".venv": "uv sync"}
 _FILE_NAME = re.compile(
     r"(\.(sql|conf|cnf|cfg|ini|ya?ml|json|toml|xml|env|sh|js|py|php|pem|crt|key|db|sqlite3?|txt)|file)$"
 )
@@ -147,10 +148,10 @@ def _packages(failure: Failure) -> Finding | None:
                 continue
             if has_base_image(service) and not is_foreign:
                 cause = f"a package is not installed: neither {mount.source}/{folder} nor its plain image has it"
-                step = f"See that {manifest} lists it, and install it: {service.command('run --rm')} COMMAND"
+                step = f"If {manifest} lists it, install it: {service.command('run --rm')} {_INSTALL[folder]}"
                 return failure.finding(cause, step)
             step = f"Add '{inner}' to the volumes of {service} in {service.file}, which keeps the image's."
-            step += f" If the image has none, install them: {service.command('run --rm')} COMMAND"
+            step += f" If the image has none, install them: {service.command('run --rm')} {_INSTALL[folder]}"
             own = "the machine's own" if _entries(service, f"{mount.host_path}/{folder}") else "none"
             cause = f"a package is missing or unfit, probably because {mount} hides any {folder} of the image"
             return failure.finding(f"{cause}, and brings {own}", f"See that {manifest} lists it. {step}")

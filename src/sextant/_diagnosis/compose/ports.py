@@ -79,7 +79,8 @@ def _loopback(service: Service) -> Finding | None:
     ports = [port for port in wanted if port in service.listening.loopback or _state(service, port) == "loopback"]
     if not ports or (is_initializing and not service.words):  # its entry script first runs a server on loopback
         return None
-    cause = f"it listens on port {ports[0]} of 127.0.0.1 only, which neither other services nor the machine can reach"
+    address = next((host for host, port in service.sockets if port == ports[0]), "127.0.0.1")
+    cause = f"it listens on port {ports[0]} of {address} only, which neither other services nor the machine can reach"
     step = "Make it listen on 0.0.0.0: see the host or bind option in its command, environment or configuration file."
     return service.finding(cause, step, *service.listening.evidence, *(one.failure.quote for one in failed[:1]))
 

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator
 
-from sextant._diagnosis.compose.commands import misread
+from sextant._diagnosis.compose.commands import absent_program, misread
 from sextant._diagnosis.compose.failures import Failure, explain, log_lines
 from sextant._diagnosis.compose.project import Service, services
 from sextant._diagnosis.env_samples import missing_env_sample
@@ -28,7 +28,9 @@ _OPERATORS = ("&&", "||", "|", ";")
 
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
-    yield from explain(snapshot, _malformed, _unexpanded, _unset, _blank, _read_in_vain, _commented, misread)
+    yield from explain(
+        snapshot, _malformed, _unexpanded, _unset, _blank, _read_in_vain, _commented, misread, absent_program
+    )
     for service in services(snapshot):
         if not service.container.running and service.container.last_exit and not service.is_stopped:
             yield from _without_shell(service)
@@ -118,7 +120,7 @@ def _unset(failure: Failure) -> Finding | None:
 def _not_given(failure: Failure, name: str) -> Finding:
     service = failure.service
     cause = f"it asks for the variable {name}, which {service.file} does not give it"
-    step = f"Add it to the environment or env_file of {service}; .env alone does not reach a container."
+    step = f"Add it to the environment or env_file of {service}; .env reaches a container only as an env_file."
     if similar := closest(name, service.variables):
         step += f" Its nearest variable is {similar}."
     return failure.finding(cause, step + sample_advice(service))
