@@ -20,7 +20,7 @@ from sextant.client.exec_plugin import Credential, ExecPluginError
 from sextant.foundation import yamlio
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import SextantError, one_sentence
-from sextant.foundation.files import LockFile, LockHeldError, write_atomic
+from sextant.foundation.files import LockFile, LockHeldError
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire import jws
 from sextant.wire.http.basic_auth import basic_header
@@ -58,7 +58,10 @@ async def id_token(user: OIDCUser, clock: Clock) -> Credential:
             return stored
         async with timeout(clock, _TIMEOUT_SECONDS), _locked(user.file.resolve(), clock):
             settings = _read(user)[1]
-            return _unexpired(settings, clock) or _store(user, await _refresh(user, settings, clock))
+            if stored := _unexpired(settings, clock):
+                return stored
+            user.file.open("r+b").close()  # a read-only file must fail before the refresh token is spent
+            return _store(user, await _refresh(user, settings, clock))
     except _FAILURES as error:
         raise ExecPluginError("oidc", f"cannot renew the id-token of {user.name}: {one_sentence(error)}") from error
 
@@ -153,10 +156,10 @@ def _store(user: OIDCUser, tokens: _Tokens) -> Credential:
     document, settings = _read(user)  # with the edits that were made meanwhile
     fresh = {"id-token": tokens.id_token, "refresh-token": tokens.refresh_token}
     settings.update({key: value for key, value in fresh.items() if value})
-    file = user.file.resolve()
-    former = file.stat()
-    write_atomic(file, yamlio.dump(document))
-    _keep_owner(file, former)
+    with user.file.open("r+b") as file:  # in place, as in client-go: its mode, owner, links and mounts stay
+        file.write(yamlio.dump(document).encode())
+        file.truncate()
+        os.fsync(file.fileno())
     if not tokens.id_token:
         raise SextantError("the issuer's answer has no id_token: sign in again with the scope openid")
     return _credential(tokens.id_token)

@@ -4,6 +4,7 @@ import asyncio
 import base64
 import json
 import os
+from pathlib import Path
 from urllib.parse import parse_qsl
 
 import pytest
@@ -123,3 +124,27 @@ async def test_a_renewal_under_sudo_leaves_the_files_to_their_owner(site):
     assert await bearer(site.client(config)) == NEW
     for file in (site.file, site.file.with_name(f".{site.file.name}.oidc-lock")):
         assert (file.stat().st_uid, file.stat().st_gid) == (1234, 5678)
+
+
+async def test_the_file_is_written_in_place(site):
+    config = configure(site)
+    site.file.write_text(f"{site.file.read_text()}# {'comment ' * 20}")
+    site.file.chmod(0o640)
+    before = site.file.stat()
+    assert await bearer(site.client(config)) == NEW
+    assert (site.file.stat().st_ino, site.file.stat().st_mode) == (before.st_ino, before.st_mode)
+    assert "comment" not in site.file.read_text()
+
+
+async def test_a_read_only_file_keeps_a_valid_refresh_token(site, issuer, monkeypatch):
+    config, open_ = configure(site), Path.open
+
+    def read_only(path, mode="r", *rest, **options):
+        if path == site.file and mode not in ("r", "rb"):
+            raise OSError("Read-only file system")
+        return open_(path, mode, *rest, **options)
+
+    monkeypatch.setattr(Path, "open", read_only)
+    with pytest.raises(ExecPluginError, match="Read-only"):
+        await bearer(site.client(config))
+    assert issuer.valid == "first"
