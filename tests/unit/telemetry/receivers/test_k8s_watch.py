@@ -5,15 +5,18 @@ import json
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from sextant.client.watch import WatchEvent
+from sextant.telemetry._slicing import Sliced
 from sextant.telemetry.cluster import NAMESPACES
-from sextant.telemetry.receivers.k8s_objects.config import K8sObjectsConfig
+from sextant.telemetry.component import Signal
+from sextant.telemetry.receivers.k8s_objects.config import K8sObjectsConfig, ObjectConfig
 from sextant.telemetry.receivers.k8s_objects.receiver import K8sObjects
 from sextant.testing.collector import collector
+from sextant.testing.telemetry import Sink, settings_for
 from sextant.testing.telemetry_data import items
 from tests.support.collectors import eventually
 
@@ -113,3 +116,23 @@ service: {{pipelines: {{logs: {{receivers: [k8s_objects], exporters: [sink]}}}}}
         await eventually(lambda: running.sinks["sink"].payloads)
     body = items(running.sinks["sink"].payloads[0])[0]["body"]
     assert body.get("object", body) == {"apiVersion": "v1", "kind": "Namespace", **at("3", "a")}
+
+
+@pytest.mark.parametrize("is_stuck", [False, True])
+async def test_a_stop_keeps_the_version_of_exactly_what_was_delivered(monkeypatch, is_stuck: bool) -> None:
+    client = ScriptedClient(WatchEvent("ADDED", at("11", "c")), WatchEvent("ADDED", at("12", "d")))
+    has_begun, sink = asyncio.Event(), Sink()
+
+    async def consume(payload: Any) -> None:
+        has_begun.set()
+        await (asyncio.Event().wait() if is_stuck else Sliced()._run_stateful(lambda: payload, sink, is_long=False))
+
+    monkeypatch.setattr(K8sObjectsConfig, "client", lambda *_: client)
+    monkeypatch.setattr(K8sObjects, "_resource", AsyncMock(return_value=NAMESPACES))
+    monkeypatch.setattr(f"{K8sObjects.__module__}._STOP_SECONDS", 0.001 if is_stuck else 60, raising=False)
+    config = K8sObjectsConfig(objects=[ObjectConfig(name="namespaces", mode="watch")])
+    receiver = K8sObjects(config, settings_for("k8s_objects"), {Signal.LOGS: Mock(consume=consume)})
+    await receiver.start(Mock())
+    await has_begun.wait()
+    await receiver.stop()
+    assert (len(sink.payloads), *receiver._versions.values()) == ((0, "10") if is_stuck else (1, "11"))

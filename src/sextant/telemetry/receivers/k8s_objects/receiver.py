@@ -3,6 +3,7 @@
 import asyncio
 import threading
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import AsyncExitStack, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -10,6 +11,7 @@ from typing import Any, Final
 import orjson
 from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 
+from sextant.foundation.clock import SystemClock, timeout
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.files import write_atomic
@@ -26,6 +28,8 @@ from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.wire.http.messages import TransportError
 
 _OBJECTS_AT_ONCE: Final = 32
+_STOP_SECONDS: Final = 2.0
+"""How long a stop waits for the changes in the pipeline. After that they are read again at the next start."""
 
 
 class NoObjectsError(SextantError):
@@ -51,6 +55,8 @@ class K8sObjects(Sliced):
         self._client: RestClient | None = None
         self._store: Path | None = None
         self._versions: dict[str, str] = {}
+        self._deliveries: list[asyncio.Lock] = []
+        """Each watch holds its lock while a change is in the pipeline."""
         self._unsaved = asyncio.Event()
         self._writing = threading.Lock()
 
@@ -75,7 +81,13 @@ class K8sObjects(Sliced):
                 self._tasks.spawn(work(client, one, resource, namespace), name=f"{resource} {namespace}")
 
     async def stop(self) -> None:
-        await self._tasks.cancel()
+        deliveries, self._deliveries = self._deliveries, []
+        async with AsyncExitStack() as held:
+            with suppress(TimeoutError):  # a processor with state passes on even a change whose delivery is cancelled
+                async with timeout(SystemClock(), _STOP_SECONDS):
+                    for delivering in deliveries:
+                        await held.enter_async_context(delivering)
+            await self._tasks.cancel()
         await self._save()
         client, self._client = self._client, None
         if client is not None:
@@ -121,10 +133,13 @@ class K8sObjects(Sliced):
     async def _watch(self, client: RestClient, one: ObjectConfig, resource: ResourceType, namespace: str) -> None:
         key = f"{resource}/{namespace}/{one.label_selector}/{one.field_selector}"
         version = self._versions.get(key, one.resource_version)
+        delivering = asyncio.Lock()
+        self._deliveries.append(delivering)
 
         async def changed(change: str, found: Mapping[str, Any]) -> None:
             if change not in one.exclude_watch_type:
-                await self._send(self._convert([found], resource.plural, self._now(), change))
+                async with delivering:
+                    await self._send(self._convert([found], resource.plural, self._now(), change))
 
         def reached(place: str) -> None:
             self._versions[key] = place
