@@ -25,6 +25,8 @@ BYTES_AT_ONCE: Final = 64 * 1024
 """For requests that are translated item by item."""
 _GRACE_SECONDS: Final = 5.0
 """How long the pipeline may take for a result whose sender has gone."""
+GRACE_ENDED: Final = "nobody will send this payload again"
+"""The message of the cancellation after that time. A stage that can hold the payload should keep it."""
 _ITERATIONS_PER_SHIELD: Final = 3
 """A shielded job that never waits takes one iteration of the loop to run, and two to wake its caller."""
 
@@ -126,12 +128,17 @@ async def _wind_up(job: asyncio.Future[T], own_work: Awaitable[object]) -> None:
     try:
         await own_work
         async with timeout(SystemClock(), _GRACE_SECONDS):
-            await job
-    except Exception as error:  # noqa: BLE001 - no caller is left to report it
-        cause = f"not taken within {_GRACE_SECONDS:g} s" if job.cancelled() else one_sentence(error)
-        _logger.warning("Data whose sender has gone is dropped: %s", cause)
+            await asyncio.wait([job])
+    except TimeoutError:
+        job.cancel(GRACE_ENDED)
+        await asyncio.wait([job])
     finally:
         job.cancel()
+    if job.cancelled():
+        cause = f"not taken within {_GRACE_SECONDS:g} s"
+        _logger.warning("Unless it waits for a batch processor, data whose sender has gone is dropped: %s", cause)
+    elif error := job.exception():
+        _logger.warning("Data whose sender has gone is dropped: %s", one_sentence(error))
 
 
 def stale_keys(series: Mapping[K, T], is_stale: Callable[[T], bool]) -> Iterator[K]:

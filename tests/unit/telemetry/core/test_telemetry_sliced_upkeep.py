@@ -12,7 +12,7 @@ from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.prometheus.model.batch import Batch, Metadata
 from sextant.prometheus.model.labels import labels_of
-from sextant.telemetry._slicing import Sliced, drain
+from sextant.telemetry._slicing import Sliced, drain, settle
 from sextant.telemetry.component import Signal
 from sextant.telemetry.pdata.otlp_json import to_json
 from sextant.telemetry.receivers.kafka import receiver as kafka
@@ -174,3 +174,27 @@ async def test_kafka_commits_exactly_what_was_delivered_when_it_stops(monkeypatc
     await consumer.stop()
     assert len(sink.payloads) == (0 if is_stuck else 1)
     member.leave.assert_called_once_with({} if is_stuck else {("t", 0): 1})
+
+
+async def test_a_full_batch_processor_keeps_what_a_state_has_taken_in_from_a_sender_that_has_gone(monkeypatch):
+    is_open, sink = asyncio.Event(), Sink()
+
+    async def export(given):
+        await is_open.wait()
+        await sink.consume(given)
+
+    monkeypatch.setattr("sextant.telemetry._slicing._GRACE_SECONDS", 0.001)
+    batch = processor("batch", "send_batch_size: 1", Signal.METRICS, Mock(consume=export))
+    stage = processor("delta_to_cumulative", "{}", Signal.METRICS, batch)
+    await batch.start(Mock(spawn=asyncio.create_task))
+    for time in (1, 2):
+        await stage.consume(sums(time, 1))
+    for first in (stage, batch):  # the second sender's retry loses nothing, so its payload is not kept
+        sender = asyncio.ensure_future(first.consume(sums(3, 1)))
+        await settle([stage])
+        sender.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await sender
+    is_open.set()
+    await batch.stop()
+    assert sum(one.item_count for one in sink.payloads) == 3 * sums(1, 1).item_count

@@ -6,7 +6,7 @@ from collections.abc import Awaitable
 from sextant.foundation._timeslices import LONG_SLICE_SECONDS, TimeSlice
 from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
-from sextant.telemetry._slicing import split_in_slices
+from sextant.telemetry._slicing import GRACE_ENDED, split_in_slices
 from sextant.telemetry.component import DONE, Consumer, Level, Payload, PermanentError, Processor, Settings
 from sextant.telemetry.errors import fault_in
 from sextant.telemetry.pdata.batches import merged, split_items
@@ -69,8 +69,14 @@ class BatchProcessor(Processor):
         return DONE
 
     async def _join_later(self, shard: Shard, payload: Payload) -> None:
-        while shard.sending is not None and shard.count >= max(self._config.send_batch_size, 1):
-            await shard.sending.wait()
+        try:
+            while shard.sending is not None and shard.count >= max(self._config.send_batch_size, 1):
+                await shard.sending.wait()
+        except asyncio.CancelledError as cancellation:
+            if GRACE_ENDED in cancellation.args:  # as in the Collector, it waits on without its sender
+                assert self._host is not None
+                self._host.spawn(self._join_later(shard, payload.shared()), name="join")
+            raise
         self._join(shard, payload)
 
     def _join(self, shard: Shard, payload: Payload) -> None:
