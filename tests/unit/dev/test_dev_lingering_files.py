@@ -9,6 +9,7 @@ import pytest
 from sextant.api._projects import REVISION_ANNOTATION, SERVICE_ANNOTATION, SOURCES_ANNOTATION
 from sextant.api.docker_annotations import FILES_LINEAGE, FILES_LINGER, KEEP_FILES, annotation
 from sextant.apimachinery.status import failure
+from sextant.cli._compose import removing
 from sextant.cli.commands.dev import dev
 from sextant.dev import _application_data
 from sextant.dev._container_files import _reader, execute
@@ -154,3 +155,15 @@ def test_synced_edits_are_built_in_on_exit_only_on_request(tmp_path, monkeypatch
     said = CliRunner().invoke(dev, [str(tmp_path), "--data-dir", str(tmp_path / "d"), *flags], catch_exceptions=False)
     assert runs == [("", True), *later_runs]
     assert ("are in no image" in said.stderr) == (not flags)
+
+
+@pytest.mark.parametrize("scope", ["", "none"])
+async def test_a_silent_node_fails_a_removal_only_if_its_files_are_wanted(monkeypatch, capsys, scope):
+    monkeypatch.setenv("SEXTANT_COPY_BACK", scope)
+    monkeypatch.setattr(_application_data, "list_services", AsyncMock(return_value=[]))
+    monkeypatch.setattr(_application_data, "list_holders", AsyncMock(return_value=Listing(gaps=["far is not ready"])))
+    for name in ("Remover", "Deployer"):
+        monkeypatch.setattr(removing, name, Mock(return_value=AsyncMock()))
+    session = Mock(place=("shop", "default"), client=Mock(clock=VirtualClock()))
+    assert await removing.remove_containers(session, [], [], None) == (scope == "none")
+    assert "far is not ready" in capsys.readouterr().err

@@ -15,6 +15,7 @@ from sextant.cli.output import show
 from sextant.client._apply.journal import wait_until_gone
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS
 from sextant.dev._application_data import ApplicationData
+from sextant.dev._copy_back import copy_scope
 from sextant.dev._external_claims import anonymous_in_use, possibly_external
 from sextant.dev._services.anonymous import leave_dangling
 from sextant.dev._services.definition import Definition
@@ -26,7 +27,7 @@ from sextant.foundation.jsonio import JSONObject
 
 FILES_LEFT = (
     "the containers are removed, but files of theirs may be left on a node: mend what the warning names, and run 'down'"
-    "\nTo give them up, set SEXTANT_COPY_BACK=none, or delete a node that will not return"
+    "\nTo go on without them, set SEXTANT_COPY_BACK=none"
 )
 
 
@@ -94,7 +95,7 @@ async def remove(session: Session, flags: SimpleNamespace) -> None:
 async def remove_containers(
     session: Session, services: Sequence[ProjectService], one_offs: Sequence[Container], grace_seconds: int | None
 ) -> bool:
-    """Return whether the nodes are known to have none of their files left. If not, a warning has said why."""
+    """Return whether all their files that the user wants are known to be copied. If not, a warning has said why."""
     remover = Remover(session.client, *session.place)
 
     async def remove_one_off(container: Container) -> None:
@@ -116,7 +117,7 @@ async def remove_containers(
     is_copied = await data.copy_ended(is_removal=True)
     generated = [one.workload for one in services if SERVICE_ANNOTATION in meta.annotations(one.workload)]
     await remover.remove_addresses(set(map(meta.name, generated)))
-    return is_copied
+    return is_copied or copy_scope() == "none"
 
 
 async def _remove_volumes(
