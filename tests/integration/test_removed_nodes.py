@@ -3,6 +3,8 @@
 import asyncio
 import base64
 import contextlib
+from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import pytest
 from cryptography import x509
@@ -10,9 +12,11 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from sextant.api import removed_nodes
 from sextant.apimachinery.status import StatusError
+from sextant.apiserver.assembly import FeaturesConfig
 from sextant.apiserver.factory import CompleteApiServer, ServerConfig
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.client._node_epochs import read_record, write_epoch
+from sextant.client.cache.indexer import Indexer
 from sextant.client.endpoint import client_for
 from sextant.client.kubeconfig import ClientConfig, load_file
 from sextant.client.lookup import find
@@ -22,7 +26,10 @@ from sextant.cluster.ha.joining import _claim_pod_range
 from sextant.cluster.ha.node_removal import NodeRemovalError, confirm_revocation, remove_node, remove_worker
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
+from sextant.cluster.wiring.controlplane import _with_bundled_parts
+from sextant.cluster.wiring.identity import node_kubeconfig
 from sextant.cluster.wiring.join import _note_machine_key, connected
+from sextant.controllers._node_names import MAX_RECORD_BYTES, give_out
 from sextant.foundation.lifecycle import running
 from sextant.node.machine.tls_bootstrap import BootstrapError, certificate_request, request_certificate
 from sextant.wire.http.messages import TransportError
@@ -216,3 +223,44 @@ async def test_a_worker_of_an_earlier_release_gets_a_machine_key(cluster, tmp_pa
     assert await status_for(await renewed(config)) == 200
     await _note_machine_key(Layout(tmp_path), ClusterSettings(node_name="worker"))
     assert await status_for(await joined(cluster, tmp_path)) == 200
+
+
+async def test_a_local_node_takes_over_a_name_that_has_joined_before(cluster, monkeypatch):
+    former, layout = await certified(cluster, "first"), home(cluster).create()
+    monkeypatch.setattr("sextant.cluster.wiring.controlplane.switch_parts", AsyncMock())
+    monkeypatch.setattr("sextant.cluster.wiring.controlplane.TelemetryRoute.install", lambda _: None)
+    for _ in range(2):
+        await _with_bundled_parts(FeaturesConfig(), layout, FIRST).on_assembled(cluster.api.server, None)
+    await becomes(lambda: status_for(former), 401)
+    assert await status_for(replace(load_file(node_kubeconfig(layout)).client_config(), server=former.server)) == 200
+    assert (await read_record(cluster.client()))["data"] == {"first": "2"}
+
+
+async def test_a_record_that_joins_have_filled_has_room_for_removals(cluster):
+    admin, names = cluster.client(), [f"{number:0232}" for number in range(MAX_RECORD_BYTES // 256 + 1)]
+    await admin.update(CONFIGMAPS, {**await read_record(admin), "data": dict.fromkeys(names, "1")})
+    with pytest.raises(BootstrapError, match=r"no room.*--node-name"):
+        await certified(cluster)
+    await admin.update(CONFIGMAPS, {**await read_record(admin), "data": dict.fromkeys(names, "9" * 17)})
+    assert await remove_node(admin, names[0]) == 10**17
+    assert await remove_node(admin, "never-joined") >= removed_nodes.LEAST_REMOVAL_EPOCH
+
+
+@pytest.mark.parametrize("is_late", [False, True])
+async def test_a_node_that_no_cache_has_yet_keeps_its_name(cluster, monkeypatch, is_late):
+    own, node = await certified(cluster), {"metadata": {"name": "worker"}}
+
+    async def register_and_give_out(client, name):
+        await cluster.client().create(NODES, node)
+        return await give_out(client, name)
+
+    get = Indexer.get
+    monkeypatch.setattr(Indexer, "get", lambda store, key: None if key == "worker" else get(store, key))
+    if is_late:
+        monkeypatch.setattr("sextant.controllers.certificates.give_out", register_and_give_out)
+    else:
+        await cluster.client().create(NODES, node)
+    with pytest.raises(BootstrapError, match="another machine"):
+        await certified(cluster)
+    assert (await read_record(cluster.client()))["data"] == {"worker": "1"}
+    await becomes(lambda: status_for(own), 200)

@@ -22,8 +22,9 @@ from sextant.apimachinery.status import suppress_status
 from sextant.client.controller.runner import Result, Runner, TerminalError
 from sextant.client.lookup import find
 from sextant.client.resources import CERTIFICATESIGNINGREQUESTS, CONFIGMAPS, NODES
+from sextant.client.rest import Selection
 from sextant.controllers import conditions
-from sextant.controllers._node_names import NameRefusedError, give_out, name_in_use, node_name
+from sextant.controllers._node_names import NameRefusedError, give_out, name_in_use, node_name, take_back
 from sextant.controllers.context import ControllerContext
 from sextant.foundation.clock import real_time
 from sextant.foundation.jsonio import JSONObject
@@ -73,7 +74,7 @@ class CertificateSigner:
         self._requests = requests.store
         self.runner = Runner("certificate-signer", self.sync, context.clock)
         self.runner.watch(requests)
-        self._nodes = context.informers.informer(NODES)
+        self._node_lister = context.informers.client  # the signer's own account may not read Nodes
 
     async def run(self) -> None:
         await self.runner.run()
@@ -127,13 +128,27 @@ class CertificateSigner:
             return 0
         if _is_from_join_token(request):
             name = node_name(users)
-            await self._nodes.wait_synced()
-            node = self._nodes.store.get(name)
+            node = await self._live_node(name)
             if node is None:
-                return await give_out(self._client, name)
+                return await self._give_out(name, request)
             if not is_from_machine_of(node, request):  # it has registered since the approval
                 raise NameRefusedError(name_in_use(name))
         return epochs.get(users[0].removeprefix(removed_nodes.USER_PREFIX), 0)
+
+    async def _give_out(self, name: str, request: JSONObject) -> int:
+        """Return a new epoch for the name, unless its holder has registered before it could be revoked."""
+        epoch = await give_out(self._client, name)
+        node = await self._live_node(name)
+        if node is not None and not is_from_machine_of(node, request):
+            await take_back(self._client, name, epoch)
+            raise NameRefusedError(name_in_use(name))
+        return epoch
+
+    async def _live_node(self, name: str) -> JSONObject | None:
+        """Ask the server, since a cache may lack a Node that has just registered. The manager may list, but not get."""
+        listed = await self._node_lister.list(NODES, selection=Selection(fields=f"metadata.name={name}"))
+        nodes: list[JSONObject] = listed["items"]
+        return nodes[0] if nodes else None
 
     async def _recorded_epochs(self) -> dict[str, int] | None:
         """Return None with another API server than Sextant's, which has neither the record nor its role."""

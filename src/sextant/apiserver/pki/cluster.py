@@ -154,9 +154,13 @@ class ClusterPKI:
     def node(self, name: str, addresses: Iterable[str] = ()) -> PairFiles:
         """Return a node's client certificate, which is also its serving certificate for ``addresses``."""
         names = tuple(dict.fromkeys([name, *addresses]))
-        file = self._epoch_file(name)
-        groups = ("system:nodes", *epoch_groups(int(file.read_text()) if file.exists() else 0))
+        groups = ("system:nodes", *epoch_groups(self.node_epoch(name)))
         return self._pair(f"node-{name}", Subject(f"system:node:{name}", groups, names, is_server=True))
+
+    def node_epoch(self, name: str) -> int:
+        """Return the epoch that the node's certificates carry."""
+        file = self._epoch_file(name)
+        return int(file.read_text()) if file.exists() else 0
 
     def set_node_epoch(self, name: str, epoch: int) -> None:
         """Make the node's certificates carry this epoch from now on; see ``api.removed_nodes``."""

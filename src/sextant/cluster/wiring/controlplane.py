@@ -44,6 +44,7 @@ from sextant.cluster.settings import CLUSTER_CIDR, ClusterSettings, load_setting
 from sextant.cluster.site_folder.chores import apply_manifests
 from sextant.cluster.store_choice import require_current_store
 from sextant.cluster.systems import SYSTEMS, chosen
+from sextant.cluster.wiring._local_names import take_local_names
 from sextant.cluster.wiring.identity import ensure_identity, keep_identity
 from sextant.cluster.wiring.remote import remote_endpoint
 from sextant.foundation.clock import SystemClock
@@ -183,6 +184,7 @@ def _with_bundled_parts(features: FeaturesConfig, layout: Layout, settings: Clus
     systems = {system.name for system in chosen(settings)} | set(settings.displaced)
 
     async def on_assembled(server: ApiServer, definitions: CRDController) -> None:
+        await take_local_names(server, layout, settings)
         TelemetryRoute(server, explorer_socket(layout)).install()
         if settings.advertise_address or server.config.shared_store:
             from sextant.cluster.wiring._other_machines import serve_other_machines
