@@ -83,6 +83,8 @@ class Run:
     """Whether one of those probes is a command. Opening a port alone draws no complaint about a login."""
     probe_paths: tuple[str, ...] = ()
     """The paths of its HTTP probes, other than ``/``, which users ask for too."""
+    probe_refusals: tuple[str, ...] = ()
+    """What the server may log about the login of a probe that passes."""
 
 
 def analyze(records: Sequence[Record], run: Run) -> LogAnalysis:
@@ -303,7 +305,13 @@ class _Log:
             return "harmless", f"it goes with requests that were refused with {refused[-1].status}"
         if len(indexes) < REPETITIONS and self._was_never_let_in(indexes[-1]):
             return "final", ""
-        tests = (self._has_ended, self._follows_probe, self._serves_regardless, self._is_outweighed)
+        tests = (
+            self._has_ended,
+            self._follows_probe,
+            self._refuses_probe,
+            self._serves_regardless,
+            self._is_outweighed,
+        )
         if reason := excuse(last) or next(filter(None, (test(indexes) for test in tests)), ""):
             return "harmless", reason
         return self._verdict_by_repetition(indexes)
@@ -424,6 +432,11 @@ class _Log:
         rate = (len(times) - 1) / max(times[-1] - times[0], 1)
         is_their_sum = len(periods) > 1 and abs(rate / sum(1 / period for period in periods) - 1) <= 0.2
         return "it comes at the pace of the container's probes, which pass" if is_their_sum else ""
+
+    def _refuses_probe(self, indexes: list[int]) -> str:
+        """Recognize such a complaint by its user or database: on a busy machine, checks keep no pace."""
+        is_probes = self._records[indexes[-1]].message.endswith(self._run.probe_refusals)
+        return "it is about the login of the container's probe, which passes" if is_probes else ""
 
     def _is_outweighed(self, indexes: list[int]) -> str:
         """Recognize an error that may be a failed operation, but is outnumbered by those that succeed."""

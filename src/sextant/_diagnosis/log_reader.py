@@ -1,9 +1,11 @@
 """Reads and analyzes containers' logs through ``pods/log``."""
 
 import asyncio
+import re
 from collections.abc import Hashable, Iterator, Sequence
 from datetime import datetime
 
+from sextant._diagnosis.calls import environment
 from sextant._diagnosis.deadlines import SHORT_SECONDS
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.log_analysis import Run, analyze
@@ -20,6 +22,7 @@ from sextant.foundation.terminal import without_sequences
 _ANALYZED_LINES = 1000
 _QUOTED_LINES = 40
 _MAX_BYTES = 2 << 20
+_LOGIN_OPTION = re.compile(r""" --?(username|dbname|U|d)[ =]?["']?([\w.-]+)""")
 _MAX_LINE = 16 << 10
 
 
@@ -82,7 +85,25 @@ def run_of(snapshot: Snapshot, container: Container) -> Run:
     periods = tuple(probe.get("periodSeconds") or 10 for probe in probes if "exec" in probe or "tcpSocket" in probe)
     passing, may_log_in = periods if container.status.get("ready") else (), any("exec" in probe for probe in probes)
     paths = tuple(path for probe in probes if (path := (probe.get("httpGet") or {}).get("path", "/")) != "/")
-    return Run(snapshot.now - snapshot.age(started), snapshot.now, passing, may_log_in, paths)
+    tests = (" ".join((probe.get("exec") or {}).get("command") or ()) for probe in probes if passing)
+    refusals = tuple(text for test in tests for text in _refusals_of(snapshot, container, test))
+    return Run(snapshot.now - snapshot.age(started), snapshot.now, passing, may_log_in, paths, refusals)
+
+
+def _refusals_of(snapshot: Snapshot, container: Container, test: str) -> Iterator[str]:
+    """Yield PostgreSQL's complaints about a ``pg_isready`` whose user or database its variables do not create."""
+    if "pg_isready" not in test:
+        return
+    values = environment(snapshot, container)
+    expanded = re.sub(r"\$+\{?(\w+)\}?", lambda match: values.get(match[1], ""), test)
+    options = dict(_LOGIN_OPTION.findall(expanded))
+    user = options.get("U") or options.get("username") or values.get("PGUSER", "root")
+    database = options.get("d") or options.get("dbname") or values.get("PGDATABASE", user)
+    owner = values.get("POSTGRES_USER", "postgres")
+    if user != owner:
+        yield f'FATAL:  role "{user}" does not exist'
+    if database != values.get("POSTGRES_DB", owner):
+        yield f'FATAL:  database "{database}" does not exist'
 
 
 async def _body(client: RestClient, pod: ObjectRef, query: list[tuple[str, str]], seconds: float) -> bytes:

@@ -7,10 +7,11 @@ from dataclasses import replace
 import pytest
 
 from sextant._diagnosis.compose.permissions import access_of
-from sextant._diagnosis.compose.project import PROJECT_KIND
+from sextant._diagnosis.compose.project import PROJECT_KIND, services
 from sextant._diagnosis.engine import diagnose, notes
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.log_analysis import Run, analyze
+from sextant._diagnosis.log_reader import run_of
 from sextant._diagnosis.log_records import parse_records
 from sextant._diagnosis.signatures import key_line
 from sextant._diagnosis.snapshot import Access
@@ -21,8 +22,8 @@ from tests.unit.console.test_diagnosis_rules import NOW
 WEB = ObjectRef("Pod", "shop", "web-0")
 
 
-def analyzed(folder, **services):
-    state = project(folder, **services)
+def analyzed(folder, **keys):
+    state = project(folder, **keys)
     records = [parse_records((NOW - 15, line) for line in tail.lines) for tail in state.logs]
     pairs = zip(state.logs, records, strict=True)
     return replace(state, logs=[replace(tail, analysis=analyze(own, Run(NOW - 20, NOW))) for tail, own in pairs])
@@ -69,6 +70,7 @@ HOST = "Invalid HTTP_HOST header: '{}:80'. {}"
 CAUGHT = "Error: connect ECONNREFUSED 127.0.0.1:5432"
 HALT = raises("HaltServer: Worker failed to boot.", *["gunicorn"] * 50)["web"]["log"]
 BROKEN = {
+    "still initializes": {"db": checks("ping", "")["web"] | {"listens": (), "log": ["Temporary server started."]}},
     "not to the service db; variable PG_HOST of web": {
         "web": fails("db: getaddrinfo ENOTFOUND host.docker.internal", environment={"PG_HOST": "localhost"}),
         "db": DB,
@@ -198,3 +200,13 @@ def test_routine_notes_are_left_out_for_a_whole_project(tmp_path):
 @pytest.mark.parametrize("sequel", ["  code: 'ENOENT',", "make: *** [run] Error 1"])
 def test_the_message_is_quoted_and_not_what_follows_it(sequel):
     assert key_line(["Error: ENOENT: open 'a'", sequel])[0] == "Error: ENOENT: open 'a'"
+
+
+@pytest.mark.parametrize(
+    ("options", "absent", "is_harm"),
+    [("", 'role "root"', False), ("-U $$POSTGRES_USER", 'database "app"', False), ("-U app", 'role "app"', True)],
+)
+def test_the_login_of_a_passing_pg_isready_is_harmless_at_any_pace(tmp_path, options, absent, is_harm):
+    state = project(tmp_path, db=DB | {"healthcheck": {"test": f"pg_isready {options}", "interval": "2s"}})
+    records = parse_records((NOW - age, f"FATAL:  {absent} does not exist") for age in (12, 8, 5, 1))
+    assert analyze(records, run_of(state, services(state)[0].container)).shows_harm == is_harm

@@ -25,6 +25,7 @@ _REPORTER = re.compile(r"^\S+: (?:line )?\d+: | in /\S+(?: on line |:)\d+| impor
 """The parts of a message that say where it arose, not what it is about."""
 _WAITS_FOR_EDIT = re.compile(r"app crashed - waiting|^Failed running '")
 _LIBPQ_HINT = re.compile(r"Is the server running (?:on host|locally).* accepting\n.*")
+_INITIALIZATION = re.compile(r"running bootstrap script|Initializing database files|Temporary server started")
 _MAX_PATHS = 6
 MISSING = (
     r"no such file|ENOENT|not found|(cannot|can't|could not|unable to|failed( to)?) (find|open|locate|access)"
@@ -96,6 +97,12 @@ def all_errors(service: Service) -> list[Failure]:
 def log_lines(service: Service) -> tuple[str, ...]:
     tail = log_of(service.snapshot, service.container)
     return tail.lines if tail else ()
+
+
+def is_initializing(service: Service) -> bool:
+    """Whether a database's entry script is still at its first start, during which it opens no TCP port."""
+    log = "\n".join(log_lines(service))
+    return bool(_INITIALIZATION.search(log)) and "init process" not in log and not service.sockets
 
 
 def _is_lasting(service: Service, error: LoggedError) -> bool:

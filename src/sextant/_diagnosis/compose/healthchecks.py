@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from sextant._diagnosis.calls import called_services
+from sextant._diagnosis.compose.failures import is_initializing
 from sextant._diagnosis.compose.project import Service, services
 from sextant._diagnosis.findings import Evidence, Finding
 from sextant._diagnosis.pods import container_events, failed_exit, log_of, quote_log
@@ -124,6 +125,9 @@ def _refused_request(output: str) -> tuple[str, str] | None:
 
 def _symptom(service: Service, output: str) -> tuple[str, str]:
     cause = f"it is unhealthy: its healthcheck fails: {shorten(output.strip().rpartition(chr(10))[2]) or 'no output'}"
+    if is_initializing(service):
+        cause = "it is unhealthy: its healthcheck has given up while it still initializes its database"
+        return cause, f"Give the healthcheck a longer start_period in {service.file}."
     if re.search(r"(?i)timed out|deadline", output):
         return cause, f"If it is merely slow, raise the healthcheck's timeout in {service.file}."
     if not service.listening.reachable and re.search(r"(?i)refused|connect|no response", output):

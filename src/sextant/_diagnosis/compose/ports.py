@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from sextant._diagnosis.calls import called_services
 from sextant._diagnosis.compose.attempts import attempts_by_server
-from sextant._diagnosis.compose.failures import log_lines
+from sextant._diagnosis.compose.failures import is_initializing, log_lines
 from sextant._diagnosis.compose.project import Service, projects, services
 from sextant._diagnosis.findings import Finding
 from sextant._diagnosis.listening import port_mismatch
@@ -71,13 +71,13 @@ def _state(service: Service, port: int | str) -> str:
 
 
 def _loopback(service: Service) -> Finding | None:
-    is_initializing = service.container.image_name == "mongo" and service.uptime < _SLOW_START_SECONDS
+    is_young_mongo = service.container.image_name == "mongo" and service.uptime < _SLOW_START_SECONDS
     failed = service.snapshot.derived(attempts_by_server).get(service, [])
     wanted = [*_unserved_targets(service), *(attempt.port for attempt in failed if attempt.port)]
     if failed and not service.listening.reachable:
         wanted += service.listening.loopback
     ports = [port for port in wanted if port in service.listening.loopback or _state(service, port) == "loopback"]
-    if not ports or (is_initializing and not service.words):  # its entry script first runs a server on loopback
+    if not ports or (is_young_mongo and not service.words):  # its entry script first runs a server on loopback
         return None
     address = next((host for host, port in service.sockets if port == ports[0]), "127.0.0.1")
     cause = f"it listens on port {ports[0]} of {address} only, which neither other services nor the machine can reach"
@@ -105,5 +105,8 @@ def _closed(service: Service) -> Finding | None:
         return None
     cause = f"it has run for {span_of_time(service.uptime)}, but nothing listens on its port {targets[0]}"
     step = f"See what it waits for, and whether its command starts the server: {service.command('logs')}"
+    if is_initializing(service):
+        cause += ": it still initializes its database"
+        step = f"Wait, or see which step is slow: {service.command('logs')}"
     finding = service.finding(cause, step, *quote_log(log_of(snapshot, service.container)))
     return replace(finding, depends_on=(*service.pods, *called_services(snapshot, service.container.pod)))
