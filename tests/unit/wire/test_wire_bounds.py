@@ -3,6 +3,7 @@
 import asyncio
 import gzip
 import socket
+import sys
 import tracemalloc
 
 import pytest
@@ -100,6 +101,30 @@ async def test_a_reader_of_a_few_bytes_is_a_stalled_one():
     assert outbound.is_stalled(31.0, 30.0)
     transport.abort()
     there.close()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+async def test_a_reader_that_only_drains_the_kernels_buffer_is_not_stalled():
+    with socket.create_server(("127.0.0.1", 0)) as listener, socket.socket() as there:
+        there.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        there.connect(listener.getsockname())
+        here, _ = listener.accept()
+        here.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 200_000)
+        transport, _ = await asyncio.get_running_loop().create_connection(asyncio.Protocol, sock=here)
+        outbound = WriteBuffer(transport, asyncio.get_running_loop())
+        outbound.write(b"x" * 2_000_000)
+        outbound.flush()
+        await until(lambda: not outbound.queued)
+        there.settimeout(30)
+        try:
+            # The event loop does not run from here on, so the transport writes no more.
+            with there.makefile("rb") as reader:
+                for second in (0, 30, 60):
+                    reader.read(32_768)
+                    assert not outbound.is_stalled(second, 30.0)
+            assert any(outbound.is_stalled(second, 30.0) for second in range(90, 900, 30))
+        finally:
+            transport.abort()
 
 
 class GrpcAttacker:

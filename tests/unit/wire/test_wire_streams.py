@@ -200,7 +200,7 @@ async def test_a_peer_without_progress_is_aborted():
         for _ in range(20):
             await clock.advance(1)
         assert not topic.ended
-        for _ in range(22):
+        for _ in range(52):  # a late TCP window update counts as progress
             await clock.advance(1)
         await until(lambda: topic.ended)
         assert server.stats.stalled == 1

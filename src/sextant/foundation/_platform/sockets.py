@@ -5,6 +5,11 @@ import socket
 import sys
 from contextlib import suppress
 
+if sys.platform == "linux":
+    import fcntl
+
+_SIOCOUTQNSD = 0x894B
+
 
 def allow_rebinding(sock: socket.socket) -> None:
     """Let a socket bind to a port whose earlier connections are still in TIME_WAIT.
@@ -13,6 +18,14 @@ def allow_rebinding(sock: socket.socket) -> None:
     """
     if sys.platform != "win32":
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+
+
+def unsent_bytes(descriptor: int) -> int:
+    """Return how much of a TCP socket's output the kernel has yet to send, or 0 if it does not tell."""
+    if sys.platform == "linux" and descriptor >= 0:
+        with suppress(OSError):  # not a TCP socket
+            return int.from_bytes(fcntl.ioctl(descriptor, _SIOCOUTQNSD, bytes(4)), sys.byteorder)
+    return 0
 
 
 class _ProactorSocket(socket.socket):

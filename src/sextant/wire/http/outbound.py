@@ -5,6 +5,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
+from sextant.foundation._platform.sockets import unsent_bytes
+
 SLICE_BYTES: Final = 256 * 1024
 HIGH_WATER: Final = 256 * 1024
 LOW_WATER: Final = 64 * 1024
@@ -26,6 +28,7 @@ class WriteBuffer:
     __slots__ = (
         "_flushed",
         "_handed",
+        "_in_kernel",
         "_is_paused",
         "_loop",
         "_pieces",
@@ -47,6 +50,7 @@ class WriteBuffer:
         self._waiter: asyncio.Future[None] | None = None
         self._handed = 0
         self._flushed = 0
+        self._in_kernel = 0
         self._progress_at = 0.0
         self.queued = 0
         self.is_lost = False
@@ -124,10 +128,22 @@ class WriteBuffer:
     def is_stalled(self, now: float, seconds: float) -> bool:
         """Whether output has been pending for ``seconds`` while the peer read almost nothing. Called periodically."""
         flushed = self._handed - (0 if self.is_lost else self._transport.get_write_buffer_size())
-        if flushed - self._flushed >= STALL_BYTES or not self.pending:
+        in_kernel = self._unsent_in_kernel() if self.pending else 0
+        progress = max(flushed - self._flushed, self._in_kernel - in_kernel)
+        if progress >= STALL_BYTES or not self.pending:
+            self._in_kernel = in_kernel
             self._flushed = flushed
             self._progress_at = now
         return now - self._progress_at >= seconds
+
+    def _unsent_in_kernel(self) -> int:
+        """Return the output that waits in the socket's send buffer.
+
+        Linux asks for more only when a third of that buffer is free, which can be over 1 MB. Until then, a slow
+        reader's progress shows only here.
+        """
+        sock = self._transport.get_extra_info("socket")
+        return 0 if sock is None else unsent_bytes(sock.fileno())
 
     def note_time(self, now: float) -> None:
         """Reset the stall timer to ``now``, a time at which no output is pending."""
