@@ -103,7 +103,7 @@ class Demo:
 
     @property
     def timeout_seconds(self) -> int:
-        return 900 if "go" in self.kinds else 400
+        return 900 if "go" in self.kinds or len(self.steps) > 20 else 400
 
     def __str__(self) -> str:
         return self.page

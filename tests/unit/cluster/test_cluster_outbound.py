@@ -42,6 +42,7 @@ from sextant.wire.tls import ClientTLS, ServerTLS
 from tests.support.certificates import Authority
 from tests.support.cli_runner import CliRunner
 from tests.support.clusters import Cluster
+from tests.support.demos import assert_shown
 from tests.support.pipelines import TASK, create
 from tests.support.registry_mocks import basic, mock_registry, relay
 from tests.support.waits import becomes
@@ -195,6 +196,8 @@ def test_the_doctor_connects_to_the_saved_proxy(install, tmp_path):
         address = f"127.0.0.1:{proxy.getsockname()[1]}"
         install(HTTPS_PROXY=f"http://ci:sesame@{address}")
         assert row() == f"saved HTTPS_PROXY ok http://***@{address} takes connections"
+        shown = row().replace(address, "proxy.example:3128")
+        assert_shown("work-behind-a-proxy.md", "sextant doctor | grep HTTPS_PROXY", shown)
     assert row().startswith(f"saved HTTPS_PROXY warning http://***@{address} cannot be reached: Connection refused")
 
 

@@ -52,6 +52,7 @@ from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.tls import ServerTLS
 from tests.support.cli_runner import CliRunner
 from tests.support.clusters import Cluster
+from tests.support.demos import assert_shown
 from tests.support.waits import until
 
 DAY, NOW = 86400, 1_800_000_000
@@ -253,7 +254,13 @@ def test_the_service_is_installed_and_removed(tmp_path, monkeypatch):
     (tmp_path / "systemctl").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(systemd, "unit_path", lambda name, **_: tmp_path / f"{name}.service")
-    assert sextant("service", "install", "--data-dir", tmp_path / "data").exit_code == 0
+    installed = sextant("service", "install", "--data-dir", tmp_path / "data")
+    assert installed.exit_code == 0
+    if os.geteuid() == 0:  # the page shows root's unit, and the default data directory
+        shown = re.sub(r"'.*sextant status .*'", "'sextant status'", installed.output)
+        assert_shown(
+            "run-unattended.md", "sextant service install", shown.replace(str(tmp_path), "/etc/systemd/system")
+        )
     assert "Type=notify" in (tmp_path / "sextant.service").read_text()
     assert sextant("service", "uninstall").exit_code == 0
     assert not (tmp_path / "sextant.service").exists()
