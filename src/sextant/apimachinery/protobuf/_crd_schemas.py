@@ -24,7 +24,7 @@ _ITEMS_OF_UNIONS: Final = {"JSONSchemaPropsOrArray": dict, "JSONSchemaPropsOrStr
 def well_typed(message: str, document: JSONObject) -> JSONObject:
     """Return the members of one of the ``SCHEMA_MESSAGES`` that fit their fields. Nested structs are not entered."""
     fields = _fields_by_name(message)
-    kept = {}
+    kept: JSONObject = {}
     for name, value in document.items():
         if (field := fields.get(name)) is None:
             continue
