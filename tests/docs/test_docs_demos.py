@@ -79,7 +79,7 @@ RELEASED_PAGES = [
 
 @long_test
 @pytest.mark.slow
-@pytest.mark.timeout(180)
+@pytest.mark.timeout(0)  # the shell has the page's own limit
 @pytest.mark.parametrize("name", RELEASED_PAGES)
 def test_what_the_last_release_showed_still_happens(name, last_release, demo_shell):
     (demo,) = (one for one in demos(last_release) if one.page == name)
