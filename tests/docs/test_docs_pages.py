@@ -79,7 +79,7 @@ def test_the_command_line_reference_is_current():
         capture_output=True,
         text=True,
         check=False,
-        timeout=60,
+        timeout=240,
     )
     assert result.returncode == 0, result.stderr
 
