@@ -27,6 +27,7 @@ from tests.support.clusters import (
     network_namespace,
     until,
 )
+from tests.support.demos import assert_shown
 from tests.support.effort import LONG, long_test
 
 pytestmark = [*needs_node, *needs_kubectl, pytest.mark.timeout(900)]
@@ -69,7 +70,10 @@ def machines(tmp_path: Path) -> Iterator[list[Cluster]]:
 def test_machines_join_and_their_pods_reach_each_other(machines: list[Cluster], tmp_path: Path) -> None:
     first, second, third = machines
     first.start("--only", "node", "--node-name", "n1", "--advertise-address", "192.0.2.1", *RANGES)
-    words = succeed(first, "token create", "--print-join-command").split()[2:]
+    command = succeed(first, "token create", "--print-join-command")
+    words = command.split()[2:]
+    shown = command.replace(words[2], "TOKEN").replace(words[-1], "sha256:HASH")
+    assert_shown("add-machines.md", "sextant token create --print-join-command", shown)
     assert "are pinned" in second.sextant("join", *words[:-1], "sha256:" + "0" * 64, timeout=100).err
     succeed(second, "join", *words, "--node-name", "n2")
     succeed(third, "join", *words, "--node-name", "n3")
@@ -83,6 +87,7 @@ def test_machines_join_and_their_pods_reach_each_other(machines: list[Cluster], 
         run_server(kubectl, f"p{number}", f"n{number}")
     kubectl.ok("create service clusterip web --tcp 80")
     kubectl.ok("wait --for=condition=Ready pod --all --timeout=100s", timeout=120)
+    assert_shown("add-machines.md", "sextant get nodes", kubectl.ok("get nodes"))
     addresses = kubectl.path("pods", "{.items[*].status.podIP}").split()
     assert addresses == ["10.32.0.2", "10.34.0.2", "10.34.1.2"]
     asked = "; ".join(f"timeout 10 wget -qO- {address}" for address in addresses)
