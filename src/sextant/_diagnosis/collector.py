@@ -4,6 +4,7 @@ import asyncio
 import base64
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import replace
+from email.utils import mktime_tz, parsedate_tz
 from functools import partial
 
 from sextant._diagnosis.calls import calls
@@ -196,6 +197,13 @@ class _Reader:
             related = [kind for kind in types if kind.kind in _OF_NEIGHBOURS.split()]
             await self._list_all([kind for kind in related if kind.namespaced], neighbours, is_optional=True)
         self._base = replace(self._base, now=self._client.clock.now())
+        await self.attempt("", "", self._read_time)
+
+    async def _read_time(self) -> None:
+        """Take the API server's time if that is ahead, as in a simulation: new objects' ages would be negative."""
+        response = await self._client.request("GET", "/version")
+        if date := parsedate_tz(response.headers.get("date") or ""):
+            self._base = replace(self._base, now=max(self._base.now, mktime_tz(date)))
 
     async def read_alerts(self, url: str) -> None:
         alerts = await read_alerts(url, self._client.clock)
