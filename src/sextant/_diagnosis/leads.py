@@ -48,7 +48,7 @@ def leads(snapshot: Snapshot, *, is_brief: bool = False) -> Iterator[Finding]:
         yield from (replace(note, rule=f"compose-{rule}", compose_rule=f"compose-{rule}") for note in check(snapshot))
     yield from _suspicious_specs(snapshot)
     yield from _restarts(snapshot, is_brief=is_brief)
-    yield from (note for note in _closed_ports(snapshot) if not (is_brief and _publishes_all(snapshot, note)))
+    yield from (note for note in _closed_ports(snapshot) if not (is_brief and _is_spare_port(snapshot, note)))
     yield from _missing_services(snapshot)
     yield from _shared_services(snapshot)
     yield from _throttled(snapshot)
@@ -92,12 +92,13 @@ def _restarts(snapshot: Snapshot, *, is_brief: bool) -> Iterator[Finding]:
                 yield replace(pod_finding(snapshot, pods[0], cause, "", severity="info"), rule="crash")
 
 
-def _publishes_all(snapshot: Snapshot, note: Finding) -> bool:
-    """Whether a service's open ports are all published, so that a closed one is not a mistake for one of them."""
+def _is_spare_port(snapshot: Snapshot, note: Finding) -> bool:
+    """Whether a service's closed port is no mistake in ``ports``: it publishes all its open ones, or none."""
     service = snapshot.derived(owners).get(note.object)
     if not service or not service.listening.reachable:
         return False
-    return {port.target for port in service.ports}.issuperset(service.listening.reachable)
+    published = {port.target for port in service.ports}
+    return not published or published.issuperset(service.listening.reachable)
 
 
 def _closed_ports(snapshot: Snapshot) -> Iterator[Finding]:

@@ -28,7 +28,7 @@ _CONSEQUENCE = re.compile(
     r"|(unexpected|unknown|fatal) error( occurred)?)[.!]?$"
 )
 """An error that says that something failed, but not why."""
-_ERROR_CODE = re.compile(r"\s+(?:code|errno): '(E[A-Z_]+)'")
+_ERROR_CODE = re.compile(r"\s+(?:code|errno|syscall): '(E[A-Z_]+|getaddrinfo)'")
 _NESTED_CAUSE = re.compile(r"\s+\[?cause\]?: ")
 _MILD = re.compile(
     r"^(?:(?!(?i:error|fatal)).){0,70}?"

@@ -167,6 +167,8 @@ class HostFile:
     defect: str = ""
     packages: tuple[str, ...] = ()
     """The first names in a ``requirements.txt``, spelled as modules are."""
+    daemonizes: bool = False
+    """Whether a server's ``.conf`` sends it to the background."""
 
 
 @dataclass(frozen=True, slots=True)

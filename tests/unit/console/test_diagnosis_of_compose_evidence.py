@@ -70,6 +70,13 @@ HOST = "Invalid HTTP_HOST header: '{}:80'. {}"
 CAUGHT = "Error: connect ECONNREFUSED 127.0.0.1:5432"
 HALT = raises("HaltServer: Worker failed to boot.", *["gunicorn"] * 50)["web"]["log"]
 BROKEN = {
+    "but there is ./public/a.html": {
+        "web": absent("/www/web/a.html", image="nginx", volumes=[".:/www"]),
+        "files": {"public": None, "public/a.html": ""},
+    },
+    "so the mount .:/www lacks it": {"web": absent("/www/a.html", image="nginx", volumes=[".:/www"])},
+    "'daemonize yes' in ./a.conf": ends(volumes=["./a.conf:/a.conf"]) | {"files": {"a.conf": "#\ndaemonize yes\r\n"}},
+    "API_HOST is used as a URL": {"web": fails("Error: Invalid URL 'api/a'", environment=["API_HOST=api"]), "api": {}},
     "still initializes": {"db": checks("ping", "")["web"] | {"listens": (), "log": ["Temporary server started."]}},
     "not to the service db; variable PG_HOST of web": {
         "web": fails("db: getaddrinfo ENOTFOUND host.docker.internal", environment={"PG_HOST": "localhost"}),

@@ -21,8 +21,8 @@ _TASK = re.compile(
 
 
 def has_base_image(service: Service) -> bool:
-    """Whether it runs a distribution's or a language's image, which has no application."""
-    return not service.is_built and service.container.image_name in _BASE_IMAGES
+    """Whether it runs a distribution's, a language's or a web server's image, which has no application."""
+    return not service.is_built and service.container.image_name in (*_BASE_IMAGES, "nginx", "httpd", "caddy", "php")
 
 
 def is_finished_task(service: Service | None) -> bool:
@@ -39,11 +39,14 @@ def why_it_ends(service: Service) -> str:
         return ""
     if background := _BACKGROUND.search(command):
         return f"'{next(filter(None, background.groups()))}' puts the server in the background"
+    for mount in service.mounts:
+        if (file := service.snapshot.files.get(mount.host_path)) and file.daemonizes:
+            return f"'daemonize yes' in {mount.source} puts the server in the background"
     if spec.get("stdin"):
         return ""
     if _PROMPT.fullmatch(command):
         return f"{command} alone reads its input, which is closed without stdin_open: true"
-    if not (command or lines) and has_base_image(service):
+    if not (command or lines) and not service.is_built and service.container.image_name in _BASE_IMAGES:
         return "it has no command, and the image's own is a prompt, which ends without stdin_open: true"
     last = next((line for line in reversed(lines) if line.strip()), "")
     # A Node.js server's socket would keep it alive, so it has chosen to exit.

@@ -1,4 +1,4 @@
-"""Looks at the files of local projects that the rules ask about. It keeps only interpreters and packages' names.
+"""Looks at the files of local projects that the rules ask about. It keeps a few facts, and no other content.
 
 Logs name these paths, and containers can write the folders, so nothing outside a project's folder is opened.
 """
@@ -24,6 +24,8 @@ _MAX_ENTRIES = 500
 _MAX_FOLDERS = 300
 _MAX_DEPTH = 3
 _HEAD_BYTES = 4096
+_CONF_BYTES = 256 << 10
+_DAEMONIZE = re.compile(r"(?im)^daemonize[ \t=]+yes")
 _REQUIREMENT = re.compile(r"(?m)^(\w+)(?=[\s<>=~!\[]|$)(?!.*;)")  # one with a marker may not apply
 _INTERPRETER = re.compile(r"#! ?(/[\w/.-]{1,80})")
 
@@ -82,7 +84,9 @@ def _describe(path: Path) -> HostFile:
     if not stat.S_ISREG(mode):
         return HostFile("other")
     with os.fdopen(os.open(path, os.O_RDONLY | O_NONBLOCK | O_NOFOLLOW), "rb") as file:
-        head = (file.read(_HEAD_BYTES) or b"").decode(errors="replace")
+        head = (file.read(_CONF_BYTES if path.suffix == ".conf" else _HEAD_BYTES) or b"").decode(errors="replace")
+    if path.suffix == ".conf":
+        return HostFile("file", daemonizes=bool(_DAEMONIZE.search(head)))
     if path.name == REQUIREMENTS:
         return HostFile("file", packages=tuple(_REQUIREMENT.findall(head.lower().replace("-", "_"))))
     interpreter = match[1] if (match := _INTERPRETER.match(head)) else ""

@@ -71,10 +71,16 @@ def mounted_paths(failure: Failure) -> Iterator[tuple[Mount, str]]:
 
 
 def deeper_paths(service: Service, mount: Mount, path: str) -> list[str]:
-    """Return where a file would be on the machine if the mount's source were one folder too high."""
+    """Return where a file would be on the machine if the mount's source were too high, or its first folder another."""
     inner = path.removeprefix(mount.target)
     entries = (entry for entry in _entries(service, mount.host_path) if entry not in DEPENDENCY_FOLDERS)
-    return [f"{mount.host_path}/{entry}{inner}" for entry in entries]
+    first, _, rest = inner[1:].partition("/")
+    # What an image has built, as into dist, often has a namesake among the sources.
+    is_misnamed = (
+        rest and has_base_image(service) and first not in (*_entries(service, mount.host_path), "dist", "build")
+    )
+    endings = (inner, f"/{rest}") if is_misnamed else (inner,)
+    return [f"{mount.host_path}/{entry}{ending}" for entry in entries for ending in endings]
 
 
 def script_names(failure: Failure) -> set[str]:
@@ -191,7 +197,8 @@ def _in_subfolder(failure: Failure) -> Finding | None:
         if found:
             cause = f"{service.relative(mount.on_host(path))} does not exist, but there is {listing(found)}"
             step = f"If that is meant, correct the path, working_dir or {mount} in {service.file}."
-            return failure.finding(cause, f"{step} If the image has the file, narrow the mount.")
+            step += "" if has_base_image(service) else " If the image has the file, narrow the mount."
+            return failure.finding(cause, step)
     return None
 
 
@@ -224,7 +231,7 @@ def _absent_file(failure: Failure) -> Finding | None:
             return failure.finding(f"{lack}, only its sample {samples[0]}", "Copy the sample, and fill it in.")
         may_hide = service.is_built or not (has_base_image(service) or path.endswith((".pem", ".crt", ".key")))
         hiding = f"and {mount} hides whatever the image has there" if may_hide else f"so {mount} lacks it"
-        return failure.finding(f"{lack}, {hiding}", step, contents)
+        return failure.finding(f"{lack}, {hiding}", step if may_hide else "Create it, or correct the path.", contents)
     return None
 
 

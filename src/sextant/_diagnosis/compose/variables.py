@@ -29,7 +29,16 @@ _OPERATORS = ("&&", "||", "|", ";")
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     yield from explain(
-        snapshot, _malformed, _unexpanded, _unset, _blank, _read_in_vain, _commented, misread, absent_program
+        snapshot,
+        _malformed,
+        _unexpanded,
+        _unset,
+        _blank,
+        _read_in_vain,
+        _commented,
+        _without_scheme,
+        misread,
+        absent_program,
     )
     for service in services(snapshot):
         if not service.container.running and service.container.last_exit and not service.is_stopped:
@@ -162,4 +171,15 @@ def _commented(failure: Failure) -> Finding | None:
         if re.fullmatch(r"[\w.:/-]+([,;]| *#.*| +)", value) and failure.says(rf"""["']{re.escape(value)}["']"""):
             cause = f"the value of {name} ends in a comment, a space or a separator, which is part of it"
             return failure.finding(cause, f"Remove that in {failure.service.file} or the env file.")
+    return None
+
+
+def _without_scheme(failure: Failure) -> Finding | None:
+    if not failure.says(r"(Invalid|Missing)Schema|(unsupported|invalid) protocol|Invalid URL|parse URL"):
+        return None
+    for name, value in failure.service.variables.items():
+        is_address = re.search("HOST|URL|ADDR|ENDPOINT", name) and value and "://" not in value
+        if is_address and failure.says(rf"""["' ]{re.escape(value)}(?!://)[:/"']"""):
+            cause = f"{name} is used as a URL, but has no scheme such as http://"
+            return failure.finding(cause, f"Add the scheme in {failure.service.file} or the env file.")
     return None
