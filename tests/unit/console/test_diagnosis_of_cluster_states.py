@@ -13,10 +13,11 @@ from sextant._diagnosis.engine import diagnose
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.portcheck import ports_to_check
 from sextant._diagnosis.report import format_findings
+from sextant._diagnosis.rules import autoscaler
 from sextant._diagnosis.wording import kubectl
 from sextant.api.changes import RESTORED, ChangeList, FieldChange, Gap
 from sextant.apimachinery import meta
-from tests.support.applications import obj, service
+from tests.support.applications import obj, service, workload
 from tests.unit.console.test_diagnosis_of_causes import WEB, change
 from tests.unit.console.test_diagnosis_of_running_applications import text_of
 from tests.unit.console.test_diagnosis_rules import NOW, REFUSED, api, app, crash, env, node_without_services, snapshot
@@ -115,3 +116,12 @@ def test_a_logs_control_characters_are_escaped():
     lines = list(format_findings(diagnose(snapshot(crash("Error: a\x1b]0;title\x07\x9b\u202e")))))
     assert r"Error: a^[]0;title\x07\x9b\u202e" in lines[0]
     assert "".join(lines[1:]).isprintable()
+
+
+@pytest.mark.parametrize("ready", [0, 1])
+def test_only_a_target_without_ready_pods_explains_missing_metrics(ready):
+    blocked = {"type": "ScalingActive", "status": "False", "reason": "FailedGetPodsMetric"}
+    spec = {"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}}
+    scaler = obj("HorizontalPodAutoscaler", "web", "autoscaling/v2", spec=spec, status={"conditions": [blocked]})
+    [finding] = autoscaler.check(snapshot(scaler, workload() | {"status": {"readyReplicas": ready}}))
+    assert finding.depends_on == (() if ready else (WEB,))

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from sextant._diagnosis.findings import Finding, ObjectRef
+from sextant._diagnosis.pods import status_of
 from sextant._diagnosis.snapshot import Snapshot
 from sextant._diagnosis.wording import from_condition, kubectl, near_misses, shorten
 from sextant.api._workloads.rollout import condition
@@ -33,7 +34,9 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
             if unable or is_custom or snapshot.age(blocked.get("lastTransitionTime")) > _METRICS_SECONDS:
                 cause = f"it cannot scale: {shorten(blocked.get('message', ''), 300)}"
                 step = "Check its target, and that a metrics server or adapter serves the metric."
-                yield Finding(ref, cause, step, evidence, (target,), "warning", depends_on=(target,))
+                # Only a target without ready pods explains a lack of metrics.
+                needs = () if status_of(snapshot.find(target) or {}).get("readyReplicas") else (target,)
+                yield Finding(ref, cause, step, evidence, (target,), "warning", depends_on=needs)
         elif limited.get("reason") == "TooManyReplicas":
             cause = f"it wants more than its maxReplicas of {autoscaler['spec']['maxReplicas']}"
             yield Finding(
