@@ -138,6 +138,7 @@ def test_exec_has_users_folders_variables_pipes_and_terminals(compose):
     done = compose(f"exec -u root -w /etc -e A=new -e B -e C web {script}", "B=b", stdin="piped", code=7)
     assert (done.out, done.err) == ("0 /etc new b unset\n", "piped")
     assert "executable file not found" in compose("exec web nothing", code=127).err
+    assert "unable to find user" in compose("exec -u absent web true", code=126).err
     compose("exec -d web sh -c 'while ! test -e /tmp/go; do echo; sleep .1; done; id -u >/tmp/id'")
     assert compose("exec web sh -c 'touch /tmp/go; until grep . /tmp/id; do sleep .1; done'").out == "65534\n"
     code, screen = compose.at_terminal("exec web sh -c 'echo code?; read c; stty size; exit $c'", b"5\r")
@@ -160,7 +161,7 @@ def test_run_starts_dependencies_and_runs_once(compose):
     flags = "--env-from-file vars -e 'B=$(A)' -u nobody -v .:/foo -w /foo --entrypoint 'sh -c'"
     done = compose(f"run --rm {flags} front 'echo $A $B $(id -u) v*'", "COMPOSE_IGNORE_ORPHANS=True")
     assert (done.out, "orphan" in done.err) == ("file $(A) 65534 vars\n", False)
-    compose("run --rm db nothing", "COMPOSE_REMOVE_ORPHANS=1", code=127)
+    compose("run --rm db nothing", "COMPOSE_REMOVE_ORPHANS=1", code=1)
     assert compose.states() == {"db": "running"}
 
 

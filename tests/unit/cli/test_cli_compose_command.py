@@ -61,6 +61,7 @@ def compose(line):
         ("pause", "does not support the command pause"),
         ("up -d --exit-code-from web", "--detach and --exit-code-from are incompatible"),
         ("up --build=maybe", 'invalid argument "maybe" for "--build"'),
+        ("start", "has no container to start"),
         ("ps nothing", "no such service: nothing"),
         ("exec web true", 'service "web" is not running'),
         ("run -t -T web", "can't be used together"),
@@ -259,3 +260,9 @@ def test_a_command_for_another_machine_is_refused(host, code, folder, monkeypatc
         monkeypatch.setenv(name, value)
         result = compose("down -v")
         assert (result.exit_code, "another machine" in result.stderr) == (expected, bool(expected))
+
+
+def test_down_of_a_project_that_was_never_up_says_nothing():
+    done = compose("down")
+    assert (done.exit_code, done.stderr) == (0, "")
+    assert "No resource found" in compose("--project-directory / -p other down").stderr

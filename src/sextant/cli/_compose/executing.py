@@ -46,11 +46,14 @@ async def run_in(
     replica, has_stdin = container.replica, request["stdin"]
     kubeconfigs = [session.layout.kubeconfig]
     async with copying_back(session.client, replica.pod, replica.container, kubeconfigs, is_required=must_copy_back):
-        socket = await open_exec(session, container, request, overrides)
+        try:
+            socket = await open_exec(session, container, request, overrides)
+        except RefusalError as error:
+            return _failed_start(str(error))
         try:
             return await converse(socket, Stdio.own(passes_stdin=has_stdin), is_raw=request["tty"] and has_stdin)
         except ExecError as error:
-            return failed_start(str(error))
+            return _failed_start(str(error))
 
 
 def assignments(session: Session, words: Iterable[str]) -> dict[str, str]:
@@ -60,12 +63,13 @@ def assignments(session: Session, words: Iterable[str]) -> dict[str, str]:
     return {name: value if equals else known[name] for name, equals, value in parts if equals or name in known}
 
 
-def failed_start(message: str) -> int:
+def _failed_start(message: str) -> int:
     """Print why a command did not start, and return the shell's code for that, as Docker does."""
     show(message, err=True)
     if re.search("executable file not found|no such file or directory", message):
         return 127
-    return 126 if re.search("permission denied|is a directory", message) else exit_codes.FAILURE
+    is_refused = re.search("permission denied|is a directory|unable to find (user|group)", message)
+    return 126 if is_refused else exit_codes.FAILURE
 
 
 async def open_exec(session: Session, container: Container, request: JSONObject, overrides: JSONObject) -> WebSocket:

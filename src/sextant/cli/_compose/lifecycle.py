@@ -21,7 +21,8 @@ async def start(session: Session, flags: SimpleNamespace) -> None:
     await session.open(flags.services, wakes=True)
     names = session.definition.with_dependencies(flags.services) if session.definition else flags.services
     services = await session.services(names)
-    if absent := [name for name in flags.services if all(service.name != name for service in services)]:
+    required = flags.services or (session.definition.services if session.definition and not services else ())
+    if absent := [name for name in required if all(service.name != name for service in services)]:
         raise RefusalError(f'service "{absent[0]}" has no container to start')
     if not services:
         raise RefusalError(f'no container found for project "{session.name}": not found')

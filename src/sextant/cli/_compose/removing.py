@@ -36,10 +36,10 @@ async def down(session: Session, flags: SimpleNamespace) -> None:
     if not session.definition and (flags.rmi or not (session.record or session.given_name)):
         raise RefusalError("--rmi needs a Compose file" if flags.rmi else NO_FILE)
     is_copied = True
-    if not session.record:
-        session.output.warn(f'No resource found to remove for project "{session.name}".')
-    else:
+    if session.record:
         is_copied = await _take_down(session, flags)
+    elif not session.definition:
+        session.output.warn(f'No resource found to remove for project "{session.name}".')
     if flags.rmi and session.definition and session.is_cluster_running():
         await _remove_images(session, session.definition, flags)
     if not is_copied:

@@ -12,7 +12,7 @@ from sextant.api._projects import FIELD_MANAGER, SOURCES_ANNOTATION, Health, Pro
 from sextant.api._workloads.rollout import find_problem
 from sextant.apimachinery import meta
 from sextant.cli._compose.errors import RefusalError
-from sextant.cli._compose.executing import assignments, failed_start, run_in, stream_fields
+from sextant.cli._compose.executing import assignments, run_in, stream_fields
 from sextant.cli._compose.parsing import wants_terminal
 from sextant.cli._compose.runtime import NoContainerError
 from sextant.cli._compose.session import REMOVED_BY, Container, Session, ending_signals
@@ -65,7 +65,7 @@ async def run(session: Session, flags: SimpleNamespace) -> int:
     try:
         status = await _wait_for_start(session, pod)
         if status.get("reason") == "StartError":
-            return failed_start(status["message"])
+            raise RefusalError(status["message"])
         is_kept = flags.detach or not flags.rm
         if flags.detach:
             print(status["id"])
@@ -85,7 +85,7 @@ async def _run_on_copy(session: Session, service: str, workload: JSONObject, one
     is_kept = False
     try:
         if (status := await _wait_for_start(session, pod)).get("reason") == "StartError":
-            return failed_start(status["message"])
+            raise RefusalError(status["message"])
         patience = Patience(session.client.clock, CREATION_SECONDS, _POLL_SECONDS)
         while (replica := replica_of(pod, one_off.name)).state is State.CREATED:
             await patience.sleep_or_raise(RefusalError(f"the node has not reported the start of {service} in time"))
