@@ -23,6 +23,7 @@ from sextant.foundation.files import write_atomic
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.tasks import TaskSet, first_of
 from sextant.node.cri import CRIError
+from sextant.node.lifecycle._container_gc import remove_runs
 from sextant.node.lifecycle._kept_files import UncopiedFilesError, outlast_deletion
 from sextant.node.lifecycle.containers import ContainerStarter, StartError
 from sextant.node.lifecycle.faults import FaultStreak, is_shutdown
@@ -33,8 +34,6 @@ from sextant.node.lifecycle.prober import ProbeManager
 from sextant.node.lifecycle.resizing import PodResizer
 from sextant.node.lifecycle.shared import PodServices
 from sextant.node.lifecycle.termination import PodTerminator, finished_before
-from sextant.node.logs._history import MAX_RUNS, trim_history
-from sextant.node.logs.reader import log_files
 from sextant.node.logs.termination import TerminationMessages
 from sextant.node.pod.actions import FINAL_PHASES, Kill, PodActions, Probes, Start, compute, garbage
 from sextant.node.pod.containerstatus import StatusInputs, WaitingReason
@@ -43,7 +42,7 @@ from sextant.node.pod.ignored import ignored_fields
 from sextant.node.pod.restart_all import with_rounds
 from sextant.node.pod.spec import find_container, grace_seconds, log_directory
 from sextant.node.pod.status import failed_status, merge_conditions, pod_status
-from sextant.node.runtime_status import Container, RuntimePodStatus
+from sextant.node.runtime_status import RuntimePodStatus
 from sextant.node.volumes.sources import VolumePendingError, VolumeSourceError
 from sextant.wire.http.messages import TransportError
 
@@ -187,7 +186,7 @@ class PodWorker:
                 await self._release(await self._observe())
             elif not only_memory:
                 for runs in (await self._observe()).containers.values():
-                    await self._remove_runs([run for run in runs[1:] if run.is_over], kept_logs=0)
+                    await remove_runs(self._services, self.pod, [run for run in runs[1:] if run.is_over], kept_logs=0)
 
     @property
     def _is_over(self) -> bool:
@@ -484,28 +483,12 @@ class PodWorker:
         """
         runs, sandboxes = garbage(observed)
         try:
-            await self._remove_runs(runs)
+            await remove_runs(self._services, self.pod, runs)
             for sandbox in sandboxes:
                 await self._services.cri.stop_sandbox(sandbox)
                 await self._services.cri.remove_sandbox(sandbox)
         except (CRIError, OSError) as error:
             logger.warning("pod %s: its dead containers were not removed: %s", self.label, one_sentence(error))
-
-    async def _remove_runs(self, runs: list[Container], kept_logs: int = MAX_RUNS) -> None:
-        for run in runs:
-            await self._services.cri.remove_container(run.id)
-            await self._services.run_blocking(self._remove_logs, run, kept_logs)
-
-    def _remove_logs(self, run: Container, kept_logs: int) -> None:
-        directory = log_directory(self.pod, self._services.log_root) / run.name
-        own = self._services.volumes.pod_dir(self.uid) / "containers" / run.name  # termination message, hook marker
-        paths = list(own.glob(f"{run.attempt}.*"))
-        if run.name in listed_names(self.pod, KEEP_FILES):
-            trim_history(directory, run.attempt + 1, kept_logs)
-        else:
-            paths += log_files(directory, run.attempt)
-        for path in paths:
-            path.unlink(missing_ok=True)
 
     def _addresses(self, observed: RuntimePodStatus) -> tuple[str, ...]:
         if self.pod["spec"].get("hostNetwork"):
