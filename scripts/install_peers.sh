@@ -115,6 +115,23 @@ from_collector_builder() (
   from_go -gcflags "$flags" .
 )
 
+# from_go_for_windows KUBERNETES_VERSION HELM_VERSION: kubectl.exe and helm.exe, for the tests under Wine.
+# Within one module, the packages that they share are compiled once. Kubernetes' own module cannot be required without
+# its replace directives, so kubectl's main package is copied out of it.
+from_go_for_windows() (
+  local kubernetes=k8s.io/kubernetes@$1 helm=helm.sh/helm/v4/cmd/helm program
+  export GOOS=windows GOARCH=amd64 CGO_ENABLED=0 GOGC=400
+  rm -rf "$folder.module"
+  mkdir -p "$folder.module/kubectl"
+  cd "$folder.module"
+  go mod download "$kubernetes"
+  cp "$(go env GOMODCACHE)/$kubernetes/cmd/kubectl/kubectl.go" kubectl
+  go mod init peers
+  go get "$helm@$2" "k8s.io/kubectl/pkg/cmd@v0.${1#v1.}"
+  go build -mod=mod -trimpath -gcflags 'all=-dwarf=false -N -l' -ldflags '-s -w' -o "$folder/" ./kubectl "$helm"
+  for program in kubectl.exe helm.exe; do link "$folder/$program" "$program"; done
+)
+
 link() {
   [ -x "$1" ] || { echo "peers: $1 was not installed" >&2; exit 1; }
   ln -sfn "$1" "$peers/bin/$2"
@@ -172,6 +189,7 @@ install_named() {
     seaweedfs) install_group seaweedfs micromamba from_conda_forge seaweedfs=4.18 weed ;;
     telemetrygen) install_group telemetrygen go from_go -gcflags "$go_flags" "$contrib/cmd/telemetrygen@v0.161.0" ;;
     tritonclient) install_group tritonclient python3 environment_from_pypi 'tritonclient[grpc,http]==2.73.0' ;;
+    windows) install_group windows go from_go_for_windows v1.37.3 v4.3.2 ;;
     *) echo "peers: there is no group $1; see install_named in $0" >&2; exit 2 ;;
   esac
 }

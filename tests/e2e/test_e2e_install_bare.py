@@ -6,26 +6,35 @@ ways that are set up here: variables and files of package clients are taken over
 
 import fcntl
 import hashlib
+import itertools
 import json
 import os
 import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+from playwright.async_api import expect
 
+from tests.support.browsers import page_in_network
 from tests.support.clusters import until
-from tests.support.demos import ROOT, first_screen, matches
+from tests.support.demos import ROOT, first_screen, later_screens, matches
 from tests.support.package_clients import copy_client_settings
+from tests.support.peers import peer
 from tests.support.wheels import CACHE
 
 PACKAGES = "python3,python3-pip,make,curl,ca-certificates"
 PROGRAMS = ("debootstrap", "slirp4netns", "unshare", "chroot")
 CHECKOUT = "root/bücher/sextant"
 MARKER = "@@@ next step @@@"
+NO_BUILD_TOOLS = "if command -v cc gcc clang npm node; then exit 1; fi"
+NEW_ENVIRONMENT = "python3 -m venv --without-pip /opt/venv"
+INSTALL = "python3 -m pip --python /opt/venv/bin/python install -q"
 
 START = """
 mount --make-rprivate / && mount --bind "$1" "$1" && cd "$1"
@@ -93,8 +102,9 @@ def debian(tmp_path: Path) -> Iterator[Path]:
     shutil.rmtree(root)
 
 
-def run_inside(debian: Path, script: list[str]) -> tuple[int, str]:
-    """Boot the Debian, run the script's lines there, and return its exit code and its output."""
+@contextmanager
+def booted(debian: Path, script: list[str]) -> Iterator[subprocess.Popen[str]]:
+    """Boot the Debian, and start the script's lines there."""
     (debian / "root/first-screen.sh").write_text("\n".join(["exec 2>&1 </dev/null", *script]))
     variables = copy_client_settings(debian) | {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root"}
     machine = subprocess.Popen(
@@ -106,13 +116,27 @@ def run_inside(debian: Path, script: list[str]) -> tuple[int, str]:
     own = Path("/proc/self/ns/net").readlink()
     until(lambda: Path(f"/proc/{machine.pid}/ns/net").readlink() != own)
     network = subprocess.Popen(["slirp4netns", "--configure", "--mtu=65520", str(machine.pid), "tap0"])
-    try:
+    with machine, network:
+        try:
+            yield machine
+        finally:
+            machine.kill()
+            network.terminate()
+
+
+def run_inside(debian: Path, script: list[str]) -> tuple[int, str]:
+    with booted(debian, script) as machine:
         output, _ = machine.communicate()
-    finally:
-        machine.kill()
-        network.terminate()
-        network.wait()
     return machine.returncode, output
+
+
+def add_wheel(debian: Path) -> None:
+    """Put the pure wheel into /opt, or the one for Python 3.11 that ``SEXTANT_BARE_WHEEL`` names."""
+    if given := os.environ.get("SEXTANT_BARE_WHEEL"):
+        shutil.copy(given, debian / "opt")
+        return
+    build = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(debian / "opt")]
+    subprocess.run(build, cwd=ROOT, env=os.environ | {"SEXTANT_NATIVE": "0"}, check=True)
 
 
 @pytest.mark.timeout(1500)
@@ -131,14 +155,13 @@ def test_the_first_screen_works_after_make_up_alone(debian: Path) -> None:
 
 @pytest.mark.timeout(1500)
 def test_a_wheel_takes_a_new_project_to_its_trace_and_metric_with_and_without_root(debian: Path) -> None:
-    build = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(debian / "opt")]
-    subprocess.run(build, cwd=ROOT, env=os.environ | {"SEXTANT_NATIVE": "0"}, check=True)
+    add_wheel(debian)
     shutil.rmtree(debian / CHECKOUT)
     (debian / "opt/first-request.sh").write_text(FIRST_REQUEST)
     script = [
         "set -e",
-        "python3 -m venv --without-pip /opt/venv",
-        "python3 -m pip --python /opt/venv/bin/python install -q /opt/*.whl",
+        NEW_ENVIRONMENT,
+        f"{INSTALL} /opt/*.whl",
         "bash /opt/first-request.sh",
         f"echo '{MARKER}'",
         "apt-get update -qq",
@@ -156,3 +179,45 @@ def test_a_wheel_takes_a_new_project_to_its_trace_and_metric_with_and_without_ro
         found = dict(line.split(" ", 1) for line in seen.splitlines() if line.startswith(("traces {", "metric {")))
         assert [trace["name"] for trace in json.loads(found["traces"])["traces"]] == ["GET /"], seen
         assert [sample["value"][1] for sample in json.loads(found["metric"])["data"]["result"]] == ["1"], seen
+
+
+@pytest.mark.timeout(1500)
+@pytest.mark.parametrize("source", ["wheel", "git"])
+async def test_all_of_readme_works_and_the_console_draws_charts(debian: Path, source: str, tmp_path: Path) -> None:
+    script = ["set -e", f"cd /{CHECKOUT}", NEW_ENVIRONMENT]
+    if source == "wheel":
+        add_wheel(debian)
+        script += [NO_BUILD_TOOLS, f"{INSTALL} /opt/*.whl"]
+    else:
+        script += [
+            "apt-get update -qq && apt-get install -y -qq --no-install-recommends git >/dev/null",
+            "git init -q --separate-git-dir /opt/sextant.git && git add -A",
+            "git -c user.name=test -c user.email=test@example.com commit -qm test",
+            NO_BUILD_TOOLS,
+            f"{INSTALL} git+file:///opt/sextant.git",
+        ]
+    shutil.copy(peer("kubectl"), debian / "usr/bin")
+    steps = [*first_screen().steps, *later_screens().steps]
+    script += ["rm -r src", "export PATH=/opt/venv/bin:$PATH", "trap 'sextant down' EXIT"]
+    script += ["sextant up --detach --install", "set +e"]
+    script += [f"echo; echo '{MARKER}'\n{step.command}" for step in steps]
+    script += [f"echo; echo '{MARKER}'", "sextant console --print-url", "echo @@@ browse"]
+    script += ["until [ -e /root/browsed ]; do sleep 0.2; done"]
+
+    with booted(debian, script) as machine:
+        try:
+            output = "".join(itertools.takewhile(lambda line: line != "@@@ browse\n", machine.stdout))
+            assert output.count(MARKER) == len(steps) + 1, output
+            _, *seen, (link,) = [part.strip("\n").split("\n") for part in output.split(MARKER)]
+            for step, lines in zip(steps, seen, strict=True):
+                assert matches(step.expected, lines), f"$ {step.command}\n" + "\n".join(lines)
+            network = SimpleNamespace(prefix=["nsenter", f"--target={machine.pid}", "--net"])
+            async with page_in_network(network, tmp_path) as page:
+                await page.goto(link.replace("/#", "/query#"))
+                await page.get_by_label("PromQL expression").press_sequentially("vector(1)\n")
+                await page.get_by_role("button", name="Graph").click()
+                await expect(page.locator(".answer canvas")).to_have_count(1, timeout=90_000)
+                await page.screenshot(path=tmp_path / "chart.png")
+        finally:
+            (debian / "root/browsed").touch()
+            machine.communicate(timeout=300)

@@ -12,6 +12,7 @@ import pytest
 from tests.support import demos, wine
 from tests.support.clusters import Result, until
 from tests.support.go_programs import built
+from tests.support.peers import peer
 
 pytestmark = [
     pytest.mark.long,
@@ -53,6 +54,10 @@ class User:
         file.write_text(text, encoding=encoding, newline="\r\n")
         return self.path(name)
 
+    def install(self, program):
+        (self.windows.drive / "Tools").mkdir(exist_ok=True)
+        shutil.copy(peer(program), self.windows.drive / "Tools")
+
     def path(self, name):
         return f"D:/{self.FOLDER}/{name}".replace("/", "\\")
 
@@ -67,7 +72,7 @@ class User:
 
     def run(self, *arguments, code=0):
         with self.started(*arguments) as process:
-            out, err = process.communicate(timeout=300)
+            out, err = process.communicate(timeout=900)
         assert process.returncode == code, out + err
         return Result(code, out, err)
 
@@ -112,11 +117,20 @@ def test_the_python_tutorial(user):
 
 
 def test_the_pytest_fixture_as_the_manual_shows_it(user):
-    page = (demos.ROOT / "docs/reference/pytest-fixture.md").read_text()
+    page = (demos.ROOT / "docs/how-to/test-an-operator.md").read_text()
     tests, definition, *_ = re.findall(r"```\w+\n(.*?)```", page, re.DOTALL)
     user.write("test_widgets.py", tests)
     user.write("crds/widgets.yaml", definition, "utf-16")
     assert "2 passed" in user.run("python", "-m", "pytest", "-Werror").out
+
+
+def test_a_sample_of_the_unit_tests(windows):
+    """``python -m tests.support.wine -m pytest --portable`` runs them all."""
+    platform_layer = sorted(wine.ROOT.glob("tests/unit/foundation/test_foundation_platform*.py"))
+    sample = [str(file.relative_to(wine.ROOT)) for file in platform_layer]
+    sample += ["tests/unit/client/test_client_exec_plugin.py", "tests/unit/store/test_store_etcd_bugs.py"]
+    arguments = ["-q", "--portable", "--timeout=300", *sample]
+    assert wine.relay(windows.command("python", "-m", "pytest", *arguments, folder=wine.CHECKOUT)) == 0
 
 
 @pytest.fixture
@@ -136,9 +150,35 @@ def linux_cluster(user):
 
 @pytest.mark.usefixtures("linux_cluster")
 class TestAnotherCluster:
+    def test_why_names_the_cause(self, user):
+        report = user.run("sextant", "why", "--no-connect", code=1).out
+        assert "deployment/huge in default" in report
+        assert "insufficient cpu" in report
+        assert "deployment/web" not in report
+
     def test_plan_drains_the_only_node(self, user):
         report = user.run("sextant", "plan", "--drain", "node-1", code=1).out
         assert "deployment/web in default" in report
+
+    def test_plan_applies_powershells_file_with_kubectl_and_only_to_the_copy(self, user):
+        user.install("kubectl.exe")
+        manifest = user.write("new version/web.yaml", WEB.replace("web:1", "web:2"), "utf-16")
+        report = user.run("sextant", "plan", "-f", manifest).out
+        assert "example.com/web:1 -> example.com/web:2" in report
+        assert "0 to create, 1 to change, 0 to delete, 1 to restart" in report
+        assert user.run("kubectl", "get", "deploy/web", "-o", "jsonpath={..image}").out == "example.com/web:1"
+
+    def test_plan_installs_a_chart_with_helm_on_a_saved_copy(self, user):
+        user.install("helm.exe")
+        user.write("my chart/Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\n")
+        user.write("my chart/templates/shop.yaml", WEB.replace("web", "shop").replace("100m", '"{{ .Values.cpu }}"'))
+        values = user.write("my values.yaml", "cpu: 7000\n")
+        user.run("sextant", "plan", "--save", user.path("my cluster.plan"))
+        chart = ["--chart", user.path("my chart"), "--release", "shop", "--values", values]
+        report = user.run("sextant", "plan", "--from", user.path("my cluster.plan"), *chart, code=1).out
+        assert "deployment/shop in default" in report
+        assert "it requests 7k" in report
+        assert "Plan: 1 problem" in report
 
 
 LINGERING = """
@@ -206,7 +246,7 @@ func must(err error) {
     }
 }
 
-// Creates a pod, runs the arguments, and prints the phase of the pod.
+// Creates a pod, runs the arguments, restarts the API server if RESTART is set, and prints the phase of the pod.
 func main() {
     log.SetLogger(logr.Discard())
     env := &envtest.Environment{ControlPlaneStartTimeout: 3 * time.Minute, ControlPlaneStopTimeout: time.Minute}
@@ -220,6 +260,14 @@ func main() {
     command := exec.Command(os.Args[1], os.Args[2:]...)
     command.Stdout, command.Stderr = os.Stdout, os.Stderr
     must(command.Run())
+    if os.Getenv("RESTART") != "" {
+        must(env.ControlPlane.APIServer.Stop())
+        must(env.ControlPlane.APIServer.Start())
+        user, err := env.AddUser(envtest.User{Name: "tester", Groups: []string{"system:masters"}}, nil)
+        must(err)
+        api, err = client.New(user.Config(), client.Options{}) // each start has a new certificate authority
+        must(err)
+    }
     must(api.Get(context.Background(), client.ObjectKeyFromObject(pod), pod))
     fmt.Println(pod.Status.Phase)
     must(env.Stop())
@@ -236,6 +284,11 @@ class TestEnvtest:
     def test_a_suites_pod_runs(self, user, suite):
         result = user.run("sextant", "test", "--envtest", "--nodes", "1", "--", suite, "sextant", "test", "settle")
         assert result == Result(0, "Running\n", "")
+
+    def test_objects_survive_a_restart_of_the_api_server(self, user, suite):
+        user.variables["RESTART"] = "1"
+        result = user.run("sextant", "test", "--envtest", "--api-only", "--", suite, "cmd", "/c", "exit")
+        assert result == Result(0, "Pending\n", "")
 
     def test_a_killed_run_leaves_no_server(self, user, suite):
         command = [suite, "python", user.write("lingering.py", LINGERING)]

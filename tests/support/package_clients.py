@@ -5,7 +5,9 @@ import re
 import shutil
 from pathlib import Path
 
-_VARIABLES = re.compile(r"PIP_\w+|\w+_PROXY|\w+_proxy|SSL_CERT_FILE|CURL_CA_BUNDLE|REQUESTS_CA_BUNDLE")
+_VARIABLES = re.compile(
+    r"PIP_\w+|npm_config_registry|NODE_EXTRA_CA_CERTS|\w+_PROXY|\w+_proxy|SSL_CERT_FILE|CURL_CA_BUNDLE|REQUESTS_CA_BUNDLE"
+)
 
 
 def copy_client_settings(root: Path) -> dict[str, str]:
