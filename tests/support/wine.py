@@ -108,7 +108,9 @@ def root_with_sextant() -> Root:
         (wheel,) = Path(scratch).glob("dist/*-py3-none-any.whl")
         files = {wheel.name: wheel.read_bytes()}
     install = _under_wine(f"python -m pip install --no-index --no-compile {wheel.name}")
-    return root_with_dependencies().extended("wine-install", f"cp /input/*.whl {DRIVE_C}\n{install}", files)
+    # Python abandons a slow WMI query's thread, and under Wine can then hang. The module `platform` does without WMI.
+    script = f"rm {DRIVE_C}/Python/DLLs/_wmi.pyd\ncp /input/*.whl {DRIVE_C}\n{install}"
+    return root_with_dependencies().extended("wine-install", script, files)
 
 
 @dataclass(frozen=True)
