@@ -6,6 +6,8 @@ RECORD ?= 1
 WORKERS ?= 4
 TIER ?= quick
 PYTEST_FLAGS ?=
+STEPS ?=
+AGAIN ?=
 PYTEST_ARGUMENTS = -m pytest -q -n $(WORKERS) --dist loadgroup --no-loadscope-reorder
 TEST_TOOLS = $(VENV)/.stamp $(if $(shell command -v npm),node_modules/.stamp)
 # named after the optimization level, so that a quick build for tests is never benchmarked
@@ -15,7 +17,7 @@ unexport PYTHONDONTWRITEBYTECODE
 # make would search its built-in rules for a way to make each source file
 MAKEFLAGS += --no-builtin-rules
 .DEFAULT_GOAL := help
-.PHONY: help up down peers test test-all coverage check native bench docs site dist
+.PHONY: help up down peers test test-all coverage check native bench docs site dist release-check
 
 help:            ## this list
 	@grep -E '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*##/\t/'
@@ -64,6 +66,9 @@ site: $(VENV)/.site ## the manual as a web site, in build/site; search needs a w
 
 dist: $(VENV)/.dist ## the source archive, the pure wheel and a manylinux wheel for each Python, in dist; needs micromamba
 	scripts/build_dist.sh $(BIN)/python
+
+release-check: $(VENV)/.stamp ## all that a release must pass (hours); resumes where it stopped; STEPS=... selects, AGAIN=... repeats
+	$(BIN)/python -m tests.support.release_check $(STEPS) $(addprefix --again=,$(AGAIN))
 
 # the checkers of the pages' JavaScript, and axe-core; only developers need Node
 node_modules/.stamp: package-lock.json

@@ -38,6 +38,7 @@ pytest_plugins = [
     "tests.support.rotation",
     "tests.support.portable",
     "tests.support.cpu_times",
+    "tests.support.resuming",
     "tests.support.skips",
     "tests.support.temporary_folders",
 ]

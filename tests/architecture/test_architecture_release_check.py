@@ -1,0 +1,114 @@
+"""`make release-check` resumes where it stopped, and calls nothing passed that has not."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from tests.support import release_check
+from tests.support.release_check import INTERRUPTED, main
+from tests.support.resuming import Results
+from tests.support.rotation import ROOT
+
+TESTS = """
+import pathlib, pytest
+MENDED = pathlib.Path("mended").exists()
+
+@pytest.fixture
+def leaking():
+    yield
+    assert MENDED
+
+def test_good(): pass
+def test_bad(): assert MENDED, "the reason"
+def test_bad_teardown(leaking): pass
+@pytest.mark.skipif(not MENDED, reason="absent")
+def test_skipped(): pass
+"""
+
+
+@pytest.fixture
+def record(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    monkeypatch.setattr(release_check, "clean_commit", lambda: "abc1234")
+    return release_check.record_folder()
+
+
+def started(capsys):
+    return [line.split()[1] for line in capsys.readouterr().out.splitlines() if line.startswith("== ")]
+
+
+def test_only_the_steps_that_have_not_passed_run_again(record, capsys):
+    scripts = {"one": "echo broken; false; true", "two": "true"}
+    assert main([], scripts) == 1
+    assert started(capsys) == ["one", "two"]
+    assert "broken" in (record / "one/log.txt").read_text()
+    assert main([], scripts | {"one": "true"}) == 0
+    assert started(capsys) == ["one"]
+    assert main(["--again=two"], scripts) == 0
+    assert started(capsys) == ["two"]
+
+
+def test_the_summary_names_the_steps_that_were_not_selected(record, capsys):
+    scripts = {"one": "true", "two": "true"}
+    assert main(["two"], scripts) == 0
+    assert "one           not run\ntwo           passed at abc1234" in capsys.readouterr().out
+    assert main(["--status"], scripts) == 1
+    assert started(capsys) == []
+
+
+def test_a_stopped_step_cleans_up_and_has_not_passed(record, capsys):
+    stopped = """
+    trap 'echo cleaned; exit 0' INT
+    until [ -s "$RECORD/log.txt" ]; do sleep 0.01; done
+    kill -TERM $PPID
+    while :; do sleep 0.01; done
+    """
+    assert main([], {"one": stopped, "two": "true"}) == INTERRUPTED
+    assert "cleaned\none           unfinished at abc1234" in capsys.readouterr().out
+    assert not (record / "two").exists()
+
+
+def test_repeating_a_file_reopens_only_the_steps_that_ran_it(record, capsys):
+    scripts = {"one": "true", "two": "true"}
+    main([], scripts)
+    capsys.readouterr()
+    results = Results(record / "two")
+    results.add_pass("tests/a.py::test_a")
+    results.add_pass("tests/b.py::test_b")
+    assert main(["--again=tests/a.py"], scripts) == 0
+    assert started(capsys) == ["two"]
+    assert results.passed() == {"tests/b.py::test_b"}
+
+
+@pytest.mark.parametrize("argument", ["none", "--again=none", "--again=tests/none.py"])
+def test_a_mistyped_name_is_refused(record, argument):
+    with pytest.raises(SystemExit, match="2"):
+        main([argument], {"one": "true"})
+    assert not record.exists()
+
+
+def test_a_variable_cannot_narrow_a_step(record, monkeypatch):
+    monkeypatch.setenv("PYTEST_ADDOPTS", "-k one")
+    assert main([], {"one": '[ -z "${PYTEST_ADDOPTS:-}" ]'}) == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("workers", ["0", "1"])
+def test_pytest_resumes_with_the_tests_that_have_not_passed(tmp_path, workers):
+    def run():
+        plugins = ["-p", "xdist.plugin", "-p", "tests.support.resuming"]
+        command = [sys.executable, "-m", "pytest", "-q", *plugins, "-n", workers, "--resume=record"]
+        variables = os.environ | {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+        return subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False)
+
+    (tmp_path / "test_it.py").write_text(TESTS)
+    results = Results(tmp_path / "record")
+    assert run().returncode == 1
+    assert results.passed() == {"test_it.py::test_good"}
+    assert "the reason" in results.report_of("test_it.py::test_bad").read_text()
+    (tmp_path / "mended").touch()
+    assert "3 passed" in run().stdout
+    assert list(results.failures.iterdir()) == []
+    assert run().returncode == 0, "nothing is left"

@@ -1,0 +1,216 @@
+"""Run the steps that a release must pass, except those that have passed already.
+
+The record belongs to the version, not to a commit: after a fix, ``--again`` names what the fix touches.
+docs/contributing/make-a-release.md describes the steps and the record.
+"""
+
+import argparse
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from datetime import UTC, datetime
+from pathlib import Path
+
+from sextant import __version__
+from tests.support.resuming import Results
+from tests.support.rotation import MACHINES, PEERS, PYTHONS, ROOT, SYSTEM_PACKAGES
+
+INTERRUPTED = 128 + signal.SIGINT
+# Each of these would make a step check less than its name says. MAKEFLAGS carries the variables of make's command line.
+NARROWING_VARIABLES = (
+    *("MAKEFLAGS", "PYTEST_ADDOPTS", "PYTEST_FLAGS", "TIER", "PYTHONPATH"),
+    *("SEXTANT_NATIVE", "SEXTANT_PYTHONS", "SEXTANT_REWRITE", "SEXTANT_VM_WHEEL", "SEXTANT_BARE_WHEEL"),
+)
+FUNCTIONS = """
+export SEXTANT_WEB_LIBRARIES=1 SEXTANT_LONG=1
+flags=(--strict-skips --timeout=300 "--cpu-times=$RECORD/cpu-times.tsv")
+
+# prepare PEERS...
+prepare() {
+  scripts/install_system_packages.sh
+  scripts/install_peers.sh "$PYTHON" usual "$@"
+  make -s node_modules/.stamp
+}
+run_tests() { "$PYTHON" -m pytest -q "${flags[@]}" "$@"; }
+resume_tests() {
+  run_tests "--resume=$RECORD" -n "${WORKERS:-3}" --dist loadgroup --no-loadscope-reorder --ignore tests/vm "$@"
+}
+use_compiled_form() {
+  scripts/unpack_compiled_form.sh "$PYTHON"
+  export PYTHONPATH=$PWD/build/ci
+}
+# use_wheel VARIABLE PYTHON_TAG
+use_wheel() {
+  local wheels=("$RECORD"/../wheels/dist/*-"$2"-*.whl)
+  [ -e "${wheels[0]}" ] || { echo "this step needs the step wheels" >&2; exit 1; }
+  export "$1=${wheels[0]}"
+}
+"""
+
+
+def steps() -> dict[str, str]:
+    """Return each step's script by its name. Bash runs it after ``FUNCTIONS``, with the step's folder in ``RECORD``."""
+    peers = " ".join(group for groups in PEERS.values() for group in groups)
+    other_pythons = [version for version in PYTHONS if not sys.version.startswith(f"{version}.")]
+    return {
+        "static": "prepare; SEXTANT_LONG=0 make check",
+        "site": "make site",
+        "quick": "prepare; use_compiled_form; resume_tests --tier quick --ignore tests/released",
+        "ci": "prepare; use_compiled_form; resume_tests --tier ci --ignore tests/released",
+        "releases": "prepare; use_compiled_form; resume_tests --tier all tests/released",
+        "long": f"""
+            prepare {peers}
+            make -s .venv/.site
+            use_compiled_form
+            resume_tests --tier long --ignore tests/released
+        """,
+        "sources": "prepare; resume_tests --tier all --of-compiled-modules",
+        **{f"python-{version}": python_step(version) for version in other_pythons},
+        "windows": 'prepare; SEXTANT_LONG=0 "$PYTHON" -m tests.support.wine -m pytest -q --portable',
+        "wheels": 'rm -rf "$RECORD/dist"; make dist; cp -r dist "$RECORD"',
+        "bare-debian": """
+            use_wheel SEXTANT_BARE_WHEEL cp311
+            prepare
+            run_tests tests/e2e/test_e2e_install_bare.py -k 'charts and wheel'
+        """,
+        **{machine: machine_step(machine) for machine in MACHINES},
+    }
+
+
+def python_step(version: str) -> str:
+    return (
+        f'prepare; SEXTANT_PYTHONS={version} scripts/test_other_pythons.sh "$PYTHON" "${{flags[@]}}" "--resume=$RECORD"'
+    )
+
+
+def machine_step(machine: str) -> str:
+    """A guest's tests build on each other, so they are not resumed."""
+    lines = ["use_wheel SEXTANT_VM_WHEEL cp313"] if machine == "vm-debian13" else []
+    lines.append(f"scripts/install_system_packages.sh {' '.join(SYSTEM_PACKAGES.get(machine, []))}")
+    lines.append(f"run_tests tests/vm --tier all --slice {machine} -k {machine.removeprefix('vm-')}")
+    return "\n".join(lines)
+
+
+class Step:
+    """A script, and the folder with its log and its outcome."""
+
+    def __init__(self, script: str, folder: Path) -> None:
+        self.name = folder.name
+        self._script = script
+        self._folder = folder
+        self._outcome = folder / "outcome.txt"
+
+    def outcome(self) -> str:
+        return self._outcome.read_text().strip() if self._outcome.exists() else "not run"
+
+    def has_passed(self) -> bool:
+        return self.outcome().startswith("passed")
+
+    def forget(self, what: str) -> bool:
+        """Forget this step, or the passes of the tests whose names start so. Return whether either applied."""
+        if what == self.name:
+            if self._folder.exists():
+                shutil.rmtree(self._folder)
+            return True
+        if what.startswith("tests/") and Results(self._folder).forget(what):
+            self._outcome.write_text("partly to be repeated\n")
+            return True
+        return False
+
+    def run(self, commit: str) -> None:
+        self._folder.mkdir(parents=True, exist_ok=True)
+        when = f"at {commit}, {datetime.now(UTC):%Y-%m-%d %H:%M} UTC"
+        self._outcome.write_text(f"unfinished {when}\n")
+        variables = {name: value for name, value in os.environ.items() if name not in NARROWING_VARIABLES}
+        variables |= {"RECORD": str(self._folder), "PYTHON": sys.executable}
+        script = f"{FUNCTIONS}\necho '== {self.name} {when}'\n{self._script}"
+        code = run_logged(script, variables, self._folder / "log.txt")
+        self._outcome.write_text(f"{'failed' if code else 'passed'} {when}\n")
+
+
+def run_logged(script: str, variables: Mapping[str, str], log: Path) -> int:
+    """Run a script, with its output also appended to the log.
+
+    A signal to stop reaches it as Ctrl-C, so that tests take their clusters down. Then KeyboardInterrupt is raised.
+    """
+    command = ["bash", "-euo", "pipefail", "-c", script]
+    streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+    received = []
+
+    def interrupt(number: int, _frame: object) -> None:
+        received.append(number)
+        with suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGINT)
+
+    process = subprocess.Popen(command, cwd=ROOT, env=variables, process_group=0, **streams)
+    handlers = {number: signal.signal(number, interrupt) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)}
+    with process, log.open("ab", buffering=0) as file:
+        while output := process.stdout.read1():
+            file.write(output)
+            sys.stdout.buffer.write(output)
+            sys.stdout.buffer.flush()
+    for number, handler in handlers.items():
+        signal.signal(number, handler)
+    if received:
+        raise KeyboardInterrupt
+    return process.returncode
+
+
+def clean_commit() -> str:
+    """Return the commit that is checked. With other changes in the checkout, the record would not be true of it."""
+    if changes := subprocess.check_output(["git", "status", "--porcelain"], cwd=ROOT, text=True):
+        sys.exit(f"release-check: commit or remove these changes first:\n{changes}")
+    return subprocess.check_output(["git", "rev-parse", "--short", "HEAD"], cwd=ROOT, text=True).strip()
+
+
+def record_folder() -> Path:
+    state = Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state")
+    return state / "sextant-release-check" / __version__
+
+
+def summary(all_steps: list[Step]) -> str:
+    lines = [f"{step.name:14}{step.outcome()}" for step in all_steps]
+    passed = sum(step.has_passed() for step in all_steps)
+    lines.append(f"{passed} of {len(all_steps)} steps have passed. The record is in {record_folder()}")
+    return "".join(f"{line}\n" for line in lines)
+
+
+def run_pending(selected: Iterable[Step]) -> None:
+    for step in selected:
+        if not step.has_passed():
+            step.run(clean_commit())
+
+
+def main(arguments: list[str], scripts: Mapping[str, str]) -> int:
+    parser = argparse.ArgumentParser(prog="release-check", description=__doc__)
+    parser.add_argument("steps", nargs="*", metavar="STEP", help=f"run only these, of: {' '.join(scripts)}")
+    parser.add_argument("--again", action="append", default=[], help="a step, or the start of tests' names, to repeat")
+    parser.add_argument("--status", action="store_true", help="run nothing, and print the record")
+    options = parser.parse_args(arguments)
+    if unknown := [name for name in options.steps if name not in scripts]:
+        parser.error(f"there is no step {unknown[0]}; the steps are: {' '.join(scripts)}")
+    by_name = {name: Step(script, record_folder() / name) for name, script in scripts.items()}
+    for what in options.again:
+        applied = [step.forget(what) for step in by_name.values()]
+        if not any(applied):
+            parser.error(f"{what} is neither a step nor the start of the name of a test that has passed")
+    selected = [by_name[name] for name in options.steps or scripts]
+    try:
+        if not options.status:
+            run_pending(selected)
+    except KeyboardInterrupt:
+        return INTERRUPTED
+    finally:
+        sys.stdout.write(summary(list(by_name.values())))
+    return 0 if all(step.has_passed() for step in selected) else 1
+
+
+if __name__ == "__main__":
+    signal.signal(
+        signal.SIGINT, signal.default_int_handler
+    )  # a shell's background job would pass on that it is ignored
+    sys.exit(main(sys.argv[1:], steps()))
