@@ -117,7 +117,7 @@ def test_the_python_tutorial(user):
 
 
 def test_the_pytest_fixture_as_the_manual_shows_it(user):
-    page = (demos.ROOT / "docs/how-to/test-an-operator.md").read_text()
+    page = (demos.ROOT / "docs/reference/pytest-fixture.md").read_text()
     tests, definition, *_ = re.findall(r"```\w+\n(.*?)```", page, re.DOTALL)
     user.write("test_widgets.py", tests)
     user.write("crds/widgets.yaml", definition, "utf-16")
