@@ -151,7 +151,7 @@ async def test_a_long_line_of_otlp_json_is_translated_in_slices(pauses, tmp_path
 
 
 @pytest.mark.parametrize("is_stuck", [False, True])
-async def test_kafka_commits_exactly_what_was_delivered_when_it_stops(monkeypatch, is_stuck):
+async def test_kafka_commits_exactly_what_was_delivered_when_it_stops(monkeypatch, caplog, is_stuck):
     stage = processor("delta_to_cumulative", "{}", Signal.METRICS, sink := Sink())
     has_begun, member = asyncio.Event(), Mock(assigned=set())
 
@@ -167,13 +167,14 @@ async def test_kafka_commits_exactly_what_was_delivered_when_it_stops(monkeypatc
     monkeypatch.setattr(kafka, "library", Mock())
     monkeypatch.setattr(kafka, "ClientThread", Mock(return_value=thread))
     monkeypatch.setattr(kafka, "GroupMember", Mock(return_value=member))
-    monkeypatch.setattr(kafka, "_STOP_SECONDS", 0.001 if is_stuck else 60)
+    monkeypatch.setattr("sextant.telemetry.receivers._stopping._STOP_SECONDS", 0.001 if is_stuck else 60)
     consumer = kafka.SignalConsumer(Signal.METRICS, KafkaReceiverConfig(), settings_for("kafka"), Mock(consume=consume))
     await consumer.start(is_alone=True)
     await has_begun.wait()
     await consumer.stop()
     assert len(sink.payloads) == (0 if is_stuck else 1)
     member.leave.assert_called_once_with({} if is_stuck else {("t", 0): 1})
+    assert ("may be sent twice" in caplog.text) == is_stuck
 
 
 async def test_a_full_batch_processor_keeps_what_a_state_has_taken_in_from_a_sender_that_has_gone(monkeypatch):

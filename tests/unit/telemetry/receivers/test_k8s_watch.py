@@ -119,7 +119,7 @@ service: {{pipelines: {{logs: {{receivers: [k8s_objects], exporters: [sink]}}}}}
 
 
 @pytest.mark.parametrize("is_stuck", [False, True])
-async def test_a_stop_keeps_the_version_of_exactly_what_was_delivered(monkeypatch, is_stuck: bool) -> None:
+async def test_a_stop_keeps_the_version_of_exactly_what_was_delivered(monkeypatch, caplog, is_stuck: bool) -> None:
     client = ScriptedClient(WatchEvent("ADDED", at("11", "c")), WatchEvent("ADDED", at("12", "d")))
     has_begun, sink = asyncio.Event(), Sink()
 
@@ -129,10 +129,11 @@ async def test_a_stop_keeps_the_version_of_exactly_what_was_delivered(monkeypatc
 
     monkeypatch.setattr(K8sObjectsConfig, "client", lambda *_: client)
     monkeypatch.setattr(K8sObjects, "_resource", AsyncMock(return_value=NAMESPACES))
-    monkeypatch.setattr(f"{K8sObjects.__module__}._STOP_SECONDS", 0.001 if is_stuck else 60, raising=False)
+    monkeypatch.setattr("sextant.telemetry.receivers._stopping._STOP_SECONDS", 0.001 if is_stuck else 60)
     config = K8sObjectsConfig(objects=[ObjectConfig(name="namespaces", mode="watch")])
     receiver = K8sObjects(config, settings_for("k8s_objects"), {Signal.LOGS: Mock(consume=consume)})
     await receiver.start(Mock())
     await has_begun.wait()
     await receiver.stop()
     assert (len(sink.payloads), *receiver._versions.values()) == ((0, "10") if is_stuck else (1, "11"))
+    assert ("may be sent twice" in caplog.text) == is_stuck

@@ -3,7 +3,6 @@
 import asyncio
 import threading
 from collections.abc import Callable, Iterable, Mapping
-from contextlib import AsyncExitStack, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -11,7 +10,6 @@ from typing import Any, Final
 import orjson
 from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 
-from sextant.foundation.clock import SystemClock, timeout
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.files import write_atomic
@@ -21,6 +19,7 @@ from sextant.telemetry._slicing import Sliced
 from sextant.telemetry.cluster import NAMESPACES, Discovery, ResourceType, RestClient, Selection, StatusError
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.interfaces import Storage
+from sextant.telemetry.receivers._stopping import cancel_between_deliveries
 from sextant.telemetry.receivers.k8s_objects.config import K8sObjectsConfig, ObjectConfig
 from sextant.telemetry.receivers.k8s_objects.records import records
 from sextant.telemetry.receivers.k8s_objects.watch import ResumableWatch, typed_items
@@ -28,8 +27,6 @@ from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.wire.http.messages import TransportError
 
 _OBJECTS_AT_ONCE: Final = 32
-_STOP_SECONDS: Final = 2.0
-"""How long a stop waits for the changes in the pipeline. After that they are read again at the next start."""
 
 
 class NoObjectsError(SextantError):
@@ -82,12 +79,7 @@ class K8sObjects(Sliced):
 
     async def stop(self) -> None:
         deliveries, self._deliveries = self._deliveries, []
-        async with AsyncExitStack() as held:
-            with suppress(TimeoutError):  # a processor with state passes on even a change whose delivery is cancelled
-                async with timeout(SystemClock(), _STOP_SECONDS):
-                    for delivering in deliveries:
-                        await held.enter_async_context(delivering)
-            await self._tasks.cancel()
+        await cancel_between_deliveries(self._tasks, deliveries, self._settings)
         await self._save()
         client, self._client = self._client, None
         if client is not None:

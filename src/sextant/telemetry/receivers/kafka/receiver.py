@@ -3,14 +3,12 @@
 import asyncio
 import math
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final
+from typing import Any
 
 from sextant.foundation._timeslices import LONG_SLICE_SECONDS, TimeSlice
 from sextant.foundation.backoff import Backoff
-from sextant.foundation.clock import SystemClock, timeout
 from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.tasks import TaskSet
@@ -20,13 +18,11 @@ from sextant.telemetry.errors import PermanentError, is_retryable, is_unexpected
 from sextant.telemetry.kafka.client import ClientThread, KafkaError, library
 from sextant.telemetry.ottl.values import Map
 from sextant.telemetry.pdata.payload import Client
+from sextant.telemetry.receivers._stopping import cancel_between_deliveries
 from sextant.telemetry.receivers.kafka.config import KafkaReceiverConfig
 from sextant.telemetry.receivers.kafka.decoding import decoder
 from sextant.telemetry.receivers.kafka.group import GroupMember, Partition
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
-
-_STOP_SECONDS: Final = 2.0
-"""How long a stop waits for the record in the pipeline. After that it stays uncommitted, and is read again."""
 
 
 @dataclass(slots=True)
@@ -66,10 +62,7 @@ class SignalConsumer(Sliced):
     async def stop(self) -> None:
         """Commit what was delivered, and leave the group."""
         running, self._running = self._running, None
-        with suppress(TimeoutError):  # a processor with state passes on even a record whose delivery is cancelled
-            async with timeout(SystemClock(), _STOP_SECONDS), self._delivering:
-                pass
-        await self._tasks.cancel()
+        await cancel_between_deliveries(self._tasks, [self._delivering], self._settings)
         if running is not None:
             thread, member = running
             await thread.close(lambda: member.leave(self._offsets))
