@@ -12,7 +12,7 @@ from sextant.cluster import outbound
 from sextant.cluster.layout import Layout
 from sextant.cluster.offsite import encryption, transfer
 from sextant.cluster.offsite._retention import expired, note_consistency, offer_of_adoption
-from sextant.cluster.offsite.bucket import ObjectExistsError, S3Client
+from sextant.cluster.offsite.bucket import S3Client
 from sextant.cluster.offsite.locations import (
     ENCRYPTED_SUFFIX,
     NumberedName,
@@ -47,12 +47,8 @@ def back_up_to_bucket(
                 earlier = []
             name = NumberedName(own_series(layout), earlier[-1][0].number + 1 if earlier else 1, now)
             note_archive(layout, name)
-            target = target.joined(name.text(is_encrypted=bool(keys)))
-        try:
-            size = transfer.upload(layout, save, client, target, keys, may_replace=not folder.is_folder)
-        except ObjectExistsError as error:
-            click.echo(f"warning: {leave_series(layout)}", err=True)
-            raise BackupError(f"{error}: back up again") from error
+            target = target.joined(name.text(is_encrypted=bool(keys), is_unique=True))
+        size = transfer.upload(layout, save, client, target, keys)
         if folder.is_folder:
             note_consistency(layout, name)
         click.echo(f"uploaded: {target}, {size / 1e6:.1f} MB", err=True)
@@ -65,9 +61,14 @@ def back_up_to_bucket(
 def _delete_expired(layout: Layout, client: S3Client, folder: S3Location, adopted: Sequence[str], keep: int) -> None:
     stored = (item.location for item in client.stored(folder))
     archives = {location: name for location in stored if (name := NumberedName.parse(location.name))}
+    series = own_series(layout)
+    numbers = [name.number for name in archives.values() if name.series == series]
+    if len(set(numbers)) < len(numbers):  # a clone has backed up at the same time
+        click.echo(f"warning: {leave_series(layout)}", err=True)
+        return
     for location in expired(layout, archives, adopted, keep):
         client.delete(location)
-    if offer := offer_of_adoption(archives.values(), own_series(layout), adopted):
+    if offer := offer_of_adoption(archives.values(), series, adopted):
         click.echo(f"warning: {offer}", err=True)
 
 
