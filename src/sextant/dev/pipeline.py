@@ -295,7 +295,7 @@ class Pipeline:
         for name in deleted:
             self.progress(f"deleted {name}")
         is_copied = await self.data.copy_ended(is_removal=True)
-        if not deleted and not kept:
+        if is_copied and not (deleted or kept):
             self.progress(f"{self.options.name} has nothing in the namespace {self.target.namespace}")
         if record and is_copied and not (kept or record.instead_of):
             await delete_record(self.client, record)

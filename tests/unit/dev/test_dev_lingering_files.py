@@ -17,6 +17,7 @@ from sextant.dev._job_files import name_job_files
 from sextant.dev._left_files import Holder, Listing, file_nodes
 from sextant.dev.errors import DevError
 from sextant.dev.filesync.syncer import _is_starting
+from sextant.dev.pipeline import Pipeline
 from sextant.dev.records import Record
 from sextant.foundation.clock import VirtualClock
 from sextant.wire.http.messages import ClientResponse, Headers, UpgradeRefusedError
@@ -167,3 +168,15 @@ async def test_a_silent_node_fails_a_removal_only_if_its_files_are_wanted(monkey
     session = Mock(place=("shop", "default"), client=Mock(clock=VirtualClock()))
     assert await removing.remove_containers(session, [], [], None) == (scope == "none")
     assert "far is not ready" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("is_copied", [False, True])
+async def test_a_project_whose_files_may_be_left_is_neither_called_empty_nor_forgotten(monkeypatch, is_copied):
+    said, forget = [], AsyncMock()
+    monkeypatch.setattr("sextant.dev.pipeline.read_record", AsyncMock(return_value=Record("shop", "default")))
+    monkeypatch.setattr("sextant.dev.pipeline.delete_record", forget)
+    pipeline = AsyncMock(progress=said.append)
+    pipeline._deployer.prune.return_value = [], []
+    pipeline.data.copy_ended.return_value = is_copied
+    await Pipeline.delete(pipeline)
+    assert any("has nothing" in line for line in said) == forget.called == is_copied
