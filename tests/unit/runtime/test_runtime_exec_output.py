@@ -6,8 +6,9 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant.foundation.clock import SystemClock
-from sextant.runtime.pods.execs import Exec
+from sextant.foundation.clock import SystemClock, VirtualClock
+from sextant.runtime.errors import DeadlineExceededError
+from sextant.runtime.pods.execs import Exec, ExecService
 from sextant.runtime.streaming import server
 from sextant.runtime.system.descriptors import Descriptor
 from tests.support.waits import delivered, until
@@ -62,3 +63,25 @@ async def test_input_for_a_container_that_has_ended_costs_none_of_its_output():
     websocket = AsyncMock(receive=typed.get)
     await attach(Mock(frame=frame, send_frame=AsyncMock(side_effect=BrokenPipeError)), websocket)
     assert [call.args[0] for call in websocket.send.call_args_list] == [b"\1last", b"\3" + server.exit_status(0)]
+
+
+@pytest.mark.parametrize("does_child_end", [True, False])
+async def test_the_child_of_a_timed_out_probe_can_write_for_a_while(does_child_end):
+    (out, out_writer), (err, err_writer) = os.pipe(), os.pipe()
+    process = Exec("e", Mock(), Mock(line=asyncio.Event().wait), None, Descriptor(out), Descriptor(err), tty=False)
+    clock = VirtualClock()
+    service = ExecService(Mock(), Mock(), Mock(), clock)
+    service.start, service.kill = AsyncMock(return_value=process), AsyncMock()
+    with pytest.raises(DeadlineExceededError):
+        await service.run(Mock(), ["sh", "-c", "pg_isready"], 0.001)
+    service.kill.assert_awaited_once_with(process)
+    writers = Descriptor(out_writer), Descriptor(err_writer)
+    for writer in writers:
+        assert await writer.write(bytes(2 << 20))  # more than a pipe holds
+        if does_child_end:
+            writer.close()
+    if not does_child_end:
+        await clock.advance(61)
+    await until(lambda: process.stdout.number == process.stderr.number == -1)
+    for writer in writers:
+        writer.close()

@@ -3,20 +3,23 @@
 import asyncio
 import contextlib
 import fcntl
+import logging
 import os
 import secrets
 import signal
 import socket
 import struct
 import termios
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import orjson
 
-from sextant.foundation.clock import Clock
+from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.scratch import memory_directory
+from sextant.foundation.tasks import TaskSet
 from sextant.runtime.errors import DeadlineExceededError, FailedPreconditionError, InvalidArgumentError
 from sextant.runtime.pods.containers import ContainerService
 from sextant.runtime.pods.state import RUNNING, Container, State
@@ -27,6 +30,10 @@ from sextant.runtime.tasks.runc import Runc, runtime_error
 
 MAX_OUTPUT_BYTES = 16 << 20
 _DRAIN_SECONDS = 2.0
+_ORPHAN_SECONDS = 60.0
+"""How long the children of a killed process can still write. Without a limit, hanging probes would leak pipes."""
+
+_logger = logging.getLogger("sextant.runtime")
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +100,7 @@ class ExecService:
         self._containers = containers
         del runc  # each container has its own handler
         self._clock = clock
+        self._orphan_readers = TaskSet(lambda error: _logger.warning("cannot read an exec's output: %s", error))
 
     def take_direct_streams(self, container: Container) -> Exec | None:
         """Return the container's own process if its stdio waits for a client."""
@@ -194,11 +202,11 @@ class ExecService:
         """
         process = await self.start(container, command)
         assert process.stderr is not None
+        readers = asyncio.create_task(_collect(process.stdout)), asyncio.create_task(_collect(process.stderr))
         try:
             async with asyncio.timeout(timeout_seconds or None):
-                collecting = asyncio.gather(_collect(process.stdout), _collect(process.stderr))
                 code = await process.wait()
-                out, err = await self._drain(process, collecting)
+                await self._drain(process, readers)
         except TimeoutError as problem:
             await self.kill(process)
             raise DeadlineExceededError(
@@ -208,8 +216,23 @@ class ExecService:
             await self.kill(process)
             raise
         finally:
-            process.close()
-        return out, err, code
+            if all(reader.done() for reader in readers):
+                process.close()
+            else:
+                self._orphan_readers.spawn(self._outlast_orphans(process, readers), name=process.id)
+        return readers[0].result(), readers[1].result(), code
+
+    async def _outlast_orphans(self, process: Exec, readers: Sequence[asyncio.Task[bytes]]) -> None:
+        """Keep a killed process's pipes open, as containerd does, so that its children get no SIGPIPE.
+
+        The container's first process inherits them, and PostgreSQL takes a child's death by a signal for a crash.
+        """
+        with contextlib.closing(process), contextlib.suppress(TimeoutError):
+            for reader in readers:
+                reader.cancel()
+            await asyncio.wait(readers)
+            async with timeout(self._clock, _ORPHAN_SECONDS):
+                await self.discard_output(process)
 
     async def discard_output(self, process: Exec) -> None:
         """Let a process run to its end without a client."""
@@ -218,17 +241,17 @@ class ExecService:
         finally:
             process.close()
 
-    async def _drain(self, process: Exec, collecting: "asyncio.Future[tuple[bytes, bytes]]") -> tuple[bytes, bytes]:
-        """Return an exec's stdout and stderr from the future ``collecting``, closing the pipes after a short wait.
+    async def _drain(self, process: Exec, readers: Sequence[asyncio.Task[bytes]]) -> None:
+        """Let the readers of an exec's stdout and stderr finish, closing the pipes after a short wait.
 
         A background process could otherwise delay EOF forever.
         """
-        done, _ = await asyncio.wait([collecting], timeout=_DRAIN_SECONDS)
-        if not done:
+        _, pending = await asyncio.wait(readers, timeout=_DRAIN_SECONDS)
+        if pending:
             process.stdout.close()
             assert process.stderr is not None
             process.stderr.close()
-        return await collecting
+            await asyncio.wait(pending)
 
     async def kill(self, process: Exec) -> None:
         with contextlib.suppress(MonitorGoneError):
