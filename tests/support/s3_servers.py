@@ -39,7 +39,7 @@ class MockS3(ThreadingHTTPServer):
         self.objects, self.uploads, self.targets = {}, {}, []
         self.refused, self.cuts, self.ticks = lambda _method, _query: False, 0, 0
         self.url = f"http://127.0.0.1:{self.server_port}"
-        self.knows_ranges = True
+        self.knows_ranges = self.knows_conditions = True
 
     def put(self, key, data):
         self.ticks += 1
@@ -108,6 +108,10 @@ class _Handler(BaseHTTPRequestHandler):
                 return self.fail(400, "BadDigest")
             uploads[query["uploadId"]][1].append(body)
             return self.reply("")
+        if "If-None-Match" in self.headers and not self.server.knows_conditions:
+            return self.fail(501, "NotImplemented")
+        if "If-None-Match" in self.headers and key in self.server.objects:
+            return self.fail(412, "PreconditionFailed")
         _, parts = uploads.pop(query["uploadId"])
         if self.command == "POST":
             self.server.put(key, b"".join(parts))

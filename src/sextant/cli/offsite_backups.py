@@ -12,7 +12,7 @@ from sextant.cluster import outbound
 from sextant.cluster.layout import Layout
 from sextant.cluster.offsite import encryption, transfer
 from sextant.cluster.offsite._retention import expired, note_consistency, offer_of_adoption
-from sextant.cluster.offsite.bucket import S3Client
+from sextant.cluster.offsite.bucket import ObjectExistsError, S3Client
 from sextant.cluster.offsite.locations import (
     ENCRYPTED_SUFFIX,
     NumberedName,
@@ -47,8 +47,12 @@ def back_up_to_bucket(
                 earlier = []
             name = NumberedName(own_series(layout), earlier[-1][0].number + 1 if earlier else 1, now)
             note_archive(layout, name)
-            target = target.joined(name.text(is_encrypted=bool(keys), is_unique=True))
-        size = transfer.upload(layout, save, client, target, keys)
+            target = target.joined(name.text(is_encrypted=bool(keys)))
+        try:
+            size = transfer.upload(layout, save, client, target, keys, may_replace=not folder.is_folder)
+        except ObjectExistsError as error:
+            click.echo(f"warning: {leave_series(layout)}", err=True)
+            raise BackupError(f"{error}: back up again") from error
         if folder.is_folder:
             note_consistency(layout, name)
         click.echo(f"uploaded: {target}, {size / 1e6:.1f} MB", err=True)

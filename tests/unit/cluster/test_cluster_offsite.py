@@ -147,38 +147,34 @@ def test_a_cloned_disk_begins_its_own_series_in_a_bucket(s3, tmp_path):
     assert (originals < set(s3.objects), len(s3.objects)) == (True, 3)
 
 
-@pytest.mark.parametrize("delay", [0, 1])
-def test_clones_that_back_up_at_once_neither_replace_nor_delete_each_others_archive(s3, tmp_path, monkeypatch, delay):
-    def original_finishes(method, query):
-        if method == "POST" and "uploadId" in query:
-            s3.put(name, archive)
+@pytest.mark.long
+@pytest.mark.parametrize(("knows_conditions", "moment"), [(True, "POST"), (False, "PUT")])
+def test_a_clones_archive_of_the_same_name_is_not_replaced(s3, tmp_path, knows_conditions, moment):
+    def clone_finishes(method, query):
+        if method == moment and "uploadId" in query and not s3.objects:
+            s3.put(s3.uploads[query["uploadId"]][0], b"the clone's")
 
-    monkeypatch.setattr("sextant.cli.offsite_backups.SystemClock", lambda: VirtualClock(0))
     root = site(tmp_path / "a").root
-    own_series(Layout(root))
-    shutil.copytree(root, tmp_path / "clone")
-    run(backup, root, FOLDER)
-    name, (_, archive) = s3.objects.popitem()
-    shutil.rmtree(root)
-    site((tmp_path / "clone").rename(root), b"the clone's")
-    monkeypatch.setattr("sextant.cli.offsite_backups.SystemClock", lambda: VirtualClock(delay))
-    s3.refused = original_finishes
-    said = run(backup, root, FOLDER, "--keep", "1")
-    assert numbers(s3) == [1, 1]
-    assert s3.objects[name][1] == archive
-    assert "was not written from this data directory" in said
-    assert own_series(Layout(root)) not in name
-
-
-def test_an_archive_without_a_random_part_is_restored_and_expires(s3, tmp_path):
-    root = site(tmp_path / "a").root
-    run(backup, root, FOLDER)
-    name, (_, archive) = s3.objects.popitem()
-    s3.put(f"{name.partition('Z')[0]}Z.tar.gz", archive)
-    run(restore, tmp_path / "b", FOLDER)
-    assert (tmp_path / "b/store/log").read_bytes() == b"rows"
+    s3.refused, s3.knows_conditions = clone_finishes, knows_conditions
+    with pytest.raises(SextantError, match="exists already"):
+        run(backup, root, FOLDER)
     run(backup, root, FOLDER, "--keep", "1")
-    assert numbers(s3) == [2]
+    assert [data == b"the clone's" for _, data in s3.objects.values()] == [True, False]
+    assert not s3.uploads
+
+
+def test_a_clones_archive_of_the_same_number_is_not_deleted(s3, tmp_path):
+    def clone_finishes(method, query):
+        if method == "POST" and "uploadId" in query:
+            s3.put(clones, b"the clone's")
+
+    layout = site(tmp_path / "a")
+    clones = f"edge1/{own_series(layout)}000001-20200101T000000Z.tar.gz"
+    s3.refused = clone_finishes
+    said = run(backup, layout.root, FOLDER, "--keep", "1")
+    assert numbers(s3) == [1, 1]
+    assert "was not written from this data directory" in said
+    assert own_series(layout) not in clones
 
 
 def test_a_terminated_upload_is_aborted_and_what_a_killed_one_left_is_cleaned_up(s3, key, tmp_path):

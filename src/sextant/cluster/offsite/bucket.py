@@ -3,8 +3,10 @@
 import base64
 import hashlib
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from functools import partial
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -28,6 +30,10 @@ _CREDENTIALS_HELP = (
 
 class S3Error(SextantError):
     """A request to the bucket failed."""
+
+
+class ObjectExistsError(S3Error):
+    """An upload would have replaced an object."""
 
 
 class Stored(NamedTuple):
@@ -104,18 +110,40 @@ class S3Client:
         with _or_warn(f"delete {location}"):
             self._client.delete_object(Bucket=location.bucket, Key=location.key)
 
-    def upload(self, location: S3Location, parts: Iterable[bytes]) -> None:
+    def upload(self, location: S3Location, parts: Iterable[bytes], *, may_replace: bool = True) -> None:
         """Store an object by a multipart upload, which is aborted if anything fails. The server verifies each part."""
         with _failing_to(f"upload {location}"):
             upload = {"Bucket": location.bucket, "Key": location.key}
             upload["UploadId"] = self._client.create_multipart_upload(**upload)["UploadId"]
             try:
                 sent = [self._upload_part(upload, number, part) for number, part in enumerate(parts, 1)]
-                self._client.complete_multipart_upload(**upload, MultipartUpload={"Parts": sent})
+                complete = partial(self._client.complete_multipart_upload, **upload, MultipartUpload={"Parts": sent})
+                if may_replace:
+                    complete()
+                elif not self._complete_if_absent(location, complete):
+                    raise ObjectExistsError(f"{location} exists already")  # noqa: TRY301 - the upload is aborted below
             except BaseException:
                 with _or_warn(f"abort the upload of {location}"):
                     self._client.abort_multipart_upload(**upload)
                 raise
+
+    def _complete_if_absent(self, location: S3Location, complete: Callable[..., object]) -> bool:
+        """Use a conditional write. Some servers ignore or refuse the condition, so look for the object first."""
+        from botocore.exceptions import ClientError
+
+        folder = S3Location(location.bucket, location.key.removesuffix(location.name))
+        if any(item.location == location for item in self.stored(folder)):
+            return False
+        try:
+            complete(IfNoneMatch="*")
+        except ClientError as error:
+            status = error.response["ResponseMetadata"]["HTTPStatusCode"]
+            if status in (HTTPStatus.PRECONDITION_FAILED, HTTPStatus.CONFLICT):
+                return False
+            if status not in (HTTPStatus.NOT_IMPLEMENTED, HTTPStatus.BAD_REQUEST):
+                raise
+            complete()
+        return True
 
     def _upload_part(self, upload: dict[str, str], number: int, part: bytes) -> dict[str, Any]:
         digest = base64.b64encode(hashlib.md5(part, usedforsecurity=False).digest()).decode()

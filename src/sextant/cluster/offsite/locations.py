@@ -22,7 +22,7 @@ _REMOTE = re.compile(r"\s*(s3:|[^/]+:/)", re.IGNORECASE)
 """Matches URLs, also with a slash too few, and scp's ``HOST:/PATH``."""
 _S3 = re.compile(r"s3://([a-z0-9][a-z0-9._-]*)(?:/(.*))?", re.IGNORECASE)
 _ENDPOINT = re.compile(r"https?://[^/@\s?#]+(/[^\s?#]*)?")
-_NUMBERED = re.compile(r"(sextant-[0-9a-f]{8}-)([0-9]+)-([0-9]{8}T[0-9]{6}Z)(?:-[0-9a-f]{12})?\.tar\.gz(?:\.age)?")
+_NUMBERED = re.compile(r"(sextant-[0-9a-f]{8}-)([0-9]+)-([0-9]{8}T[0-9]{6}Z)\.tar\.gz(?:\.age)?")
 
 
 class LocationError(SextantError, ValueError):
@@ -106,11 +106,8 @@ class NumberedName(NamedTuple):
         except ValueError:  # no date, so no name of ours
             return None
 
-    def text(self, *, is_encrypted: bool, is_unique: bool = False) -> str:
-        """Return the file name. A unique one has a random part, for where a name cannot be reserved."""
+    def text(self, *, is_encrypted: bool) -> str:
         stem = f"{self.series}{self.number:06d}-{datetime.fromtimestamp(self.time, UTC):%Y%m%dT%H%M%SZ}"
-        if is_unique:
-            stem += f"-{secrets.token_hex(6)}"
         return f"{stem}.tar.gz{ENCRYPTED_SUFFIX if is_encrypted else ''}"
 
 

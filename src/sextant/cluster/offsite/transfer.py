@@ -60,7 +60,9 @@ def write_encrypted(layout: Layout, save: Save, name: str, file: IO[bytes], reci
         file.writelines(pieces)
 
 
-def upload(layout: Layout, save: Save, client: S3Client, target: S3Location, recipients: list[Any]) -> int:
+def upload(
+    layout: Layout, save: Save, client: S3Client, target: S3Location, recipients: list[Any], *, may_replace: bool = True
+) -> int:
     """Upload a backup as the object ``target``, and return its size before encryption."""
     size = 0
 
@@ -81,7 +83,7 @@ def upload(layout: Layout, save: Save, client: S3Client, target: S3Location, rec
             S3Location(target.bucket, target.key.removesuffix(target.name) + own_series(layout)) if is_own else target
         )
         with closing(parts()) as stream:
-            client.upload(target, _counted(stream))
+            client.upload(target, _counted(stream), may_replace=may_replace)
     return size
 
 
