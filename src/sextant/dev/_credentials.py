@@ -11,6 +11,7 @@ from sextant.images.building.dockerignore import FILE_NAME, DockerIgnore
 _CREDENTIALS = re.compile(
     r"\.env(\.(?!example$|sample$|template$).+)?|\.(env|net|pypi)rc|id_(rsa|ecdsa|ed25519)|.+\.key|credentials\.json"
 )
+_CREDENTIAL_FOLDERS = frozenset({".aws", ".ssh"})
 PEM_SUFFIXES = (".pem", ".crt", ".cer")
 
 
@@ -24,12 +25,18 @@ def is_credential_file(name: str) -> bool:
     return _CREDENTIALS.fullmatch(name) is not None
 
 
+def _is_in_credential_folder(directory: Path, file: Path) -> bool:
+    folders = file.parts[len(directory.parts) : -1]
+    return not _CREDENTIAL_FOLDERS.isdisjoint(folders) and file.is_relative_to(directory)
+
+
 def withheld_files(directory: Path, files: Iterable[Path], *, is_served: bool = False) -> list[str]:
     """Return the names of those of a folder's ``files`` that hold secrets, unless a ``!`` rule asks for them.
 
     Files in Git are not withheld either, except from a folder that ``is_served`` as it is.
     """
-    found = [file for file in files if holds_credentials(file) and not file.is_symlink()]
+    secret = (file for file in files if holds_credentials(file) or _is_in_credential_folder(directory, file))
+    found = [file for file in secret if not file.is_symlink()]
     if not found:
         return []
     unasked = DockerIgnore(directory, ["**", *text_of(directory / FILE_NAME).splitlines()])

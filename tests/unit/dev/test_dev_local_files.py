@@ -53,6 +53,11 @@ async def mounted(root):
         ({"requirements.txt": "", "app.py": ""}, {"/app/.env": "A=1"}),
         ({"requirements.txt": "", "app.py": "", ".dockerignore": "!.env"}, {}),
         (
+            {"requirements.txt": "", "app.py": "", ".aws/credentials": "a", "deploy/.ssh/github": "b"},
+            {"/app/.env": "A=1", "/app/.aws/credentials": "a", "/app/deploy/.ssh/github": "b"},
+        ),
+        (GO | {".aws/credentials": "a"}, {"/srv/app/.env": "A=1"}),
+        (
             GO | {"a.pem": "PRIVATE KEY-----", "b.pem": ""},
             {"/srv/app/.env": "A=1", "/srv/app/a.pem": "PRIVATE KEY-----"},
         ),
