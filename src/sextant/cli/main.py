@@ -85,6 +85,10 @@ GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "completion": ("completion:completion", "Print the shell's completion script."),
     },
 }
+_MAIN_VERBS = (
+    "init", "dev", "compose", "test", "plan", "why", "console", "up", "down", "status", "doctor", "kubeconfig", "image",
+)  # fmt: skip
+"""The commands that ``--help`` describes. It only names the others."""
 KUBECTL_VERBS = frozenset(
     {
         "annotate", "api-versions", "attach", "auth", "autoscale", "certificate", "cluster-info", "config", "cordon",
@@ -126,6 +130,31 @@ class RootGroup(LazyGroup):
                 f'unknown command "{self.verb}" for "{ctx.command_path}"\n\nDid you mean this?\n\tcompose {self.verb}'
             )
         return super().resolve_command(ctx, args)
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the commands before the options."""
+        self.format_commands(ctx, formatter)
+        click.Command.format_options(self, ctx, formatter)
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        del ctx
+        with formatter.section("Commands"):
+            formatter.write_dl([(name, COMMANDS[name][1]) for name in _MAIN_VERBS])
+        with formatter.section("More commands (see 'sextant COMMAND --help')"):
+            for title, commands in GROUPS.items():
+                if names := [name for name in commands if name not in _MAIN_VERBS]:
+                    formatter.write(_row_of_names(title, names, formatter.width))
+
+
+def _row_of_names(title: str, names: list[str], width: int) -> str:
+    """Wrap a group's names beside its title. Click's own tables would break a name at its hyphen."""
+    import textwrap
+
+    label = f"  {title.ljust(max(map(len, GROUPS)))}  "
+    lines = textwrap.wrap(
+        " ".join(names), width, initial_indent=label, subsequent_indent=" " * len(label), break_on_hyphens=False
+    )
+    return "\n".join(lines) + "\n"
 
 
 EPILOG = (

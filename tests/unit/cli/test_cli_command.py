@@ -1,5 +1,6 @@
 """The command itself: help, mistakes, exit codes, durations, and what it costs to start."""
 
+import re
 import subprocess
 import sys
 
@@ -18,6 +19,16 @@ def test_every_command_helps_with_examples(cli, name):
     result = cli(name, "--help")
     assert result.code == 0
     assert "Example" in result.out
+
+
+def test_help_describes_the_main_commands_and_names_each_other_once(cli):
+    sections = {text.partition(":\n")[0]: text.partition(":\n")[2] for text in cli("--help").out.split("\n\n")}
+    described = re.findall(r"^  (\S+)", sections["Commands"], re.MULTILINE)
+    assert " ".join(described) == "init dev compose test plan why console up down status doctor kubeconfig image"
+    assert all(COMMANDS[name][1] in " ".join(sections["Commands"].split()) for name in described)
+    rows = sections["More commands (see 'sextant COMMAND --help')"].splitlines()
+    named = [name for row in rows for name in row.rpartition("  ")[2].split()]
+    assert sorted(described + named) == sorted(COMMANDS)
 
 
 def test_every_option_says_what_it_does():
