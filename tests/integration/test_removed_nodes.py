@@ -20,7 +20,7 @@ from sextant.client.cache.indexer import Indexer
 from sextant.client.endpoint import client_for
 from sextant.client.kubeconfig import ClientConfig, load_file
 from sextant.client.lookup import find
-from sextant.client.resources import CERTIFICATESIGNINGREQUESTS, CONFIGMAPS, NODES, SERVICES
+from sextant.client.resources import CERTIFICATESIGNINGREQUESTS, CONFIGMAPS, NODES, ROLES, SERVICES
 from sextant.cluster.ha import node_removal
 from sextant.cluster.ha.joining import _claim_pod_range
 from sextant.cluster.ha.node_removal import NodeRemovalError, confirm_revocation, remove_node, remove_worker
@@ -32,12 +32,13 @@ from sextant.cluster.wiring.join import _note_machine_key, connected
 from sextant.controllers._node_names import MAX_RECORD_BYTES, give_out
 from sextant.foundation.lifecycle import running
 from sextant.node.machine.tls_bootstrap import BootstrapError, certificate_request, request_certificate
-from sextant.wire.http.messages import TransportError
+from sextant.wire.http.messages import Response, TransportError
 from tests.support.apiservers import CLOCK, bare_cluster, eventually
 from tests.support.joining import JOIN_CONTROLLERS, TOKEN, invite, join
 from tests.support.waits import becomes
 
 FIRST = ClusterSettings(node_name="first")
+SIGNER_ROLE = "system:sextant:removed-nodes-reader"
 
 
 @pytest.fixture
@@ -264,3 +265,38 @@ async def test_a_node_that_no_cache_has_yet_keeps_its_name(cluster, monkeypatch,
         await certified(cluster)
     assert (await read_record(cluster.client()))["data"] == {"worker": "1"}
     await becomes(lambda: status_for(own), 200)
+
+
+async def signer_may(cluster, verb):
+    wanted = {"verb": verb, "resource": "configmaps", "namespace": "kube-system", "name": removed_nodes.CONFIG_MAP}
+    spec = {"user": "system:serviceaccount:kube-system:certificate-controller", "resourceAttributes": wanted}
+    review = await cluster.client().call(
+        "POST", "/apis/authorization.k8s.io/v1/subjectaccessreviews", body={"spec": spec}
+    )
+    return review["status"]["allowed"]
+
+
+async def test_without_its_role_the_signer_serves_joins_only_on_another_api_server(cluster):
+    own = await certified(cluster)
+    await cluster.client().delete(ROLES, SIGNER_ROLE, "kube-system")
+    await becomes(lambda: signer_may(cluster, "get"), False)
+    with pytest.raises(BootstrapError, match=f"Failed: .*{SIGNER_ROLE}"):
+        await certified(cluster)
+    assert await status_for(await renewed(own)) == 200
+    version = Response(200, [("content-type", "application/json")], b'{"gitVersion": "v1.34.1"}')
+    cluster.api.server.routes.paths["/version"] = AsyncMock(return_value=version)
+    assert await status_for(await certified(cluster, "other")) == 200
+
+
+@pytest.mark.parametrize("role", ["deleted", "of 0.2.0"])
+async def test_a_server_that_starts_gives_the_signer_its_rights(cluster, role):
+    if role == "deleted":
+        await cluster.client().delete(ROLES, SIGNER_ROLE, "kube-system")
+    else:
+        (rule,) = (await cluster.client().get(ROLES, SIGNER_ROLE, "kube-system"))["rules"]
+        await cluster.client().patch(ROLES, SIGNER_ROLE, {"rules": [rule | {"verbs": ["get"]}]}, "kube-system")
+    await becomes(lambda: signer_may(cluster, "update"), False)
+    async with running({"apiserver": CompleteApiServer(ServerConfig(), cluster.api.server.engine)}):
+        await becomes(lambda: signer_may(cluster, "update"), True)
+    await certified(cluster)
+    assert (await read_record(cluster.client()))["data"] == {"worker": "1"}

@@ -151,10 +151,21 @@ class CertificateSigner:
         return nodes[0] if nodes else None
 
     async def _recorded_epochs(self) -> dict[str, int] | None:
-        """Return None with another API server than Sextant's, which has neither the record nor its role."""
+        """Return None with another API server than Sextant's, which has neither the record nor its role.
+
+        Raises:
+            NameRefusedError: Sextant's API server withholds the record, so a join could revoke nothing.
+
+        """
         with suppress_status(403):
             record = await find(self._client, CONFIGMAPS, removed_nodes.CONFIG_MAP, removed_nodes.NAMESPACE)
             return removed_nodes.recorded_epochs(record)
+        version = await self._client.call("GET", "/version")
+        if "+sextant." in version["gitVersion"]:
+            raise NameRefusedError(
+                f"the signer may not read the ConfigMap {removed_nodes.NAMESPACE}/{removed_nodes.CONFIG_MAP}: "
+                "restart an API server, which restores the Role and RoleBinding system:sextant:removed-nodes-reader"
+            )
         return None
 
 
