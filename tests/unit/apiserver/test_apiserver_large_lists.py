@@ -122,7 +122,7 @@ async def test_a_slow_reader_is_served_as_it_reads_and_from_one_revision(large, 
     assert (await large.get(f"{exact}&fieldSelector=metadata.name!=c0")).json["items"] == large.made[1:]
 
 
-async def test_a_list_holds_its_seat_until_it_is_read_left_or_timed_out(large):
+async def test_a_list_holds_its_seat_until_it_is_read_left_or_timed_out(large, caplog):
     def seats():
         return flow_control._seats.levels["level"].taken
 
@@ -149,6 +149,7 @@ async def test_a_list_holds_its_seat_until_it_is_read_left_or_timed_out(large):
     assert (seats(), limit._free["readOnly"]) == (0, 5)
     with pytest.raises(TransportError, match="cut short"):
         await rest(slow)
+    assert [record.exc_info for record in caplog.records if record.levelname == "ERROR"] == [None]
     assert chain.stats.requests["list", "configmaps", 504] == 1
     assert 'apiserver_current_inflight_requests{request_kind="readOnly"} 0' in chain.stats.lines()
 

@@ -12,6 +12,7 @@ import pytest
 
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
+from sextant.wire.http._abort import ReplyAbortedError
 from sextant.wire.http.h2.frames import PREFACE
 from sextant.wire.http.messages import Response, StreamingResponse
 from sextant.wire.http.server import HttpServer, TCPListener, UnixListener
@@ -415,6 +416,21 @@ async def test_replies_that_cannot_be_sent_drop_their_connection_only(reply, cap
         assert "could not be sent" in caplog.text
         good.send(GET)
         assert (await good.reply())[0] == 200
+
+
+async def test_an_aborted_reply_is_broken_off_with_one_log_line(caplog):
+    async def pieces():
+        yield b"first"
+        raise ReplyAbortedError("too late")
+
+    async def handler(request):
+        return Response(200, [], pieces())
+
+    async with serving(handler) as server, await dial(server) as wire:
+        wire.send(b"GET /list HTTP/1.1\r\nHost: a\r\n\r\n")
+        assert not (await wire.rest()).endswith(b"\r\n0\r\n\r\n")
+    errors = [(record.getMessage(), record.exc_info) for record in caplog.records if record.levelname == "ERROR"]
+    assert errors == [("timeout or abort while handling GET /list: too late", None)]
 
 
 async def test_cancellation_that_a_handler_lets_out_is_500(caplog):

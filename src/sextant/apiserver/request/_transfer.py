@@ -9,6 +9,7 @@ from contextlib import ExitStack
 from typing import Self
 
 from sextant.foundation.clock import Clock, call_later
+from sextant.wire.http._abort import ReplyAbortedError
 
 
 class Transfer:
@@ -35,7 +36,7 @@ class Transfer:
 
     async def __anext__(self) -> bytes:
         if self.has_expired:
-            raise TimeoutError("the client did not read the reply within the request's timeout")
+            raise ReplyAbortedError("the reply was not sent within the request's timeout")
         if self._pieces is None:
             raise StopAsyncIteration
         try:

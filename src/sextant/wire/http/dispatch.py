@@ -7,6 +7,7 @@ from contextlib import aclosing
 
 from sextant.foundation._timeslices import TimeSlice
 from sextant.wire.http import ws
+from sextant.wire.http._abort import ReplyAbortedError
 from sextant.wire.http.messages import (
     BodyReadError,
     BodyTooLargeError,
@@ -68,13 +69,16 @@ def reply_to_failure(error: BaseException, failed: Callable[[str, BaseException]
 
 
 def failure_log(logger: logging.Logger, request: Request) -> Callable[[str, BaseException], None]:
-    """Return a callback that logs a handler failure for ``request``, with its traceback.
+    """Return a callback that logs a handler failure for ``request``, with its traceback if it is unexpected.
 
     The callback takes a log format, with one ``%s`` for the method and one for the path, and the exception.
     """
 
     def failed(message: str, error: BaseException) -> None:
-        logger.error(message, request.method, request.path, exc_info=error)
+        if isinstance(error, ReplyAbortedError):
+            logger.error("timeout or abort while handling %s %s: %s", request.method, request.path, error)
+        else:
+            logger.error(message, request.method, request.path, exc_info=error)
 
     return failed
 

@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Awaitable, Coroutine, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -68,9 +68,9 @@ class _Pieces:
     Each piece is produced in its own task, so a reader that times out can resume, as with a socket.
     """
 
-    def __init__(self, body: AsyncIterator[bytes], logger: logging.Logger) -> None:
+    def __init__(self, body: AsyncIterator[bytes], failed: Callable[[str, BaseException], None]) -> None:
         self._body = closable(body)
-        self._logger = logger
+        self._failed = failed
         self._next: asyncio.Task[bytes] | None = None
 
     async def read(self) -> bytes:
@@ -92,7 +92,7 @@ class _Pieces:
                 if piece:
                     return piece
         except Exception as error:
-            self._logger.exception("the reply's body failed")
+            self._failed("the reply's body failed for %s %s", error)
             raise TransportError("the reply was cut short", sent=True) from error
         return b""
 
@@ -248,7 +248,8 @@ class InProcessTransport:
             if reply.status not in {204, 304} and (body or has_body or "content-length" not in headers):
                 headers.set("content-length", str(len(body)))
             return _MemoryReply(reply.status, headers, _Whole(body if has_body else b""))
-        return _MemoryReply(reply.status, headers, _Pieces(body, self._logger) if has_body else _Whole(b""))
+        failed = failure_log(self._logger, request)
+        return _MemoryReply(reply.status, headers, _Pieces(body, failed) if has_body else _Whole(b""))
 
     def _start(self, reply: StreamingResponse) -> _Source:
         stream = MemoryBodyStream(self._limits.stream_pending_bytes, self._logger)
