@@ -178,3 +178,27 @@ async def test_a_forced_replacement_that_the_live_object_asks_for_means_downtime
     forced = {"shop/web.yaml": annotated(deployment("web"), sync_options="Force=true,Replace=true")}
     report = await plan_of(checkout(tmp_path, SHOP | forced, NEW_IMAGE))
     assert [restart.has_downtime for restart in report.restarts] == [True]
+
+
+@pytest.mark.parametrize(
+    ("revision", "fetched", "is_written", "is_in_doubt"),
+    [
+        ("stable", "HEAD", True, True),
+        ("stable", "refs/tags/stable:refs/tags/stable", False, False),
+        ("develop", "develop:refs/remotes/origin/develop", True, False),
+        ("main", "HEAD", True, False),
+    ],
+)
+async def test_a_name_that_a_shallow_clone_lacks_may_be_a_tag(tmp_path, revision, fetched, is_written, is_in_doubt):
+    app = application(source={"targetRevision": revision})
+    origin = commit(tmp_path / "origin", {"cluster/shop.yaml": app, "shop/a.yaml": config_map("a")}, "stable")
+    git(origin, "branch", "develop")
+    git(origin, "checkout", "-b", "feature")
+    commit(origin, {"README": "later"})
+    git(tmp_path, "clone", "--depth=1", origin.as_uri(), "clone")
+    root = write_tree(tmp_path / "clone", {"shop/a.yaml": config_map("a", key="new")})
+    git(root, "fetch", "--depth=1", "origin", fetched)
+    git(root, "remote", "set-url", "origin", URL)
+    report = await plan_of(root)
+    assert writes(report) == ({"configmap/a": "changed"} if is_written else {})
+    assert [one.what for one in report.not_checked] == (["whether stable is a branch"] if is_in_doubt else [])

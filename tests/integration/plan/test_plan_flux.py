@@ -315,3 +315,11 @@ class TestTheBaseAsCluster:
         ended = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
         assert (ended.returncode, "the claim is deleted" in ended.stdout) == (1, True), ended.stderr
         assert "Rendering the commit" in ended.stderr
+
+
+@pytest.mark.parametrize("branch", ["develop", "1.x"])
+async def test_a_sources_branch_is_never_taken_for_a_tag(tmp_path, branch):
+    source = flux_object("source", "GitRepository", "flux-system", url="https://git.test/own", ref={"branch": branch})
+    report = await plan(tmp_path, {"cluster/source.yaml": source}, {"apps/a.yaml": config_map("a")})
+    assert writes(report) == {"configmap/a": "created"}
+    assert not report.not_checked

@@ -61,13 +61,17 @@ class Git:
 
     async def export(self, repository: Path, revision: str) -> Path:
         """Return the files of a revision of the local repository that has this top folder."""
+        commit = await self.commit_of(repository, revision)
+        if not commit:
+            raise UnavailableError(f"the repository {repository.name} has no revision {revision}")
+        return await self._tools.once(("commit", commit), lambda: self._export(repository, commit))
+
+    async def commit_of(self, repository: Path, revision: str) -> str:
+        """Return the ID of a revision's commit, or "" if the local repository lacks it."""
         names = f"{revision}^{{commit}}\norigin/{revision}^{{commit}}\n"
         answer = await self._git(repository, ["cat-file", "--batch-check"], os.fsencode(names))
         found = re.search(rb"^([0-9a-f]+) commit ", answer, re.MULTILINE)
-        if not found:
-            raise UnavailableError(f"the repository {repository.name} has no revision {revision}")
-        commit = found[1].decode()
-        return await self._tools.once(("commit", commit), lambda: self._export(repository, commit))
+        return found[1].decode() if found else ""
 
     async def remotes(self, repository: Path) -> list[str]:
         listing = os.fsdecode(await self._git(repository, ["remote", "--verbose"]))

@@ -8,6 +8,7 @@ from sextant.plan._gitops.model import UnavailableError
 from sextant.plan._gitops.sources import Sources, same_url
 from sextant.plan.model import PlanError
 
+_SURELY_A_BRANCH = re.compile(r"main|master|refs/heads/.*")
 _PINNED = re.compile(r"[0-9a-f]{7,64}|refs/tags/.*|[v^~<>= ]*\d+\..*")
 
 
@@ -23,6 +24,8 @@ class Repository:
     def __init__(self, checkout: Path, urls: Sequence[str], sources: Sources) -> None:
         self.branches: set[str] = set()
         """Those that sources have named so far."""
+        self.possible_tags: set[str] = set()
+        """Those of the branches that the checkout lacks. A shallow clone lacks most tags too."""
         self.has_other_sources = False
         """Whether a source has named another Git repository."""
         self._checkout = checkout
@@ -47,7 +50,14 @@ class Repository:
         if tagged := await self._exported(f"refs/tags/{revision}"):
             return tagged
         self.branches.add(revision.removeprefix("refs/heads/"))
+        if await self._may_be_tag(revision):
+            self.possible_tags.add(revision)
         return None
+
+    async def _may_be_tag(self, revision: str) -> bool:
+        if _SURELY_A_BRANCH.fullmatch(revision) or not (self._checkout / ".git").exists():
+            return False
+        return not await self._sources.has_revision(self._checkout, revision)
 
     async def _exported(self, revision: str) -> Path | None:
         async def export() -> Path | None:

@@ -43,6 +43,10 @@ class Sources:
         """Return the tree of a revision of the user's own repository."""
         return await self._git.export(repository, revision)
 
+    async def has_revision(self, repository: Path, revision: str) -> bool:
+        key = ("commit of", repository, revision)
+        return bool(await self.tools.once(key, lambda: self._git.commit_of(repository, revision)))
+
     async def remotes(self, repository: Path) -> list[str]:
         return await self._git.remotes(repository)
 

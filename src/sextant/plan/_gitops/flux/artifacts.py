@@ -67,8 +67,10 @@ async def artifact_of(ref: ObjectRef, scope: Scope, sources: Sources) -> Artifac
     if ref.kind == "GitRepository" and spec.ref.semver and not (spec.ref.commit or spec.ref.name):
         tree = await sources.git(spec.url, semver=spec.ref.semver)
     elif ref.kind == "GitRepository":
-        revision = spec.ref.commit or spec.ref.name or (spec.ref.tag and f"refs/tags/{spec.ref.tag}") or spec.ref.branch
-        tree = await scope.tree("" if is_bootstrap else spec.url, revision or ("" if is_bootstrap else "master"))
+        url = "" if is_bootstrap else spec.url
+        branch = f"refs/heads/{spec.ref.branch}" if spec.ref.branch and scope.is_planned(url) else spec.ref.branch
+        revision = spec.ref.commit or spec.ref.name or (spec.ref.tag and f"refs/tags/{spec.ref.tag}") or branch
+        tree = await scope.tree(url, revision or ("" if is_bootstrap else "master"))
     elif is_bootstrap or (spec.url and scope.is_planned(spec.url)):
         tree = scope.root
     elif ref.kind == "OCIRepository":
