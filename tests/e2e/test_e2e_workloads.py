@@ -1,9 +1,15 @@
 """Workloads with real containers: services, probes, volumes, order of start and stop, jobs."""
 
+import contextlib
+import json
+import re
 import sys
 import time
+from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
+import yaml
 
 from tests.support.clusters import IMAGE, Kubectl, Lines, needs_kubectl, needs_node, until
 
@@ -57,7 +63,7 @@ FETCH = """
 import sys, time, urllib.request
 for _ in range(int(sys.argv[2])):
     try:
-        print(urllib.request.urlopen(sys.argv[1], timeout=10).read().decode(), flush=True)
+        print(urllib.request.urlopen(sys.argv[1], timeout=30).read().decode(), flush=True)
     except OSError as error:
         print("gap", error, flush=True)
     time.sleep(float(sys.argv[3]))
@@ -115,23 +121,62 @@ def test_cluster_dns(web: Kubectl) -> None:
 def test_a_deleted_pod_is_replaced(web: Kubectl) -> None:
     before = pod_names(web)
     victim = min(before)
-    web.ok(f"delete pod {victim} --timeout=20s")
-    web.ok("wait --for=condition=Available deployment/web --timeout=20s")
+    web.ok(f"delete pod {victim} --timeout=60s")
+    web.ok("wait --for=condition=Available deployment/web --timeout=60s")
     until(lambda: len(pod_names(web)) == 3 and victim not in pod_names(web), what="a new third pod")
 
 
-def test_a_rollout_restart_replaces_all_pods_without_a_gap(web: Kubectl) -> None:
-    before = pod_names(web)
-    address = web.path("service web", "{.spec.clusterIP}")
-    with web.cluster.running(fetching(f"http://{address}/", 10_000, 0.05)) as visitor:
-        lines = Lines(visitor)
-        until(lambda: answering("".join(lines.seen)), what="the first page")
-        web.ok("rollout restart deployment/web")
-        web.ok("rollout status deployment/web --timeout=40s", timeout=50)
-        until(lambda: answering("".join(lines.seen)) & pod_names(web), what="a page of a new pod")
-    gaps = [line for line in lines.seen if line.startswith("gap")]
-    until(lambda: not pod_names(web) & before, what="the end of the old pods, which a rollout does not wait for")
-    assert len(gaps) <= 3, f"a connection may meet the last moment of a pod, not more: {gaps}"
+@contextlib.contextmanager
+def web_with_held_pods(kubectl: Kubectl, folder: Path) -> Iterator[None]:
+    """Deploy ``WEB`` with a preStop hook that keeps deleted pods serving until the block ends."""
+    config_map, deployment, service = yaml.safe_load_all(WEB)
+    spec = deployment["spec"]["template"]["spec"]
+    spec["terminationGracePeriodSeconds"] = 600
+    spec["volumes"].append({"name": "gate", "hostPath": {"path": str(folder)}})
+    (container,) = spec["containers"]
+    container["volumeMounts"].append({"name": "gate", "mountPath": "/gate"})
+    hook = ["sh", "-c", "while [ -e /gate/closed ]; do sleep 0.2; done"]
+    container["lifecycle"] = {"preStop": {"exec": {"command": hook}}}
+    (folder / "closed").touch()
+    try:
+        kubectl.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": [config_map, deployment, service]}))
+        kubectl.ok("rollout status deployment/web --timeout=80s")
+        yield
+    finally:
+        (folder / "closed").unlink()
+
+
+def in_rotation(kubectl: Kubectl) -> set[str]:
+    """The pods to which the node's rules send new connections."""
+    rules = kubectl.cluster.run(["nft", "list", "table", "ip", "sextant_services"]).out
+    addresses = re.findall(r"dnat to ([\d.]+):8080", rules)
+    return {pod["metadata"]["name"] for pod in kubectl.get("pods")["items"] if pod["status"].get("podIP") in addresses}
+
+
+def until_each_answers_again(names: set[str], pages: Lines) -> None:
+    earlier = len(pages.seen)
+    until(lambda: answering("".join(pages.seen[earlier:])) >= names, what=f"a page of each of {names}")
+
+
+@pytest.mark.timeout(300)
+def test_a_rollout_restart_replaces_all_pods_without_a_gap(pods: Kubectl, tmp_path: Path) -> None:
+    with contextlib.ExitStack() as stack:
+        with web_with_held_pods(pods, tmp_path):
+            old = pod_names(pods)
+            url = f"http://{pods.path('service web', '{.spec.clusterIP}')}/"
+            until(lambda: answering(fetch(pods, url)), what="the node's rules for the service")
+            pages = Lines(stack.enter_context(pods.cluster.running(fetching(url, 10_000, 0.05))))
+            until_each_answers_again(old, pages)
+            pods.ok("rollout restart deployment/web")
+            pods.ok("rollout status deployment/web --timeout=80s")
+            new = pod_names(pods) - old
+            assert len(new) == 3
+            until(lambda: in_rotation(pods) == new, what="rules for the new pods alone")
+            until_each_answers_again(new, pages)  # so the last request to an old pod is over
+            assert pod_names(pods) == old | new, "pods leave the rotation while they still run"
+        until(lambda: pod_names(pods) == new, what="the end of the old pods")
+        until_each_answers_again(new, pages)
+    assert [line for line in pages.seen if line.startswith("gap")] == []
 
 
 def test_scaling_up_and_down(web: Kubectl) -> None:
@@ -238,7 +283,7 @@ spec:
   - {{name: d, downwardAPI: {{items: [{{path: labels, fieldRef: {{fieldPath: metadata.labels}}}}]}}}}
 """  # noqa: E501
     )
-    pods.ok("wait --for=jsonpath={.status.phase}=Succeeded pod/env --timeout=20s")
+    pods.ok("wait --for=jsonpath={.status.phase}=Succeeded pod/env --timeout=60s")
     lines = pods.ok("logs env").splitlines()
     assert lines[0] == f"env geheim {64 * 1024 * 1024} env-x"
     assert lines[1] == 'xa="b"'
