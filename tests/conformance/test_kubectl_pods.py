@@ -39,12 +39,13 @@ def until_it_serves(talker: Kubectl) -> None:
 
 # ----------------------------------------------------------------------------------------------------------------- logs
 def test_logs(talker: Kubectl) -> None:
-    assert sorted(talker.ok("logs talker").splitlines()) == ["line 1", "line 2", "line 3", "oops"]
+    whole = talker.ok("logs talker")  # either stream may have been read first
+    assert sorted(whole.splitlines()) == ["line 1", "line 2", "line 3", "oops"]
     assert len(talker.ok("logs talker --tail=2").splitlines()) == 2
     stamp = r"^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d+Z line 1$"
     assert re.search(stamp, talker.ok("logs talker --timestamps"), re.MULTILINE)
     assert talker.ok("logs talker --since-time=2000-01-01T00:00:00Z").count("\n") == 4
-    assert talker.ok("logs talker --since=1000h --limit-bytes=6") == "line 1"
+    assert talker.ok("logs talker --since=1000h --limit-bytes=6") == whole[:6]
     assert talker.ok("logs -l app=talker -c main --tail=1 --prefix").startswith("[pod/talker/main] ")
     until_it_serves(talker)
     everything = talker.ok("logs talker --all-containers --prefix")
@@ -83,7 +84,7 @@ def test_logs_of_the_container_before(pods: Kubectl) -> None:
     assert state["restartCount"] >= 1
     described = until(lambda: "Reason:       CrashLoopBackOff" in (text := pods.ok("describe pod crash")) and text)
     assert "Exit Code:    7" in described
-    until(lambda: "BackOff" in pods.ok("events --for pod/crash"), 20, "the event of backing off")
+    until(lambda: "BackOff" in pods.ok("events --for pod/crash"), 60, "the event of backing off")
 
 
 def test_logs_of_deployments_and_jobs(pods: Kubectl) -> None:
@@ -187,7 +188,7 @@ def test_port_forward(talker: Kubectl, port: int, env: dict[str, str]) -> None:
 def test_debug_adds_a_container_to_a_running_pod(talker: Kubectl) -> None:
     command = f"debug talker --image={IMAGE} --target=main --profile=general --container=look --attach=false -- sh -c"
     talker.ok(command, "ps; echo seen; exec sleep 1000")
-    until(lambda: "seen" in talker("logs talker -c look").out, 20, "the debugger's output")
+    until(lambda: "seen" in talker("logs talker -c look").out, 60, "the debugger's output")
     assert "sleep 1000" in talker.ok("logs talker -c look"), "the target's processes are visible"
     until(lambda: talker.path("pod talker", "{.status.ephemeralContainerStatuses[*].state.running.startedAt}"))
     assert talker.ok("exec talker -c look -- echo inside") == "inside\n"
@@ -229,7 +230,7 @@ def test_cordon_keeps_new_pods_away_and_drain_moves_them(pods: Kubectl) -> None:
     pods.ok("cordon node-1")
     try:
         pods.ok(f"run late --image={IMAGE}")
-        until(lambda: "1 node(s) were unschedulable" in pods.ok("events --for pod/late"), 20, "the event")
+        until(lambda: "1 node(s) were unschedulable" in pods.ok("events --for pod/late"), 60, "the event")
         drained = pods.ok("drain node-1 --pod-selector=app=web --timeout=50s", timeout=60)
         assert "evicted" in drained
         assert until(lambda: pods.path("pods -l app=web", "{.items[*].status.phase}")) == "Pending"

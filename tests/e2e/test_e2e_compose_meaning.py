@@ -99,7 +99,14 @@ services:
   once: {{<<: *base, restart: "no", command: [sh, -c, "echo ran >>/out/once; exit 3"]}}
   twice: {{<<: *base, restart: "on-failure:1", command: [sh, -c, "echo ran >>/out/twice; exit 3"]}}
   suite: {{<<: *base, restart: "no", ports: ["5080:80"], command: [sh, -c, "echo ran >>/out/suite"]}}
-  api: {{<<: *base, command: {SERVE}, healthcheck: {{test: [CMD, curl], interval: 1s, retries: 2}}}}
+  api:
+    <<: *base
+    command: {SERVE}
+    healthcheck:  # its failure ends the command, so it waits for the other services' runs
+      test: until [ $$(cat /out/* | wc -l) -ge 4 ]; do sleep 0.2; done; curl
+      interval: 1s
+      timeout: 90s
+      retries: 2
   front: {{<<: *base, depends_on: {{api: {{condition: service_healthy}}}}}}
 """
     project = Folder(cluster, "failing", {"compose.yaml": compose})
