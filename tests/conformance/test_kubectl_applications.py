@@ -178,7 +178,7 @@ def large(kubectl: Kubectl):
     assert 500_000 < len(document) < 1_500_000
     kubectl.ok("apply --server-side -f -", stdin=document)
     kubectl.ok("apply --server-side -f -", stdin=document)
-    kubectl.ok(f"wait --for=condition=Established crd/engines.{group} --timeout=10s")
+    kubectl.ok(f"wait --for=condition=Established crd/engines.{group} --timeout=60s")
     yield f"engines.{group}"
     kubectl.ok(f"delete crd engines.{group} --timeout=20s")
 

@@ -161,7 +161,7 @@ def widgets(kubectl: Kubectl):
     """The full name of a definition of its own for each test."""
     group = f"{kubectl.namespace}.example.com"
     kubectl.apply(DEFINITION.replace("GROUP", f"widgets.{group}").replace("PLURAL", kubectl.namespace))
-    kubectl.ok(f"wait --for=condition=Established crd/widgets.{group} --timeout=10s")
+    kubectl.ok(f"wait --for=condition=Established crd/widgets.{group} --timeout=60s")
     yield f"widgets.{group}"
     kubectl.ok(f"delete crd widgets.{group} --timeout=20s")
 

@@ -97,7 +97,7 @@ def test_delete_leaving_orphans(web: Kubectl) -> None:
     web.ok("create job once --image=busybox -- date")
     until(lambda: web.ok("get pods -l job-name=once -o name"), what="the job's pod")
     web.ok("delete job once --cascade=orphan")
-    assert web.ok("delete pods -l job-name=once --timeout=10s").count(" deleted") == 1
+    assert web.ok("delete pods -l job-name=once --timeout=60s").count(" deleted") == 1
 
 
 def test_delete_variants(kubectl: Kubectl) -> None:

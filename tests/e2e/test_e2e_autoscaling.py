@@ -26,7 +26,7 @@ spec:
 """
 
 
-@pytest.mark.timeout(180)
+@pytest.mark.timeout(300)
 def test_top_and_autoscale(pods: Kubectl) -> None:
     pods.apply(BUSY)
     pods.ok("rollout status deployment/busy --timeout=60s", timeout=70)

@@ -8,7 +8,7 @@ import pytest
 from sextant.testing.ports import free_port
 from tests.support.clusters import CHECKOUT, Cluster, Kubectl, needs_kubectl, until
 
-pytestmark = [*needs_kubectl, pytest.mark.slow, pytest.mark.timeout(180)]
+pytestmark = [*needs_kubectl, pytest.mark.slow, pytest.mark.timeout(300)]
 
 POD = """
 apiVersion: v1

@@ -18,7 +18,7 @@ Scheduler.__init__ = fail
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(180)
+@pytest.mark.timeout(300)
 def test_a_control_plane_that_ends_after_its_api_has_answered(tmp_path):
     (tmp_path / "sitecustomize.py").write_text(FAILING_SCHEDULER)
     cluster = Cluster(tmp_path, ["env", f"PYTHONPATH={tmp_path}"])

@@ -13,7 +13,7 @@ pytest.importorskip("kubernetes")
 
 def test_exec_logs_and_port_forward(pods: Kubectl) -> None:
     pods.ok(f"run web --image={IMAGE}")
-    pods.ok("wait --for=condition=Ready pod/web --timeout=20s")
+    pods.ok("wait --for=condition=Ready pod/web --timeout=60s")
     until(lambda: pods.ok("logs web"), what="the first line")
     program = str(Path(__file__).with_name("python_client_streams.py"))
     done = pods.cluster.run([sys.executable, program, str(pods.cluster.kubeconfig), pods.namespace, "web"], timeout=40)

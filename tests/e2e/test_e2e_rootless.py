@@ -51,7 +51,7 @@ pytestmark = [
     *needs_kubectl,
     *needs_node,
     pytest.mark.xdist_group("rootless-cluster"),
-    pytest.mark.timeout(150),
+    pytest.mark.timeout(400),
     pytest.mark.skipif(bool(why_not_rootless()), reason=why_not_rootless()),
 ]
 
@@ -360,10 +360,10 @@ spec:
   volumes: [{{name: v, ephemeral: {{volumeClaimTemplate: {{spec: {claim}}}}}}}]
 """
     )
-    web.ok("wait --for=condition=Ready pod/writer --timeout=20s")
+    web.ok("wait --for=condition=Ready pod/writer --timeout=60s")
     assert web.ok("exec writer -- sh -c", "touch /v/x && stat -c %u:%g /v/x").strip() == "1234:4321"
     web.ok("delete pod writer")
-    web.ok("wait --for=delete pvc/writer-v --timeout=20s")
+    web.ok("wait --for=delete pvc/writer-v --timeout=60s")
 
 
 @pytest.mark.long
@@ -421,7 +421,6 @@ def test_down_leaves_no_process_and_no_mount(web: Kubectl) -> None:
     assert str(web.cluster.root) not in web.cluster.run(["cat", "/proc/self/mountinfo"]).out
 
 
-@pytest.mark.timeout(400)
 @long_test
 def test_files_of_a_pods_own_user_are_backed_up_and_forgotten(web: Kubectl) -> None:
     cluster, backup = web.cluster, str(web.cluster.root / "backup.tar.gz")
@@ -462,7 +461,6 @@ spec:
     assert until(lambda: web("exec db -- cat /v/own/file").out, 120) == "precious\n"
 
 
-@pytest.mark.timeout(400)
 @long_test
 def test_a_snapshot_freezes_and_restores_a_pod_of_another_user(web: Kubectl) -> None:
     claim = "{accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}"

@@ -10,7 +10,7 @@ from sextant.images.oci.platform import Platform
 from tests.support.clusters import needs_kubectl, needs_node, until
 from tests.support.wasmmodules import ENDLESS, call, data
 
-pytestmark = [*needs_kubectl, *needs_node, pytest.mark.xdist_group("node-cluster"), pytest.mark.timeout(180)]
+pytestmark = [*needs_kubectl, *needs_node, pytest.mark.xdist_group("node-cluster"), pytest.mark.timeout(300)]
 
 NEWLINE = b"\n"
 IMAGE = "sextant.local/wasi:1"

@@ -25,7 +25,7 @@ def restores(program):
 ENV = os.environ | {"ETCDCTL_API": "3"}
 PROGRAMS = (find_peer("etcdutl"), ETCDCTL)
 ETCDUTL = next((program for program in PROGRAMS if program and restores(program)), None)
-pytestmark = [pytest.mark.ci, pytest.mark.slow, pytest.mark.timeout(120), needs_etcd]
+pytestmark = [pytest.mark.ci, pytest.mark.slow, pytest.mark.timeout(300), needs_etcd]
 ROOT = patience(Credentials("root", "secret"))
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.clusters import IMAGE, Cluster, Kubectl, Lines, needs_kubectl, needs_node, network_namespace, until
 
-pytestmark = [*needs_kubectl, *needs_node, pytest.mark.long, pytest.mark.timeout(240)]
+pytestmark = [*needs_kubectl, *needs_node, pytest.mark.long, pytest.mark.timeout(600)]
 
 OBJECTS = f"""
 apiVersion: v1

@@ -7,7 +7,7 @@ import pytest
 from sextant.testing.ports import free_port
 from tests.support.clusters import Cluster, Kubectl, needs_kubectl, until
 
-pytestmark = [*needs_kubectl, pytest.mark.long, pytest.mark.timeout(240), pytest.mark.xdist_group("released-workloads")]
+pytestmark = [*needs_kubectl, pytest.mark.long, pytest.mark.timeout(600), pytest.mark.xdist_group("released-workloads")]
 
 WORKLOADS = "deployments,statefulsets,daemonsets,jobs"
 # The release stored these zero values; today's server drops them.

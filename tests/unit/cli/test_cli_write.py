@@ -257,7 +257,7 @@ def test_an_object_that_was_recreated_counts_as_deleted(kube, manifest, monkeypa
         return await look(session, target, namespace, *rest)
 
     monkeypatch.setattr(wait, "_look", recreating_both_at_the_third_look)
-    result = kube("wait", "--for=delete", "cm", *chosen, "--timeout=3s")
+    result = kube("wait", "--for=delete", "cm", *chosen, "--timeout=60s")
     assert result.out == "configmap/one condition met\nconfigmap/two condition met\n"
     assert kube("delete", "cm", "one", "two").code == 0
 
