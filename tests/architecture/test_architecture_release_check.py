@@ -89,9 +89,19 @@ def test_a_mistyped_name_is_refused(record, argument):
     assert not record.exists()
 
 
-def test_a_variable_cannot_narrow_a_step(record, monkeypatch):
-    monkeypatch.setenv("PYTEST_ADDOPTS", "-k one")
-    assert main([], {"one": '[ -z "${PYTEST_ADDOPTS:-}" ]'}) == 0
+@pytest.mark.parametrize("name", ["PYTEST_ADDOPTS", "SEXTANT_FAULTS", "SEXTANT_COMPOSE_SEEDS"])
+def test_a_variable_cannot_narrow_a_step(record, monkeypatch, name):
+    monkeypatch.setenv(name, "1")
+    assert main([], {"one": f"! printenv {name}"}) == 0
+
+
+def test_a_step_says_from_which_commit_its_wheel_is(record, monkeypatch):
+    scripts = {"wheels": 'cd "$RECORD"; mkdir dist; touch dist/a-cp311-b.whl', "user": "use_wheel WHEEL cp311"}
+    assert main(["user"], scripts) == 1
+    assert main(["wheels"], scripts) == 0
+    monkeypatch.setattr(release_check, "clean_commit", lambda: "def5678")
+    assert main(["user"], scripts) == 0
+    assert "a-cp311-b.whl is from the step wheels, passed at abc1234" in (record / "user/log.txt").read_text()
 
 
 @pytest.mark.slow

@@ -24,6 +24,7 @@ INTERRUPTED = 128 + signal.SIGINT
 NARROWING_VARIABLES = (
     *("MAKEFLAGS", "PYTEST_ADDOPTS", "PYTEST_FLAGS", "TIER", "PYTHONPATH"),
     *("SEXTANT_NATIVE", "SEXTANT_PYTHONS", "SEXTANT_REWRITE", "SEXTANT_VM_WHEEL", "SEXTANT_BARE_WHEEL"),
+    *("SEXTANT_FAULTS", "SEXTANT_FAULT_NAMES", "SEXTANT_FAULT_SYSTEMS", "SEXTANT_COMPOSE_SEEDS"),
 )
 FUNCTIONS = """
 export SEXTANT_WEB_LIBRARIES=1 SEXTANT_LONG=1
@@ -47,6 +48,7 @@ use_compiled_form() {
 use_wheel() {
   local wheels=("$RECORD"/../wheels/dist/*-"$2"-*.whl)
   [ -e "${wheels[0]}" ] || { echo "this step needs the step wheels" >&2; exit 1; }
+  echo "${wheels[0]##*/} is from the step wheels, $(<"$RECORD/../wheels/outcome.txt")"
   export "$1=${wheels[0]}"
 }
 """
@@ -210,7 +212,6 @@ def main(arguments: list[str], scripts: Mapping[str, str]) -> int:
 
 
 if __name__ == "__main__":
-    signal.signal(
-        signal.SIGINT, signal.default_int_handler
-    )  # a shell's background job would pass on that it is ignored
+    # A shell's background job ignores SIGINT, and the steps would inherit that.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     sys.exit(main(sys.argv[1:], steps()))
