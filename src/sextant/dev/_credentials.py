@@ -15,8 +15,13 @@ _CREDENTIAL_FOLDERS = frozenset({".aws", ".ssh"})
 PEM_SUFFIXES = (".pem", ".crt", ".cer")
 
 
-def holds_credentials(file: Path) -> bool:
-    """Whether a file is named like one with secrets, or is a PEM file with a private key. Links are not followed."""
+def holds_credentials(file: Path, directory: Path | None = None) -> bool:
+    """Whether a file is named like one with secrets, or is a PEM file with a private key. Links are not followed.
+
+    Below the project's ``directory``, the names of its folders count too.
+    """
+    if directory is not None and _is_in_credential_folder(directory, file):
+        return True
     is_pem = file.suffix in PEM_SUFFIXES and not file.is_symlink() and os.access(file, os.R_OK)
     return is_credential_file(file.name) or (is_pem and "PRIVATE KEY-----" in text_of(file))
 
@@ -35,8 +40,7 @@ def withheld_files(directory: Path, files: Iterable[Path], *, is_served: bool = 
 
     Files in Git are not withheld either, except from a folder that ``is_served`` as it is.
     """
-    secret = (file for file in files if holds_credentials(file) or _is_in_credential_folder(directory, file))
-    found = [file for file in secret if not file.is_symlink()]
+    found = [file for file in files if holds_credentials(file, directory) and not file.is_symlink()]
     if not found:
         return []
     unasked = DockerIgnore(directory, ["**", *text_of(directory / FILE_NAME).splitlines()])

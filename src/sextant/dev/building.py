@@ -314,7 +314,7 @@ async def _build_python(
 
 def credential_files(directory: Path, files: Snapshot) -> list[str]:
     """Return those of a folder's files that seem to hold secrets."""
-    return sorted(str(file.relative_to(directory)) for file in files if holds_credentials(file))
+    return sorted(str(file.relative_to(directory)) for file in files if holds_credentials(file, directory))
 
 
 def _source_tree(project: PythonProject, files: Snapshot) -> Tree:

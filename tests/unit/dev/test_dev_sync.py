@@ -97,3 +97,9 @@ def test_a_private_key_is_noticed_and_a_certificate_is_not(tmp_path):
     fill(tmp_path, {"credentials.json": "{}", "key.pem": key, "both.pem": certificate + key, "ca.pem": certificate})
     files = source_snapshot(Source("shop", tmp_path, BuildKind.PYTHON))
     assert credential_files(tmp_path, files) == ["both.pem", "credentials.json", "key.pem"]
+
+
+def test_a_folder_of_credentials_counts_only_within_the_project(tmp_path):
+    project = tmp_path / ".ssh/project"
+    files = dict.fromkeys([project / "app.py", project / "deploy/.aws/credentials"])
+    assert credential_files(project, files) == ["deploy/.aws/credentials"]

@@ -132,7 +132,7 @@ def _data_files(repository: Repository, texts: dict[str, str], notes: list[str])
     paths = [PurePosixPath(name) for name in repository.files]
     named -= {path.parts[0] for path in paths if path.suffix == ".go"}
     files = {path: repository.checkout / path for path in paths if path.parts[0] in named}
-    secrets = {path for path, file in files.items() if holds_credentials(file)}
+    secrets = {path for path, file in files.items() if holds_credentials(file, repository.checkout)}
     unfit = {path.parts[0] for path in secrets}
     if unfit:
         notes.append(f"credentials keep {', '.join(sorted(unfit))} out of the image, except certificates: see {RECIPE}")
