@@ -20,8 +20,13 @@ def leaking():
     yield
     assert MENDED
 
+@pytest.fixture(scope="module")
+def shared():
+    return []
+
 def test_good(): pass
-def test_bad(): assert MENDED, "the reason"
+def test_first(shared): shared.append(1)
+def test_bad(shared): assert shared and MENDED, "the reason"
 def test_bad_teardown(leaking): pass
 @pytest.mark.skipif(not MENDED, reason="absent")
 def test_skipped(): pass
@@ -116,9 +121,9 @@ def test_pytest_resumes_with_the_tests_that_have_not_passed(tmp_path, workers):
     (tmp_path / "test_it.py").write_text(TESTS)
     results = Results(tmp_path / "record")
     assert run().returncode == 1
-    assert results.passed() == {"test_it.py::test_good"}
+    assert results.passed() == {"test_it.py::test_good", "test_it.py::test_first"}
     assert "the reason" in results.report_of("test_it.py::test_bad").read_text()
     (tmp_path / "mended").touch()
-    assert "3 passed" in run().stdout
+    assert "4 passed" in run().stdout, "all but test_good"
     assert list(results.failures.iterdir()) == []
     assert run().returncode == 0, "nothing is left"

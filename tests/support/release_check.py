@@ -20,6 +20,7 @@ from tests.support.resuming import Results
 from tests.support.rotation import MACHINES, PEERS, PYTHONS, ROOT, SYSTEM_PACKAGES
 
 INTERRUPTED = 128 + signal.SIGINT
+STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 # Each of these would make a step check less than its name says. MAKEFLAGS carries the variables of make's command line.
 NARROWING_VARIABLES = (
     *("MAKEFLAGS", "PYTEST_ADDOPTS", "PYTEST_FLAGS", "TIER", "PYTHONPATH"),
@@ -149,7 +150,8 @@ def run_logged(script: str, variables: Mapping[str, str], log: Path) -> int:
             os.killpg(process.pid, signal.SIGINT)
 
     process = subprocess.Popen(command, cwd=ROOT, env=variables, process_group=0, **streams)
-    handlers = {number: signal.signal(number, interrupt) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)}
+    heeded = [number for number in STOP_SIGNALS if signal.getsignal(number) != signal.SIG_IGN]  # as under nohup
+    handlers = {number: signal.signal(number, interrupt) for number in heeded}
     with process, log.open("ab", buffering=0) as file:
         while output := process.stdout.read1():
             file.write(output)

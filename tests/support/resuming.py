@@ -1,6 +1,7 @@
 """The pytest option ``--resume FOLDER``: leave out the tests that have passed in earlier runs with that folder.
 
-Results are written as they come, so a run that is stopped loses only the tests that were running.
+Results are written as they come, so a run that is stopped loses only the tests that were running. Tests that share
+a fixture of their module or class may build on each other, so they are left out only when all of them have passed.
 """
 
 import re
@@ -54,6 +55,7 @@ class Recorder:
             file.unlink(missing_ok=True)
         if report.failed:
             self._failed.add(report.nodeid)
+            self._results.forget(report.nodeid)
             sections = [f"-- {title}\n{text}" for title, text in report.sections]
             with file.open("a", encoding="utf-8", errors="backslashreplace") as lines:
                 print(report.nodeid, report.longreprtext, *sections, sep="\n", file=lines)
@@ -87,7 +89,18 @@ def pytest_configure(config: pytest.Config) -> None:
         config.pluginmanager.register(Recorder(results))
 
 
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+def shared_fixtures(item: pytest.Item) -> set[tuple[Path, str]]:
+    """Return the fixtures that a test shares with others of its file, without those of plugins."""
+    fixtures = (overrides[-1] for overrides in item._fixtureinfo.name2fixturedefs.values())
+    return {(item.path, one.argname) for one in fixtures if one.scope in ("module", "class") and one.baseid}
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]):
+    yield
     if passed := config.stash.get(PASSED, None):
-        config.hook.pytest_deselected(items=[item for item in items if item.nodeid in passed])
-        items[:] = [item for item in items if item.nodeid not in passed]
+        pending = (item for item in items if item.nodeid not in passed)
+        needed = {fixture for item in pending for fixture in shared_fixtures(item)}
+        done = {item for item in items if item.nodeid in passed and needed.isdisjoint(shared_fixtures(item))}
+        config.hook.pytest_deselected(items=list(done))
+        items[:] = [item for item in items if item not in done]
