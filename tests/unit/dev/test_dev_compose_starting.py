@@ -25,9 +25,9 @@ CHECK = "healthcheck: {test: x, retries: 1}"
 
 @pytest.fixture
 def up(tmp_path, monkeypatch):
-    """Start web after db, on a node where each new container has ``status`` at once. Return what was applied."""
+    """Start web after db, on a node where each new container has ``status`` at once, then ``later``."""
 
-    async def run(db, dependency, status, prepare=lambda obj: obj, **options):
+    async def run(db, dependency, status, prepare=lambda obj: obj, later=None, **options):
         services = f"db: {{image: x, {db}}}, web: {{image: x, depends_on: {{db: {{{dependency}}}}}}}"
         objects, applied, pods = objects_of(options_of(tmp_path / "shop", services)), [], []
 
@@ -40,10 +40,17 @@ def up(tmp_path, monkeypatch):
                 )
                 applied.append(obj)
 
+        def pass_time():
+            for _ in range(99):
+                for pod in pods if later else ():
+                    pod["status"]["containerStatuses"][0] |= later
+                    pod["status"]["conditions"] = [{"type": "Ready", "status": str(later.get("ready"))}]
+                yield
+
         monkeypatch.setattr(_starting, "list_services", AsyncMock(side_effect=lambda *_: services_of(applied, pods)))
         monkeypatch.setattr(_starting, "start_service", AsyncMock(side_effect=AssertionError("it runs twice")))
         client = SimpleNamespace(
-            clock=SimpleNamespace(monotonic=count().__next__, sleep=AsyncMock(side_effect=[None] * 99))
+            clock=SimpleNamespace(monotonic=count().__next__, sleep=AsyncMock(side_effect=pass_time()))
         )
         await _starting.start_in_order(
             client, "shop", "default", list(map(prepare, objects.values())), apply, lambda *_: None, **options
@@ -61,6 +68,31 @@ async def test_only_a_required_dependency_fails_the_start(up, db, status, reason
     with pytest.raises(DevError, match=f"dependency failed to start: container shop-db-1 {reason}"):
         await up(db, "condition: service_healthy", status)
     assert await up(db, "condition: service_healthy, required: false", status) == ["deployment/db", "deployment/web"]
+
+
+def waiting_again(reason):
+    lost = {"exitCode": 137, "reason": "ContainerStatusUnknown"}
+    return {"state": {"waiting": {"reason": reason}}, "lastState": {"terminated": lost}, "restartCount": 1}
+
+
+@pytest.mark.parametrize("reason", ["ImagePullBackOff", "ErrImagePull", "ErrImageNeverPull", "ContainerCreating"])
+async def test_a_container_that_the_node_has_yet_to_replace_is_waited_for(up, reason):
+    applied = await up(CHECK, "condition: service_healthy", waiting_again(reason), later=RUNNING | {"ready": True})
+    assert applied == ["deployment/db", "deployment/web"]
+
+
+@pytest.mark.parametrize(
+    ("reason", "message"),
+    [
+        ("CrashLoopBackOff", "is unhealthy"),
+        ("CreateContainerError", "cannot start: container db: CreateContainerError"),
+        ("ImagePullBackOff", "has not started in time: container db: ImagePullBackOff"),
+    ],
+)
+async def test_a_container_that_does_not_come_back_fails_with_its_reason(up, monkeypatch, reason, message):
+    monkeypatch.setattr(_starting, "CREATION_SECONDS", 5)
+    with pytest.raises(DevError, match=message):
+        await up(CHECK, "condition: service_healthy", waiting_again(reason))
 
 
 async def test_a_restart_passes_an_unhealthy_dependency_unless_it_restarts_with_that(up):

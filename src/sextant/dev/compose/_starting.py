@@ -26,6 +26,8 @@ RUNNING_OR_HEALTHY = "running_or_healthy"
 _POLL_SECONDS = 0.1
 _STUCK_SECONDS = 30.0
 """After how long a service that has not started is reported, with the reason."""
+_IMAGE_MISSING = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull")
+"""Reasons that a pod keeps until its node tries again, also if the image has been loaded since."""
 
 Apply = Callable[[list[JSONObject]], Awaitable[object]]
 Report = Callable[[ProjectService, str], None]
@@ -195,9 +197,22 @@ def _has_started(service: ProjectService) -> bool:
         raise DevError(f"{service.name} cannot start: {refused.get('message')}")
     for replica in replicas:
         problem = find_problem(workload, [replica.pod])
-        if (replica.state is State.CREATED and problem.is_fatal) or _has_start_error(replica):
+        may_recover = replica.state is State.RESTARTING and _waiting_reason(replica) in _IMAGE_MISSING
+        if (_is_pending(replica) and problem.is_fatal and not may_recover) or _has_start_error(replica):
             raise DevError(f"{replica.name} cannot start: {problem.text}")
-    return len(replicas) >= wanted_replicas(workload) and all(one.state is not State.CREATED for one in replicas)
+    return len(replicas) >= wanted_replicas(workload) and not any(map(_is_pending, replicas))
+
+
+def _is_pending(replica: Replica) -> bool:
+    """Whether the node has yet to create its container: the first, or another, as after a restore."""
+    is_replaced = replica.state is State.RESTARTING and _waiting_reason(replica) not in ("", "CrashLoopBackOff")
+    return is_replaced or replica.state is State.CREATED
+
+
+def _waiting_reason(replica: Replica) -> str:
+    statuses = (replica.pod.get("status") or {}).get("containerStatuses") or ()
+    state: JSONObject = next((status["state"] for status in statuses if status["name"] == replica.container), {})
+    return str((state.get("waiting") or {}).get("reason", ""))
 
 
 def _is_shrinking(service: ProjectService) -> bool:
