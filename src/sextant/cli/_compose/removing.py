@@ -22,6 +22,7 @@ from sextant.dev._services.definition import Definition
 from sextant.dev._services.removal import Remover, anonymous_claims, named_claims
 from sextant.dev.compose.volumes import object_name
 from sextant.dev.deploying import Deployer
+from sextant.dev.errors import DevError
 from sextant.dev.options import DevOptions
 from sextant.foundation.jsonio import JSONObject
 
@@ -144,9 +145,21 @@ async def _remove_volumes(
             options, [claim["metadata"] for claim in own], anonymous, partial(show, err=True)
         )
         names = {name: name for name in claims.keys() - external if name.startswith(prefix)}
-    for name in sorted(name for name in names if name in claims and (only is None or name in only)):
-        is_removed = await remover.remove_claim(claims[name])
-        session.output.event("Volume", names[name], "Removed" if is_removed else "Resource is still in use")
+    chosen = sorted(name for name in names if name in claims and (only is None or name in only))
+    await asyncio.gather(*(_remove_volume(session, remover, claims[name], names[name]) for name in chosen))
+
+
+async def _remove_volume(session: Session, remover: Remover, claim: JSONObject, name: str) -> None:
+    if not await remover.remove_claim(claim):
+        session.output.event("Volume", name, "Resource is still in use")
+        return
+    try:
+        await remover.wait_until_reclaimed(claim)
+    except DevError as error:  # the node goes on trying, and the name is free for a new volume
+        session.output.event("Volume", name, "Removing")
+        session.output.warn(f"volume {name}: {error}")
+    else:
+        session.output.event("Volume", name, "Removed")
 
 
 async def _remove_images(session: Session, definition: Definition, flags: SimpleNamespace) -> None:

@@ -8,7 +8,8 @@ from sextant.apimachinery import meta
 from sextant.client._apply.journal import wait_until_gone
 from sextant.client._apply.pruning import delete_object, release_claims
 from sextant.client._projects import WORKLOAD_TYPES, stop_service
-from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS, SERVICES, ResourceType
+from sextant.client.lookup import find
+from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, SERVICES, ResourceType
 from sextant.client.rest import RestClient, Selection
 from sextant.dev._services.definition import Definition
 from sextant.dev._services.one_offs import NAME_LABEL
@@ -86,3 +87,12 @@ class Remover:
             return False
         await self.delete(PERSISTENTVOLUMECLAIMS, claim)
         return True
+
+    async def wait_until_reclaimed(self, claim: JSONObject) -> None:
+        """Wait until a deleted claim's data is gone, unless its volume retains it. Raise ``DevError`` if it stays."""
+        name = claim["spec"].get("volumeName")
+        patience = Patience(self._client.clock, _COLLECTION_SECONDS)
+        while name and (volume := await find(self._client, PERSISTENTVOLUMES, name, "")):
+            if volume["spec"].get("persistentVolumeReclaimPolicy") != "Delete":
+                return
+            await patience.sleep_or_raise(DevError(f"its data is not deleted yet: see 'sextant describe pv {name}'"))
