@@ -25,7 +25,9 @@ from sextant.foundation.jsonio import JSONObject
 _WINDOW_SECONDS = 3600
 _MAX_DIFFERENCES = 4
 _INSTRUMENTATION = re.compile(r"instrumentation\.opentelemetry\.io/|env\[OTEL_BSP_SCHEDULE_DELAY\]")
-_BOOKKEEPING = re.compile(r'\["(sextant\.dev/revision"|(sync|sources|debug)\.sextant\.dev/)')
+_BOOKKEEPING = re.compile(
+    r'\["(sextant\.dev/(revision|config-hash|anonymous-volumes)"|(sync|sources|debug)\.sextant\.dev/)'
+)
 _MAX_CHANGES = 3
 _MAX_DIFF_LINES = 8
 _SAME_STEP_SECONDS = 120

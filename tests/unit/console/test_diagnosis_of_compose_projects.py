@@ -393,6 +393,20 @@ def test_devs_own_annotations_are_no_change(tmp_path):
     assert ("MODE" in text, "revision" in text, "kubectl" in text) == (True, False, False)
 
 
+def test_a_change_is_shown_with_the_keys_of_the_compose_file(tmp_path):
+    paths = (
+        'metadata.annotations["sextant.dev/config-hash"]',
+        'metadata.annotations["sextant.dev/anonymous-volumes"]',
+        'spec.template.metadata.annotations["sextant.dev/image-id"]',
+        "spec.template.spec.containers[web].env[MODE].value",
+        "spec.template.spec.containers[web].image",
+    )
+    edit = change("update", "Deployment", "web", *(FieldChange(path, "replace", "a", "b") for path in paths))
+    [finding] = diagnose(replace(project(tmp_path, web=fails("Error: x")), changes=[edit]))
+    lines = finding.evidence[-1].text.splitlines()[1:]
+    assert sorted(lines) == ["~ environment.MODE: a -> b", "~ image ID: a -> b", "~ image: a -> b"]
+
+
 def test_the_injected_instrumentation_is_not_the_place_of_an_error():
     frames = [
         '  File "/app/views.py", line 3, in home',

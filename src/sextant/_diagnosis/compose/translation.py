@@ -75,6 +75,11 @@ _PHRASES = (
     (r"volume project-folder", "a part of the project's folder"),
     (r"\nif this is the cause, to undo it: .*", ""),
 )
+_CHANGED_FIELDS = (
+    (r"spec\.template\.spec\.containers\[[\w-]+\]\.env\[([^]]+)\]\.value\b", r"environment.\1"),
+    (r"spec\.template\.spec\.containers\[[\w-]+\]\.image\b", "image"),
+    (r'spec\.template\.metadata\.annotations\["sextant\.dev/image-id"\]', "image ID"),
+)
 _OBJECT = re.compile(r"(?<![\w/])(?:(?:deployment|job|service)/|pod |(?<=of )container |^container )([a-z][a-z0-9-]*)")
 _KUBERNETES_ONLY = "is probably not expanded: Kubernetes"
 
@@ -128,8 +133,12 @@ def translated(snapshot: Snapshot, finding: Finding) -> Finding:
 
 
 def _reworded_evidence(service: Service, evidence: Evidence) -> Evidence:
-    is_ours = evidence.source in ("spec", "connection", "change")
-    return replace(evidence, text=_reworded(service, evidence.text)) if is_ours else evidence
+    if evidence.source not in ("spec", "connection", "change"):
+        return evidence
+    text = _reworded(service, evidence.text)
+    for path, key in _CHANGED_FIELDS:
+        text = re.sub(path, key, text)
+    return replace(evidence, text=text)
 
 
 def _reworded(service: Service, text: str, subject: str = "") -> str:
