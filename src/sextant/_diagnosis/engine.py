@@ -13,6 +13,7 @@ from sextant._diagnosis.compose.refinement import Result, refined
 from sextant._diagnosis.compose.translation import adapted, translated
 from sextant._diagnosis.findings import Evidence, Finding, ObjectRef
 from sextant._diagnosis.leads import circumstances, leads
+from sextant._diagnosis.log_ages import with_age
 from sextant._diagnosis.log_analysis import route_of
 from sextant._diagnosis.masking import without_secrets
 from sextant._diagnosis.pods import containers, has_ended_as_asked, is_live, is_ready, workload
@@ -348,7 +349,7 @@ def _report(snapshot: Snapshot, tree: list[_Node]) -> list[Finding]:
     oddities = islice(_suspicious_spec(snapshot, root.finding), 4 if Trait.UNEXPLAINED in traits else 0)
     changes = changes_before(snapshot, cause, traits)
     return [
-        replace(cause, evidence=(*cause.evidence, *errors, *oddities, *spans[:1], *changes)),
+        replace(cause, evidence=(*with_age(snapshot, cause.evidence), *errors, *oddities, *spans[:1], *changes)),
         *(
             replace(node.finding, affected=tuple(node.reach)[1:], caused_by=cause.object)
             for node in symptoms

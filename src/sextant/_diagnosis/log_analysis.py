@@ -121,6 +121,7 @@ def analyze(records: Sequence[Record], run: Run) -> LogAnalysis:
         next(log.redirect_loops(), None),
         log.has_recovered() and all(error.verdict not in ("fails-requests", "repeated") for error in errors),
         log.tallies(),
+        log.serves_again(),
     )
 
 
@@ -267,7 +268,9 @@ class _Log:
         failed = [pair for pair, has_failed in zip(requests, failures, strict=True) if has_failed]
         (last, record), since = failed[-1], None if failures[0] else failed[0][1].time
         rate, line = rate_text(failures), record.excerpt[0]
-        return FailingRoute(last.method, last.path, last.status, len(failed), rate, line, since, self.refuses_all)
+        return FailingRoute(
+            last.method, last.path, last.status, len(failed), rate, line, since, self.refuses_all, record.time
+        )
 
     def _times(self, indexes: list[int]) -> list[float]:
         return [self._records[index].time for index in indexes]
@@ -341,16 +344,36 @@ class _Log:
         requests = self._routes.get((refused[-1].method, route_of(refused[-1].path)), ())
         return "trusted origins" in message and all(request.status >= 400 for request, _ in requests)
 
-    def has_recovered(self) -> bool:
-        """Whether connections that failed are over: the program has since connected, or has worked since its start."""
+    @cached_property
+    def _failed_connections(self) -> list[int]:
         latest = range(max(len(self._records) - _QUOTED_RECORDS, 0), len(self._records))
-        failed = [index for index in latest if NETWORK_FAILURE.search(self._records[index].message)]
+        return [index for index in latest if NETWORK_FAILURE.search(self._records[index].message)]
+
+    def serves_again(self) -> bool:
+        return bool(self._failed_connections) and all(map(self._is_served_again, self._failed_connections))
+
+    def has_recovered(self) -> bool:
+        """Whether connections that failed are over: it has connected, has worked since its start, or serves again."""
+        failed = self._failed_connections
         if not failed or self.failing_routes or not self._has_ended(failed):
             return False
+        if self.serves_again():
+            return True
         later = [record for record in self._records[failed[-1] + 1 :] if not record.is_failure]
         is_early = self._records[failed[-1]].time - self._run.started <= _STARTUP_SECONDS
         works = any(record.request and _is_success(record) for record in later) or sum(map(_is_success, later)) > 2
         return any(CONNECTED.search(record.message) for record in later) or (is_early and works)
+
+    def _is_served_again(self, index: int) -> bool:
+        """Whether requests failed along with a record, and the last few to each of their routes have succeeded."""
+        time = self._records[index].time
+        latest = [
+            request
+            for pairs in self._routes.values()
+            if any(_has_failed(one) and abs(record.time - time) <= _FAILURE_SECONDS for one, record in pairs)
+            for request, _ in pairs[-REPETITIONS:]
+        ]
+        return bool(latest) and all(request.status < 300 for request in latest)
 
     def redirect_loops(self) -> Iterator[FailingRoute]:
         """Yield the routes whose last requests are a burst of redirects, as from a client that follows a loop."""

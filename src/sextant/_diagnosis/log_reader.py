@@ -120,7 +120,9 @@ def _tail(body: bytes, container: Container, run: Run, *, previous: bool) -> Log
     lines = list(_timed_lines(body, run.now))
     masked = list(mask_continuations(line[:1000] for _, line in lines))  # a quote may begin below a secret's name
     quoted = tuple(masked[-_QUOTED_LINES:])
-    return LogTail(ObjectRef.of(container.pod), container.name, quoted, previous, analyze(parse_records(lines), run))
+    times = tuple(time for time, _ in lines[-_QUOTED_LINES:])
+    analysis = analyze(parse_records(lines), run)
+    return LogTail(ObjectRef.of(container.pod), container.name, quoted, previous, analysis, times)
 
 
 def _timed_lines(body: bytes, now: float) -> Iterator[tuple[float, str]]:

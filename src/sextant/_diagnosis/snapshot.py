@@ -59,6 +59,8 @@ class FailingRoute:
     line: str
     since: float | None
     is_total: bool
+    last: float | None = None
+    """The Unix time of ``line``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +79,8 @@ class LogAnalysis:
     """Whether the failed connections in the log's last lines are over."""
     tallies: Mapping[tuple[str, str], tuple[int, int]] = field(default_factory=dict)
     """The failed or refused requests, and all requests, by method and route, for the busiest routes."""
+    serves_again: bool = False
+    """Whether each failed connection in the log's last lines failed a route that now succeeds."""
 
     @property
     def shows_harm(self) -> bool:
@@ -91,7 +95,7 @@ class LogAnalysis:
 class LogTail:
     """The last lines of a container's log. ``previous`` marks the run before the current one.
 
-    ``analysis`` covers more of the log than ``lines`` do.
+    ``analysis`` covers more of the log than ``lines`` do. ``times`` are the Unix times of the lines, if known.
     """
 
     pod: ObjectRef
@@ -99,6 +103,7 @@ class LogTail:
     lines: tuple[str, ...]
     previous: bool = False
     analysis: LogAnalysis | None = None
+    times: tuple[float, ...] = field(default=(), compare=False)
     _matches: dict[re.Pattern[str], list[str]] = field(default_factory=dict, init=False, repr=False, compare=False)
 
     def matching(self, pattern: re.Pattern[str]) -> Sequence[str]:

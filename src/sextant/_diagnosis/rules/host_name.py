@@ -72,6 +72,12 @@ def _keeps_failing(snapshot: Snapshot, call: Call) -> bool:
     return False
 
 
+def _is_corrected(snapshot: Snapshot, call: Call) -> bool:
+    """Whether the name comes from a log in which the requests that failed with it now succeed."""
+    own = (tail.analysis for tail in snapshot.logs_of(call.pod) if tail.container == call.evidence.container)
+    return call.evidence.source == "log" and any(analysis.serves_again for analysis in own if analysis)
+
+
 def _finding(
     snapshot: Snapshot, call: Call, reason: str, step: str, evidence: tuple[Evidence, ...], severity: Severity = "error"
 ) -> Finding:
@@ -90,6 +96,7 @@ def _missing(snapshot: Snapshot, call: Call, service: ObjectRef, failure: tuple[
         _similar(hints)
         and (past := logged(snapshot, call.pod, LOOKUP_FAILURE, call.host))
         and call.host in past[0].text
+        and not _is_corrected(snapshot, call)
     ):
         failure = past  # a misspelt name is a fault even if the program has gone on without it
     is_named = bool(failure) and call.host in failure[0].text
