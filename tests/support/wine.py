@@ -5,9 +5,11 @@ namespaces of its own, so it reaches only its loopback and nothing outlives it. 
 ``D:`` is a folder of the host. There is no ``Z:``, through which Wine would show Linux's files.
 
 ``python -m tests.support.wine ARGUMENTS`` runs ``python ARGUMENTS`` there, in a copy of the checkout.
+``D:`` is then the folder in ``SEXTANT_WINE_DRIVE``, or an empty one that is discarded.
 """
 
 import os
+import selectors
 import shlex
 import shutil
 import subprocess
@@ -160,11 +162,24 @@ def running(root: Root, drive: Path, checkout: Path = ROOT) -> Iterator[Windows]
         yield Windows(int(pid), Path(scratch, "root"), drive)
 
 
+def _has_output(process: subprocess.Popen) -> bool:
+    """Wait until the output can be read or the process has ended, and return whether it can be read."""
+    with selectors.DefaultSelector() as selector:
+        selector.register(process.stdout, selectors.EVENT_READ)
+        while process.poll() is None:
+            if selector.select(1):
+                return True
+        return bool(selector.select(0))
+
+
 def relay(command: list[str]) -> int:
-    """Run a machine's command without input, copy its output to ours, and return its exit code."""
+    """Run a machine's command without input, copy its output to ours, and return its exit code.
+
+    A process that it leaves behind may hold the pipe, and is not waited for.
+    """
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
         process.stdin.close()
-        while output := process.stdout.read1():
+        while _has_output(process) and (output := process.stdout.read1()):
             sys.stdout.buffer.write(output)
             sys.stdout.flush()
     return process.returncode
@@ -173,5 +188,8 @@ def relay(command: list[str]) -> int:
 if __name__ == "__main__":
     if reason := why_no_wine():
         sys.exit(reason)
-    with tempfile.TemporaryDirectory() as empty, running(root_with_sextant(), Path(empty)) as windows:
+    with (
+        tempfile.TemporaryDirectory() as empty,
+        running(root_with_sextant(), Path(os.environ.get("SEXTANT_WINE_DRIVE") or empty).resolve()) as windows,
+    ):
         sys.exit(relay(windows.command("python", *sys.argv[1:], folder=CHECKOUT)))
