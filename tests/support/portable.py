@@ -11,6 +11,8 @@ from pathlib import Path
 
 import pytest
 
+import sextant
+
 UNIT_TESTS = Path(__file__).parents[1] / "unit"
 FOLDERS = (
     *("foundation", "wire", "store", "client", "cli", "simulation", "explore", "plan", "console"),
@@ -26,6 +28,7 @@ NEEDS_LINUX = {
     "`dev` and `compose`": """
         cli_compose_command cli_compose_inputs cli_dev_review cli_docker_link
         cli_why_not_up diagnosis_of_compose_projects cli_escaping::test_dev_
+        diagnosis_of_compose_evidence diagnosis_of_compose_lookalikes
     """,
     "Linux's asynchronous writes and cgroups": """
         foundation_aio foundation_cgroup_root
@@ -140,3 +143,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         left_out = set(filter(is_left_out, items))
         config.hook.pytest_deselected(items=list(left_out))
         items[:] = [item for item in items if item not in left_out]
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    if config.getoption("portable"):
+        terminalreporter.line(f"sextant {sextant.__version__} was imported from {Path(sextant.__file__).parent}")

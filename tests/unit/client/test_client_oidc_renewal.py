@@ -11,6 +11,7 @@ import pytest
 
 from sextant.client import kubeconfig
 from sextant.client.exec_plugin import ExecPluginError
+from sextant.foundation._platform.processes import is_root
 from sextant.foundation.clock import VirtualClock
 from sextant.wire.http.basic_auth import basic_header
 from sextant.wire.http.messages import Response
@@ -118,6 +119,7 @@ async def test_each_failure_names_its_cause(site, issuer):
 
 
 @pytest.mark.root
+@pytest.mark.skipif(not is_root(), reason="needs root")
 async def test_a_renewal_under_sudo_leaves_the_files_to_their_owner(site):
     config = configure(site)
     os.chown(site.file, 1234, 5678)

@@ -7,7 +7,8 @@ import pytest
 from sextant.foundation._children.blocking import blocking_output, run_blocking
 from sextant.foundation.programs import ProgramError
 
-PYTHON = (sys.executable, "-Sc")
+# On Windows, `sys.executable` can be a launcher. Killed early, it leaves a child that holds the pipes.
+PYTHON = (sys._base_executable, "-Sc")
 
 
 def test_output_that_is_no_text_is_read():
