@@ -73,7 +73,11 @@ def steps() -> dict[str, str]:
         """,
         "sources": "prepare; resume_tests --tier all --of-compiled-modules",
         **{f"python-{version}": python_step(version) for version in other_pythons},
-        "windows": 'prepare; SEXTANT_LONG=0 "$PYTHON" -m tests.support.wine -m pytest -q --portable',
+        "windows": """
+            prepare
+            export SEXTANT_WINE_DRIVE=$RECORD SEXTANT_LONG=0
+            "$PYTHON" -m tests.support.wine -m pytest -q --portable --timeout=300 --resume=D:/
+        """,
         "wheels": 'rm -rf "$RECORD/dist"; make dist; cp -r dist "$RECORD"',
         "bare-debian": """
             use_wheel SEXTANT_BARE_WHEEL cp311
