@@ -28,7 +28,7 @@ BUILD_FILES = (
 
 def build_inputs() -> list[Path]:
     """Return the files that a wheel is made from, relative to the checkout."""
-    sources = (path for path in (ROOT / "src").rglob("*") if path.is_file() and path.suffix != ".pyc")
+    sources = (path for path in (ROOT / "src").rglob("*") if path.is_file() and path.parent.name != "__pycache__")
     return [*map(Path, BUILD_FILES), *sorted(path.relative_to(ROOT) for path in sources)]
 
 
