@@ -26,7 +26,7 @@ KEPT_BUILDS = 3  # a running cluster may still import from an older one
 
 
 def source_digest() -> str:
-    files = sorted(path for path in (ROOT / "src").rglob("*") if path.is_file() and path.suffix != ".pyc")
+    files = sorted(path for path in (ROOT / "src").rglob("*") if path.is_file() and path.parent.name != "__pycache__")
     digest = hashlib.sha256(sys.version.encode())
     for path in (ROOT / "pyproject.toml", ROOT / "requirements.lock", ROOT / "hatch_build.py", *files):
         digest.update(os.fsencode(path.relative_to(ROOT)) + hashlib.sha256(path.read_bytes()).digest())
