@@ -31,6 +31,19 @@ def test_bad_teardown(leaking): pass
 @pytest.mark.skipif(not MENDED, reason="absent")
 def test_skipped(): pass
 """
+INTERRUPTED_TEST = """
+import os, pathlib, signal, time, pytest
+
+@pytest.fixture(scope="module")
+def cluster():
+    yield
+    time.sleep(12)
+    pathlib.Path("down").touch()
+
+def test_it(cluster):
+    os.killpg(0, signal.SIGINT)
+    time.sleep(60)
+"""
 
 
 @pytest.fixture
@@ -109,21 +122,30 @@ def test_a_step_says_from_which_commit_its_wheel_is(record, monkeypatch):
     assert "a-cp311-b.whl is from the step wheels, passed at abc1234" in (record / "user/log.txt").read_text()
 
 
+def resume(folder, workers):
+    plugins = ["-p", "xdist.plugin", "-p", "tests.support.resuming"]
+    command = [sys.executable, "-m", "pytest", "-q", *plugins, "-n", workers, "--resume=record"]
+    env = os.environ | {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    return subprocess.run(command, cwd=folder, env=env, capture_output=True, text=True, check=False, process_group=0)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("workers", ["0", "1"])
 def test_pytest_resumes_with_the_tests_that_have_not_passed(tmp_path, workers):
-    def run():
-        plugins = ["-p", "xdist.plugin", "-p", "tests.support.resuming"]
-        command = [sys.executable, "-m", "pytest", "-q", *plugins, "-n", workers, "--resume=record"]
-        variables = os.environ | {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-        return subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False)
-
     (tmp_path / "test_it.py").write_text(TESTS)
     results = Results(tmp_path / "record")
-    assert run().returncode == 1
+    assert resume(tmp_path, workers).returncode == 1
     assert results.passed() == {"test_it.py::test_good", "test_it.py::test_first"}
     assert "the reason" in results.report_of("test_it.py::test_bad").read_text()
     (tmp_path / "mended").touch()
-    assert "4 passed" in run().stdout, "all but test_good"
+    assert "4 passed" in resume(tmp_path, workers).stdout, "all but test_good"
     assert list(results.failures.iterdir()) == []
-    assert run().returncode == 0, "nothing is left"
+    assert resume(tmp_path, workers).returncode == 0, "nothing is left"
+
+
+@pytest.mark.long
+def test_an_interrupted_worker_has_time_to_take_its_cluster_down(tmp_path):
+    (tmp_path / "test_it.py").write_text(INTERRUPTED_TEST)
+    assert resume(tmp_path, "1").returncode == pytest.ExitCode.INTERRUPTED
+    assert (tmp_path / "down").exists()
+    assert Results(tmp_path / "record").passed() == set()

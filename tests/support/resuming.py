@@ -6,11 +6,13 @@ a fixture of their module or class may build on each other, so they are left out
 
 import re
 import zlib
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
 PASSED = pytest.StashKey[set[str]]()
+TEARDOWN_SECONDS = 180
 
 
 class Results:
@@ -48,6 +50,7 @@ class Recorder:
         self._results = results
         self._called: set[str] = set()
         self._failed: set[str] = set()
+        self._workers = []
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         file = self._results.report_of(report.nodeid)
@@ -68,6 +71,13 @@ class Recorder:
     def pytest_configure_node(self, node) -> None:
         """A worker that replaces a crashed one must collect the same tests as the others did."""
         node.workerinput["passed"] = node.config.stash[PASSED]
+        self._workers.append(node)
+
+    def pytest_keyboard_interrupt(self) -> None:
+        """Let the workers take their clusters down. pytest-xdist would interrupt them again after five seconds."""
+        for worker in self._workers:
+            with suppress(EOFError, worker.channel.RemoteError):  # it has died, which pytest-xdist reports
+                worker.channel.waitclose(TEARDOWN_SECONDS)
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         if session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and session.config.stash[PASSED]:
