@@ -30,6 +30,7 @@ from tests.support.clusters import (
     network_namespace,
     until,
 )
+from tests.support.demos import assert_shown
 from tests.support.ha_cluster import SEXTANT, HaCluster
 
 pytestmark = [*needs_kubectl, *needs_node, needs_alertmanager, pytest.mark.long, pytest.mark.timeout(900)]
@@ -144,7 +145,11 @@ def test_a_broken_configuration_is_explained_and_harms_nothing(cluster, tmp_path
     file.write_text(working)
     until(lambda: state_of(cluster).phase is Phase.READY, 120)
     for _ in range(2):  # the second is not held back as a repetition
-        assert cluster.sextant("alerts test", timeout=120).lines == ["webhook: delivered"]
+        sent = cluster.sextant("alerts test", timeout=120)
+        assert sent.lines == ["webhook: delivered"]
+        warning, _, progress = sent.err.partition("\n")
+        assert "the metrics server does not run" in warning
+        assert_shown("get-alerts.md", "sextant alerts test", progress + sent.out)
 
     file.write_text(working.replace("receiver: a", "receiver: b"))
     refused = cluster.sextant("alerts test", timeout=120)

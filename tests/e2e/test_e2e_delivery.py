@@ -11,6 +11,7 @@ import pytest
 
 from tests.support.clusters import needs_node, until
 from tests.support.delivery import UPSTREAM_PORT, delivering
+from tests.support.demos import assert_shown
 from tests.support.effort import long_test
 from tests.support.git_servers import git
 from tests.support.package_indexes import PackageIndex
@@ -79,6 +80,9 @@ def test_from_a_push_to_staging(tmp_path):
         done = run({})
         assert done.code == 0, done.out + done.err
         until(lambda: "hello" in delivery.sextant("logs", "-n", "staging", "deployment/hello").out)
+        assert delivery.sextant("pipeline", "logs", "--last").code == 0
+        table = until(lambda: "1/1" in (out := delivery.sextant("get", "deployments", "-n", "staging").out) and out)
+        assert_shown("deliver-a-commit.md", "sextant get deployments -n staging", table)
         image = deployed()
         assert f"pkg:golang/{MODULE}@v1.0.0" in delivery.sextant("image", "sbom", image).out
 

@@ -24,6 +24,7 @@ from tests.support.clusters import (
     network_namespace,
     until,
 )
+from tests.support.demos import assert_shown
 from tests.support.effort import long_test
 from tests.support.etcd_servers import needs_etcd, needs_etcdctl
 
@@ -152,6 +153,8 @@ def test_joins_are_guarded_and_repeatable_and_machines_are_replaced(machines: li
     crash(second)
     succeed(second, "join", *two)
     succeed(third, "join", *three)
+    members = until(lambda: "3 of 3" in (listed := first.sextant("member list").out) and listed)
+    assert_shown("run-several-control-planes.md", "sextant member list", members)
 
     succeed(first, "token delete", words[3])
     crash(third)
@@ -167,7 +170,8 @@ def test_joins_are_guarded_and_repeatable_and_machines_are_replaced(machines: li
     # the token is older than the members that are left
     replacement = ["192.0.2.2:6443", *early[1:], "--no-node", "--node-name", "cp1"]
     assert "sextant member remove cp1" in refusal(first, "join", *replacement)
-    succeed(third, "member remove", "192.0.2.1")
+    removed = succeed(third, "member remove", "192.0.2.1")
+    assert_shown("run-several-control-planes.md", "sextant member remove cp1", removed)
     succeed(first, "join", *replacement)
     assert "3 of 3 voting members healthy" in succeed(first, "status")
 

@@ -23,6 +23,7 @@ from sextant.foundation.processes import descendants
 from sextant.testing.ports import free_port
 from tests.e2e.test_e2e_upgrade import start_workload
 from tests.support.clusters import Cluster, Kubectl, needs_kubectl, needs_node, network_namespace, until
+from tests.support.demos import READERS_PATH, assert_shown
 from tests.support.peers import find_peer
 
 pytestmark = [*needs_kubectl, *needs_node, pytest.mark.long, pytest.mark.timeout(900)]
@@ -179,7 +180,10 @@ def test_a_container_whose_first_process_is_the_supervisor_is_upgraded_in_place(
         until(lambda: inside.sextant("status").code == 0)
         old = running_fingerprint(layout)
         installation.install()
-        succeed(inside, "upgrade")
+        variables = {"PATH": READERS_PATH, "SEXTANT_DATA_DIR": str(layout.root)}
+        upgraded = inside.run(["sextant", "upgrade"], timeout=300, env=variables)
+        assert upgraded.code == 0, f"{upgraded.err}\n{inside.logs()}"
+        assert_shown("upgrade.md", "sextant upgrade", upgraded.out + upgraded.err)
         assert running_fingerprint(layout) != old
         assert (supervisor_pid(layout), container.poll()) == (1, None)
 

@@ -24,10 +24,13 @@ import os
 import re
 import shlex
 import shutil
+import sys
 from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
+READERS_PATH = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
+"""With ``sextant`` on the ``PATH``, its messages call it by that name."""
 _BLOCK = re.compile(r"<!-- demo: (\w+) -->\n```console\n(.*?)```", re.DOTALL)
 _FILE = re.compile(r"<!-- file: ([\w./]+) -->\n```\w+\n(.*?)```", re.DOTALL)
 _CONTINUES = re.compile(r"<!-- continues: (\S+) -->")

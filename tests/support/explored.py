@@ -1,6 +1,7 @@
 """A small controller to explore, and its scenario. It uses only the standard library, so it starts quickly.
 
 explored.py controller [BUG]    keeps two Secrets for each labelled ConfigMap
+explored.py databases           creates a Secret for each Database, and a second one if it is interrupted
 explored.py scenario STEP...    +NAME creates such a ConfigMap, and -NAME deletes it; ?NAME waits up to 3 s
                                 for it to be ready, and !NAME fails if it then is not
 """
@@ -19,7 +20,8 @@ PARENTS = "configmaps?labelSelector=explored"
 
 
 class Api:
-    def __init__(self):
+    def __init__(self, group="api/v1"):
+        self.group = group
         path = Path(os.environ["KUBECONFIG"])
         config = dict(re.findall(r"([\w-]+): (\S+)", path.read_text()))
         pair = path.with_suffix(".pem")
@@ -31,7 +33,7 @@ class Api:
     def open(self, method, path, body=None):
         connection = http.client.HTTPSConnection(self.host, context=self.tls)
         headers = {"content-type": "application/json"}
-        connection.request(method, f"/api/v1/namespaces/default/{path}", body and json.dumps(body), headers)
+        connection.request(method, f"/{self.group}/namespaces/default/{path}", body and json.dumps(body), headers)
         return connection.getresponse()
 
     def call(self, method, path, body=None, tolerate=0):
@@ -82,6 +84,18 @@ def control(api, bug=""):
                 sys.stderr.write(f"listing again after {error}\n")
 
 
+def control_databases(api):
+    custom = Api("apis/example.com/v1")
+    for event in map(json.loads, custom.open("GET", "databases?watch=1")):
+        database = event["object"]
+        if event["type"] == "ADDED" and "status" not in database:
+            name, uid = database["metadata"]["name"], database["metadata"]["uid"]
+            owner = {"apiVersion": "example.com/v1", "kind": "Database", "name": name, "uid": uid}
+            api.call("POST", "secrets", {"metadata": {"generateName": f"{name}-", "ownerReferences": [owner]}})
+            database["status"] = {"conditions": [{"type": "Ready", "status": "True"}]}
+            custom.call("PUT", f"databases/{name}", database)
+
+
 def becomes_ready(api, name):
     for _ in range(15):
         if "data" in api.call("GET", f"configmaps/{name}"):
@@ -101,4 +115,4 @@ def play(api, *steps):
 
 
 if __name__ == "__main__":
-    {"controller": control, "scenario": play}[sys.argv[1]](Api(), *sys.argv[2:])
+    {"controller": control, "databases": control_databases, "scenario": play}[sys.argv[1]](Api(), *sys.argv[2:])
