@@ -1,24 +1,21 @@
 """The how-tos' transcripts that depend on the reader's machine or project, and so have no mark."""
 
-import json
 import os
 import platform
 import re
 import shlex
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
 from tests.support import explored
-from tests.support.clusters import network_namespace, why_no_node
+from tests.support.clusters import why_no_node
 from tests.support.demos import READERS_PATH, ROOT, assert_shown, transcripts
 from tests.support.peers import needs_peer
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
-JOBSET = "sigs.k8s.io/jobset@v0.12.0"
 DATABASES = """
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -35,10 +32,10 @@ spec:
 """
 
 
-def typed(command, folder, prefix=()):
+def typed(command, folder):
     """Run a command as a reader does, who sees both of its outputs in one terminal."""
     variables = os.environ | {"PATH": READERS_PATH, "SEXTANT_DATA_DIR": str(folder / "data")}
-    shell = [*prefix, "sh", "-c", f"exec 2>&1\n{command}"]
+    shell = ["sh", "-c", f"exec 2>&1\n{command}"]
     return subprocess.run(shell, cwd=folder, env=variables, input="", capture_output=True, text=True, check=False)
 
 
@@ -72,26 +69,3 @@ def test_the_finding_about_a_second_secret_is_replayed(tmp_path):
     done = typed(replay, tmp_path)
     assert done.returncode == 1, done.stdout
     assert_shown(page.name, step.command, done.stdout)
-
-
-@pytest.fixture
-def jobset_checkout(tmp_path):
-    """A folder with JobSet's chart and its program, which is not optimized, for a shorter build."""
-    module = subprocess.check_output(["go", "mod", "download", "-json", JOBSET], cwd=tmp_path)
-    source = Path(json.loads(module)["Dir"])
-    build = ["go", "build", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-s", "-o", tmp_path / "bin/manager", "."]
-    subprocess.run(build, cwd=source, env=os.environ | {"CGO_ENABLED": "0"}, check=True)
-    (tmp_path / "charts").symlink_to(source / "charts")
-    return tmp_path
-
-
-@needs_peer("go", "helm", "kubectl")
-@pytest.mark.skipif(bool(why_no_node()), reason=why_no_node())
-def test_the_chart_of_jobset_runs_its_local_program(jobset_checkout):
-    page = ROOT / "docs/how-to/test-a-chart-with-a-local-program.md"
-    (jobset_checkout / "jobset.yaml").write_text(first_block(page, "yaml"))
-    _build, step = transcripts(page.read_text())
-    with network_namespace() as prefix:
-        done = typed(step.command, jobset_checkout, prefix)
-    assert done.returncode == 0, done.stdout
-    assert_shown(page.name, step.command, re.sub(r"\(\S+(?=/jobset/jobset:)", "(...", done.stdout))

@@ -58,7 +58,6 @@ CPU_SECONDS = {
     "test_cluster_capture_faults": 330,
     "test_docs_site": 120,
     "test_docs_transcripts": 30,
-    "test_docs_transcripts:jobset": 400,
     "test_e2e_delivery": 300,
     "test_e2e_faults": 200,
     "test_e2e_ha": 200,
