@@ -72,6 +72,12 @@ def test_a_gateways_annotations_reach_its_pod_and_override_the_mesh():
     assert topology(world, pod_workload(world, world.all("Pod")[0])).num_trusted_proxies == 2
 
 
+def test_a_gateways_status_port_declares_its_protocol_as_in_istio():
+    world = world_of(obj("KubernetesGateway", "gatewayClassName: istio, listeners: []"))
+    service = managed_gateway(world, world.all("KubernetesGateway")[0], InjectionConfig())[-1]
+    assert service["spec"]["ports"] == [{"name": "status-port", "port": 15021, "protocol": "TCP", "appProtocol": "tcp"}]
+
+
 def test_the_ingress_gateway_has_the_account_that_policies_for_istio_name():
     deployment = classic_gateway("istio-ingressgateway", "istio-system", "ClusterIP")[-1]
     assert deployment["spec"]["template"]["spec"]["serviceAccountName"] == "istio-ingressgateway-service-account"

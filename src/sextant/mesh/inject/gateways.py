@@ -94,9 +94,10 @@ def managed_gateway(world: World, gateway: Config, installation: InjectionConfig
                 (listener.port, "UDP" if listener.protocol == "UDP" else "TCP"),
                 f"{listener.protocol.lower()}-{listener.port}",
             )
+    status, *others = [{"name": name, "port": port, "protocol": protocol} for (port, protocol), name in names.items()]
     service = {
         "type": {**gateway.annotations, **meta["annotations"]}.get("networking.istio.io/service-type", "LoadBalancer"),
-        "ports": [{"name": name, "port": port, "protocol": protocol} for (port, protocol), name in names.items()],
+        "ports": [status | {"appProtocol": "tcp"}, *others],
         **next(
             (
                 {"loadBalancerIP": address["value"]}
