@@ -73,9 +73,11 @@ def test_a_gateways_annotations_reach_its_pod_and_override_the_mesh():
 
 
 def test_a_gateways_status_port_declares_its_protocol_as_in_istio():
-    world = world_of(obj("KubernetesGateway", "gatewayClassName: istio, listeners: []"))
+    world = world_of(
+        obj("KubernetesGateway", "gatewayClassName: istio, listeners: [{name: a, port: 80, protocol: HTTP}]")
+    )
     service = managed_gateway(world, world.all("KubernetesGateway")[0], InjectionConfig())[-1]
-    assert service["spec"]["ports"] == [{"name": "status-port", "port": 15021, "protocol": "TCP", "appProtocol": "tcp"}]
+    assert [port.get("appProtocol") for port in service["spec"]["ports"]] == ["tcp", None]
 
 
 def test_the_ingress_gateway_has_the_account_that_policies_for_istio_name():
