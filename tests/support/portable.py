@@ -26,9 +26,9 @@ NEEDS_LINUX = {
         cli_escaping::test_status_ cli_command::every_option_says
     """,
     "`dev` and `compose`": """
-        cli_compose_command cli_compose_inputs cli_dev_review cli_docker_link
+        cli_compose_command cli_compose_inputs cli_compose_volume_removal cli_dev_review cli_docker_link
         cli_why_not_up diagnosis_of_compose_projects cli_escaping::test_dev_
-        diagnosis_of_compose_evidence diagnosis_of_compose_lookalikes
+        diagnosis_of_compose_evidence diagnosis_of_compose_lookalikes diagnosis_of_past_errors
     """,
     "Linux's asynchronous writes and cgroups": """
         foundation_aio foundation_cgroup_root
