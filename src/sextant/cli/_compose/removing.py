@@ -146,20 +146,23 @@ async def _remove_volumes(
         )
         names = {name: name for name in claims.keys() - external if name.startswith(prefix)}
     chosen = sorted(name for name in names if name in claims and (only is None or name in only))
-    await asyncio.gather(*(_remove_volume(session, remover, claims[name], names[name]) for name in chosen))
+    failures = await asyncio.gather(*(_remove_volume(session, remover, claims[name], names[name]) for name in chosen))
+    if any(failures):
+        raise RefusalError("\n".join(filter(None, failures)))
 
 
-async def _remove_volume(session: Session, remover: Remover, claim: JSONObject, name: str) -> None:
+async def _remove_volume(session: Session, remover: Remover, claim: JSONObject, name: str) -> str | None:
+    """Return what has failed. As in Compose, a volume that is in use is no failure."""
     if not await remover.remove_claim(claim):
         session.output.event("Volume", name, "Resource is still in use")
-        return
+        return None
     try:
         await remover.wait_until_reclaimed(claim)
     except DevError as error:  # the node goes on trying, and the name is free for a new volume
         session.output.event("Volume", name, "Removing")
-        session.output.warn(f"volume {name}: {error}")
-    else:
-        session.output.event("Volume", name, "Removed")
+        return f"volume {name}: {error}"
+    session.output.event("Volume", name, "Removed")
+    return None
 
 
 async def _remove_images(session: Session, definition: Definition, flags: SimpleNamespace) -> None:

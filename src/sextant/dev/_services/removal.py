@@ -95,4 +95,4 @@ class Remover:
         while name and (volume := await find(self._client, PERSISTENTVOLUMES, name, "")):
             if volume["spec"].get("persistentVolumeReclaimPolicy") != "Delete":
                 return
-            await patience.sleep_or_raise(DevError(f"its data is not deleted yet: see 'sextant describe pv {name}'"))
+            await patience.sleep_or_raise(DevError(f"the data is not deleted yet: see 'sextant describe pv {name}'"))

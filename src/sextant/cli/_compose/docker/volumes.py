@@ -100,8 +100,11 @@ async def _remove(session: Session, volume: _Volume) -> None:
         patience = Patience(client.clock, _DELETION_SECONDS)
         while await find(client, PERSISTENTVOLUMES, volume.name, ""):
             await patience.sleep_or_raise(RefusalError(f"the node has not removed {volume.name} in time"))
-    elif volume.is_used or not await Remover(client, record.name, record.namespace).remove_claim(volume.obj):
+        return
+    remover = Remover(client, record.name, record.namespace)
+    if volume.is_used or not await remover.remove_claim(volume.obj):
         raise RefusalError(f"remove {volume.name}: volume is in use")
+    await remover.wait_until_reclaimed(volume.obj)
 
 
 async def _all_volumes(session: Session) -> list[_Volume]:
