@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -37,7 +37,7 @@ def read_runs(file: Path) -> dict[str, Run]:
 
 def _run(fields: dict[str, Any]) -> Run:
     results = [Result(**result) for result in fields["results"]]
-    return Run(**fields | {"machine": Machine(**fields["machine"]), "load": Load(**fields["load"]), "results": results})
+    return replace(Run(**fields), machine=Machine(**fields["machine"]), load=Load(**fields["load"]), results=results)
 
 
 def write_runs(file: Path, runs: Mapping[str, Run]) -> None:

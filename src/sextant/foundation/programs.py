@@ -57,6 +57,8 @@ async def started_program(
     loop = asyncio.get_running_loop()
     program, *arguments = command_line(argv, options.get("env"))
     group = ProcessGroup() if own_group else None
+    for stream in ("stdin", "stdout", "stderr"):
+        options.setdefault(stream, None)
 
     async def start() -> tuple[asyncio.subprocess.Process, asyncio.SubprocessTransport]:
         transport, protocol = await loop.subprocess_exec(
@@ -64,7 +66,7 @@ async def started_program(
             program,
             *arguments,
             **(group.options if group else {}),
-            **{"stdin": None, "stdout": None, "stderr": None, **options},
+            **options,
         )
         if group:
             group.adopt(transport.get_pid())

@@ -271,7 +271,7 @@ class _Dumper(yaml.CSafeDumper):
     def resolve(self, kind: Any, value: Any, implicit: Any) -> Any:
         if kind is yaml.ScalarNode and implicit[0]:
             return _tag(value)
-        return super().resolve(kind, value, implicit)  # type: ignore[no-untyped-call]
+        return super().resolve(kind, value, implicit)
 
     def ignore_aliases(self, data: Any) -> bool:  # noqa: ARG002 - every object is written in full
         return True

@@ -60,9 +60,9 @@ async def stages_of(
     """Plan the stages. Unless ``uses_dockerfile`` is True, a Dockerfile that no run could build is passed over."""
     directory, place = repository.checkout, repository.directory
     language = go_stages if is_go(directory) else python_stages
-    stages: Stages
+    checks = go_stages.checks if is_go(directory) else python_stages.checks
     if has_recipe(directory):
-        stages = await language.checks(repository, choices, has_own_build=True)
+        stages = await checks(repository, choices, has_own_build=True)
         index = {} if is_go(directory) else {"index": choices.proxy}
         stages.add("image", "build-image", "source", image=choices.image, recipe=place, **index)
         _expect_recipe_port(stages, directory, choices, language.sources(repository))
@@ -77,7 +77,7 @@ async def stages_of(
                 raise
             obstacle = f"the Dockerfile is not used, since {problem}"
         else:
-            stages = await language.checks(repository, choices, has_own_build=True)
+            stages = await checks(repository, choices, has_own_build=True)
             options.append(f"--build-arg={'GOPROXY' if is_go(directory) else 'PIP_INDEX_URL'}={choices.proxy}")
             stages.add("image", "build-dockerfile", "source", image=choices.image, directory=place, options=options)
             if (port := dockerfile.exposed_port()) and not stages.is_port_given:
@@ -87,7 +87,7 @@ async def stages_of(
                 expect_port(stages, started | language.sources(repository))
             return stages
     try:
-        stages = await language.checks(repository, choices, has_own_build=False)
+        stages = await checks(repository, choices, has_own_build=False)
         language.add_build(stages, repository, choices)
     except (DevError, CodedError) as problem:
         raise DevError(f"{problem}\n{obstacle}".strip()) from problem

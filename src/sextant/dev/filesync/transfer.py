@@ -68,7 +68,8 @@ class Container:
 
     @property
     def _spec(self) -> JSONObject:
-        return next(spec for spec in self.pod["spec"]["containers"] if spec["name"] == self.status["name"])
+        containers: list[JSONObject] = self.pod["spec"]["containers"]
+        return next(spec for spec in containers if spec["name"] == self.status["name"])
 
     def reloading(self) -> Reloading:
         process = self.artifact.process

@@ -141,11 +141,9 @@ def _claims(world: World, scope: Workload, service: Service) -> Sequence[_Claim]
                     address for address in service.addresses if "/" in address and socket.host == ANY_ADDRESS
                 )
                 by_name = port.protocol is Protocol.TLS and is_shared and (subnets or not service.addresses)
-                for forwarding in _forwardings(world, scope, service, port):
-                    names = forwarding.server_names or (_server_names(world, scope, service) if by_name else ())
-                    found.append(
-                        (socket, forwarding._replace(subnets=forwarding.subnets or subnets, server_names=names))
-                    )
+                for route in _forwardings(world, scope, service, port):
+                    names = route.server_names or (_server_names(world, scope, service) if by_name else ())
+                    found.append((socket, route._replace(subnets=route.subnets or subnets, server_names=names)))
     return found
 
 

@@ -113,7 +113,7 @@ class CSIVolumes:
             return False
         secrets = await _secrets(spec["csi"].get("nodeExpandSecretRef"), context)
         request = published.request | {"capacityRange": {"requiredBytes": size}, "secrets": secrets}
-        async with self._locks.setdefault(request["volumeId"], asyncio.Lock()):
+        async with self._locks.setdefault(published.request["volumeId"], asyncio.Lock()):
             await driver.call("NodeExpandVolume", request)
         return True
 

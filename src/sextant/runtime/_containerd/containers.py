@@ -45,7 +45,7 @@ class Containers:
 
     async def Create(self, request: JSONObject, call: Call) -> JSONObject:
         now = self._daemon.now()
-        container = _validated(request.get("container", {})) | {"createdAt": now, "updatedAt": now}
+        container: JSONObject = _validated(request.get("container", {})) | {"createdAt": now, "updatedAt": now}
         if self._manager.pods.find(call.namespace, container["id"]):
             raise AlreadyExistsError(f"container {quote(container['id'])}")
         self._table.create(call.namespace, container["id"], container)
@@ -62,7 +62,7 @@ class Containers:
         return {"container": self.replace(call.namespace, masked(old, new, paths, _MUTABLE, quote(old["id"])))}
 
     def replace(self, namespace: str, changed: JSONObject) -> JSONObject:
-        container = _validated(changed) | {"updatedAt": self._daemon.now()}
+        container: JSONObject = _validated(changed) | {"updatedAt": self._daemon.now()}
         self._table.put(namespace, container["id"], container)
         self._daemon.events.publish(namespace, "/containers/update", container)
         return container

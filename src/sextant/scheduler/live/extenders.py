@@ -48,7 +48,8 @@ class Extender:
         url, trust = urlsplit(config.url_prefix), config.tls_config
         # as upstream: enableHTTPS without an authority verifies nothing
         insecure = trust.insecure or (config.enable_https and not (trust.ca_file or trust.ca_data))
-        tls = ClientTLS(**msgspec.structs.asdict(trust) | {"insecure": insecure}) if url.scheme == "https" else None
+        trust = msgspec.structs.replace(trust, insecure=insecure)
+        tls = ClientTLS(**msgspec.structs.asdict(trust)) if url.scheme == "https" else None
         self._http = HttpClient(f"{url.scheme}://{url.netloc}", tls, clock=clock)
         self._prefix = url.path.rstrip("/")
         self._timeout = parse_seconds(config.http_timeout) or DEFAULT_TIMEOUT_SECONDS

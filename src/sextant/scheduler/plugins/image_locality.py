@@ -24,4 +24,6 @@ class ImageLocality(Plugin):
             if nodes := len(columns.images.slots(image)):
                 present += np.floor(columns.images.per_node(image) * (nodes / columns.node_count))
         maximum = MAX_BYTES * max(len(pod.images), 1)
-        return np.floor(MAX_NODE_SCORE * (present.clip(LEAST_BYTES, maximum) - LEAST_BYTES) / (maximum - LEAST_BYTES))
+        counted = present.clip(LEAST_BYTES, maximum) - LEAST_BYTES
+        scores: Numbers = np.floor(MAX_NODE_SCORE * counted / (maximum - LEAST_BYTES))
+        return scores

@@ -7,7 +7,7 @@ A value is None, a bool, an int, a float, a str, bytes, a ``Time``, a ``Duration
 import base64
 import json
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, tzinfo
 from typing import Any, Final, TypeAlias
@@ -130,7 +130,8 @@ class Slice:
         return len(self.values)
 
     def __iter__(self) -> Iterator[AnyValue]:
-        return iter(self.values)
+        values: Iterable[AnyValue] = self.values
+        return iter(values)
 
 
 def is_message_list(value: Value) -> bool:

@@ -169,7 +169,7 @@ def settings_options(*, hidden: bool) -> list[click.Parameter]:
     made: list[click.Parameter] = []
     for names, attributes in _DECLARED:
         variables = ["ETCDCTL_" + names[-1][2:].upper().replace("-", "_")]
-        given = attributes | {"default": None, "callback": remember}
+        given: dict[str, Any] = attributes | {"default": None, "callback": remember}
         if names == ("--endpoints",):
             variables.insert(0, "SEXTANT_STORE_ENDPOINTS")
             given |= {"type": _Endpoints(), "multiple": True, "callback": _add_endpoints}
@@ -195,7 +195,8 @@ class Command(GoCommand):
     """A command that also accepts the global options."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
-        super().__init__(*args, **{"epilog": HINT} | kwargs)
+        kwargs.setdefault("epilog", HINT)
+        super().__init__(*args, **kwargs)
         self.params += settings_options(hidden=True)
 
 

@@ -47,8 +47,8 @@ def _date(values: Floats) -> _Date:
 def _day_of_year(values: Floats) -> NDArray[Any]:
     date = (_days_and_seconds(values)[0] % _CYCLE).astype("datetime64[D]")
     year_start = date.astype("datetime64[Y]").astype("datetime64[D]")
-    days: NDArray[Any] = (date - year_start).astype(np.int64)
-    return days + 1
+    days: NDArray[Any] = (date - year_start).astype(np.int64) + 1
+    return days
 
 
 def _days_in_month(values: Floats) -> NDArray[Any]:

@@ -41,7 +41,8 @@ class Groups:
     @property
     def firsts(self) -> _Ints:
         """The row of each group's first series."""
-        return self.order[self.starts]
+        rows: _Ints = self.order[self.starts]
+        return rows
 
     def rows(self, group: int) -> _Ints:
         return self.order[self.starts[group] : self.starts[group] + self.sizes[group]]

@@ -227,7 +227,8 @@ def _join(mode: _Mode, parameter: np.uint64, primary: Latents, secondary: Latent
         return primary * parameter + secondary
     if mode == _Mode.FLOAT_QUANT:
         high_bits, low_mask = primary << parameter, (np.uint64(1) << parameter) - np.uint64(1)
-        return high_bits + np.where(high_bits >= _SIGN, secondary, low_mask - secondary)
+        joined: Latents = high_bits + np.where(high_bits >= _SIGN, secondary, low_mask - secondary)
+        return joined
     is_negative = primary < _SIGN
     magnitudes = np.where(is_negative, ~primary, primary) ^ _SIGN
     # Above 2**53 a multiplier counts representable floats instead of integers.

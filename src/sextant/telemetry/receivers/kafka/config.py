@@ -110,7 +110,7 @@ class KafkaReceiverConfig(ClientConfig, frozen=True):
     def consumer_properties(self, signal: Signal, *, is_alone: bool) -> dict[str, Any]:
         """Return librdkafka's properties for a signal's consumer. ``is_alone``: the receiver has no other signal."""
         strategies = self.group_rebalance_strategies or [self.group_rebalance_strategy or "cooperative-sticky"]
-        found = self.properties() | {
+        found: dict[str, Any] = self.properties() | {
             "group.id": self.group_id,
             "auto.offset.reset": self.initial_offset,
             "session.timeout.ms": milliseconds(self.session_timeout),
