@@ -93,7 +93,8 @@ async def test_the_summary_names_who_wrote_objects_that_the_suite_has_deleted(tm
     config = ServerConfig(ApiServerConfig([TCPListener("127.0.0.1", port)]), FeaturesConfig(authorization=False))
     (tmp_path / "control").mkdir()
     async with AsyncExitStack() as stack:
-        cluster = control_plane._cluster(tmp_path, config, "http://127.0.0.1:1", SessionOptions(), interference)
+        stop = asyncio.Event()
+        cluster = control_plane._cluster(tmp_path, config, "http://127.0.0.1:1", SessionOptions(), interference, stop)
         await stack.enter_async_context(cluster)
         suite = connect(ClientConfig(f"http://127.0.0.1:{port}"), is_direct=True)
         stack.push_async_callback(suite.close)
