@@ -156,15 +156,15 @@ def with_wider_zero(histogram: Histogram, threshold: float) -> Histogram:
         if count and exponential_bound(index - 1, schema) < threshold < exponential_bound(index, schema)
     ]:
         threshold = max(crossed)
-    inside = [
-        sum(count for index, count in side.items() if exponential_bound(index - 1, schema) < threshold)
-        for side in sides
-    ]
+    zero_count = histogram.zero_count
+    for side in sides:
+        for index in sorted(side):  # in Prometheus' order, which decides the rounding
+            if exponential_bound(index - 1, schema) < threshold:
+                zero_count += side[index]
     positive, negative = (
         {index: count for index, count in side.items() if exponential_bound(index - 1, schema) >= threshold}
         for side in sides
     )
-    zero_count = histogram.zero_count + inside[0] + inside[1]
     return replace(histogram, zero_threshold=threshold, zero_count=zero_count, positive=positive, negative=negative)
 
 
