@@ -17,7 +17,10 @@ from pathlib import Path
 
 from sextant import __version__
 from tests.support.resuming import Results
-from tests.support.rotation import MACHINES, PEERS, PYTHONS, ROOT, SYSTEM_PACKAGES
+from tests.support.rotation import PEERS, PYTHONS, ROOT, SYSTEM_PACKAGES
+from tests.vm.layers import HOST_ARCHITECTURE
+from tests.vm.profiles import NFS_SERVER, PROFILES, Profile
+from tests.vm.profiles import PYTHONS as GUEST_PYTHONS
 
 INTERRUPTED = 128 + signal.SIGINT
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -84,7 +87,7 @@ def steps() -> dict[str, str]:
             prepare
             run_tests tests/e2e/test_e2e_install_bare.py -k 'charts and wheel'
         """,
-        **{machine: machine_step(machine) for machine in MACHINES},
+        **{f"vm-{profile.name}": machine_step(profile) for profile in (*PROFILES, NFS_SERVER)},
     }
 
 
@@ -94,11 +97,15 @@ def python_step(version: str) -> str:
     )
 
 
-def machine_step(machine: str) -> str:
+def machine_step(profile: Profile) -> str:
     """A guest's tests build on each other, so they are not resumed."""
-    lines = ["use_wheel SEXTANT_VM_WHEEL cp313"] if machine == "vm-debian13" else []
+    machine = f"vm-{profile.name}"
+    lines = []
+    if profile.architecture == HOST_ARCHITECTURE:  # `make dist` compiles for no other
+        major, minor = GUEST_PYTHONS[profile.suite]
+        lines.append(f"use_wheel SEXTANT_VM_WHEEL cp{major}{minor}")
     lines.append(f"scripts/install_system_packages.sh {' '.join(SYSTEM_PACKAGES.get(machine, []))}")
-    lines.append(f"run_tests tests/vm --tier all --slice {machine} -k {machine.removeprefix('vm-')}")
+    lines.append(f"run_tests tests/vm --tier all --slice {machine} -k {profile.name} --capture=tee-sys")
     return "\n".join(lines)
 
 
