@@ -1,5 +1,6 @@
 """Three control planes without nodes go back to a snapshot together, and replace all their keys."""
 
+import itertools
 import os
 import shutil
 import sys
@@ -63,6 +64,24 @@ def test_one_command_takes_all_control_planes_back_to_a_snapshot(hosts):
     wait_until_whole(hosts)
     assert [secrets_at(host).out for host in hosts] == ["secret/before\n"] * 3
     assert "stolen" in first.succeed("kubectl", "-n", "kube-system", "describe", "cm", "sextant-removed-nodes.v1")
+
+
+def test_a_write_through_another_control_plane_after_a_restore_is_refused_or_kept(hosts):
+    first, second, _ = hosts
+    server = ("--server", f"https://{second.address}:6443", "--request-timeout=10s")
+    attempts = (f"attempt-{number}" for number in itertools.count())
+
+    def create():
+        name = next(attempts)
+        return name if second.run("kubectl", "create", "configmap", name, *server).code == 0 else None
+
+    wait_until_whole(hosts)
+    first.sextant("snapshot", "save", "fenced", "--state-only")
+    restored = first.run(*SEXTANT, "snapshot", "restore", "fenced", "--no-wait")
+    assert (restored.code, "can be lost" in restored.err) == (0, False), restored.err
+    acknowledged = until(create, 240, what="a write is acknowledged")
+    wait_until_whole(hosts)
+    first.succeed("kubectl", "get", "configmap", acknowledged)
 
 
 def test_all_keys_are_replaced_in_place(hosts, tmp_path):

@@ -5,8 +5,9 @@ import shutil
 from unittest.mock import AsyncMock, MagicMock
 
 import pytest
+from msgspec.structs import replace
 
-from sextant.cluster.ha import founding
+from sextant.cluster.ha import _following, founding
 from sextant.cluster.ha._following import INVITATIONS
 from sextant.cluster.ha.member import Member, require_member, save_member
 from sextant.cluster.ha.programs import require_startable
@@ -18,13 +19,15 @@ from sextant.cluster.supervision.archives import Manifest
 from sextant.cluster.wiring.identity import ensure_identity
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import running
-from sextant.store.engine import PutRequest
+from sextant.store.engine import PutRequest, StoreError
+from sextant.store.etcd_client import EtcdClient
 from sextant.store.local import local_engine
-from tests.support.etcd_servers import needs_etcd, needs_etcdctl
+from tests.support.etcd_servers import etcd_server, needs_etcd, needs_etcdctl, patience
 
 pytestmark = [needs_etcd, needs_etcdctl]
 REMOVED = b"/registry/configmaps/kube-system/sextant-removed-nodes.v1"
 RESTORED = {b"object": b"then", REMOVED: b"now", INVITATIONS + b"192.0.2.2": b"cp2"}
+ONE_OF_THREE = Member(1, "cp1", "192.0.2.1", "member", {"cp2": "192.0.2.2", "cp3": "192.0.2.3"})
 
 
 async def fill(directory, value):
@@ -86,3 +89,28 @@ def test_it_is_refused_if_the_others_would_not_follow(layout, monkeypatch, pid, 
         monkeypatch.setattr(_on_etcd, name, AsyncMock(return_value=result))
     with pytest.raises(catalog.SnapshotError, match=reason):
         restore_snapshot(layout, "earlier", print)
+
+
+async def test_the_former_cluster_refuses_puts_and_deletions(tmp_path, monkeypatch):
+    with etcd_server(tmp_path) as server:
+
+        def connect(*_):
+            return EtcdClient([f"http://{server.address}"], patience())
+
+        monkeypatch.setattr("sextant.cluster.ha.membership.connect_etcd", connect)
+        monkeypatch.setattr(_following, "connect_etcd", connect)
+        async with connect() as client:
+            await client.put(PutRequest(b"object", b"then"))
+            await _following.fence_former_cluster(Layout(tmp_path), ONE_OF_THREE)
+            with pytest.raises(StoreError, match="corrupt"):
+                await client.put(PutRequest(b"object", b"now"))
+            with pytest.raises(StoreError, match="corrupt"):
+                await client.delete(b"object")
+
+
+@pytest.mark.parametrize(("peers", "warns"), [(ONE_OF_THREE.peers, True), ({"cp2": "192.0.2.2"}, False)])
+async def test_silent_members_are_named_if_they_can_have_a_quorum(tmp_path, monkeypatch, peers, warns):
+    monkeypatch.setattr(_following, "status_of", AsyncMock(return_value=None))
+    monkeypatch.setattr(_following, "report_warning", (said := []).append)
+    await _following.fence_former_cluster(Layout(tmp_path), replace(ONE_OF_THREE, peers=peers))
+    assert [text.partition(" could not")[0] for text in said] == ["cp2, cp3"] * warns

@@ -2,8 +2,10 @@
 
 The restore makes a new etcd cluster, with an invitation for each former member. A supervisor that finds its invitation
 marks its etcd data as outdated and restarts its systems. Its etcd then joins the new cluster instead of starting.
+Until then the former members may still have a quorum, so the restore fences their cluster off.
 """
 
+import asyncio
 import logging
 from collections.abc import Callable
 from pathlib import Path
@@ -15,17 +17,54 @@ from sextant.cluster.ha.founding import retire_data
 from sextant.cluster.ha.member import Member, MemberError, data_directory, require_member, save_member
 from sextant.cluster.ha.membership import add_learner, connect_etcd, peers_in_new_cluster, status_of, voter_among
 from sextant.cluster.layout import Layout
-from sextant.foundation._reporting import report_progress
+from sextant.foundation._reporting import report_progress, report_warning
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import write_atomic
-from sextant.store.engine import StoreError
+from sextant.store.engine import Alarm, StoreError
 
 INVITATIONS: Final = b"/sextant/invitations/v1/"
 _CHECK_SECONDS = 5.0
 _REQUEST_SECONDS = 10.0
+_FENCE_ATTEMPTS = 3
+_ACTIVATE = 1
+"""Of etcd's ``AlarmRequest.AlarmAction``."""
 
 logger = logging.getLogger("sextant.etcd")
+
+
+async def fence_former_cluster(layout: Layout, former: Member) -> None:
+    """Have the cluster that ``former`` has left refuse every write, since its members will drop their data.
+
+    etcd does that under the alarm CORRUPT. Under NOSPACE it would still accept deletions.
+    """
+    quorum = (len(former.peers) + 1) // 2 + 1
+    if len(former.peers) < quorum:
+        return
+    for _ in range(_FENCE_ATTEMPTS):
+        statuses = await asyncio.gather(*(status_of(layout, address) for address in former.peers.values()))
+        running = {
+            address: status.id
+            for address, status in zip(former.peers.values(), statuses, strict=True)
+            if status and former.cluster_id in (0, status.cluster_id)
+        }
+        for address, member_id in running.items():
+            if await _raise_alarm(layout, address, member_id):
+                return
+    names = ", ".join(former.peers)
+    report_warning(f"{names} could not be told of the restore: until they follow, writes through them can be lost")
+
+
+async def _raise_alarm(layout: Layout, address: str, member_id: int) -> bool:
+    """Return whether a quorum has accepted the alarm."""
+    fields = {"action": _ACTIVATE, "memberID": member_id, "alarm": Alarm.CORRUPT.value}
+    try:
+        async with connect_etcd(layout, [address]) as client:
+            await client.call("etcdserverpb.Maintenance/Alarm", fields)
+    except StoreError as error:
+        report_progress(f"etcd at {address} has not stopped its writes: {error}")
+        return False
+    return True
 
 
 async def await_invitation(layout: Layout, clock: Clock, restart_systems: Callable[[], None]) -> None:

@@ -16,7 +16,7 @@ from sextant.apiserver.persistence.keys import resource_prefix
 from sextant.apiserver.pki._rotation import fingerprints, load_record
 from sextant.cluster._keys.encryption import lost_keys
 from sextant.cluster.ha._drift import published
-from sextant.cluster.ha._following import INVITATIONS
+from sextant.cluster.ha._following import INVITATIONS, fence_former_cluster
 from sextant.cluster.ha.founding import export_stopped, found_cluster
 from sextant.cluster.ha.member import Member, require_member
 from sextant.cluster.ha.membership import connect_etcd, peers_in_new_cluster, status_of, voter_among
@@ -59,6 +59,7 @@ def restore_objects(
             saved = revisions.read_store(scratch / "saved")
             with pausing.paused(layout), without_backup:
                 _replace_cluster(layout, member, saved, scratch)
+                asyncio.run(fence_former_cluster(layout, member))
                 history.record_restore(layout, manifest.created)
     finally:
         remove_path(scratch)
