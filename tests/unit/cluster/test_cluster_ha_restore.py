@@ -10,7 +10,9 @@ from msgspec.structs import replace
 from sextant.cluster.ha import _following, founding
 from sextant.cluster.ha._following import INVITATIONS
 from sextant.cluster.ha.member import Member, require_member, save_member
+from sextant.cluster.ha.membership import Peer, status_of, writable_peer
 from sextant.cluster.ha.programs import require_startable
+from sextant.cluster.ha.report import Report
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, save_settings
 from sextant.cluster.snapshots import _on_etcd, catalog, revisions
@@ -101,11 +103,16 @@ async def test_the_former_cluster_refuses_puts_and_deletions(tmp_path, monkeypat
         monkeypatch.setattr(_following, "connect_etcd", connect)
         async with connect() as client:
             await client.put(PutRequest(b"object", b"then"))
+            assert await writable_peer(Layout(tmp_path), ONE_OF_THREE)
             await _following.fence_former_cluster(Layout(tmp_path), ONE_OF_THREE)
             with pytest.raises(StoreError, match="corrupt"):
                 await client.put(PutRequest(b"object", b"now"))
             with pytest.raises(StoreError, match="corrupt"):
                 await client.delete(b"object")
+        assert await writable_peer(Layout(tmp_path), ONE_OF_THREE) is None, "so that 'member reset' is allowed"
+        report = Report([(Peer(1, "cp2", "192.0.2.2", is_learner=False), await status_of(Layout(tmp_path), "cp2"))])
+        assert report.summary.startswith("quorum: lost")
+        assert report.rows()[0][3].startswith("refuses writes")
 
 
 @pytest.mark.parametrize(("peers", "warns"), [(ONE_OF_THREE.peers, True), ({"cp2": "192.0.2.2"}, False)])

@@ -109,7 +109,7 @@ def reset(advertise_address: str | None, yes: bool, data_dir: Path) -> int:
     from sextant.cluster.ha.founding import reset_cluster
     from sextant.cluster.ha.member import require_member
     from sextant.cluster.ha.member_lifecycle import why_left_behind
-    from sextant.cluster.ha.membership import voter_among
+    from sextant.cluster.ha.membership import writable_peer
     from sextant.cluster.ha.programs import find_etcd
     from sextant.cluster.supervision.backups import require_stopped
     from sextant.cluster.supervision.orphans import stop_leftovers
@@ -120,7 +120,7 @@ def reset(advertise_address: str | None, yes: bool, data_dir: Path) -> int:
     find_etcd()
     if address != own.address:
         require_stopped(layout)
-    if voter := asyncio.run(voter_among(layout, own.peers.values(), own.cluster_id)):
+    if voter := asyncio.run(writable_peer(layout, own)):
         raise click.ClickException(
             f"the member at {voter} has a quorum, and a reset would split the cluster: use 'sextant member remove'"
         )

@@ -15,7 +15,7 @@ from sextant.cluster.ha.member import Member, MemberError, client_url, peer_url
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.foundation.clock import SystemClock
-from sextant.store.engine import RangeRequest, StoreError
+from sextant.store.engine import Alarm, RangeRequest, StoreError
 from sextant.store.etcd_client import EtcdClient, EtcdOptions
 
 ASK_SECONDS = 3.0
@@ -53,6 +53,11 @@ class PeerStatus:
     version: str
     size_bytes: int
     errors: tuple[str, ...]
+
+    @property
+    def is_fenced(self) -> bool:
+        """Whether its cluster refuses every write, after a restore on another member or damage to its data."""
+        return any(Alarm.CORRUPT.name in error for error in self.errors)
 
 
 def connect_etcd(layout: Layout, addresses: Iterable[str], seconds: float = ASK_SECONDS) -> EtcdClient:
@@ -115,6 +120,13 @@ async def voter_among(layout: Layout, addresses: Iterable[str], cluster_id: int 
         for task in asked:
             task.cancel()
         await asyncio.gather(*asked, return_exceptions=True)
+
+
+async def writable_peer(layout: Layout, member: Member) -> str | None:
+    """Return the address of a peer with which the member's cluster still takes writes, or None if there is none."""
+    voter = await voter_among(layout, member.peers.values(), member.cluster_id)
+    status = await status_of(layout, voter) if voter else None
+    return None if status and status.is_fenced else voter
 
 
 async def peers_in_new_cluster(layout: Layout, member: Member) -> list[str]:

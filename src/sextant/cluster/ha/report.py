@@ -43,8 +43,9 @@ class Report:
 
     @property
     def healthy(self) -> int:
-        """The number of voters that answer and know a leader."""
-        return sum(bool(status and status.leader) for peer, status in self.members if not peer.is_learner)
+        """The number of voters that answer, know a leader and take writes."""
+        answers = (status for peer, status in self.members if status and not peer.is_learner)
+        return sum(bool(status.leader) and not status.is_fenced for status in answers)
 
     @property
     def needed(self) -> int:
@@ -85,8 +86,15 @@ def _role(peer: Peer, status: PeerStatus | None) -> str:
 def _details(status: PeerStatus | None, has_left: bool) -> list[str]:
     if status is None:
         return ["in a new cluster" if has_left else "unreachable", "-", "-"]
-    health = ("; ".join(error.strip() for error in status.errors) or "healthy") if status.leader else "no leader"
-    return [health, status.version, f"{status.size_bytes / 1e6:.1f} MB"]
+    return [_health(status), status.version, f"{status.size_bytes / 1e6:.1f} MB"]
+
+
+def _health(status: PeerStatus) -> str:
+    if not status.leader:
+        return "no leader"
+    if status.is_fenced:
+        return "refuses writes: restored elsewhere, or corrupt"
+    return "; ".join(error.strip() for error in status.errors) or "healthy"
 
 
 async def survey(layout: Layout) -> Report:
