@@ -54,6 +54,15 @@ refuse_run_paths() {
   [ -z "$paths" ] || { echo "dist: ${wheel##*/} looks for libraries in $paths" >&2; exit 1; }
 }
 
+# Install a wheel as a user would, and have its compiled modules serve a test cluster.
+try_wheel() {
+  local version=$1 environment=$work/trial-$1
+  "$cache/toolchains/python-$version/bin/python" -m venv "$environment"
+  "$environment/bin/pip" install -q --no-compile --only-binary :all: "$2"
+  "$environment/bin/python" -c 'from sextant.telemetry.pdata.wire_reader import is_compiled; assert is_compiled()'
+  "$environment/bin/sextant" test -- "$environment/bin/sextant" get namespace default
+}
+
 rm -rf dist
 from_conda_forge "$toolchain" "gcc_impl_$conda_platform=$gcc" "sysroot_$conda_platform=$glibc" patchelf
 echo "== the source archive and the pure wheel"
@@ -62,6 +71,7 @@ for version in $versions; do
   echo "== the $policy wheel for Python $version"
   build_manylinux_wheel "$version"
   refuse_run_paths "$work"/dist/*-"cp${version/./}-$policy.whl"
+  try_wheel "$version" "$work"/dist/*-"cp${version/./}-$policy.whl"
 done
 "$python" -m twine check --strict "$work"/dist/*
 mv "$work/dist" dist

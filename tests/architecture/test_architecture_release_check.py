@@ -107,7 +107,7 @@ def test_a_mistyped_name_is_refused(record, argument):
     assert not record.exists()
 
 
-@pytest.mark.parametrize("name", ["PYTEST_ADDOPTS", "SEXTANT_FAULTS", "SEXTANT_COMPOSE_SEEDS"])
+@pytest.mark.parametrize("name", ["PYTEST_ADDOPTS", "SEXTANT_FAULTS", "SEXTANT_COMPOSE_SEEDS", "SEXTANT_VERIFY"])
 def test_a_variable_cannot_narrow_a_step(record, monkeypatch, name):
     monkeypatch.setenv(name, "1")
     assert main([], {"one": f"! printenv {name}"}) == 0

@@ -1,6 +1,6 @@
 """Random and mutated frame sequences, cut anywhere: no exception, no leaked stream, no window overrun, bounded memory.
 
-``SEXTANT_EFFORT=200`` asks for as many sequences as a release does; hypothesis builds a hundredth of them frame by
+``SEXTANT_EFFORT=200`` asks for a long run; hypothesis builds a hundredth of the sequences frame by
 frame, so that it can shrink them, and of the others only the seed.
 """
 

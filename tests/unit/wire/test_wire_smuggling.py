@@ -1,7 +1,7 @@
 """Requests that two parsers might cut differently: a table of tricks, and a fuzzer that asks a second parser (h11).
 
 What we take, h11 must read as the same requests with the same bodies: then nobody can hide a request from either of us.
-``SEXTANT_EFFORT=200`` asks for as many inputs as a release does.
+``SEXTANT_EFFORT=200`` asks for a long run.
 """
 
 import random
