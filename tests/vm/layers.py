@@ -29,7 +29,9 @@ BINFMT = Path("/usr/lib/binfmt.d/qemu-aarch64.conf")
 
 _ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "DEBIAN_FRONTEND": "noninteractive"}
 # Since Linux 6.7 the handler is removed with the last mount of binfmt_misc. Under systemd it is registered already.
+# QEMU's default processor authenticates pointers, which makes Debian 13's programs four times slower.
 _EMULATE_ARM64 = f"""
+export QEMU_CPU=cortex-a72
 test -e /proc/sys/fs/binfmt_misc/register || mount -t binfmt_misc none /proc/sys/fs/binfmt_misc
 test -e /proc/sys/fs/binfmt_misc/qemu-aarch64 || cat {BINFMT} >/proc/sys/fs/binfmt_misc/register
 """
