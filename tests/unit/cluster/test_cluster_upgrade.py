@@ -13,7 +13,7 @@ import click
 import pytest
 
 from sextant.cluster.defaults import config_files
-from sextant.cluster.ha.membership import Peer
+from sextant.cluster.ha.membership import Peer, PeerStatus
 from sextant.cluster.ha.report import Report
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, save_settings
@@ -77,7 +77,7 @@ def test_a_replaced_default_is_kept_and_put_back_unless_the_new_one_was_edited(t
     [("+", False), ("++", False), ("+++", False), ("-++", False), ("++-", True), ("++++-", False), ("+++--", True)],
 )
 def test_the_first_member_waits_while_etcd_cannot_spare_it(members, must_wait):
-    statuses = [SimpleNamespace(leader=1) if sign == "+" else None for sign in members]
+    statuses = [PeerStatus(1, 1, 1, False, "", 0, ()) if sign == "+" else None for sign in members]
     report = Report([(Peer(n, f"cp{n}", str(n), is_learner=False), status) for n, status in enumerate(statuses)])
     assert endangers_quorum(report, "0") == must_wait
 
