@@ -25,6 +25,12 @@ if not os.fork():
     os.closerange(0, 3)
     signal.pause()
 """
+FENCE = """
+import asyncio, pathlib, sys
+from sextant.cluster.ha._following import Layout, fence_former_cluster, require_member
+layout = Layout(pathlib.Path(sys.argv[1]))
+asyncio.run(fence_former_cluster(layout, require_member(layout)))
+"""
 
 
 @pytest.fixture(scope="module")
@@ -109,3 +115,16 @@ def test_all_keys_are_replaced_in_place(hosts, tmp_path):
     assert all("secret/before" in secrets_at(host).out for host in hosts)
     assert accepted(first.layout.pki) == [True, True]
     assert accepted(old) == [False, False]
+
+
+def test_a_fenced_control_plane_is_reset_if_the_restoring_one_is_lost(hosts):
+    first, second, _ = hosts
+    wait_until_whole(hosts)
+    first.sextant("down")
+    first.succeed(sys.executable, "-c", FENCE, str(first.layout.root))
+    until(lambda: "quorum: lost" in second.run(*SEXTANT, "member", "list").out, 60, what="the fence is reported")
+    second.sextant("member", "reset", "--yes")
+    second.sextant("up", "--detach")
+    server = ("--server", f"https://{second.address}:6443")
+    second.succeed("kubectl", "create", "secret", "generic", "later", *server)
+    assert secrets_at(second).out == "secret/before\nsecret/later\n"
