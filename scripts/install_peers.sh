@@ -137,11 +137,16 @@ link() {
   ln -sfn "$1" "$peers/bin/$2"
 }
 
+# is_installed RECIPE: an optimized program also serves where an unoptimized one would do.
+is_installed() {
+  [ -d "$folder" ] && grep -qsxF -e "$1" -e "${1/ -N -l/}" "$folder.stamp"
+}
+
 # install_group NAME TOOL FUNCTION ARGUMENT...: run FUNCTION, which needs TOOL and fills $folder, unless it already has.
 install_group() {
   local name=$1 tool=$2 folder=$peers/$1 started=$SECONDS
   shift 2
-  if [ -d "$folder" ] && [ -f "$folder.stamp" ] && [ "$(<"$folder.stamp")" = "$*" ]; then return; fi
+  if is_installed "$*"; then return; fi
   if ! command -v "$tool" >/dev/null; then
     echo "peers: $name needs $tool, which is not on PATH" >&2
     status=1
