@@ -126,8 +126,13 @@ class Exposition:
 
 
 async def test_scrapes_come_with_their_report_and_the_same_series(serve) -> None:
+    async def slow_target(request: Request) -> Response:
+        await clock.sleep(0.5)
+        return await target(request)
+
     target = Exposition('# TYPE x counter\nx 1\ny{a="b"} 2\n')
-    async with scraping(job(await serve(target))) as (manager, sink):
+    clock = VirtualClock()
+    async with scraping(job(await serve(slow_target)), clock=clock) as (manager, sink):
         await until(lambda: len(sink.all()) > 3)
         first, second, *_ = sink.all()
         assert second.series is first.series
@@ -141,7 +146,7 @@ async def test_scrapes_come_with_their_report_and_the_same_series(serve) -> None
             "scrape_series_added": 2,
         }
         assert values(second)["scrape_series_added"] == 0
-        assert 0 < values(first)["scrape_duration_seconds"] < 5
+        assert 0.4 < values(first)["scrape_duration_seconds"] < clock.monotonic()
         instance = dict(first.series[0])["instance"]
         assert first.series[1] == (("__name__", "y"), ("a", "b"), ("instance", instance), ("job", "a"))
         assert sink.metadata == {"x": Metadata("counter")}
