@@ -76,8 +76,9 @@ async def started_program(
     try:
         yield (await asyncio.shield(starting))[0]
     finally:
-        if not starting.done():
-            await asyncio.wait([starting])
+        while not starting.done():
+            with contextlib.suppress(asyncio.CancelledError):  # a second one; the first is raised after this block
+                await asyncio.wait([starting])
         if not starting.cancelled() and starting.exception() is None:
             await _end(*starting.result(), group)
         if group:

@@ -56,8 +56,8 @@ def test_a_descendant_that_holds_the_pipes_does_not_delay_the_timeout(tmp_path: 
         run(run_program("sh", "-c", script, stdin=bytes(1 << 20), timeout_seconds=0.3, own_group=own_group))
 
 
-@pytest.mark.parametrize("turns", [2, 3, 4])
-async def test_a_group_is_killed_also_if_it_is_cancelled_while_it_starts(tmp_path: Path, turns: int):
+@pytest.mark.parametrize(("turns", "times"), [(2, 1), (3, 1), (4, 1), (2, 2)])
+async def test_a_group_is_killed_also_if_it_is_cancelled_while_it_starts(tmp_path: Path, turns: int, times: int):
     def has_ended():
         with contextlib.suppress(BlockingIOError):
             return os.read(reader, 1) == b""
@@ -68,7 +68,9 @@ async def test_a_group_is_killed_also_if_it_is_cancelled_while_it_starts(tmp_pat
     for _ in range(turns):
         await SystemClock().sleep(0)
     select.select([reader], [], [], 40)  # the loop stands still until the grandchild runs
-    task.cancel()
+    for _ in range(times):
+        task.cancel()
+        await SystemClock().sleep(0)
     with pytest.raises(asyncio.CancelledError):
         await task
     await becomes(has_ended)
