@@ -88,9 +88,5 @@ def test_what_the_last_release_showed_still_happens(name, last_release, demo_she
     if reason := missing_for(demo):
         pytest.skip(reason)
     for step, seen in zip(demo.steps, demo_shell.run(demo, last_release), strict=False):
-        # A command may say more than it did. The default class now allows expansion, and the node has a role.
-        expected = [
-            line.replace("Consumer   false", "Consumer   true").replace("Ready    <none>", "Ready    control-plane")
-            for line in step.expected
-        ]
-        assert set(normal(expected)) - {"...", *normal(seen)} == set(), f"$ {step.command}\n{seen}"
+        # A command may say more than it did.
+        assert set(normal(step.expected)) - {"...", *normal(seen)} == set(), f"$ {step.command}\n{seen}"

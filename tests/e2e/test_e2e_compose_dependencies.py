@@ -82,7 +82,7 @@ def test_a_stopped_service_holds_no_port(compose, other):
     until(lambda: other.ask(5091) == "first", 60)
 
 
-def test_dev_keeps_the_pods_of_the_last_release_until_their_service_changes(cluster, last_release):
+def test_dev_keeps_the_pods_of_the_fourth_release_until_their_service_changes(cluster, fourth_release):
     compose, folder = with_dev(cluster, "earlier")
     services = {"site": server("up", ports=["5092:80"], restart="no"), "worker": service(volumes=["/data"])}
     compose.define(**services)
@@ -92,7 +92,7 @@ def test_dev_keeps_the_pods_of_the_last_release_until_their_service_changes(clus
         assert done.code == 0, done.err
         return {name: row["ID"] for name, row in compose.containers().items()}
 
-    before = deploy(env={"PYTHONPATH": str(last_release / "src")})
+    before = deploy(env={"PYTHONPATH": str(fourth_release / "src")})
     assert deploy() == before
     until(lambda: folder.shell("worker", "nslookup -type=a site. 127.0.0.11").code == 0, 60)
     services["worker"]["ulimits"] = {"core": 0}

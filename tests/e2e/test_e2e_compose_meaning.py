@@ -172,15 +172,15 @@ networks: {{back: }}
     project.sextant("compose", "down")
 
 
-def test_a_project_of_the_last_release_keeps_its_place_and_data(cluster, last_release):
+def test_a_project_of_the_fourth_release_keeps_its_place_and_data(cluster, fourth_release):
     if cluster.root.stat().st_uid:
-        last_release = shutil.copytree(last_release / "src", cluster.root / "release/src").parent
+        fourth_release = shutil.copytree(fourth_release / "src", cluster.root / "release/src").parent
     service = (
         f"{{image: {IMAGE}, init: true, command: [httpd, -f, -h, /data], volumes: ['data:/data'], ports: ['5083:80']}}"
     )
     files = {"compose.yaml": f"services: {{my_db: {service}}}\nvolumes: {{data: }}"}
     old, new = Folder(cluster, "old", files), Folder(cluster, "new", files)
-    done = old.dev("--once", env={"PYTHONPATH": str(last_release / "src")})
+    done = old.dev("--once", env={"PYTHONPATH": str(fourth_release / "src")})
     assert done.code == 0, done.err
     old.sextant("compose", "exec", "my_db", "sh", "-c", "echo kept >/data/index.html")
     old.sextant("compose", "up", "-d")

@@ -40,10 +40,10 @@ def test_machines_are_upgraded_one_at_a_time_and_taken_back(last_release, tmp_pa
         kubectl.ok("get configmap", *(f"after-{host.name}" for host in cluster.hosts))
 
 
-def test_machines_of_the_last_release_join_and_are_not_left_behind_by_a_restore(last_release, tmp_path_factory):
+def test_machines_of_the_fourth_release_join_and_are_not_left_behind_by_a_restore(fourth_release, tmp_path_factory):
     if not (find_peer("etcd") and has_vxlan()):
         pytest.skip("needs etcd and VXLAN")
-    old = ("env", f"PYTHONPATH={last_release / 'src'}", *SEXTANT)
+    old = ("env", f"PYTHONPATH={fourth_release / 'src'}", *SEXTANT)
     with machines(tmp_path_factory.mktemp("mixed")) as cluster:
         first, second, _ = cluster.control_planes
         first.sextant("up", "--ha", "--detach", "--advertise-address", first.address, "--only", "node")

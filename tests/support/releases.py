@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-RELEASES = {"first": "a68e1eb", "second": "0e09729", "third": "2acaf782", "last": "fb7e2890"}
+RELEASES = {"first": "a68e1eb", "second": "0e09729", "third": "2acaf782", "fourth": "fb7e2890", "last": "89446eaf"}
 """Role to commit, oldest first. At a release, the last one gets its ordinal, and the new one becomes the last."""
 
 
@@ -26,6 +26,11 @@ def second_release(release_tree: Callable[[str], Path]) -> Path:
 @pytest.fixture(scope="session")
 def third_release(release_tree: Callable[[str], Path]) -> Path:
     return release_tree("third")
+
+
+@pytest.fixture(scope="session")
+def fourth_release(release_tree: Callable[[str], Path]) -> Path:
+    return release_tree("fourth")
 
 
 @pytest.fixture(scope="session")
