@@ -8,7 +8,9 @@ TIER ?= quick
 PYTEST_FLAGS ?=
 STEPS ?=
 AGAIN ?=
-PYTEST_ARGUMENTS = -m pytest -q -n $(WORKERS) --dist loadgroup --no-loadscope-reorder
+SINCE ?= origin/main
+PARALLEL = -n $(WORKERS) --dist loadgroup --no-loadscope-reorder
+PYTEST_ARGUMENTS = -m pytest -q $(PARALLEL)
 TEST_TOOLS = $(VENV)/.stamp $(if $(shell command -v npm),node_modules/.stamp)
 # named after the optimization level, so that a quick build for tests is never benchmarked
 NATIVE = build/native/.stamp$(SEXTANT_NATIVE_OPTIMIZATION)
@@ -17,7 +19,7 @@ unexport PYTHONDONTWRITEBYTECODE
 # make would search its built-in rules for a way to make each source file
 MAKEFLAGS += --no-builtin-rules
 .DEFAULT_GOAL := help
-.PHONY: help up down peers test test-all coverage check native bench docs site dist release-check
+.PHONY: help up down peers test test-long test-all coverage check native bench docs site dist release-check
 
 help:            ## this list
 	@grep -E '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*##/\t/'
@@ -34,6 +36,9 @@ peers: $(VENV)/.stamp ## install kubectl, helm, etcd, Prometheus and the other p
 
 test: $(TEST_TOOLS) ## the quick tests of every system; what this machine cannot run is skipped with a reason
 	$(BIN)/python $(PYTEST_ARGUMENTS) --tier $(TIER) $(PYTEST_FLAGS)
+
+test-long: $(TEST_TOOLS) $(VENV)/.site ## the long tests of what has changed since SINCE, by default origin/main
+	$(BIN)/python -m tests.support.long_tests --since $(SINCE) -q $(PARALLEL) $(PYTEST_FLAGS)
 
 test-all: $(TEST_TOOLS) $(VENV)/.site ## every test: long ones, virtual machines, and the unit tests on each Python (hours)
 	SEXTANT_LONG=1 $(BIN)/python $(PYTEST_ARGUMENTS) --tier all $(PYTEST_FLAGS)

@@ -14,12 +14,20 @@ from hypothesis.internal.conjecture import providers
 
 from tests.support.browsers import page
 from tests.support.clusters import api_cluster, kubectl, node_cluster, pods
-from tests.support.releases import each_release, last_release, release_tree, second_release, third_release
+from tests.support.releases import (
+    each_release,
+    fourth_release,
+    last_release,
+    release_tree,
+    second_release,
+    third_release,
+)
 from tests.support.stalls import steady_time
 
 __all__ = [
     "api_cluster",
     "each_release",
+    "fourth_release",
     "kubectl",
     "last_release",
     "node_cluster",
@@ -35,7 +43,6 @@ pytest_plugins = [
     "tests.support.engines",
     "tests.support.tiers",
     "tests.support.scheduling",
-    "tests.support.rotation",
     "tests.support.portable",
     "tests.support.cpu_times",
     "tests.support.resuming",

@@ -1,6 +1,7 @@
 """Run the steps that a release must pass, except those that have passed already.
 
-The record belongs to the version, not to a commit: after a fix, ``--again`` names what the fix touches.
+The record belongs to the version. Each result names the packages that have changed since the commits that it tested,
+and after a fix, ``--again`` names what the fix touches.
 docs/contributing/make-a-release.md describes the steps and the record.
 """
 
@@ -16,12 +17,14 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from sextant import __version__
+from tests.support.long_tests import PACKAGE, PEERS, ROOT, changed_since
 from tests.support.resuming import Results
-from tests.support.rotation import PEERS, PYTHONS, ROOT, SYSTEM_PACKAGES
 from tests.vm.layers import HOST_ARCHITECTURE
 from tests.vm.profiles import NFS_SERVER, PROFILES, Profile
 from tests.vm.profiles import PYTHONS as GUEST_PYTHONS
 
+PYTHONS = ("3.11", "3.12", "3.13", "3.14")
+SYSTEM_PACKAGES = {"vm-arm64": ["qemu-system-arm", "qemu-user-static"]}
 INTERRUPTED = 128 + signal.SIGINT
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 # Each of these would make a step check less than its name says. MAKEFLAGS carries the variables of make's command line.
@@ -54,6 +57,7 @@ use_wheel() {
   local wheels=("$RECORD"/../wheels/dist/*-"$2"-*.whl)
   [ -e "${wheels[0]}" ] || { echo "this step needs the step wheels" >&2; exit 1; }
   echo "${wheels[0]##*/} is from the step wheels, $(<"$RECORD/../wheels/outcome.txt")"
+  cat "$RECORD/../wheels/commits.txt" >>"$RECORD/commits.txt"
   export "$1=${wheels[0]}"
 }
 """
@@ -106,7 +110,7 @@ def machine_step(profile: Profile) -> str:
         major, minor = GUEST_PYTHONS[profile.suite]
         lines.append(f"use_wheel SEXTANT_VM_WHEEL cp{major}{minor}")
     lines.append(f"scripts/install_system_packages.sh {' '.join(SYSTEM_PACKAGES.get(machine, []))}")
-    lines.append(f"run_tests tests/vm --tier all --slice {machine} -k {profile.name} --capture=tee-sys")
+    lines.append(f"run_tests tests/vm --tier all -k '{profile.name}] or [{profile.name}-' --capture=tee-sys")
     return "\n".join(lines)
 
 
@@ -118,12 +122,26 @@ class Step:
         self._script = script
         self._folder = folder
         self._outcome = folder / "outcome.txt"
+        self._commits = folder / "commits.txt"
 
     def outcome(self) -> str:
         return self._outcome.read_text().strip() if self._outcome.exists() else "not run"
 
     def has_passed(self) -> bool:
         return self.outcome().startswith("passed")
+
+    def changes(self) -> str:
+        """Name what differs from the tested commits. A step that resumed, or took an earlier wheel, tested several."""
+        try:
+            commits = set(self._commits.read_text().split())
+            changed = {package_of(path) for commit in commits for path in changed_since(commit)}
+        except (FileNotFoundError, subprocess.CalledProcessError):
+            return "unknown, since the tested commit is not found"
+        return " ".join(sorted(changed)) or "nothing"
+
+    def describe(self) -> str:
+        line = f"{self.name:14}{self.outcome()}"
+        return f"{line}; changed since: {self.changes()}" if self._outcome.exists() else line
 
     def forget(self, what: str) -> bool:
         """Forget this step, or the passes of the tests whose names start so. Return whether either applied."""
@@ -140,11 +158,21 @@ class Step:
         self._folder.mkdir(parents=True, exist_ok=True)
         when = f"at {commit}, {datetime.now(UTC):%Y-%m-%d %H:%M} UTC"
         self._outcome.write_text(f"unfinished {when}\n")
+        is_resumed = bool(Results(self._folder).passed())
+        with self._commits.open("a" if is_resumed else "w") as commits:
+            commits.write(f"{commit}\n")
         variables = {name: value for name, value in os.environ.items() if name not in NARROWING_VARIABLES}
         variables |= {"RECORD": str(self._folder), "PYTHON": sys.executable}
         script = f"{FUNCTIONS}\necho '== {self.name} {when}'\n{self._script}"
         code = run_logged(script, variables, self._folder / "log.txt")
         self._outcome.write_text(f"{'failed' if code else 'passed'} {when}\n")
+
+
+def package_of(path: str) -> str:
+    """Return a source's package, and for any other file its entry at the top of the checkout."""
+    if path.startswith(PACKAGE):
+        return "sextant." + path.removeprefix(PACKAGE).partition("/")[0].removesuffix(".py")
+    return path.partition("/")[0]
 
 
 def run_logged(script: str, variables: Mapping[str, str], log: Path) -> int:
@@ -189,7 +217,7 @@ def record_folder() -> Path:
 
 
 def summary(all_steps: list[Step]) -> str:
-    lines = [f"{step.name:14}{step.outcome()}" for step in all_steps]
+    lines = [step.describe() for step in all_steps]
     passed = sum(step.has_passed() for step in all_steps)
     lines.append(f"{passed} of {len(all_steps)} steps have passed. The record is in {record_folder()}")
     return "".join(f"{line}\n" for line in lines)

@@ -1,6 +1,6 @@
 """A pytest plugin that sorts the tests into three tiers by their markers, and selects among them.
 
-``quick`` is ``make test``, ``ci`` is what ``.ci/run`` adds, and ``long`` takes turns there (``rotation``). A test
+``quick`` is ``make test``, ``ci`` is what ``.ci/run`` adds, and ``long`` is ``make test-long``. A test
 without a marker is ``ci`` in the folders whose tests need a running cluster or the originals' programs, and
 otherwise quick. ``long(but_every=4)`` leaves a parametrized test's first, fifth, ... case in the tier around it.
 
