@@ -1,27 +1,24 @@
 """Runs the supervisor's commands on the files of a container, whether that runs or not."""
 
-import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Sequence
 from http import HTTPStatus
-
-import orjson
 
 from sextant.api._projects import State, replica_of
 from sextant.api.docker_annotations import FILES_OF, KEEP_FILES, USER, files_owner
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import suppress_status
+from sextant.client._remotecommand import STDOUT, V5, communicate, input_of
 from sextant.client.resources import PODS
 from sextant.client.rest import DeleteOptions, RestClient
 from sextant.dev.errors import DevError
 from sextant.foundation._waiting import Patience
 from sextant.foundation.jsonio import JSONMapping, JSONObject
-from sextant.wire.http.messages import UpgradeRefusedError, WebSocket
+from sextant.wire.http.messages import UpgradeRefusedError
 
 _BUSYBOX = "/.sextant/busybox"
 _SUPERVISOR = (_BUSYBOX, "sh", "/.sextant/supervisor.sh")
-_STDIN, _STDOUT, _STDERR, _STATUS, _CLOSE = b"\x00", b"\x01", b"\x02", b"\x03", b"\xff"
-_PIECE_BYTES = 32 << 10
+_COMPLAINT_BYTES = 500
 _MAX_BYTES = 256 << 20
 _START_SECONDS = 120
 _READER_SECONDS = 900
@@ -33,41 +30,25 @@ async def execute(client: RestClient, pod: JSONObject, container: str, arguments
     query += [(stream, "true") for stream in ("stdin", "stdout", "stderr")]
     path = PODS.path(meta.namespace(pod), meta.name(pod), "exec")
     try:
-        socket = await client.websocket(path, query, subprotocols=["v5.channel.k8s.io"])
+        socket = await client.websocket(path, query, subprotocols=[V5])
     except UpgradeRefusedError as error:
         raise DevError(f"the container cannot be reached: {error}") from error
-    sending = asyncio.create_task(_send(socket, data))
-    try:
-        return await _receive(socket)
-    finally:
-        sending.cancel()
-        await asyncio.wait([sending])
-        await socket.close()
+    output, complaint = bytearray(), bytearray()
 
+    def collect(channel: int, content: bytes) -> None:
+        if channel == STDOUT:
+            output.extend(content)
+        else:
+            complaint.extend(content[: _COMPLAINT_BYTES - len(complaint)])
+        if len(output) > _MAX_BYTES:
+            raise DevError(f"they have over {_MAX_BYTES >> 20} MiB")
 
-async def _send(socket: WebSocket, data: bytes) -> None:
-    with contextlib.suppress(ConnectionError):  # the command has ended without reading all; its status tells how
-        for start in range(0, len(data), _PIECE_BYTES):
-            await socket.send(_STDIN + data[start : start + _PIECE_BYTES])
-        await socket.send(_CLOSE + _STDIN)
-
-
-async def _receive(socket: WebSocket) -> bytes:
-    output = bytearray()
-    complaint = b""
-    while isinstance(message := await socket.receive(), bytes):
-        channel, content = message[:1], message[1:]
-        if channel == _STDOUT:
-            output += content
-            if len(output) > _MAX_BYTES:
-                raise DevError(f"they have over {_MAX_BYTES >> 20} MiB")
-        elif channel == _STDERR:
-            complaint = (complaint + content)[:500]
-        elif channel == _STATUS and content:
-            if (status := orjson.loads(content)).get("status") != "Success":
-                raise DevError(complaint.decode(errors="replace").strip() or str(status.get("message")))
-            return bytes(output)
-    raise DevError("the container has ended")
+    status = await communicate(socket, collect, input_of(data))
+    if status is None:
+        raise DevError("the container has ended")
+    if status.get("status") != "Success":
+        raise DevError(complaint.decode(errors="replace").strip() or str(status.get("message")))
+    return bytes(output)
 
 
 @contextlib.asynccontextmanager

@@ -10,9 +10,10 @@ from sextant.cli._compose.errors import RefusalError
 from sextant.cli._compose.parsing import wants_terminal
 from sextant.cli._compose.runtime import NoContainerError
 from sextant.cli._compose.session import Container, Session
-from sextant.cli.kubectl._channels import PROTOCOLS, ExecError, Stdio, converse
+from sextant.cli.kubectl._channels import ExecError, Stdio, converse
 from sextant.cli.kubectl._written_sources import copying_back
 from sextant.cli.output import show
+from sextant.client._remotecommand import PROTOCOLS
 from sextant.client.resources import PODS
 from sextant.foundation import exit_codes
 from sextant.foundation.jsonio import JSONObject

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 import orjson
 
 from sextant.cli._compose.errors import RefusalError
-from sextant.cli.kubectl._channels import V5
+from sextant.client._remotecommand import V5
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.foundation.errors import SextantError

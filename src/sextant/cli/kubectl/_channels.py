@@ -1,8 +1,4 @@
-"""Connects the local terminal to a container's command over ``v5.channel.k8s.io``.
-
-Each message starts with a channel byte: 0 stdin, 1 stdout, 2 stderr, 3 the final Status, 4 terminal resize. 255 closes
-the channel named in its payload (version 5 only; in earlier ones stdin ends with the connection).
-"""
+"""Connects the local terminal to a container's command."""
 
 import asyncio
 import contextlib
@@ -10,7 +6,7 @@ import os
 import select
 import sys
 import threading
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from concurrent.futures import Future
 from typing import IO, NamedTuple
 
@@ -18,15 +14,11 @@ import orjson
 
 from sextant.cli._linux_only import is_linux
 from sextant.cli.kubectl.terminal import Terminal
+from sextant.client._remotecommand import END_OF_INPUT, PIECE, RESIZE, STDIN, STDOUT, Messages, communicate
 from sextant.foundation import exit_codes
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import WebSocket
-
-V5 = "v5.channel.k8s.io"
-PROTOCOLS = (V5, "v4.channel.k8s.io")
-STDIN, STDOUT, STDERR, ERROR, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
-PIECE = 32 * 1024
 
 
 class ExecError(SextantError):
@@ -47,36 +39,20 @@ class Stdio(NamedTuple):
 
 async def converse(socket: WebSocket, stdio: Stdio, *, is_raw: bool = False) -> int:
     """Relay stdio until the server sends the command's exit code, and return that."""
+
+    def show(channel: int, content: bytes) -> None:
+        output = stdio.stdout if channel == STDOUT else stdio.stderr
+        output.write(content)
+        output.flush()
+
     with Terminal(is_raw=is_raw) as terminal:
-        async with asyncio.TaskGroup() as group:
-            writers = [group.create_task(_send_sizes(socket, terminal))] if is_raw else []
-            if stdio.stdin is not None:
-                writers.append(group.create_task(_send_input(socket, stdio.stdin)))
-            try:
-                status = await _receive(socket, stdio)
-            finally:
-                for writer in writers:
-                    writer.cancel()
-                await socket.close()
-    return _exit_code(status)
-
-
-async def _receive(socket: WebSocket, stdio: Stdio) -> JSONObject:
-    """Print the command's output and return the final Status."""
-    outputs = {STDOUT: stdio.stdout, STDERR: stdio.stderr}
-    status: JSONObject | None = None
-    while (message := await socket.receive()) is not None:
-        data = message.encode() if isinstance(message, str) else message
-        channel, content = data[0] if data else CLOSE, data[1:]
-        if channel in outputs and content:
-            outputs[channel].write(content)
-            outputs[channel].flush()
-        elif channel == ERROR and content:
-            status = orjson.loads(content)
-            break
+        inputs = [_sizes(terminal)] if is_raw else []
+        if stdio.stdin is not None:
+            inputs.append(_input(stdio.stdin))
+        status = await communicate(socket, show, *inputs)
     if status is None:
         raise ExecError("the connection ended before the command's exit code arrived")
-    return status
+    return _exit_code(status)
 
 
 def _exit_code(status: JSONObject) -> int:
@@ -88,15 +64,14 @@ def _exit_code(status: JSONObject) -> int:
     raise ExecError(str(status.get("message") or "the command could not be run"))
 
 
-async def _send_input(socket: WebSocket, descriptor: int) -> None:
-    with contextlib.suppress(ConnectionError):  # the command has ended without reading all; its status tells how
-        async for piece in read_input(descriptor):
-            await socket.send(bytes([STDIN]) + piece)
-        if socket.subprotocol == V5:
-            await socket.send(bytes([CLOSE, STDIN]))
+async def _input(descriptor: int) -> Messages:
+    async with contextlib.aclosing(read_input(descriptor)) as pieces:
+        async for piece in pieces:
+            yield bytes([STDIN]) + piece
+    yield END_OF_INPUT
 
 
-async def read_input(descriptor: int) -> AsyncIterator[bytes]:
+async def read_input(descriptor: int) -> AsyncGenerator[bytes, None]:
     """Yield chunks from a descriptor as they arrive. A regular file cannot be polled and is read directly."""
     if not is_linux():  # Windows polls only sockets, and macOS's kqueue does not report a file's end
         while piece := await _read_in_thread(descriptor):
@@ -140,6 +115,6 @@ def _read_in_thread(descriptor: int) -> "asyncio.Future[bytes]":
     return asyncio.wrap_future(piece)
 
 
-async def _send_sizes(socket: WebSocket, terminal: Terminal) -> None:
+async def _sizes(terminal: Terminal) -> Messages:
     async for columns, rows in terminal.sizes():
-        await socket.send(bytes([RESIZE]) + orjson.dumps({"Width": columns, "Height": rows}))
+        yield bytes([RESIZE]) + orjson.dumps({"Width": columns, "Height": rows})

@@ -8,8 +8,7 @@ from dataclasses import dataclass, replace
 from http import HTTPStatus
 from pathlib import PurePosixPath
 
-import orjson
-
+from sextant.client._remotecommand import PROTOCOLS, communicate, input_of
 from sextant.client.resources import PODS
 from sextant.client.rest import RestClient
 from sextant.dev.building import Artifact
@@ -23,8 +22,6 @@ from sextant.foundation.clock import timeout
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError, UpgradeRefusedError
 
-_STDIN, _STATUS = b"\x00", b"\x03"
-_PIECE_BYTES = 32 << 10
 _OUTPUT_BYTES = 1 << 16
 _SYNC_SECONDS = 30.0
 _HOOK_SECONDS = 600.0
@@ -119,23 +116,21 @@ class Container:
         return await self._execute(command, b"", _HOOK_SECONDS)
 
     async def _execute(self, command: Sequence[str], data: bytes, seconds: float) -> str:
-        """Run a command with ``data`` as its input, whose end is not signalled, and return the end of its output."""
+        """Run a command with ``data`` as its input, and return the end of its output."""
         path = PODS.path(self.pod["metadata"]["namespace"], self.pod["metadata"]["name"], "exec")
         query = [("container", self.status["name"]), *(("command", word) for word in command)]
         query += [(stream, "true") for stream in ("stdout", "stderr", *(["stdin"] if data else []))]
-        output = b""
+        inputs = [input_of(data)] if data else []
+        output = bytearray()
+
+        def keep_end(_channel: int, content: bytes) -> None:
+            del output[:-_OUTPUT_BYTES]
+            output.extend(content)
+
         try:
-            socket = await self.client.websocket(path, query, subprotocols=["v5.channel.k8s.io", "v4.channel.k8s.io"])
-            try:
-                async with timeout(self.client.clock, seconds):
-                    for start in range(0, len(data), _PIECE_BYTES):
-                        await socket.send(_STDIN + data[start : start + _PIECE_BYTES])
-                    while isinstance(message := await socket.receive(), bytes):
-                        if message[:1] == _STATUS and message[1:]:
-                            return _checked(orjson.loads(message[1:]), output.decode(errors="replace"))
-                        output = output[-_OUTPUT_BYTES:] + message[1:]
-            finally:
-                await socket.close()
+            socket = await self.client.websocket(path, query, subprotocols=PROTOCOLS)
+            async with timeout(self.client.clock, seconds):
+                status = await communicate(socket, keep_end, *inputs)
         except TimeoutError:
             raise SyncError(f"no answer within {seconds:g} s") from None
         except UpgradeRefusedError as error:
@@ -144,7 +139,9 @@ class Container:
             raise UnreachableError(f"its container does not run: {error}") from error
         except (TransportError, ConnectionError) as error:
             raise UnreachableError(str(error)) from error
-        raise SyncError("the container has ended")
+        if status is None:
+            raise SyncError("the container has ended")
+        return _checked(status, output.decode(errors="replace"))
 
 
 def pack(plan: SyncPlan) -> bytes:
