@@ -61,7 +61,10 @@ class RawSpdyTransport:
         self._stream = stream
 
     async def receive(self) -> bytes:
-        return await self._stream.read()
+        try:
+            return await self._stream.read()
+        except ConnectionError:  # a reset, after all that had arrived
+            return b""
 
     async def send(self, data: bytes) -> None:
         await self._stream.write(data)

@@ -6,6 +6,8 @@ from sextant.foundation._platform import limits
 
 RESERVED_FILES = 256
 MAX_OPEN_FILES = limits.MAX_OPEN_FILES
+SESSION_PATIENCE_SECONDS = 4 * 3600.0
+"""How long the client of an exec, attach or port-forward may leave output unread, as when a pager shows it."""
 _USUAL_OPEN_FILES = 1024
 
 

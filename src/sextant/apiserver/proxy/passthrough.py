@@ -22,6 +22,7 @@ from sextant.wire.http.messages import (
     UpgradeRefusedError,
     UpgradeResponse,
 )
+from sextant.wire.limits import SESSION_PATIENCE_SECONDS
 
 HEAD_TIMEOUT_SECONDS = 30.0
 MAX_PROXIED_BODY_BYTES = 64 * 1024 * 1024
@@ -90,18 +91,18 @@ async def forward_upgrade(context: RequestContext, upstream: Upstream, target: s
     async def serve(near: RawStream) -> None:
         await join(near, far)
 
-    return UpgradeResponse(serve, kept)
+    return UpgradeResponse(serve, kept, patience_seconds=SESSION_PATIENCE_SECONDS)
 
 
 async def join(near: RawStream, far: RawStream) -> None:
     """Copy bytes both ways between the client (``near``) and the upstream server (``far``).
 
-    When either side ends, both connections are closed.
+    When either side ends, both connections are closed. All that the server has sent before its end is passed on.
     """
     try:
         async with asyncio.TaskGroup() as group:
-            group.create_task(_copy(near, far), name="to upstream")
-            group.create_task(_copy(far, near), name="from upstream")
+            group.create_task(_copy_input(near, far), name="to upstream")
+            group.create_task(_copy_output(far, near), name="from upstream")
     except* _EndError:
         pass
     finally:
@@ -113,10 +114,18 @@ class _EndError(SextantError):
     """One direction of a tunnel has ended, which cancels the other."""
 
 
-async def _copy(source: RawStream, sink: RawStream) -> None:
+async def _copy_input(near: RawStream, far: RawStream) -> None:
     with contextlib.suppress(TransportError, ConnectionError):
-        while data := await source.read():
-            await sink.write(data)
+        while data := await near.read():
+            with contextlib.suppress(TransportError, ConnectionError):  # the server's last output may still be unread
+                await far.write(data)
+    raise _EndError
+
+
+async def _copy_output(far: RawStream, near: RawStream) -> None:
+    with contextlib.suppress(TransportError, ConnectionError):
+        while data := await far.read():
+            await near.write(data)
     raise _EndError
 
 

@@ -10,6 +10,7 @@ from typing import Final
 
 import orjson
 
+from sextant.client._remotecommand import PROTOCOLS
 from sextant.client.response_status import error_from_response
 from sextant.client.rest import JSON, RestClient
 from sextant.console.web.replies import UPSTREAM_ERRORS, as_status, data, document
@@ -21,7 +22,6 @@ from sextant.wire.http.messages import Request, Response, UpgradeRefusedError, W
 MAX_BODY_BYTES: Final = 3 << 20
 """The API server's own limit."""
 _MAX_DIFF_LINES: Final = 20_000
-_EXEC_PROTOCOLS: Final = ("v5.channel.k8s.io", "v4.channel.k8s.io")
 
 
 async def forward(client: RestClient, target: str, request: Request) -> Response:
@@ -100,16 +100,22 @@ async def _stream(client: RestClient, target: str, accept: str, browser: WebSock
 
 
 async def _exec(client: RestClient, target: str, browser: WebSocket) -> None:
-    container = await client.websocket(target, subprotocols=_EXEC_PROTOCOLS)
+    container = await client.websocket(target, subprotocols=PROTOCOLS)
     try:
-        await first_of(_copy(container, browser), _copy(browser, container))
+        await first_of(_copy_output(container, browser), _copy_input(browser, container))
     finally:
         await container.close()
 
 
-async def _copy(source: WebSocket, sink: WebSocket) -> None:
-    while (message := await source.receive()) is not None:
-        await sink.send(message)
+async def _copy_output(container: WebSocket, browser: WebSocket) -> None:
+    while (message := await container.receive()) is not None:
+        await browser.send(message)
+
+
+async def _copy_input(browser: WebSocket, container: WebSocket) -> None:
+    while (message := await browser.receive()) is not None:
+        with contextlib.suppress(ConnectionError):  # the command has ended, and its last output may still be unread
+            await container.send(message)
 
 
 async def _discard(socket: WebSocket) -> None:

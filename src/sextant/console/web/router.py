@@ -18,6 +18,7 @@ from sextant.console.web.replies import UPSTREAM_ERRORS, document, refusal
 from sextant.console.web.sessions import SESSION_SECONDS, Session, Sessions
 from sextant.wire.http.messages import Reply, Request, Response, WebSocketResponse
 from sextant.wire.http.pages import not_found, text_page
+from sextant.wire.limits import SESSION_PATIENCE_SECONDS
 from sextant.wire.web.assets import asset
 
 TOKEN_HEADER: Final = "x-sextant-token"  # noqa: S105 - the name of a header
@@ -67,7 +68,9 @@ class Router:
                 return await kubernetes.forward(session.client, target, request)
             is_table = "table" in request.websocket_protocols
             accept = "application/json;as=Table;g=meta.k8s.io;v=v1,application/json" if is_table else "*/*"
-            return WebSocketResponse(partial(kubernetes.relay, session.client, target, accept), PROTOCOL)
+            relay = partial(kubernetes.relay, session.client, target, accept)
+            patience = SESSION_PATIENCE_SECONDS if rest.endswith("/exec") else 0.0
+            return WebSocketResponse(relay, PROTOCOL, patience_seconds=patience)
         if (request.method, section) == ("GET", "findings"):
             return await self._findings(request, session)
         if handler := _WITH_OWN_RIGHTS.get((request.method, section)):

@@ -1,6 +1,7 @@
 """Socket options and families that not every system has."""
 
 import errno
+import os
 import socket
 import sys
 from contextlib import suppress
@@ -26,6 +27,16 @@ def unsent_bytes(descriptor: int) -> int:
         with suppress(OSError):  # not a TCP socket
             return int.from_bytes(fcntl.ioctl(descriptor, _SIOCOUTQNSD, bytes(4)), sys.byteorder)
     return 0
+
+
+def read_remaining(descriptor: int) -> bytes:
+    """Return the input that the kernel still has of a non-blocking socket's broken connection. Windows keeps none."""
+    pieces: list[bytes] = []
+    if sys.platform != "win32":
+        with suppress(OSError):  # the connection's error follows the last byte
+            while piece := os.read(descriptor, 65536):
+                pieces.append(piece)
+    return b"".join(pieces)
 
 
 class _ProactorSocket(socket.socket):

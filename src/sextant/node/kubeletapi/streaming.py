@@ -20,6 +20,7 @@ from sextant.wire.http.messages import (
     WebSocket,
     WebSocketResponse,
 )
+from sextant.wire.limits import SESSION_PATIENCE_SECONDS
 
 Message = bytes | str
 Translation = Callable[[Message], Message | None]
@@ -71,7 +72,11 @@ async def relay_websocket(url: str, protocol: str, far_protocol: str, *translati
     """
     async with _dialing(url) as (client, target):
         far = await client.websocket(target, subprotocols=[far_protocol])
-    return WebSocketResponse(lambda near: _closing(client, pump(near, far, *translations)), protocol)
+    return WebSocketResponse(
+        lambda near: _closing(client, pump(near, far, *translations)),
+        protocol,
+        patience_seconds=SESSION_PATIENCE_SECONDS,
+    )
 
 
 async def relay_spdy(request: Request, url: str) -> Reply:
@@ -88,10 +93,14 @@ async def relay_spdy(request: Request, url: str) -> Reply:
 
     if request.is_websocket:
         return WebSocketResponse(
-            lambda near: relay(spdy_transports.WebSocketSpdyTransport(near)), spdy_transports.TUNNEL_PROTOCOL
+            lambda near: relay(spdy_transports.WebSocketSpdyTransport(near)),
+            spdy_transports.TUNNEL_PROTOCOL,
+            patience_seconds=SESSION_PATIENCE_SECONDS,
         )
     chosen = spdy_transports.upgrade_headers(headers.get(spdy_transports.VERSION_HEADER))
-    return UpgradeResponse(lambda near: relay(spdy_transports.RawSpdyTransport(near)), chosen)
+    return UpgradeResponse(
+        lambda near: relay(spdy_transports.RawSpdyTransport(near)), chosen, patience_seconds=SESSION_PATIENCE_SECONDS
+    )
 
 
 async def _splice(near: spdy_transports.SpdyTransport, far: spdy_transports.SpdyTransport) -> None:

@@ -33,6 +33,7 @@ from sextant.wire.http.messages import (
     WebSocketResponse,
 )
 from sextant.wire.http.server import HttpServer, TCPListener
+from sextant.wire.limits import SESSION_PATIENCE_SECONDS
 
 STDIN, STDOUT, STDERR, ERROR, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
 # By whether it is a port-forward and whether it is a WebSocket; the first is for clients that name none.
@@ -99,13 +100,17 @@ class StreamingServer:
             return UpgradeResponse(
                 lambda stream: self._over_spdy(kind, message, spdy_transports.RawSpdyTransport(stream)),
                 spdy_transports.upgrade_headers(protocol),
+                patience_seconds=SESSION_PATIENCE_SECONDS,
             )
         if protocol == spdy_transports.TUNNEL_PROTOCOL:
             return WebSocketResponse(
-                lambda tunnel: self._over_spdy(kind, message, spdy_transports.WebSocketSpdyTransport(tunnel)), protocol
+                lambda tunnel: self._over_spdy(kind, message, spdy_transports.WebSocketSpdyTransport(tunnel)),
+                protocol,
+                patience_seconds=SESSION_PATIENCE_SECONDS,
             )
         ports = [int(p) for key in ("port", "ports") for text in request.query().get(key, []) for p in text.split(",")]
-        return WebSocketResponse(partial(self._over_channels, kind, {**message, "queryPorts": ports}), protocol)
+        serve = partial(self._over_channels, kind, {**message, "queryPorts": ports})
+        return WebSocketResponse(serve, protocol, patience_seconds=SESSION_PATIENCE_SECONDS)
 
     async def _over_spdy(self, kind: str, message: Message, carrier: spdy_transports.SpdyTransport) -> None:
         if kind == "portforward":

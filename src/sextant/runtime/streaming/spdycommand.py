@@ -9,11 +9,11 @@ from sextant.cri.spdy_transports import COMMAND_PROTOCOL, SpdyTransport
 from sextant.foundation.clock import Clock, timeout
 from sextant.wire.http.messages import WebSocket
 from sextant.wire.http.spdy import DataReceived, Event, GoneAway, SpdyError, SpdyServer, StreamOpened, StreamReset
+from sextant.wire.limits import SESSION_PATIENCE_SECONDS
 
 MAX_PENDING = 256
 STREAMS_SECONDS = 30.0
 """How long a client may take to open the streams it asked for."""
-_LINGER_SECONDS = 5.0
 _CHANNELS = {"stdin": 0, "stdout": 1, "stderr": 2, "error": 3, "resize": 4}
 _CLOSE_STDIN = b"\xff\x00"
 
@@ -45,11 +45,17 @@ class SpdyCommand:
                         await self._complete.wait()
                 if self._wanted <= self._streams.keys():
                     await serve(self)
-                    # closing with unread input would reset the connection, and the client lose the end of the output
-                    await asyncio.wait([reading], timeout=_LINGER_SECONDS)
+                    # Only the client knows when it has read everything, so it closes first.
+                    discarding = group.create_task(self._discard_input())
+                    await asyncio.wait([reading], timeout=SESSION_PATIENCE_SECONDS)
+                    discarding.cancel()
                 reading.cancel()
         finally:
             await self._carrier.close()
+
+    async def _discard_input(self) -> None:
+        while True:
+            await self._inbox.get()
 
     async def receive(self) -> bytes | None:
         return await self._inbox.get()

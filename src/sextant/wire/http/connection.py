@@ -334,7 +334,10 @@ class Connection(asyncio.Protocol):
 
     def check(self, now: float) -> float:
         limits = self.state.limits
-        if self.outbound.is_stalled(now, limits.stall_seconds):
+        stall_seconds = limits.stall_seconds
+        if self._exchange is not None and self._exchange.raw is not None:
+            stall_seconds = max(stall_seconds, self._exchange.raw.patience_seconds)
+        if self.outbound.is_stalled(now, stall_seconds):
             self.state.stats.stalled += 1
             self.state.logger.debug("peer %s takes nothing: aborted", self.peer.address)
             self.abort()

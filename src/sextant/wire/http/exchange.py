@@ -333,18 +333,18 @@ class Exchange:
         if refusal is not None:
             await self._send(refusal)
             return
-        raw = await self._switch(fields)
+        raw = await self._switch(fields, reply.patience_seconds)
         if raw is not None:
             await serve_websocket(reply, raw, self._connection.state.limits.websocket_message_bytes, self._failed)
 
     async def _serve_raw(self, reply: UpgradeResponse) -> None:
-        raw = await self._switch(list(reply.headers))
+        raw = await self._switch(list(reply.headers), reply.patience_seconds)
         if raw is None:
             return
         await reply.serve(raw)
         await raw.close()
 
-    async def _switch(self, fields: list[tuple[str, str]]) -> RawConnection | None:
+    async def _switch(self, fields: list[tuple[str, str]], patience_seconds: float) -> RawConnection | None:
         """Send 101 Switching Protocols with the headers ``fields``, and return the raw connection.
 
         If the request did not ask for an upgrade, it sends 400 and returns None.
@@ -361,4 +361,5 @@ class Exchange:
         self._connection.outbound.write(heads.reply_head(101, fields))
         self._connection.outbound.flush()
         self.raw = self._connection.take_over()
+        self.raw.patience_seconds = patience_seconds
         return self.raw

@@ -177,6 +177,8 @@ class WebSocketResponse:
     serve: Callable[[WebSocket], Awaitable[None]]
     subprotocol: str = ""
     headers: list[tuple[str, str]] = field(default_factory=list)
+    patience_seconds: float = 0.0
+    """As in ``UpgradeResponse``. The peer also has this long to answer the close frame."""
 
 
 @dataclass(slots=True)
@@ -185,6 +187,8 @@ class UpgradeResponse:
 
     serve: Callable[[RawStream], Awaitable[None]]
     headers: list[tuple[str, str]] = field(default_factory=list)
+    patience_seconds: float = 0.0
+    """How long the peer may leave output unread, also at the end, if the server's own limits are too short."""
 
 
 Reply = Response | StreamingResponse | WebSocketResponse | UpgradeResponse

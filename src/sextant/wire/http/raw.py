@@ -1,12 +1,26 @@
-"""The raw duplex stream after an upgrade, for both sides of a connection."""
+"""The raw duplex stream after an upgrade, for both sides of a connection.
+
+If one side closes while the other still writes, the kernel resets the connection, which can lose the last output in two
+places. The closing side's kernel drops what it has not sent: so ``close`` can wait until all is sent. The other side's
+transport stops reading at its first failed write: so what has arrived by then is read from the socket directly.
+"""
 
 import asyncio
+import contextlib
 import sys
 from collections.abc import Callable
 
+from sextant.foundation._platform.sockets import read_remaining, unsent_bytes
 from sextant.wire.http.outbound import WriteBuffer
 
 READ_AHEAD_BYTES = 256 * 1024
+_POLL_SECONDS = 0.05
+
+
+def is_being_cancelled() -> bool:
+    """Whether the current task is cleaning up after a cancellation, and so must not wait long."""
+    task = asyncio.current_task()
+    return task is not None and task.cancelling() > 0
 
 
 class RawConnection(asyncio.Protocol):
@@ -26,12 +40,15 @@ class RawConnection(asyncio.Protocol):
         self._outbound = outbound
         self._buffer = bytearray(early)
         self._on_lost = on_lost
+        self.patience_seconds = 0.0
+        """How long ``close`` waits for the peer to take the output."""
+        self._is_discarding = False
         self._ended = False
         self._error: Exception | None = None
         self._reader: asyncio.Future[None] | None = None
         # Asked for now: asyncio's TLS transport forgets it when it is closed, which may be before the peer's end
         # arrives.
-        self._keeps_writing_after_eof = transport.get_extra_info("ssl_object") is None
+        self._is_plain = transport.get_extra_info("ssl_object") is None
         transport.set_protocol(self)
         transport.resume_reading()
 
@@ -53,7 +70,7 @@ class RawConnection(asyncio.Protocol):
         return data
 
     async def write(self, data: bytes) -> None:
-        if self._outbound.is_lost:
+        if self._outbound.is_lost or self._transport.is_closing():
             raise ConnectionResetError("the peer has closed the connection")
         self._outbound.write(data)
         await self._outbound.drain()
@@ -62,15 +79,37 @@ class RawConnection(asyncio.Protocol):
 
     async def close(self) -> None:
         """Flush the written data and close the connection."""
+        if self.patience_seconds and not self._ended and not is_being_cancelled():
+            await self._linger()
         if not self._outbound.is_lost:
             await self._outbound.drain()
             if not self._transport.is_closing():  # see ClientConnection.close
                 self._transport.close()
 
+    async def _linger(self) -> None:
+        """Discard input until all output has left this machine's buffers, or the peer has stopped sending."""
+        self._is_discarding = True
+        self._transport.resume_reading()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(self.patience_seconds):
+                while self._has_output_at_risk():  # noqa: ASYNC110 - the kernel has no event for it
+                    await asyncio.sleep(_POLL_SECONDS)  # noqa: TID251 - sockets run in real time
+
+    def _has_output_at_risk(self) -> bool:
+        if self._ended or self._transport.is_closing():
+            return False
+        return bool(self._outbound.pending or unsent_bytes(self._descriptor()))
+
+    def _descriptor(self) -> int:
+        sock = self._transport.get_extra_info("socket")
+        return -1 if sock is None else int(sock.fileno())
+
     def abort(self) -> None:
         self._transport.abort()
 
     def data_received(self, data: bytes) -> None:
+        if self._is_discarding:
+            return
         if sys.platform == "win32":
             data = bytes(data)  # after a pause, the proactor loop passes a bytearray
         self._buffer += data
@@ -81,9 +120,11 @@ class RawConnection(asyncio.Protocol):
     def eof_received(self) -> bool:
         self._ended = True
         self._wake()
-        return self._keeps_writing_after_eof
+        return self._is_plain
 
     def connection_lost(self, exc: Exception | None) -> None:
+        if isinstance(exc, ConnectionError) and self._is_plain:
+            self._buffer += read_remaining(self._descriptor())
         self._ended = True
         self._error = exc
         self._outbound.lose()

@@ -1,9 +1,11 @@
 """A WebSocket over any raw stream: the same class on the server, the client and in-process."""
 
 import asyncio
+import contextlib
 from collections import deque
 
 from sextant.wire.http.messages import RawStream
+from sextant.wire.http.raw import is_being_cancelled
 from sextant.wire.http.ws import Closed, WebSocketCore
 
 CLOSE_SECONDS = 2.0
@@ -17,7 +19,8 @@ class WebSocketStream:
     and ``send`` raises ConnectionResetError.
     """
 
-    def __init__(self, raw: RawStream, core: WebSocketCore, subprotocol: str) -> None:
+    def __init__(self, raw: RawStream, core: WebSocketCore, subprotocol: str, patience_seconds: float = 0.0) -> None:
+        self._patience_seconds = patience_seconds
         self._raw = raw
         self._core = core
         self._subprotocol = subprotocol
@@ -48,12 +51,16 @@ class WebSocketStream:
         await self._raw.write(self._core.send(message))
 
     async def close(self, code: int = 1000, reason: str = "") -> None:
-        """Send a close frame, wait briefly for the peer's, and close the connection. Idempotent."""
+        """Send a close frame, wait for the peer's, and close the connection. Idempotent.
+
+        The peer's frame proves that it has read everything. Without ``patience_seconds``, the wait is brief.
+        """
+        seconds = CLOSE_SECONDS if is_being_cancelled() else max(CLOSE_SECONDS, self._patience_seconds)
         try:
             frame = self._core.close(code, reason)
             if frame:
                 await self._raw.write(frame)
-            async with asyncio.timeout(CLOSE_SECONDS):
+            async with asyncio.timeout(seconds):
                 await self._await_close()
         except (ConnectionError, TimeoutError):
             pass  # a peer that is gone or mute cannot say goodbye
@@ -91,7 +98,5 @@ class WebSocketStream:
             else:
                 self._messages.append(event)
         if reply:
-            try:
+            with contextlib.suppress(ConnectionError):  # the peer has closed, but more of its messages may be unread
                 await self._raw.write(reply)
-            except ConnectionError:
-                self._closed = self._closed or Closed(1006, "")

@@ -125,14 +125,14 @@ export default async function terminal({ object, query, signal }) {
       [screen.resize ? "tty" : "stderr"]: "true",
     });
     for (const word of SHELL) parameters.append("command", word);
-    let ending = "The shell has ended.";
+    let ending = "The connection ended before the shell's exit code arrived.";
     const session = connect(
       `${pathTo("pods", namespace, pod.metadata.name, "exec")}?${parameters}`,
       signal,
       (message) => {
         if (message[0] !== STATUS) screen.write(message.subarray(1));
         else if (message.length > 1)
-          ending = JSON.parse(new TextDecoder().decode(message.subarray(1))).message ?? ending;
+          ending = JSON.parse(new TextDecoder().decode(message.subarray(1))).message ?? "The shell has ended.";
       },
     );
     socket = session.socket;
