@@ -32,6 +32,7 @@ from sextant.dev.approval import Approver
 from sextant.dev.assembly import assemble
 from sextant.dev.backing_services import wait_for_backing_services
 from sextant.dev.building import Artifact, input_snapshot
+from sextant.dev.compose._required_mounts import require_mounts
 from sextant.dev.compose.completion import for_review
 from sextant.dev.debugging.session import DebugSession
 from sextant.dev.deploying import Applied, Deployer, is_pruned
@@ -185,6 +186,7 @@ class Pipeline:
 
     async def _check(self, release: Release, last: Release | None) -> None:
         """Tell what is new to warn of, and raise unless the objects are approved and the node can run them."""
+        require_mounts(release.project.contents.compose, release.project.objects)
         for warning in release.project.warnings:
             if not last or warning not in last.project.warnings:
                 self.progress(f"warning: {warning}")

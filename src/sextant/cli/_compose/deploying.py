@@ -26,6 +26,7 @@ from sextant.dev._services.overrides import for_one_off, scaled
 from sextant.dev._services.pipeline import Convergence, ServicePipeline
 from sextant.dev._updates import UpdateRecorder
 from sextant.dev.building import BuildOptions, parse_dockerfile
+from sextant.dev.compose._required_mounts import require_mounts_of_existing
 from sextant.dev.compose._starting import wait_for
 from sextant.dev.errors import DevError
 from sextant.dev.loop import WatchLoop, announce
@@ -174,12 +175,20 @@ async def _placed(session: Session, options: DevOptions) -> AsyncIterator[tuple[
 async def _run_pipeline(
     session: Session, definition: Definition, names: list[str], how: Convergence
 ) -> ServicePipeline:
+    await _check_kept(session, definition, names, how)
     options = service_options(session, lambda: definition, names)
     async with _placed(session, options) as (target, cache):
         await _build_contexts(session, options, target, cache, how)
         pipeline = ServicePipeline(options, target, session.client, cache, how, session.output.event)
         await pipeline.clean_up(await pipeline.run())
     return pipeline
+
+
+async def _check_kept(session: Session, definition: Definition, names: list[str], how: Convergence) -> None:
+    """Check the mounts of the containers that are started as they are. The pipeline checks those that it creates."""
+    if how.keeps_existing:
+        kept = [service for service in await session.services(names) if service.name != how.withheld]
+        require_mounts_of_existing(definition.model, definition.boundary, kept)
 
 
 async def _build_contexts(
@@ -206,6 +215,7 @@ class _ServiceWatch(WatchLoop):
 
 
 async def _watch(session: Session, define: Callable[[], Definition], names: list[str], how: Convergence) -> None:
+    await _check_kept(session, define(), names, how)
     options = replace(service_options(session, define, names), may_sync=True)
     how = replace(how, building=Building.ALWAYS)  # edits are synced on top of an image of the present files
     async with _placed(session, options) as (target, cache):

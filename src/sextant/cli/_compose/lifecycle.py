@@ -26,6 +26,7 @@ async def start(session: Session, flags: SimpleNamespace) -> None:
         raise RefusalError(f'service "{absent[0]}" has no container to start')
     if not services:
         raise RefusalError(f'no container found for project "{session.name}": not found')
+    _require_mounts(session, services)
     await _start_existing(session, [service.workload for service in services], flags.wait_timeout)
     if flags.wait:
         await wait_until_healthy(session, names, flags.wait_timeout)
@@ -44,12 +45,20 @@ async def restart(session: Session, flags: SimpleNamespace) -> None:
             others = [other for other in definition.services if other not in names]
             names += [other for other in others if definition.dependencies(other).get(name, {}).get("restart")]
     services = await session.services(names)
+    _require_mounts(session, services)
     for service in services:
         session.report(service, "Restarting")
     for wave in _dependents_first(services):
         await asyncio.gather(*(stop_service(session.client, service, flags.timeout) for service in wave))
     if services:
         await _start_existing(session, [_for_restart(service.workload) for service in services])
+
+
+def _require_mounts(session: Session, services: Sequence[ProjectService]) -> None:
+    from sextant.dev.compose._required_mounts import require_mounts_of_existing
+
+    if definition := session.definition:
+        require_mounts_of_existing(definition.model, definition.boundary, services)
 
 
 def _for_restart(workload: JSONObject) -> JSONObject:

@@ -4,7 +4,9 @@ import base64
 import copy
 import os
 import posixpath
+import shlex
 from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 
 from sextant.api import docker_annotations
@@ -20,6 +22,17 @@ from sextant.foundation.jsonio import JSONObject
 MAX_FILE_BYTES = 1 << 20
 """The API's limit for a Secret or ConfigMap."""
 _READABLE, _EXECUTABLE = 0o444, 0o111
+_SHARED_MEMORY = "/dev/shm"  # noqa: S108 - in the container
+_ENGINE_SOCKETS = {"docker.sock", "docker.sock.raw", "podman.sock"}
+
+
+@dataclass(frozen=True, slots=True)
+class MissingMount:
+    """A writable mount that the service with the key ``service`` does not get. ``target`` is empty if it is unknown."""
+
+    service: str
+    target: str
+    problem: str
 
 
 class Mounter:
@@ -27,7 +40,8 @@ class Mounter:
 
     ``files`` are those that were copied into objects. ``bind_mounts`` has, by service key, each mounted path of this
     machine with its path in the container, and ``written`` those of the paths that containers can write.
-    ``external_claims`` are the names of the claims of ``external`` volumes.
+    ``external_claims`` are the names of the claims of ``external`` volumes. A service with a mount in ``missing`` must
+    not be started; that list stays empty for other clusters than the local one.
     """
 
     def __init__(self, model: Model, boundary: Boundary, warnings: list[str], *, is_local: bool) -> None:
@@ -38,17 +52,20 @@ class Mounter:
         self.bind_mounts: dict[str, list[tuple[Path, str]]] = {}
         self.written: list[Path] = []
         self.external_claims: set[str] = set()
+        self.missing: list[MissingMount] = []
 
     def mount_all(self, service: Service, replicas: int) -> None:
         self.bind_mounts[service.key] = []
         service.take("volumes")
         entries = {entry["target"]: (lender, entry) for lender, entry in self._entries(service, service.key)}
         service.take("volumes_from")
+        sourced = [target for target, (lender, entry) in entries.items() if lender == service.key and "source" in entry]
         for target, (lender, entry) in entries.items():
-            if not target.startswith("/") or target == "/":
-                service.warn(f"ignoring the mount at {target!r}, which must be an absolute path other than /")
-                continue
             kind, read_only = entry.pop("type"), entry.pop("read_only", False)
+            if not target.startswith("/") or target == "/":
+                problem = f"the mount at {target!r}, which must be an absolute path other than /"
+                self._leave_out(service, target, problem, read_only=read_only)
+                continue
             del entry["target"]
             entry.pop("consistency", None)  # it concerns Docker for Mac alone
             if kind == "volume":
@@ -58,23 +75,42 @@ class Mounter:
             elif kind == "tmpfs":
                 _tmpfs(service, target, take(entry, "tmpfs.size"), read_only=read_only)
             else:
-                service.warn(f"ignoring the mount at {target}, which has the type {kind}")
+                problem = f"the mount at {target}, which has the type {kind}"
+                self._leave_out(service, target, problem, read_only=read_only or kind == "image")
                 continue
             service.warn_of_unread(entry, "volumes.")
+        lasting = [mount for mount in _mounts(service) if mount["mountPath"] in sourced]
+        self._mount_others(service)
+        for mount in (mount for mount in lasting if mount not in _mounts(service)):
+            problem = f"the mount at {mount['mountPath']}, where tmpfs, secrets or configs has another"
+            self._leave_out(service, mount["mountPath"], problem, read_only="readOnly" in mount)
+
+    def _mount_others(self, service: Service) -> None:
+        """Mount what other keys than ``volumes`` ask for."""
         for text in service.take("tmpfs", ()):
             _short_tmpfs(service, text)
-        if size := service.take("shm_size"):
-            _tmpfs(service, "/dev/shm", size, read_only=False)  # noqa: S108 - in the container
+        if not _is_mounted(service, _SHARED_MEMORY) and (size := service.take("shm_size")):
+            _tmpfs(service, _SHARED_MEMORY, size, read_only=False)
         for kind in ("secrets", "configs"):
             for entry in service.take(kind, ()):
                 self._file(service, kind, entry)
+
+    def _leave_out(self, service: Service, target: str, problem: str, *, read_only: bool) -> None:
+        service.warn(f"ignoring {problem}")
+        if not read_only:
+            self._note_missing(service, target, problem)
+
+    def _note_missing(self, service: Service, target: str, problem: str) -> None:
+        if self._is_local:
+            self.missing.append(MissingMount(service.key, target, problem))
 
     def _entries(self, service: Service, key: str) -> Iterator[tuple[str, JSONObject]]:
         """Yield the mounts of the service ``key``, each with the service that declares it. Borrowed ones come first."""
         declared = self._model.document["services"]
         for text in declared[key].get("volumes_from", ()):
             if text.partition(":")[0] not in declared:
-                service.warn(f"ignoring volumes_from {text}, which is not a service of the project")
+                problem = f"volumes_from {text}, which is not a service of the project"
+                self._leave_out(service, "", problem, read_only=text.endswith(":ro"))
         for lender, read_only in [*reversed(volumes.lenders_of(key, declared).items()), (key, False)]:
             for entry in declared[lender].get("volumes", ()):
                 yield lender, copy.deepcopy(entry) | ({"read_only": True} if read_only else {})
@@ -91,6 +127,9 @@ class Mounter:
                 source = self._boundary.root / options["device"] / sub_path
                 self._bind(service, source, entry, target, read_only=read_only or "ro" in flags)
                 return
+            if _is_stored_elsewhere(definition) and not (read_only or "ro" in flags):
+                remedy = "remove them for a local volume, or mount its storage here and bind that with --allow-path"
+                self._note_missing(service, target, f"the volume {key} needs its driver or driver_opts: {remedy}")
             full_name = definition.pop("name")
             volume = volumes.claimed_volume(volumes.object_name(full_name))
             if definition.get("external"):
@@ -135,7 +174,13 @@ class Mounter:
     def _bind(self, service: Service, source: Path, entry: JSONObject, target: str, *, read_only: bool) -> None:
         take(entry, "bind.selinux")  # the specification has it ignored where SELinux is not in use
         may_create = take(entry, "bind.create_host_path") is not False
-        if not self._is_allowed(service, source, f"the bind mount at {target}"):
+        try:
+            self._boundary.check(source, "the path")
+        except OutsideProjectError as error:
+            if _ENGINE_SOCKETS.isdisjoint((source.name, posixpath.basename(target))):
+                self._leave_out(service, target, f"the bind mount at {target}: {error}", read_only=read_only)
+            else:  # it holds no data
+                service.warn(f"ignoring Docker's socket at {target}, so calls to Docker's API will fail: {error}")
             return
         source = source.resolve()
         if not may_create and not os.path.lexists(source):
@@ -165,12 +210,20 @@ class Mounter:
         if read_only:
             return
         self.written.append(source)
-        if ".git" in source.relative_to(root).parts:
+        git, git_target = source / ".git", posixpath.join(target, ".git")
+        if ".git" in source.relative_to(root).parts and not self._may_write_git(source):
             volumes.add_mount(service.template, volume, target, sub_path=sub_path, read_only=True)
-            service.warn(f"{target} is read-only, as Git runs commands that are named in {source}")
-        elif os.path.lexists(git := source / ".git") and not git.is_symlink():
+            problem = f"{target} is read-only, as Git runs commands that are named in {source}"
+            service.warn(problem)
+            remedy = f"mount it with ':ro', or add --allow-path {shlex.quote(str(source))}"
+            self._note_missing(service, target, f"{problem}: {remedy}")
+        elif git.exists() and not (git.is_symlink() or self._may_write_git(git) or _is_mounted(service, git_target)):
             inner = posixpath.join(sub_path, ".git")
-            volumes.add_mount(service.template, volume, posixpath.join(target, ".git"), sub_path=inner, read_only=True)
+            volumes.add_mount(service.template, volume, git_target, sub_path=inner, read_only=True)
+
+    def _may_write_git(self, path: Path) -> bool:
+        """Whether the user has allowed this part of a ``.git`` by name, and not just a folder around it."""
+        return any(".git" in allowed.parts and path.is_relative_to(allowed) for allowed in self._boundary.allowed)
 
     def _is_allowed(self, service: Service, path: Path, subject: str) -> bool:
         try:
@@ -232,6 +285,21 @@ class Mounter:
         kind, reference = ("secret", "secretName") if obj["kind"] == "Secret" else ("configMap", "name")
         volume = {"name": f"file-{volumes.digest(target)}", kind: {reference: name, "defaultMode": mode}}
         volumes.add_mount(service.template, volume, target, sub_path="content", read_only=True)
+
+
+def _mounts(service: Service) -> list[JSONObject]:
+    return list(service.container.get("volumeMounts", ()))
+
+
+def _is_mounted(service: Service, target: str) -> bool:
+    return any(mount["mountPath"] == target for mount in _mounts(service))
+
+
+def _is_stored_elsewhere(volume: JSONObject) -> bool:
+    """Whether a volume's definition names storage, such as an NFS share, for which a claim is no substitute."""
+    options = volume.get("driver_opts", {})
+    has_device = bool(options.get("device")) and options.get("type") != "tmpfs"
+    return has_device or (volume.get("driver") or "local") != "local"
 
 
 def _mode_of(path: Path) -> int:

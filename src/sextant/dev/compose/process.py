@@ -11,7 +11,7 @@ from sextant.dev import workloads
 from sextant.dev.compose.service import Service
 from sextant.foundation.go.durations import parse_seconds
 
-_PULLED_GRACE_SECONDS = 10
+_DOCKER_GRACE_SECONDS = 10
 _PULL_POLICIES = {"always": "Always", "never": "Never", "missing": "IfNotPresent"}
 _NO_NEW_PRIVILEGES = ("no-new-privileges", "no-new-privileges:true", "no-new-privileges=true")
 _UNCONFINED = ("seccomp:unconfined", "seccomp=unconfined")  # as pods are by default
@@ -32,8 +32,8 @@ def describe_process(service: Service, *, is_local: bool) -> None:
         service.pod["shareProcessNamespace"] = True
     if (period := service.take("stop_grace_period")) is not None:
         service.pod["terminationGracePeriodSeconds"] = max(0, math.ceil(parse_seconds(period)))
-    elif not service.source:
-        service.pod["terminationGracePeriodSeconds"] = _PULLED_GRACE_SECONDS
+    else:
+        service.pod["terminationGracePeriodSeconds"] = _DOCKER_GRACE_SECONDS
     policy = service.take("pull_policy", "missing")
     service.container["imagePullPolicy"] = _PULL_POLICIES.get("missing" if service.source else policy, "IfNotPresent")
     if policy not in (("missing", "build", "never") if service.source else _PULL_POLICIES):

@@ -14,7 +14,7 @@ from sextant.dev.compose import lifecycle, network, volumes
 from sextant.dev.compose._isolation import network_labels, network_policies, shared_keys
 from sextant.dev.compose.builds import take_source
 from sextant.dev.compose.health import add_health_probes
-from sextant.dev.compose.mounts import Mounter
+from sextant.dev.compose.mounts import MissingMount, Mounter
 from sextant.dev.compose.process import describe_process
 from sextant.dev.compose.service import Service, unread_keys
 from sextant.dev.composefile.loading import Model
@@ -72,6 +72,7 @@ class Translation:
     """Whether it has a volume that other projects may use too."""
     namespace_labels: dict[str, str] = field(default_factory=dict)
     """What its namespace needs to be on its networks."""
+    missing_mounts: list[MissingMount] = field(default_factory=list)
 
     @property
     def pulled_images(self) -> list[str]:
@@ -130,6 +131,7 @@ class _Translator:
                 result.warnings.append(f"network {key}: ignoring {', '.join(keys)}{hint}")
         result.sources = [self._with_bind_mounts(source, services) for source in result.sources]
         result.objects += self._mounter.objects
+        result.missing_mounts = self._mounter.missing
         result.is_shared = bool(shared_keys(self._model.document, "volumes"))
         if result.is_exact:
             result.objects += network_policies(self._model.document, services)

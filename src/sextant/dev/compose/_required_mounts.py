@@ -1,0 +1,49 @@
+"""Keeps a service from starting without a writable mount that it names: what it wrote there would be lost."""
+
+from collections.abc import Iterable, Sequence
+
+from sextant.api._projects import ProjectService, resource_name
+from sextant.dev.boundary import Boundary
+from sextant.dev.compose.mounts import Mounter
+from sextant.dev.compose.service import Service
+from sextant.dev.compose.translation import Translation
+from sextant.dev.composefile.loading import Model
+from sextant.dev.errors import DevError
+from sextant.foundation.jsonio import JSONObject
+
+_REFUSAL = "nothing is started, as a service would lack a mount that it may write to:"
+
+
+def require_mounts(translation: Translation, objects: Sequence[JSONObject]) -> None:
+    """Raise if one of the translation's workloads among ``objects`` lacks a writable mount."""
+    workloads = (obj for obj in translation.objects if obj["kind"] in ("Deployment", "Job") and obj in objects)
+    deployed = {obj["metadata"]["name"] for obj in workloads}
+    missing = (mount for mount in translation.missing_mounts if resource_name(mount.service) in deployed)
+    _refuse([f"service {mount.service}: {mount.problem}" for mount in missing])
+
+
+def require_mounts_of_existing(model: Model, boundary: Boundary, services: Iterable[ProjectService]) -> None:
+    """Raise if a service was created without such a mount, as releases up to 0.3.0 did after a warning."""
+    problems = []
+    for service in (service for service in services if service.name in model.document["services"]):
+        container = service.workload["spec"]["template"]["spec"]["containers"][0]
+        mounted = {mount["mountPath"] for mount in container.get("volumeMounts") or ()}
+        problems += [
+            f"service {service.name} was created without its mount at {target}: save any files there with 'cp', "
+            "then recreate it with 'up', and --allow-path for a path outside the project"
+            for target in sorted(_targets_at_risk(model, boundary, service.name) - mounted)
+        ]
+    _refuse(problems)
+
+
+def _targets_at_risk(model: Model, boundary: Boundary, key: str) -> set[str]:
+    """Return the paths of the service's writable mounts that are missing unless a flag allows them."""
+    mounter = Mounter(model, Boundary(boundary.root), [], is_local=True)
+    scratch = Service(key, resource_name(key), {}, [], template={"spec": {"containers": [{}]}})
+    mounter.mount_all(scratch, replicas=1)
+    return {mount.target for mount in mounter.missing if mount.target}
+
+
+def _refuse(problems: list[str]) -> None:
+    if problems:
+        raise DevError("\n  ".join([_REFUSAL, *problems]))
