@@ -3,7 +3,6 @@
 Property tests give the same examples every time, unless ``--hypothesis-profile explore`` is given.
 """
 
-import gc
 import os
 import signal
 from pathlib import Path
@@ -40,6 +39,7 @@ __all__ = [
 ]
 
 pytest_plugins = [
+    "tests.support.collecting",
     "tests.support.engines",
     "tests.support.tiers",
     "tests.support.scheduling",
@@ -47,6 +47,7 @@ pytest_plugins = [
     "tests.support.cpu_times",
     "tests.support.resuming",
     "tests.support.skips",
+    "tests.support.skip_summary",
     "tests.support.temporary_folders",
 ]
 
@@ -75,14 +76,3 @@ def pytest_configure(config: pytest.Config) -> None:
         # Hypothesis parses every imported source file for constants to draw, and has no setting against it. That is
         # slow, and makes the examples depend on the tests that ran before.
         pytest.MonkeyPatch().setattr(providers, "is_local_module_file", lambda _path: False)
-
-
-def pytest_collection() -> None:
-    gc.disable()  # nearly all that importing the tests allocates stays alive
-
-
-def pytest_collection_finish() -> None:
-    """Keep modules and tests out of later collections, each of which would stall the servers under test."""
-    gc.freeze()
-    gc.set_threshold(50_000, 20, 20)  # as in the `sextant` command
-    gc.enable()

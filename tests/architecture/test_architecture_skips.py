@@ -1,10 +1,14 @@
-"""``--strict-skips`` fails every kind of unlisted skip, also under xdist, and nothing else."""
+"""``--strict-skips`` fails every kind of unlisted skip, also under xdist, and nothing else. Skips are summed up."""
 
+import os
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+
+from tests.support import skip_summary
+from tests.support.peers import needs_peer
 
 TESTS = """
 import pytest
@@ -38,3 +42,29 @@ def test_unlisted_skips_fail_only_when_asked(tmp_path, flags, code, summary):
     done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
     assert done.returncode == code, done.stdout + done.stderr
     assert done.stdout.splitlines()[-1].startswith(summary), done.stdout
+
+
+def test_skips_are_counted_by_cause_under_their_remedy():
+    reasons = ["needs Linux", *["kubectl is not installed"] * 3, "not installed: runc, nft", "helm is not installed"]
+    assert skip_summary.summary(reasons) == [
+        "To run these, run `make peers`",
+        "     3  kubectl is not installed",
+        "     1  helm is not installed",
+        "These do not apply to this machine",
+        "     1  needs Linux",
+        "To run these, run `sudo scripts/install_system_packages.sh`",
+        "     1  not installed: runc, nft",
+    ]
+
+
+@pytest.mark.root
+@needs_peer("setpriv")
+def test_root_without_privileges_skips_what_needs_them(tmp_path):
+    (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers = root\n")
+    (tmp_path / "test_a.py").write_text("import pytest\n@pytest.mark.root\ndef test_mounts(): assert False\n")
+    as_in_a_container = ["setpriv", "--bounding-set=-sys_admin", "--inh-caps=-all"]
+    plugins = ["-p", "tests.support.skips", "-p", "tests.support.skip_summary"]
+    command = [*as_in_a_container, sys.executable, "-m", "pytest", "-q", *plugins]
+    env = os.environ | {"PYTHONPATH": str(Path(__file__).parents[2]), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    output = subprocess.check_output(command, cwd=tmp_path, env=env, text=True)
+    assert "`docker run --privileged`\n     1  root may not make namespaces and mounts here\n" in output

@@ -9,6 +9,7 @@ import pytest
 
 from sextant.testing.ports import free_port
 from tests.support.demos import ROOT, Demo, demos, matches, missing_for
+from tests.support.privileges import why_unprivileged
 
 # Each starts a cluster to show what other quick tests check too.
 LONG_PAGES = {
@@ -63,7 +64,7 @@ class DemoShell:
         """The output of each step, with the examples of ``tree``."""
         (self.directory / "examples").symlink_to(tree / "examples")
         marker = "@@@ next step @@@"
-        port = "" if os.geteuid() == 0 else f"--port {free_port()}"  # root has a network of its own
+        port = f"--port {free_port()}" if why_unprivileged() else ""  # root has a network of its own
         for name, text in demo.files:
             (self.directory / name).parent.mkdir(exist_ok=True)
             (self.directory / name).write_text(text)
@@ -89,7 +90,7 @@ class DemoShell:
         script = self._script("demo.sh", [*setup, *body, *ending])
         if "simulated" in demo.kinds:
             script = self._script("outer.sh", ["ip link set lo up 2>/dev/null", "exec sextant test -- bash demo.sh"])
-        private = ["unshare", "--net"] if os.geteuid() == 0 else []
+        private = [] if why_unprivileged() else ["unshare", "--net"]
         path = f"{Path(sys.prefix) / 'bin'}:{os.environ['PATH']}"
         environment = {"PATH": path, "HOME": str(self.directory), "SEXTANT_DATA_DIR": str(self.data), "LANG": "C.UTF-8"}
         if search_path := os.environ.get("PYTHONPATH"):  # it selects the compiled form

@@ -1,7 +1,7 @@
 """Three control planes without nodes go back to a snapshot together, and replace all their keys."""
 
 import itertools
-import os
+import re
 import shutil
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -14,7 +14,7 @@ from tests.support.ha_cluster import SEXTANT, machines
 from tests.support.peers import needs_peer
 
 pytestmark = [
-    pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
+    pytest.mark.root,
     *(needs_etcd, needs_etcdctl, needs_peer("kubectl")),
     *(pytest.mark.long, pytest.mark.timeout(900)),
 ]
@@ -30,6 +30,12 @@ import asyncio, pathlib, sys
 from sextant.cluster.ha._following import Layout, fence_former_cluster, require_member
 layout = Layout(pathlib.Path(sys.argv[1]))
 asyncio.run(fence_former_cluster(layout, require_member(layout)))
+"""
+KILLED_BEFORE_COMMIT = """
+import os, runpy
+from sextant.cluster.ha import founding
+founding.retire_data = lambda _: os._exit(9)
+runpy.run_module("sextant", run_name="__main__")
 """
 
 
@@ -84,10 +90,50 @@ def test_a_write_through_another_control_plane_after_a_restore_is_refused_or_kep
     wait_until_whole(hosts)
     first.sextant("snapshot", "save", "fenced", "--state-only")
     restored = first.run(*SEXTANT, "snapshot", "restore", "fenced", "--no-wait")
-    assert (restored.code, "can be lost" in restored.err) == (0, False), restored.err
+    assert (restored.code, "could not be" in restored.err) == (0, False), restored.err
     acknowledged = until(create, 240, what="a write is acknowledged")
     wait_until_whole(hosts)
     first.succeed("kubectl", "get", "configmap", acknowledged)
+
+
+def creates(host, name):
+    server = ("--server", f"https://{host.address}:6443", "--request-timeout=10s")
+    done = host.run("kubectl", "create", "configmap", name, *server)
+    return done.code == 0 or "already exists" in done.err
+
+
+def test_a_killed_restore_is_undone_and_a_machine_that_was_off_follows_the_next(hosts):
+    first, second, third = hosts
+    wait_until_whole(hosts)
+    first.sextant("snapshot", "save", "interrupted", "--state-only")
+    assert first.run(sys.executable, "-c", KILLED_BEFORE_COMMIT, "snapshot", "restore", "interrupted").code == 9
+    until(lambda: creates(second, "undone"), 240, what="the fence is lifted")
+    assert "a restore was interrupted" in first.layout.supervisor_log.read_text()
+
+    wait_until_whole(hosts)
+    third.sextant("down")
+    restored = first.run(*SEXTANT, "snapshot", "restore", "interrupted")
+    assert (restored.code, "cp3 could not be reached" in restored.err) == (0, True), restored.err
+    third.sextant("up", "--detach")
+    wait_until_whole(hosts)
+    assert "undone" not in third.succeed("kubectl", "get", "configmaps")
+    assert not [host.name for host in hosts if (host.layout.etcd / "set-aside").exists()]
+
+
+def test_a_write_beyond_a_partition_is_set_aside_and_can_be_applied(hosts):
+    first, second, third = hosts
+    wait_until_whole(hosts)
+    first.sextant("snapshot", "save", "parted", "--state-only")
+    first.drop_from([second.address, third.address])
+    restored = first.run(*SEXTANT, "snapshot", "restore", "parted", "--no-wait")
+    assert "cp2, cp3 could not be told" in restored.err, restored.err
+    until(lambda: creates(second, "meanwhile"), 120)
+    first.drop_from([])
+    wait_until_whole(hosts)
+    assert "meanwhile" not in first.succeed("kubectl", "get", "configmaps")
+    advice = re.search(r"member set-aside [^']+", second.run(*SEXTANT, "status").err)
+    first.succeed("kubectl", "apply", "-f", "-", stdin=second.sextant(*advice[0].split()))
+    first.succeed("kubectl", "get", "configmap", "meanwhile")
 
 
 def test_all_keys_are_replaced_in_place(hosts, tmp_path):

@@ -29,7 +29,6 @@ pytestmark = [
     pytest.mark.kubectl,
     pytest.mark.long,
     pytest.mark.timeout(400),
-    pytest.mark.skipif(os.geteuid() != 0, reason="needs root for containers and a network namespace"),
     pytest.mark.skipif(bool(MISSING), reason=f"needs {', '.join(MISSING)}"),
 ]
 

@@ -8,9 +8,10 @@ import subprocess
 import pytest
 
 from tests.support.etcd_servers import Place
+from tests.support.privileges import why_unprivileged
 
 needs_namespaces = pytest.mark.skipif(
-    os.geteuid() != 0 or shutil.which("ip") is None, reason="network namespaces need root and the program ip"
+    bool(why_unprivileged()) or shutil.which("ip") is None, reason=why_unprivileged() or "ip is not installed"
 )
 
 

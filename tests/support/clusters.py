@@ -30,6 +30,7 @@ from sextant.client.kubeconfig import load_file
 from sextant.foundation.clock import SystemClock
 from sextant.testing.ports import free_port
 from tests.support.peers import find_peer
+from tests.support.privileges import why_unprivileged
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 IMAGE = "sextant.local/hello:1"
@@ -46,8 +47,8 @@ needs_kubectl = [
 
 def why_no_node() -> str:
     """Why this machine cannot run the cluster with containers, "" if it can."""
-    if sys.platform != "linux" or os.geteuid() != 0:
-        return "containers need root on Linux"
+    if reason := why_unprivileged():
+        return reason
     path = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
     programs = ("runc", "nft", "ip", "unshare", "nsenter", "curl")
     missing = [name for name in programs if shutil.which(name, path=path) is None]

@@ -28,6 +28,8 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.support.privileges import why_unprivileged
+
 ROOT = Path(__file__).resolve().parents[2]
 READERS_PATH = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
 """With ``sextant`` on the ``PATH``, its messages call it by that name."""
@@ -183,12 +185,12 @@ def missing_for(demo: Demo) -> str:
     for program in demo.kinds & {"ctr", "kubectl", "go", "etcd"}:
         if not shutil.which(program):
             return f"{program} is not installed"
-    if "ports" in demo.kinds and os.geteuid() != 0:
-        return "well-known ports need a network of their own, and so root"
+    if "ports" in demo.kinds and why_unprivileged():  # well-known ports need a network of their own
+        return why_unprivileged()
     if not demo.needs_node and "runtime" not in demo.kinds:
         return ""
-    if os.geteuid() != 0:
-        return "a node needs root"
+    if reason := why_unprivileged():
+        return reason
     programs = [name for name in ("runc", "nft", "ip", "unshare", "curl") if shutil.which(name) is None]
     if not any(Path(one).exists() for one in ("/bin/busybox", "/usr/bin/busybox")):
         programs.append("busybox (static)")

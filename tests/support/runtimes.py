@@ -20,6 +20,7 @@ from sextant.runtime.config import RuntimeConfig
 from sextant.runtime.net.bridge import BridgeConfig
 from sextant.runtime.server import RuntimeServer
 from sextant.wire.http.client import HttpClient
+from tests.support.privileges import why_unprivileged
 
 IMAGE = "test.local/busybox:1"
 _numbers = itertools.count(1)
@@ -27,8 +28,8 @@ _numbers = itertools.count(1)
 
 def why_not() -> str:
     """Why this machine cannot run these tests, "" if it can."""
-    if os.geteuid() != 0:
-        return "needs root"
+    if reason := why_unprivileged():
+        return reason
     if not shutil.which("runc", path=f"{os.environ.get('PATH', '')}:/usr/sbin"):
         return "runc is not installed"
     return "" if Path("/bin/busybox").exists() else "busybox-static is not installed"

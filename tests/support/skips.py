@@ -1,11 +1,14 @@
-"""The pytest option ``--strict-skips``: a skip that ``EXPECTED`` does not list is a failure.
+"""A pytest plugin that skips the tests marked ``root`` without root's privileges, and adds ``--strict-skips``.
 
-CI uses it, so that a peer that did not install or a release missing from the history cannot pass unnoticed.
+With that option, a skip that ``EXPECTED`` does not list is a failure. CI uses it, so that a peer that did not install
+or a release missing from the history cannot pass unnoticed.
 """
 
 from fnmatch import fnmatchcase
 
 import pytest
+
+from tests.support.privileges import why_unprivileged
 
 # (test file, reason), both as glob patterns
 EXPECTED = [
@@ -35,6 +38,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--strict-skips", action="store_true", help="fail on skips not listed in tests/support/skips.py")
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if item.get_closest_marker("root") and (reason := why_unprivileged()):
+        pytest.skip(reason)
+
+
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_makereport(item: pytest.Item):
     return fail_if_unexpected((yield), item.config)
@@ -45,9 +54,13 @@ def pytest_make_collect_report(collector: pytest.Collector):
     return fail_if_unexpected((yield), collector.config)
 
 
+def reason_of(skipped: pytest.TestReport | pytest.CollectReport) -> str:
+    return skipped.longrepr[2].removeprefix("Skipped: ")
+
+
 def fail_if_unexpected(report: pytest.TestReport | pytest.CollectReport, config: pytest.Config):
     if report.skipped and config.getoption("strict_skips") and not hasattr(report, "wasxfail"):
-        file, reason = report.nodeid.partition("::")[0], report.longrepr[2].removeprefix("Skipped: ")
+        file, reason = report.nodeid.partition("::")[0], reason_of(report)
         if not any(fnmatchcase(file, files) and fnmatchcase(reason, reasons) for files, reasons in EXPECTED):
             report.outcome = "failed"
             report.longrepr = f"unexpected skip: {reason} (run `make peers`, or list it in tests/support/skips.py)"

@@ -15,7 +15,6 @@ from sextant.cluster.supervision import node_resources, preflight, startup
 from sextant.cluster.supervision.ports import PortInUseError
 from sextant.node.net import routes
 
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root's nodes share a network")
 SETTINGS = ClusterSettings(node_name="n")
 
 
@@ -59,7 +58,7 @@ def with_pod(layout):
         yield layout
 
 
-@needs_root
+@pytest.mark.root
 def test_a_second_node_is_refused(layout, first):
     with pytest.raises(click.ClickException, match="the first has this machine's pod network"):
         preflight.require_node(SETTINGS, layout)
@@ -67,21 +66,21 @@ def test_a_second_node_is_refused(layout, first):
     preflight.require_node(ClusterSettings(node=False), layout)
 
 
-@needs_root
+@pytest.mark.root
 def test_down_leaves_the_network_of_another_cluster(cli, layout, first, torn_down):
     for one in (layout, first):
         assert cli("down", "--data-dir", one.root).code == 0
     assert torn_down == [first]
 
 
-@needs_root
+@pytest.mark.root
 def test_down_stops_pods_of_an_earlier_start(cli, with_pod, torn_down):
     save_settings(with_pod, ClusterSettings(node=False))
     cli("down", "--data-dir", with_pod.root)
     assert torn_down == [with_pod]
 
 
-@needs_root
+@pytest.mark.root
 @pytest.mark.parametrize("case", ["left", "never a node", "no bridge", "another's node", "another's pods"])
 def test_down_removes_only_the_bridge_that_an_earlier_start_left(cli, layout, first, torn_down, monkeypatch, case):
     save_settings(layout, ClusterSettings(node=False))

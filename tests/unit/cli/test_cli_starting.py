@@ -128,7 +128,7 @@ def test_a_failed_write_names_the_file(tmp_path):
         resource.setrlimit(resource.RLIMIT_FSIZE, allowed)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root to become another user")
+@pytest.mark.root
 def test_a_port_of_roots_is_named_as_such():
     reader, writer = os.pipe()
     if not (child := os.fork()):
@@ -319,7 +319,7 @@ sys.exit(wait_for_cluster(layout, load_settings(layout), 0.0, lambda: None))
         server.wait()
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="without root the node is another process")
+@pytest.mark.root
 def test_a_strict_umask_does_not_reach_the_files_of_pods(cli, tmp_path, monkeypatch):
     identity.ensure_identity(Layout(tmp_path).create(), ClusterSettings())
     monkeypatch.setattr(serve, "serve", lambda *_, **__: (tmp_path / "volume").mkdir())

@@ -22,7 +22,6 @@ from sextant.foundation.config import ConfigError
 from sextant.foundation.files import write_atomic
 
 BY_NAME = {system.name: system for system in SYSTEMS}
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="mount namespaces need root")
 CHILD = """
 import os, socket, sys, tempfile
 from pathlib import Path
@@ -70,7 +69,7 @@ def confined(name, layout):
         yield ask
 
 
-@needs_root
+@pytest.mark.root
 def test_a_system_has_no_capabilities_and_sees_only_its_own(layout, tmp_path):
     put(tmp_path / "private")
     put(tmp_path / "rules/a.yml")
@@ -102,14 +101,14 @@ def test_a_system_has_no_capabilities_and_sees_only_its_own(layout, tmp_path):
         assert {expression: ask(expression) for expression in expected} == expected
 
 
-@needs_root
+@pytest.mark.root
 @pytest.mark.skipif(sys.platform != "linux" or sandbox.landlock_abi() < 2, reason="the kernel has no Landlock")
 def test_one_system_does_not_see_another_through_proc(layout):
     with confined("metrics", layout) as metrics, confined("registry", layout) as registry:
         assert registry(f"os.listdir('/proc/{metrics.pid}/root')") in (MISSING, "Permission denied")
 
 
-@needs_root
+@pytest.mark.root
 def test_replaced_new_and_deleted_files_are_followed_without_a_restart(layout, tmp_path):
     file, follower = put(layout.root / "metrics.yaml", "{}"), Follower(BY_NAME["metrics"], layout, SystemClock())
     mounts = Path("/proc/self/mountinfo").read_text().count(str(tmp_path))
@@ -132,7 +131,7 @@ def test_replaced_new_and_deleted_files_are_followed_without_a_restart(layout, t
     assert Path("/proc/self/mountinfo").read_text().count(str(tmp_path)) == mounts
 
 
-@needs_root
+@pytest.mark.root
 def test_an_output_that_cannot_be_created_is_reported_and_holds_up_nothing_else(layout, tmp_path):
     file = put(layout.root / "metrics.yaml", "{}")
     with confined("metrics", layout) as ask:
@@ -142,7 +141,7 @@ def test_an_output_that_cannot_be_created_is_reported_and_holds_up_nothing_else(
         assert "query_log_file" in ask("open('data/metrics.yaml').read()")
 
 
-@needs_root
+@pytest.mark.root
 def test_a_capability_that_the_configuration_needs_is_kept_with_a_warning(layout, tmp_path, capfd):
     os.chown(put(tmp_path / "logs/app.log"), 1234, 1234)
     put(layout.root / "telemetry.yaml", "receivers: {filelog: {include: [logs/*.log]}}")
@@ -151,7 +150,7 @@ def test_a_capability_that_the_configuration_needs_is_kept_with_a_warning(layout
     assert "warning: telemetry keeps CAP_DAC_OVERRIDE" in capfd.readouterr().err
 
 
-@needs_root
+@pytest.mark.root
 def test_where_namespaces_are_refused_the_system_runs_with_a_warning(layout, monkeypatch, capfd):
     def refuse(*_arguments):
         raise PermissionError(1, "unshare: Operation not permitted")

@@ -6,7 +6,6 @@ import json
 import logging
 import os
 import socket
-import sys
 from pathlib import Path
 from unittest import mock
 
@@ -99,7 +98,7 @@ def test_builds_use_the_saved_variables(install, tmp_path):
 
 
 @pytest.mark.ci
-@pytest.mark.skipif(os.geteuid() != 0 or sys.platform != "linux", reason="containers need root on Linux")
+@pytest.mark.root
 def test_every_system_starts_with_the_saved_variables_and_bypasses_the_proxy_for_the_cluster(install, tmp_path):
     (tmp_path / "trust").mkdir()
     cluster, authority = Cluster(tmp_path), Authority(tmp_path / "trust")

@@ -1,7 +1,6 @@
 """The build code of dependencies sees the project and installed software. It probes only the test's marker files."""
 
 import json
-import os
 import subprocess
 import sys
 import tarfile
@@ -10,7 +9,7 @@ import pytest
 
 from sextant.client.kubeconfig import single_user, write
 
-pytestmark = [pytest.mark.ci, pytest.mark.skipif(os.geteuid() != 0, reason="mount namespaces need root")]
+pytestmark = [pytest.mark.ci, pytest.mark.root]
 
 BUILD_SYSTEM = 'build-system = {requires = [], build-backend = "backend", backend-path = ["."]}\n'
 BACKEND = """

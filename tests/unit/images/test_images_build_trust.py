@@ -28,7 +28,7 @@ from tests.support.peers import needs_peer
 from tests.support.registries import serving, sextant
 from tests.support.registry_mocks import mock_registry
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="mount namespaces need root")]
+pytestmark = [pytest.mark.slow, pytest.mark.root]
 
 
 @pytest.fixture

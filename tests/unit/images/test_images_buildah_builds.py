@@ -107,7 +107,7 @@ async def test_a_failed_build_leaves_the_one_beside_it_running(cache, tmp_path):
 
 
 @pytest.mark.ci
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.root
 @needs_peer("buildah", "busybox")
 async def test_run_gets_the_configured_limit_or_one_that_root_may_set(cache, tmp_path, monkeypatch):
     monkeypatch.setattr(rlimits, "can_raise_hard_limits", lambda: False)

@@ -2,13 +2,14 @@
 
 import os
 
+import pytest
+
 from sextant.node.volumes.manager import VolumeManager
 from sextant.node.volumes.sources import Context
 from tests.unit.node.test_node_claims import CLAIMED, NODE, Objects, bound, persistent
-from tests.unit.node.test_node_volumes import NEEDS_ROOT
 
 
-@NEEDS_ROOT
+@pytest.mark.root
 async def test_the_pod_gets_the_options_and_the_volume_keeps_its_files(tmp_path):
     disk = tmp_path / "disk"
     disk.mkdir()
@@ -26,7 +27,7 @@ async def test_the_pod_gets_the_options_and_the_volume_keeps_its_files(tmp_path)
     assert (disk / "file").read_text() == "kept"
 
 
-@NEEDS_ROOT
+@pytest.mark.root
 async def test_a_volume_that_is_one_file_gets_them_too(tmp_path):
     file = tmp_path / "file"
     file.write_text("kept")

@@ -21,7 +21,7 @@ from sextant.node.volumes._provisioned import CREATED, ProvisionedVolumes
 from sextant.node.volumes.manager import VolumeManager
 from sextant.node.volumes.reclaim import VolumeReclaimer
 from sextant.node.volumes.sources import Context, VolumeSourceError
-from tests.unit.node.test_node_claims import CLAIMED, NEEDS_ROOT, NODE, Objects, bound, persistent
+from tests.unit.node.test_node_claims import CLAIMED, NODE, Objects, bound, persistent
 
 
 class Node:
@@ -113,7 +113,7 @@ async def test_a_linked_volume_is_adopted_and_later_only_unlinked(world: Any, no
     assert (node.path.is_symlink(), node.provisioned.names(), (tmp_path / "disk/rows").exists()) == (False, [], True)
 
 
-@NEEDS_ROOT
+@pytest.mark.root
 @pytest.mark.parametrize("point", ["volume", "volume/a/share"])
 def test_deletion_stops_at_a_bind_mount_of_the_same_disk(tmp_path: Path, point: str) -> None:
     (tmp_path / "share/photos").mkdir(parents=True)
@@ -125,7 +125,7 @@ def test_deletion_stops_at_a_bind_mount_of_the_same_disk(tmp_path: Path, point: 
     assert (tmp_path / "share/photos").exists()
 
 
-@NEEDS_ROOT
+@pytest.mark.root
 @pytest.mark.parametrize(
     ("is_old", "security", "mode"),
     [
@@ -171,7 +171,7 @@ async def test_a_bound_volume_is_missed_although_no_pod_mounts_it(world: Any, no
         task.cancel()
 
 
-@NEEDS_ROOT
+@pytest.mark.root
 def test_a_work_directory_loses_its_read_only_folders_and_not_what_is_mounted_in_it(tmp_path: Path) -> None:
     (tmp_path / "share/photos").mkdir(parents=True)
     code = """if True:

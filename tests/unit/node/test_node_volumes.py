@@ -24,8 +24,6 @@ from sextant.node.volumes.manager import VolumeManager, container_mounts, unmoun
 from sextant.node.volumes.sources import Context, VolumeSourceError
 from sextant.node.volumes.subpath import SubPathError, bind, open_beneath
 
-NEEDS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="needs root to mount and to change owners")
-
 
 class Objects:
     """The objects of a namespace, and tokens that say whom they are for."""
@@ -197,7 +195,7 @@ TOKEN = {"name": "v", "projected": {"sources": [{"serviceAccountToken": {"path":
         ({"securityContext": {"runAsUser": 55, "fsGroup": 77}}, 0o640, 55, 77),
     ],
 )
-@NEEDS_ROOT
+@pytest.mark.root
 async def test_a_token_is_readable_by_those_who_need_it(
     tmp_path: Path, spec: dict[str, Any], mode: int, owner: int, group: int
 ) -> None:
@@ -208,7 +206,7 @@ async def test_a_token_is_readable_by_those_who_need_it(
 
 
 # ------------------------------------------------------------------------------------------ emptyDir, hostPath, removal
-@NEEDS_ROOT
+@pytest.mark.root
 async def test_empty_directories(tmp_path: Path) -> None:
     memory = {"name": "m", "emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}}
     pod = pod_with({"name": "e", "emptyDir": {}}, memory, securityContext={"fsGroup": 77})
@@ -362,7 +360,7 @@ def test_a_link_swapped_in_meanwhile_gains_nothing(tmp_path: Path) -> None:
     assert refused
 
 
-@NEEDS_ROOT
+@pytest.mark.root
 def test_a_part_is_mounted_again_below_a_name_with_a_space(tmp_path: Path) -> None:
     (tmp_path / "v").mkdir()
     try:
@@ -372,7 +370,7 @@ def test_a_part_is_mounted_again_below_a_name_with_a_space(tmp_path: Path) -> No
         unmount_below(tmp_path)
 
 
-@NEEDS_ROOT
+@pytest.mark.root
 async def test_a_mounted_part_stays_what_it_was(tmp_path: Path) -> None:
     paths = await make(tmp_path, pod_with({"name": "e", "emptyDir": {}}))
     (paths["e"] / "part").mkdir()
@@ -497,7 +495,7 @@ def test_a_sub_path_shows_the_files_of_a_directory_that_holds_a_mount_point(tmp_
         unmount_below(tmp_path)
 
 
-@NEEDS_ROOT
+@pytest.mark.root
 @pytest.mark.parametrize(
     ("kernel", "host_users", "root_id", "is_idmapped"),
     [("6.1.0-37-amd64", True, 0, False), ("6.3.9", False, 0, True), ("6.1.0-37-amd64", False, FIRST, False)],

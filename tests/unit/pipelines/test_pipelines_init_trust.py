@@ -335,7 +335,7 @@ async def test_a_namespace_without_pod_security_needs_approval(repository):
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(os.geteuid() != 0, reason="mount namespaces need root")
+@pytest.mark.root
 async def test_a_linter_among_the_dependencies_runs_in_the_sandbox(repository, tmp_path_factory):
     marker, index = tmp_path_factory.mktemp("private") / "marker", PackageIndex(tmp_path_factory.mktemp("index"))
     marker.touch()

@@ -29,8 +29,7 @@ from sextant.runtime.unpack.stream import decompress
 from sextant.runtime.unpack.tar import ByteSource, TarReader
 from sextant.runtime.unpack.worker import unpack_layer
 
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: owners, devices and trusted attributes")
-pytestmark = [pytest.mark.root, needs_root]
+pytestmark = pytest.mark.root
 
 
 def member(

@@ -293,7 +293,6 @@ def image(registry: FakeRegistry, files: dict[str, bytes]) -> bytes:
 
 
 @pytest.mark.root
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root: unpacking sets owners")
 async def test_a_whole_pull_by_tag_through_an_index(registry: FakeRegistry, tmp_path: Path) -> None:
     manifest = image(registry, {"f": b"content"})
     content = ContentStore(tmp_path / "content")
@@ -321,15 +320,11 @@ async def store(tmp_path: Path) -> ImageStore:
     return ImageStore(records, ContentStore(tmp_path / "content"), snapshotter, host_platform())
 
 
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: unpacking sets owners")
-
-
 def transfer(store: ImageStore, tmp_path: Path, *directories: Path) -> Transfer:
     return Transfer(store, ContentStore(tmp_path / "content"), host_platform(), FastClock(), (), directories)
 
 
 @pytest.mark.root
-@needs_root
 async def test_an_unchanged_tag_costs_no_pull(registry: FakeRegistry, store: ImageStore, tmp_path: Path) -> None:
     """Registries count what is fetched, not what is asked for."""
     image(registry, {"f": b"content"})
@@ -354,7 +349,6 @@ async def test_an_unchanged_tag_costs_no_pull(registry: FakeRegistry, store: Ima
 
 
 @pytest.mark.root
-@needs_root
 async def test_an_image_that_cannot_be_unpacked_is_not_listed(
     registry: FakeRegistry, store: ImageStore, tmp_path: Path
 ) -> None:
@@ -461,7 +455,6 @@ async def test_how_long_a_registry_wants_to_be_left_alone(
 
 # -------------------------------------------------------------------------------------------------- mirrors and proxies
 @pytest.mark.root
-@needs_root
 async def test_a_mirror_is_asked_first_and_the_registry_when_it_fails(
     registry: FakeRegistry, store: ImageStore, tmp_path: Path
 ) -> None:
@@ -581,7 +574,6 @@ async def test_verifiers_fail_closed(registry: FakeRegistry, store: ImageStore, 
 
 
 @pytest.mark.root
-@needs_root
 async def test_what_was_verified_is_pulled(registry: FakeRegistry, store: ImageStore, tmp_path: Path) -> None:
     class MovesTheTag:
         async def verify(self, *_) -> None:

@@ -163,7 +163,7 @@ def test_an_exec_ends_with_the_status_that_kubectl_reads() -> None:
     assert b'"causes":[{"reason":"ExitCode","message":"42"}]' in exit_status(42)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root to unmount")
+@pytest.mark.root
 def test_a_snapshot_that_a_loss_of_power_emptied_goes_with_those_above_it(tmp_path: Path) -> None:
     snapshots = Snapshotter(tmp_path, use_overlay=False)
     for key, parent in (("a", ""), ("b", "a"), ("c", "b"), ("d", "c")):

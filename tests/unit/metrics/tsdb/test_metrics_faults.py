@@ -181,8 +181,6 @@ async def test_samples_are_on_the_disk_within_two_seconds(open_storage):
 @pytest.fixture
 def small_disk(tmp_path):
     """A file system of 5 MB."""
-    if os.geteuid() != 0:
-        pytest.skip("only root may mount")
     place = tmp_path / "small"
     place.mkdir()
     mounted = subprocess.run(
