@@ -1,6 +1,7 @@
 """Keeps a service from starting without a writable mount that it names: what it wrote there would be lost."""
 
 from collections.abc import Iterable, Sequence
+from pathlib import Path
 
 from sextant.api._projects import ProjectService, resource_name
 from sextant.dev.boundary import Boundary
@@ -15,11 +16,24 @@ _REFUSAL = "nothing is started, as a service would lack a mount that it may writ
 
 
 def require_mounts(translation: Translation, objects: Sequence[JSONObject]) -> None:
-    """Raise if one of the translation's workloads among ``objects`` lacks a writable mount."""
-    workloads = (obj for obj in translation.objects if obj["kind"] in ("Deployment", "Job") and obj in objects)
+    """Raise if one of the translation's workloads among ``objects`` lacks a writable mount. Else create their folders."""
+    workloads = [obj for obj in translation.objects if obj["kind"] in ("Deployment", "Job") and obj in objects]
     deployed = {obj["metadata"]["name"] for obj in workloads}
     missing = (mount for mount in translation.missing_mounts if resource_name(mount.service) in deployed)
     _refuse([f"service {mount.service}: {mount.problem}" for mount in missing])
+    for workload in workloads:
+        for volume in workload["spec"]["template"]["spec"].get("volumes", ()):
+            if "hostPath" in volume:
+                _create_folder(Path(volume["hostPath"]["path"]))
+
+
+def _create_folder(path: Path) -> None:
+    """Create an allowed path that is absent, as Docker does. The node creates only what is below one."""
+    try:
+        if not path.exists() and path.suffix != ".sock":  # a folder would be in its server's way
+            path.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise DevError(f"the folder {path} of a bind mount cannot be created: {error.strerror}") from error
 
 
 def require_mounts_of_existing(model: Model, boundary: Boundary, services: Iterable[ProjectService]) -> None:

@@ -82,7 +82,7 @@ class Mounter:
         lasting = [mount for mount in _mounts(service) if mount["mountPath"] in sourced]
         self._mount_others(service)
         for mount in (mount for mount in lasting if mount not in _mounts(service)):
-            problem = f"the mount at {mount['mountPath']}, where tmpfs, secrets or configs has another"
+            problem = f"the mount at {mount['mountPath']}, where a secret or config is mounted too"
             self._leave_out(service, mount["mountPath"], problem, read_only="readOnly" in mount)
 
     def _mount_others(self, service: Service) -> None:
