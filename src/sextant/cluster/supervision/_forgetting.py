@@ -1,7 +1,7 @@
 """Deleting a cluster from its data directory, for ``sextant forget``."""
 
 import os
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from pathlib import Path
 
 from sextant.cluster.invocation import to_type
@@ -10,6 +10,7 @@ from sextant.cluster.supervision import archives
 from sextant.cluster.supervision.archives import BackupError
 from sextant.foundation._reporting import report_warning
 from sextant.foundation.trees import remove_path
+from sextant.node.volumes.hostpaths import written_views
 from sextant.runtime.system import mounts
 
 _MADE_INSIDE = {
@@ -25,7 +26,10 @@ _MADE_INSIDE = {
 
 
 def delete_cluster(layout: Layout, names: Iterable[str]) -> None:
-    """Delete the cluster's files, which are among ``names``, and then the data directory if it is empty."""
+    """Delete the cluster's files, which are among ``names``, and then the data directory if it is empty.
+
+    What pods have written to host paths stays, as it would on the host. A new cluster's pods find it again.
+    """
     own = [layout.root.resolve() / name for name in names]
     if inside := [path for path in mounts.mount_points() if any(map(path.is_relative_to, own))]:
         down = to_type("down", layout=layout)
@@ -33,11 +37,14 @@ def delete_cluster(layout: Layout, names: Iterable[str]) -> None:
     volumes = [layout.root / archives.VOLUMES, *layout.further_nodes.glob(f"*/{archives.VOLUMES}")]
     places = [*own, *volumes, *(volume for directory in volumes for volume in directory.glob("*"))]
     targets = {os.path.realpath(path): path for path in places if path.is_symlink()}
+    kept = _host_path_data(Layout(layout.root.resolve()))
     for path in own:
         if path.name in _MADE_INSIDE:
-            _delete_own_entries(path, _MADE_INSIDE[path.name])
+            _delete_own_entries(path, _MADE_INSIDE[path.name], kept)
         else:
-            remove_path(path)
+            _delete_except(path, kept)
+    for directory, host_path in kept.items():
+        report_warning(f"{directory} stays: it has what pods wrote to the host path {host_path}")
     for target, link in targets.items():
         if os.path.lexists(target):
             report_warning(f"{target} is not deleted: only the link {link} led to it")
@@ -48,13 +55,32 @@ def delete_cluster(layout: Layout, names: Iterable[str]) -> None:
         layout.root.rmdir()
 
 
-def _delete_own_entries(directory: Path, patterns: tuple[str, ...]) -> None:
+def _host_path_data(layout: Layout) -> dict[Path, Path]:
+    """Return the nodes' directories that hold pods' files in place of a host path, each with that path."""
+    found: dict[Path, Path] = {}
+    for node in (layout.node, *layout.further_nodes.glob("[0-9]*/node")):
+        found |= {view: host_path for host_path, view in written_views(node).items()}
+        state = node / "daemon-state/var/lib"
+        if any(path.is_file() for path in state.rglob("*")):
+            found[state] = Path("/var/lib")
+    return found
+
+
+def _delete_except(path: Path, kept: Collection[Path]) -> None:
+    if path.is_symlink() or not any(directory.is_relative_to(path) for directory in kept):
+        remove_path(path)
+    elif path not in kept:
+        for child in path.iterdir():
+            _delete_except(child, kept)
+
+
+def _delete_own_entries(directory: Path, patterns: tuple[str, ...], kept: Collection[Path]) -> None:
     if directory.is_symlink():
         directory.unlink()
         return
     names = {match.relative_to(directory).parts[0] for pattern in patterns for match in directory.glob(pattern)}
     for name in names:
-        remove_path(directory / name)
+        _delete_except(directory / name, kept)
     if directory.is_dir() and not any(directory.iterdir()):
         directory.rmdir()
     elif directory.exists():

@@ -18,6 +18,8 @@ KUBELET_ROOT = Path("/var/lib/kubelet")
 CONTAINER_LOGS = Path("/var/log/containers")
 HOST_MOUNT = "..host"
 """In a view, the mount point of the host's directory."""
+_VIEWS = "host-views"
+_STANDARD_PATHS = (KUBELET_ROOT, POD_LOGS, CONTAINER_LOGS)
 
 
 class HostPaths:
@@ -126,7 +128,7 @@ class HostPaths:
         )
 
     def _view(self, parent: Path) -> Path:
-        return self.root / "host-views" / ("-".join(parent.parts[1:]) or "root")
+        return _view_of(self.root, parent)
 
     def _fill_view(self, parent: Path) -> Path:
         view = self._view(parent)
@@ -143,6 +145,33 @@ class HostPaths:
                 if link.name not in entries and link.is_symlink() and link.readlink() == Path(HOST_MOUNT, link.name):
                     link.unlink()
         return view
+
+
+def written_views(root: Path) -> dict[Path, Path]:
+    """Return the views in a node's directory in which pods have created something, by the host path that each shows.
+
+    Those files are the host's for all that a pod knows, so they must outlive the node.
+    """
+    parents = {parent for standard in _STANDARD_PATHS for parent in standard.parents}
+    written = {}
+    for parent in sorted(parents):
+        view = _view_of(root, parent)
+        points = {parent / HOST_MOUNT, *parents, *_STANDARD_PATHS}
+        if view.is_dir() and any(_is_from_pod(entry, parent / entry.name, points) for entry in view.iterdir()):
+            written[parent] = view
+    return written
+
+
+def _is_from_pod(entry: Path, on_host: Path, mount_points: Collection[Path]) -> bool:
+    """Whether an entry of a view is neither one of the node's links nor an empty mount point."""
+    if entry.is_symlink():
+        is_copy = on_host.is_symlink() and on_host.readlink() == entry.readlink()
+        return not is_copy and entry.readlink() != Path(HOST_MOUNT, entry.name)
+    return on_host not in mount_points or not entry.is_dir() or any(entry.iterdir())
+
+
+def _view_of(root: Path, parent: Path) -> Path:
+    return root / _VIEWS / ("-".join(parent.parts[1:]) or "root")
 
 
 def _normal(path: Path | str) -> Path:
