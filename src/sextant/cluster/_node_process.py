@@ -11,7 +11,11 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
 from sextant.cluster.systems import NODE_LISTENERS
 from sextant.cluster.wiring.identity import node_kubeconfig
+from sextant.foundation._platform.limits import raise_open_files
 from sextant.foundation.component import Component
+
+_OPEN_FILES = 1 << 20
+"""The soft limit that containers inherit, as under root's systemd unit. A shell's 1,024 is too few for databases."""
 
 
 def serve_node(
@@ -45,6 +49,7 @@ def serve_node(
         agent = replace(agent, cni_directories={}, has_bundled_network=False)
     own_runtime = {} if socket else {"runtime": runtime_config(layout), "image-policy": policy_mirror_config(layout)}
     configs = {**own_runtime, "node": agent}
+    raise_open_files(_OPEN_FILES)
     os.umask(0o022)  # containers of any user read what the node makes; the directories above keep others out
     chores = [] if socket else [partial(load_images, layout)]
     if settings.joined:  # a worker has no API server to report its backups

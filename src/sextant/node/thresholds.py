@@ -1,7 +1,7 @@
 """Eviction signals and thresholds, and the node conditions that follow from them. No I/O."""
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from sextant.apimachinery.quantity import Quantity
@@ -71,6 +71,8 @@ class Threshold:
     value: Amount
     grace_seconds: float = 0.0
     minimum_reclaim: Amount = Amount()
+    shares_disk: bool = field(default=False, compare=False)
+    """Whether other programs may be what fills the disk; see ``eviction._shared_disk``."""
 
     @property
     def resource(self) -> str:
@@ -85,10 +87,10 @@ class Threshold:
 
 DEFAULT_HARD = (
     Threshold("memory.available", Amount(100 << 20)),
-    Threshold("nodefs.available", Amount(fraction=0.10, ceiling=DEFAULT_DISK_CEILING)),
-    Threshold("nodefs.inodesFree", Amount(fraction=0.05)),
-    Threshold("imagefs.available", Amount(fraction=0.15, ceiling=DEFAULT_DISK_CEILING)),
-    Threshold("imagefs.inodesFree", Amount(fraction=0.05)),
+    Threshold("nodefs.available", Amount(fraction=0.10, ceiling=DEFAULT_DISK_CEILING), shares_disk=True),
+    Threshold("nodefs.inodesFree", Amount(fraction=0.05), shares_disk=True),
+    Threshold("imagefs.available", Amount(fraction=0.15, ceiling=DEFAULT_DISK_CEILING), shares_disk=True),
+    Threshold("imagefs.inodesFree", Amount(fraction=0.05), shares_disk=True),
 )
 
 
@@ -154,12 +156,17 @@ class PressureTracker:
         self._last_pressure: dict[str, float] = {}
         self._due: list[Threshold] = []
 
-    def update(self, observations: Mapping[str, Observation], now: float) -> list[Threshold]:
-        """Update the pressure ``conditions`` and return the eviction thresholds to act on, memory first."""
+    def update(
+        self, observations: Mapping[str, Observation], now: float, waived: Collection[Threshold] = ()
+    ) -> list[Threshold]:
+        """Update the pressure ``conditions`` and return the eviction thresholds to act on, memory first.
+
+        The ``waived`` thresholds count as not met.
+        """
         met = [
             threshold
             for threshold in self.thresholds
-            if threshold.is_met(observations, with_reclaim=threshold in self._due)
+            if threshold not in waived and threshold.is_met(observations, with_reclaim=threshold in self._due)
         ]
         self._first_met = {threshold: self._first_met.get(threshold, now) for threshold in met}
         current = {CONDITIONS[threshold.resource] for threshold in met}

@@ -200,6 +200,34 @@ async def test_the_greedy_pod_is_evicted_without_the_api(
     assert world.running("modest")
 
 
+@pytest.mark.parametrize("signal", ["nodefs.available", "imagefs.available"])
+@pytest.mark.long(but_every=2)
+async def test_only_a_pod_that_fills_the_disk_is_evicted(world, signals, monkeypatch, signal):
+    images = {"fsId": {"mountpoint": str(world.directory)}}
+    monkeypatch.setattr("sextant.node.cri.CRIClient.image_file_system", AsyncMock(return_value=images))
+    signals[signal] = Observation(3 * GI, 500 * GI)
+    await world.start()
+    for name in ("modest", "greedy"):
+        world.runtime.stats[name] = {"writableLayer": {"usedBytes": {"value": 50 * MI}}}
+        await world.create(world.pod_of(name, world.container(name)))
+        await world.until_ready(name)
+    assert await node_condition(world, "DiskPressure") == "False"
+
+    world.runtime.stats["greedy"] = {"writableLayer": {"usedBytes": {"value": 2 * GI}}}
+    signals[signal] = Observation(GI, 500 * GI)
+    assert (await world.until_phase("greedy", "Failed"))["reason"] == "Evicted"
+
+    signals[signal] = Observation(0, 500 * GI)
+    await world.pass_time(10)
+    assert world.running("modest")
+
+
+async def test_a_nearly_full_disk_is_under_pressure_whoever_filled_it(world, signals):
+    signals["nodefs.available"] = Observation(400 * MI, 500 * GI)
+    await world.start()
+    await until_condition(world, "DiskPressure", "True")
+
+
 async def test_finished_pods_are_reclaimed_before_any_is_evicted(world, monkeypatch):
     def observe(*_):
         return {"nodefs.available": Observation(0 if is_full and world.runtime.named("job") else GI, GI)}

@@ -80,11 +80,10 @@ _SERVICE_NAMES = {
 A rootless node forwards those requests to a loopback port of the system.
 """
 
-CORE_OOM_SCORE_ADJ, OTHER_OOM_SCORE_ADJ = -999, -900
-"""``oom_score_adj`` values for the core processes and for the other systems.
-
-The supervisor, control plane and node are killed last of all; other systems are killed before Guaranteed pods.
-"""
+CORE_OOM_SCORE_ADJ, OTHER_OOM_SCORE_ADJ = -999, 0
+"""``oom_score_adj``: the supervisor, control plane and node are killed last, and other systems like any program."""
+_KILLED_FIRST = {"metrics": 900, "telemetry": 900}
+"""The systems that go before the machine's other programs. A forked query, at 1000, goes before its server."""
 _ALERTING_WAIT_SECONDS = 30.0
 """How long the metrics system and Alertmanager wait for the control plane, whose absence they must report."""
 
@@ -311,7 +310,7 @@ def parts_of(layout: Layout, settings: ClusterSettings) -> list[ProcessSpec]:
     hosts = {system: {ALLOWED_HOSTS_VARIABLE: f"{names},{allowed}"} for system, names in _SERVICE_NAMES.items()}
     node_environment = {SEPARATE_LISTENERS_VARIABLE: "1", POD_NETWORK_VARIABLE: ""}  # it runs in the pods' network
     own_environment = (hosts if os.geteuid() else {}) | {NODE: node_environment}
-    core = (*asked, API_BALANCER, NODE_LISTENERS)
+    oom_scores = dict.fromkeys((*asked, API_BALANCER, NODE_LISTENERS), CORE_OOM_SCORE_ADJ) | _KILLED_FIRST
     prerequisites = {ETCD, CONTROL_PLANE, API_BALANCER}.union(*(system.after for system in chosen(settings)))
     prerequisites |= {NODE_LISTENERS} if settings.nodes > 1 else set()  # further nodes reach the API through them
     return [
@@ -322,7 +321,7 @@ def parts_of(layout: Layout, settings: ClusterSettings) -> list[ProcessSpec]:
             asked.get(system.name),
             default_environment=shared | ({CONFINE_VARIABLE: system.name} if _is_to_be_confined(system) else {}),
             environment=own_environment.get(system.name, {}),
-            oom_score_adj=CORE_OOM_SCORE_ADJ if system.name in core else OTHER_OOM_SCORE_ADJ,
+            oom_score_adj=oom_scores.get(system.name, OTHER_OOM_SCORE_ADJ),
             is_prerequisite=system.name in prerequisites,
             start_seconds=math.inf if system.name == ETCD else START_SECONDS,  # it waits for the other members
             also_notifies=system.name == NODE,  # its Node is still Ready from before, while it does not serve yet

@@ -13,6 +13,7 @@ from sextant.foundation.clock import timeout
 from sextant.foundation.errors import one_sentence
 from sextant.node.cleanup.imagegc import ImageGCManager
 from sextant.node.cri import CRIError
+from sextant.node.eviction._shared_disk import Survey, culprits, is_nearly_full
 from sextant.node.eviction.ranking import PodUsage, eviction_message, rank
 from sextant.node.eviction.usage import pod_usage
 from sextant.node.lifecycle.shared import PodServices
@@ -57,6 +58,7 @@ class EvictionManager:
         self._on_change = on_change
         self._image_dir: Path | None = None
         self._has_image_disk = False
+        self._surveys: dict[Threshold, Survey] = {}
 
     @property
     def conditions(self) -> frozenset[str]:
@@ -91,7 +93,12 @@ class EvictionManager:
         """Read the eviction signals and update ``conditions``; return the thresholds to act on and the readings."""
         observations = await asyncio.to_thread(self._capacity.observe, self._image_dir)
         before = self.conditions
-        due = self._tracker.update(observations, self._services.clock.monotonic())
+        waived = [
+            threshold
+            for threshold in self._low_shared_disks(observations)
+            if self._spares_pods(threshold) and not is_nearly_full(threshold, observations[threshold.signal])
+        ]
+        due = self._tracker.update(observations, self._services.clock.monotonic(), waived)
         if self.conditions != before:
             logger.warning("node pressure: %s", ", ".join(sorted(self.conditions)) or "none any more")
             self._on_change()
@@ -101,15 +108,44 @@ class EvictionManager:
         """Run one eviction pass for the most urgent threshold that is met: reclaim resources, or evict a pod."""
         if self._image_dir is None:
             await self._find_images()
-        due, _ = await self.observe()
+        due, observations = await self.observe()
+        if not any(threshold.resource == MEMORY for threshold in due):  # memory cannot wait for a walk of the disk
+            await self._survey(observations)
+        if self._surveys:
+            due, _ = await self.observe()
         if not due:
             return
-        threshold = due[0]
+        threshold = min(due, key=self._spares_pods)  # the first for which a pod may go, if there is one
         self._warn("EvictionThresholdMet", f"Attempting to reclaim {threshold.resource}")
         await self._reclaim(threshold)
         due, observations = await self.observe()
-        if threshold in due:
+        if threshold in due and not self._spares_pods(threshold):
             await self._evict_one(threshold, observations[threshold.signal])
+
+    def _low_shared_disks(self, observations: dict[str, Observation]) -> list[Threshold]:
+        shared = (threshold for threshold in self._tracker.thresholds if threshold.shares_disk)
+        return [threshold for threshold in shared if threshold.is_met(observations, with_reclaim=True)]
+
+    def _spares_pods(self, threshold: Threshold) -> bool:
+        survey = self._surveys.get(threshold)
+        return threshold.shares_disk and not (survey and survey.has_culprit)
+
+    async def _survey(self, observations: dict[str, Observation]) -> None:
+        """Find out, for each shared disk that is low, whether a pod fills it."""
+        low = self._low_shared_disks(observations)
+        self._surveys = {threshold: survey for threshold, survey in self._surveys.items() if threshold in low}
+        now = self._services.clock.monotonic()
+        for threshold in low:
+            seen = observations[threshold.signal]
+            last = self._surveys.get(threshold)
+            if last and not last.is_outdated(seen, now):
+                continue
+            candidates = await self._candidates(threshold, seen)
+            self._surveys[threshold] = Survey(now, seen.available, has_culprit=bool(candidates))
+            if not candidates and not last:
+                text = f"{threshold.signal} is low, but no pod is evicted, since that would free too little"
+                logger.warning("%s", text)
+                self._warn("DiskLow", text)
 
     async def _find_images(self) -> None:
         mountpoint = ((await self._services.cri.image_file_system()).get("fsId") or {}).get("mountpoint")
@@ -139,7 +175,8 @@ class EvictionManager:
         except CRIError as error:  # a pod is evicted all the same
             logger.warning("unused images were not removed: %s", one_sentence(error))
 
-    async def _evict_one(self, threshold: Threshold, seen: Observation) -> None:
+    async def _candidates(self, threshold: Threshold, seen: Observation) -> list[tuple[PodWorker, PodUsage]]:
+        """Return the pods that may be evicted, in that order, with their usage of the threshold's resource."""
         active = {worker.uid: worker for worker in self._workers() if worker.is_evictable}
         pods = [worker.pod for worker in active.values()]
         is_imagefs = threshold.signal.startswith("imagefs")
@@ -150,13 +187,18 @@ class EvictionManager:
             layers=is_imagefs or not self._has_image_disk,
             files=not (is_imagefs and self._has_image_disk),
         )
-        if not (ranked := rank(pods, threshold.resource, usage)):
+        uids = [pod["metadata"]["uid"] for pod in rank(pods, threshold.resource, usage)]
+        eligible = culprits(threshold, seen, usage) if threshold.shares_disk else set(uids)
+        return [(active[uid], usage.get(uid, PodUsage())) for uid in uids if uid in eligible]
+
+    async def _evict_one(self, threshold: Threshold, seen: Observation) -> None:
+        if not (candidates := await self._candidates(threshold, seen)):
             return
-        pod = ranked[0]
-        worker = active[pod["metadata"]["uid"]]
+        worker, usage = candidates[0]
+        pod = worker.pod
         soft_grace = min(self._services.kubelet.max_pod_grace_seconds, grace_seconds(pod))
         grace = max(soft_grace if threshold.grace_seconds else 0, EVICTION_GRACE_SECONDS)
-        message = eviction_message(pod, threshold, seen, usage.get(worker.uid, PodUsage()))
+        message = eviction_message(pod, threshold, seen, usage)
         logger.warning("pod %s is evicted: %s", worker.label, message)
         worker.evict(message, grace, is_disruption=True)
         with contextlib.suppress(TimeoutError):  # the next reading should show what this pod has freed
