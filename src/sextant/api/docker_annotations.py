@@ -54,6 +54,8 @@ TWIN_OF = "sextant.dev/twin-of"
 """A label of such a volume's claim: the UID of the other one's claim."""
 LOCAL_UDP = "sextant.dev/local-udp"
 """On a LoadBalancer, if ``true``: its UDP ports are published on 127.0.0.1, as its TCP ports are."""
+BEST_EFFORT = "sextant.dev/best-effort"
+"""On a NetworkPolicy, if ``true``: its pods start on a node without ``br_netfilter``, whose pods all reach them."""
 
 
 def annotation(obj: JSONMapping, key: str) -> str:

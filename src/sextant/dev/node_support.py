@@ -14,6 +14,7 @@ from sextant.cluster.layout import Layout
 from sextant.dev.errors import DevError
 from sextant.dev.workloads import describe
 from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.kernel_modules import BRIDGE_NETFILTER, is_loaded
 
 _ESSENTIAL = (docker.SHARED_FOLDERS, docker.FILL_VOLUMES, docker.USER)
 """Without these a bind mount lacks its limits, a volume its files, and a container its user."""
@@ -23,12 +24,25 @@ _LATER = (docker.RESTART, docker.UNHEALTHY_AFTER, docker.ULIMITS, docker.LOCAL_U
 
 
 async def check_node_support(client: RestClient, objects: Sequence[JSONObject], layout: Layout) -> list[str]:
-    """Return a warning if a node would ignore annotations of ``objects``.
+    """Return warnings if a node would ignore annotations of ``objects``, or not separate their networks.
 
     Raises:
         DevError: it would ignore an essential one.
 
     """
+    return [*await _check_nodes(client, objects, layout), *_check_separation(objects)]
+
+
+def _check_separation(objects: Sequence[JSONObject]) -> list[str]:
+    """Warn if this machine cannot enforce the NetworkPolicies that stand for Compose's networks."""
+    if not any(docker.annotation(obj, docker.BEST_EFFORT) for obj in objects) or is_loaded(BRIDGE_NETFILTER):
+        return []
+    loss = "every container of the cluster, also of another network or project, reaches all ports of these services"
+    remedy = f"'{to_type('doctor', '--fix')}' loads it"
+    return [f"networks are not separated: {loss}. The kernel module {BRIDGE_NETFILTER} is missing; {remedy}"]
+
+
+async def _check_nodes(client: RestClient, objects: Sequence[JSONObject], layout: Layout) -> list[str]:
     warnings = await _check(client, objects, layout, docker.NODE_FEATURE, (*_ESSENTIAL, *_OTHERS))
     with suppress_status(HTTPStatus.FORBIDDEN):  # without the annotations above, deploying takes no rights to nodes
         warnings = warnings or await _check(client, objects, layout, docker.LIFECYCLE_FEATURE, _LATER)

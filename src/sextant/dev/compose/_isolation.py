@@ -8,7 +8,7 @@ The same goes for a namespace that has joined one of its networks. There, a stra
 from collections.abc import Iterable, Iterator, Mapping
 
 from sextant.api._projects import ONE_OFF_LABEL
-from sextant.api.docker_annotations import NETWORK_LABEL, SHARED_NETWORK
+from sextant.api.docker_annotations import BEST_EFFORT, NETWORK_LABEL, SHARED_NETWORK
 from sextant.dev.compose.service import Service
 from sextant.dev.compose.volumes import object_name
 from sextant.foundation.jsonio import JSONMapping, JSONObject
@@ -48,5 +48,5 @@ def network_policies(document: JSONMapping, services: Mapping[str, Service]) -> 
             for pods in (peer["podSelector"], joined)
         ]
         spec = {"podSelector": {"matchLabels": {_NAME_LABEL: name}}, "ingress": [{"from": [peer, *guests]}]}
-        metadata = {"name": f"{name}-networks"}
+        metadata = {"name": f"{name}-networks", "annotations": {BEST_EFFORT: "true"}}
         yield {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec}

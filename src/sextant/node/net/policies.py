@@ -2,13 +2,19 @@
 
 Promises: a container starts only after the policies are listed and enforced for its pod; rules persist across agent
 restarts. Other nodes' pods are watched only once a policy exists.
+
+Without ``br_netfilter``, the rules see no packet that goes straight from pod to pod. Containers then wait, unless all
+policies of their namespace are best-effort, as those for Compose's networks are. The rules are written in both cases,
+so they take effect as soon as the module is loaded.
 """
 
 import asyncio
 import logging
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from sextant.api.docker_annotations import BEST_EFFORT, annotation
 from sextant.apimachinery import meta
 from sextant.client.cache.factory import CacheSyncTimeoutError, InformerFactory
 from sextant.client.cache.informer import EventHandler
@@ -28,6 +34,10 @@ SETTLE_SECONDS = 0.1
 LIST_SECONDS = 30.0
 
 logger = logging.getLogger("sextant.node.policies")
+
+
+class _UnfilteredBridgeError(OSError):
+    """The rules are written, but bridged packets bypass them."""
 
 
 class PolicyEnforcer:
@@ -89,14 +99,17 @@ class PolicyEnforcer:
         """
         if self._awaits_list and member_of(pod):
             raise OSError(self.problem)
-        if member_of(pod) and any(
-            meta.namespace(policy) == meta.namespace(pod) for policy in self._policies.lister.list()
-        ):
-            self._starting[meta.uid(pod)] = pod
-            try:
-                await self._apply()
-            except (ProgramError, CacheSyncTimeoutError) as error:
-                raise OSError(f"network policies cannot be enforced: {error}") from error
+        policies = [policy for policy in self._policies.lister.list() if meta.namespace(policy) == meta.namespace(pod)]
+        if not policies or not member_of(pod):
+            return
+        self._starting[meta.uid(pod)] = pod
+        try:
+            await self._apply()
+        except _UnfilteredBridgeError:
+            if not all(map(_is_best_effort, policies)):
+                raise
+        except (ProgramError, CacheSyncTimeoutError) as error:
+            raise OSError(f"network policies cannot be enforced: {error}") from error
 
     def forget(self, uid: str) -> None:
         if self._starting.pop(uid, None):
@@ -125,15 +138,22 @@ class PolicyEnforcer:
             self._failure = ""
 
     async def _write(self) -> None:
-        text = REMOVAL
-        if policies := self._policies.lister.list():
-            text = ruleset(policies, await self._cluster(), self._node_name, self._bridge, self._gateway)
-        if text != REMOVAL:
-            _filter_bridged()
+        policies = self._policies.lister.list()
+        text = await self._ruleset(policies)
         if text != self._written:
             with self._seal.writing():
                 await output_of("nft", "-f", "-", stdin=text.encode())
             self._written = text
+        if text == REMOVAL or _filter_bridged():
+            return
+        required = [policy for policy in policies if not _is_best_effort(policy)]
+        if await self._ruleset(required) != REMOVAL:
+            raise _UnfilteredBridgeError("network policies need the kernel module br_netfilter: modprobe br_netfilter")
+
+    async def _ruleset(self, policies: Sequence[JSONObject]) -> str:
+        if not policies:
+            return REMOVAL
+        return ruleset(policies, await self._cluster(), self._node_name, self._bridge, self._gateway)
 
     async def _cluster(self) -> Cluster:
         for kind in (PODS, NAMESPACES):
@@ -151,10 +171,16 @@ class PolicyEnforcer:
         return Cluster([member for pod in (pods | self._starting).values() if (member := member_of(pod))], namespaces)
 
 
-def _filter_bridged() -> None:
+def _is_best_effort(policy: JSONObject) -> bool:
+    return annotation(policy, BEST_EFFORT) == "true"
+
+
+def _filter_bridged() -> bool:
+    """Send bridged packets through netfilter. Return False if the kernel cannot."""
     for name in ("iptables", "ip6tables"):
         switch = Path(f"/proc/sys/net/bridge/bridge-nf-call-{name}")
         if not switch.exists():
-            raise OSError("network policies need the kernel module br_netfilter: modprobe br_netfilter")
+            return False
         if switch.read_text().strip() != "1":
             switch.write_text("1")
+    return True
