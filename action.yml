@@ -8,29 +8,48 @@ inputs:
   compile:
     description: Whether to wait a few minutes for the compiled form, `true` or `false`. Only for Linux.
     default: "false"
+  containers:
+    description: >-
+      Whether to prepare the runner for real containers with `sextant doctor --fix`, `true` or `false`.
+      Only for Linux, with root or sudo. The changes outlast the job on a self-hosted runner.
+    default: "false"
 
 runs:
   using: composite
   steps:
-    - id: python
-      uses: actions/setup-python@v6
+    - id: runner
+      shell: bash
+      env:
+        COMPILE: ${{ inputs.compile }}
+        CONTAINERS: ${{ inputs.containers }}
+      run: |
+        check() {
+          case "$2/$RUNNER_OS" in
+            "false/$RUNNER_OS" | true/Linux) ;;
+            *) echo "::error::$1 must be false, or true on Linux"; exit 1 ;;
+          esac
+        }
+        check compile "$COMPILE"
+        check containers "$CONTAINERS"
+        echo "uv=$(command -v uv)" >>"$GITHUB_OUTPUT"
+    - if: steps.runner.outputs.uv == '' # the job's own uv stays first on PATH
+      uses: astral-sh/setup-uv@v7
       with:
-        python-version: ${{ inputs.python-version }}
-        update-environment: false
+        version: 0.13.15
+        enable-cache: false
+        ignore-empty-workdir: true
     - shell: bash
       working-directory: ${{ github.action_path }}
       env:
-        PYTHON: ${{ steps.python.outputs.python-path }}
-        COMPILE: ${{ inputs.compile }}
+        PYTHON_VERSION: ${{ inputs.python-version }}
+        SEXTANT_NATIVE: ${{ inputs.compile == 'true' && '1' || '0' }}
+        SEXTANT_WEB_LIBRARIES: "0" # only the web pages use them
+        UV_PYTHON_PREFERENCE: only-managed # unlike those of setup-python, these builds run in any folder
       run: |
-        case "$COMPILE/$RUNNER_OS" in
-          "false/$RUNNER_OS") export SEXTANT_NATIVE=0 ;;
-          true/Linux) export SEXTANT_NATIVE=1 ;;
-          *) echo "::error::compile must be false, or true on Linux"; exit 1 ;;
-        esac
-        export SEXTANT_WEB_LIBRARIES=0  # only the web pages use them
         root=$RUNNER_TEMP/sextant
-        export UV_TOOL_DIR=$root/tools UV_TOOL_BIN_DIR=$root/bin
-        "$PYTHON" -m pip install --quiet --upgrade --target "$root/uv" uv==0.13.15
-        PYTHONPATH=$root/uv "$PYTHON" -m uv tool install --python "$PYTHON" --constraints requirements.lock .
+        export UV_TOOL_DIR=$root/tools UV_TOOL_BIN_DIR=$root/bin UV_PYTHON_INSTALL_DIR=$root/python
+        uv tool install --python "${PYTHON_VERSION%.x}" --constraints requirements.lock .
         echo "$UV_TOOL_BIN_DIR" >>"$GITHUB_PATH"
+    - if: inputs.containers == 'true'
+      shell: bash
+      run: sextant doctor --fix --yes

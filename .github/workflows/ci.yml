@@ -60,7 +60,16 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./
+        with:
+          containers: ${{ runner.os == 'Linux' }}
       - run: sextant test --nodes 2 -- sextant plan --drain node-1
+      - name: Run a real container, and leave Docker working
+        if: runner.os == 'Linux'
+        run: |
+          sextant test --containers -- sh -ec '
+            kubectl run hello --image busybox:1.37 --restart Never -- true
+            kubectl wait --for=jsonpath={.status.phase}=Succeeded --timeout 2m pod/hello'
+          docker info
 
   dist:
     runs-on: ubuntu-latest

@@ -1,8 +1,7 @@
 """One interface to cgroup v1 and v2.
 
 Promises: a path names the same cgroup in every controller; ``kill`` leaves no process behind, even if processes fork
-meanwhile; reading the counters of a deleted cgroup raises ``FileNotFoundError``. Does not: talk to systemd, or move the
-calling process.
+meanwhile; reading the counters of a deleted cgroup raises ``FileNotFoundError``. Does not: talk to systemd.
 """
 
 import contextlib
@@ -24,6 +23,7 @@ _V1_OF_RUNC = ("hugetlb", "misc", "net_cls", "net_prio", "perf_event", "rdma")
 """Further hierarchies in which runc creates a container's cgroup, and leaves its parents."""
 V2_CONTROLLERS = ("cpu", "cpuset", "memory", "pids", "io")
 UNLIMITED = -1
+_VACATING_ROUNDS = 100
 _LINKS_OF_LEAF = 2
 """The link count of a directory without subdirectories."""
 
@@ -88,7 +88,25 @@ class CgroupTree:
 
     def create(self, path: str) -> None:
         """Create the cgroup and its parents in every controller. Idempotent."""
+        self.vacate_root()
         self._driver.create(path)
+
+    def vacate_root(self) -> None:
+        """Inside a container on cgroup v2, move the processes of the top cgroup to its child ``init``.
+
+        A cgroup that has processes cannot pass controllers on to children. Only the machine's root is exempt, and it
+        alone has no ``cgroup.type``. Docker-in-Docker takes the same step.
+        """
+        if self.version != 2 or not (self.root / "cgroup.type").exists():
+            return
+        for _ in range(_VACATING_ROUNDS):  # a process may fork before it is moved
+            pids = [pid for pid in _read_pids(str(self.root)) if pid]  # 0 is one of another PID namespace
+            if not pids:
+                return
+            (self.root / "init").mkdir(exist_ok=True)
+            for pid in pids:
+                with contextlib.suppress(ProcessLookupError):
+                    _write(self.root / "init/cgroup.procs", str(pid))
 
     def set_limits(self, path: str, limits: Limits) -> None:
         """Write the given limits; raises ``OSError`` when the kernel refuses a value."""

@@ -16,6 +16,7 @@ from typing import Any
 
 import orjson
 
+from sextant.foundation._platform.packages import install_hint
 from sextant.foundation._temporary import work_directory
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.privileges import current_capabilities, is_in_user_namespace
@@ -101,6 +102,7 @@ async def probe(binary: str, root: Path, cgroups: CgroupTree, *, with_apparmor: 
         findings.clamped.append("no overlayfs: images are copied for each container")
     runc = Runc(path, root / "probe-runc")
     findings.oci_runtime_version = await runc.version()
+    cgroups.vacate_root()
     await _clear(runc, root, cgroups)
     await _try_containers(runc, root, findings)
     if with_apparmor and findings.tier == "T0" and apparmor.is_enabled():
@@ -140,7 +142,7 @@ def _missing(binary: str, path: str, cgroups: CgroupTree) -> str:
     if os.geteuid() != 0:
         return "containers need root: this process runs as another user"
     if not path:
-        return f"{binary} is not installed (Debian: apt-get install {binary})"
+        return f"{binary} is not installed ({install_hint(binary)})"
     if not cgroups.version and not is_in_user_namespace():
         return f"no cgroup hierarchy that can be written to is mounted at {cgroups.root}"
     return ""

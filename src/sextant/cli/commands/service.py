@@ -60,6 +60,8 @@ def install(data_dir: Path, name: str, dry_run: bool) -> int:
     if dry_run:
         click.echo(text, nl=False)
         return exit_codes.OK
+    if not is_user:
+        systemd.require_startable()
     _systemctl("daemon-reload")  # fails before anything is written where systemd does not run
     path = _own_unit(name)
     layout.create()  # the unit does not, since it cannot tell a new directory from an absent disk

@@ -11,14 +11,18 @@ from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from sextant.cluster._doctor.privileges import PRIVILEGES_REMEDY, missing_privileges
 from sextant.cluster.layout import Layout
 from sextant.cluster.nodes.members import MAX_NODES
 from sextant.cluster.rootless import support
+from sextant.cluster.rootless._proxies import proxy_forwarders
 from sextant.cluster.settings import DEFAULT_PORT, LOOPBACK
 from sextant.cluster.supervision._code_copies import SWITCH_VARIABLE
 from sextant.cluster.supervision.forking import own_command
 from sextant.foundation._children.processes import directory_holds
+from sextant.foundation._platform.packages import install_hint
 from sextant.foundation._reporting import CommandError, report_warning
+from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.lifecycle import running
 from sextant.foundation.programs import find_program, search_path
 from sextant.node.net.forwarder import MAX_CONNECTIONS, PortForwarder
@@ -32,6 +36,8 @@ def require_prerequisites() -> None:
     """Raise if this machine cannot run containers for this user, and warn if they would reach no other network."""
     if sys.platform != "linux":
         raise CommandError("real containers need Linux")
+    if not os.geteuid() and (privileges := missing_privileges()):
+        raise CommandError(f"real containers need {', '.join(privileges)}: {PRIVILEGES_REMEDY}")
     if lacking := support.missing() if os.geteuid() else _missing_for_root():
         needs = "; ".join(f"{one.what} (as root: {one.remedy})" for one in lacking)
         raise CommandError(f"real containers need {needs}")
@@ -43,7 +49,7 @@ def require_prerequisites() -> None:
 
 def _missing_for_root() -> list[support.MissingPrerequisite]:
     packages = [support.PROGRAMS[program] for program in ("runc", "nft", "ip") if not find_program(program)]
-    return [support.MissingPrerequisite(package, f"apt-get install {package}") for package in packages]
+    return [support.MissingPrerequisite(package, install_hint(package)) for package in packages]
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +72,7 @@ class EphemeralCluster:
                 report_warning(line.removeprefix("warning: "))
         self.channel.settimeout(_ANSWER_SECONDS)
         api = PortForwarder(LOOPBACK, 0, LOOPBACK, DEFAULT_PORT, far=self._open_socket, per_peer=MAX_CONNECTIONS)
-        async with running({"api": api}):
+        async with running({"api": api, **proxy_forwarders(os.environ, self._open_socket)}):
             yield f"https://{LOOPBACK}:{api.port}"
 
     def _open_socket(self) -> socket.socket:
@@ -84,6 +90,7 @@ def launched(layout: Layout, flags: Sequence[str], environment: Mapping[str, str
     directory = layout.root.parent
     cgroup = directory.name
     _configure_node(layout, cgroup)
+    CgroupTree().vacate_root()  # the node cannot, from its own PID namespace
     up = [*own_command(), "up", "--detach", "--data-dir", str(layout.root), *flags]
     maps = support.id_maps() if os.geteuid() else ["", ""]
     variables = {**environment, "PATH": search_path(), SWITCH_VARIABLE: "0"}

@@ -5,6 +5,7 @@ networks. It locks DIRECTORY/keeper.lock and writes its pid there. The command r
 Without arguments, it only tests whether this user may create them.
 """
 
+import contextlib
 import ctypes
 import fcntl
 import os
@@ -25,6 +26,7 @@ MS_NOSUID, MS_NODEV, MS_NOEXEC, MS_BIND, MS_REC, MS_SLAVE = 2, 4, 8, 0x1000, 0x4
 PR_SET_DUMPABLE = 4
 # Where slirp4netns answers DNS questions, by the machine's own resolvers.
 RESOLVER = "10.0.2.3"
+_RESOLVER_CHECK_SECONDS = 1
 SLIRP = ("slirp4netns", "--configure", "--mtu=65520", "--disable-host-loopback", "--netns-type=path")
 
 libc = ctypes.CDLL(None, use_errno=True)
@@ -153,12 +155,28 @@ def connect_outside(unshared: int, connected: int) -> None:
 
 
 def use_resolver() -> None:
-    """Set the namespace's DNS resolver, since one on the host's loopback is unreachable from it."""
+    """Set the namespace's DNS resolver, since one on the host's loopback is unreachable from it.
+
+    When the network changes, systemd-resolved and NetworkManager replace the machine's file or the link to it. That
+    detaches the mount, so a timer renews it for as long as this process lives.
+    """
     with open("resolv.conf", "w", encoding="ascii") as file:  # noqa: PTH123 - pathlib costs this process memory
         file.write(f"nameserver {RESOLVER}\n")
-    place = os.path.realpath("/etc/resolv.conf")
-    if os.path.exists(place):  # noqa: PTH110 - pathlib costs this process memory
-        check(libc.mount(b"resolv.conf", place.encode(), None, MS_BIND, None), "mount resolv.conf")
+    own = os.path.realpath("resolv.conf")
+
+    def renew(*_: object) -> None:
+        with contextlib.suppress(OSError):  # the next tick tries again, while an error would end every container
+            _mount_resolver(own)
+
+    _mount_resolver(own)
+    signal.signal(signal.SIGALRM, renew)
+    signal.setitimer(signal.ITIMER_REAL, _RESOLVER_CHECK_SECONDS, _RESOLVER_CHECK_SECONDS)
+
+
+def _mount_resolver(own: str) -> None:
+    place = "/etc/resolv.conf"
+    if os.path.exists(place) and not os.path.samefile(place, own):  # noqa: PTH110, PTH121 - pathlib costs memory
+        check(libc.mount(os.fsencode(own), place.encode(), None, MS_BIND, None), "mount resolv.conf")
 
 
 def reap() -> None:

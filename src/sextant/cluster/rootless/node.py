@@ -22,6 +22,7 @@ from pathlib import Path
 
 from sextant.client.kubeconfig import ClientConfig, load_file
 from sextant.cluster.layout import Layout
+from sextant.cluster.rootless._proxies import proxy_forwarders
 from sextant.cluster.rootless._socket_broker import prepare_broker
 from sextant.cluster.rootless.support import KEEPER, id_maps
 from sextant.cluster.sdnotify import DUMP_SIGNAL, Notifier
@@ -184,6 +185,7 @@ def _node_forwarders(settings: ClusterSettings, sockets: SocketOpener) -> Iterat
     for system, port in _REGISTRY_PORTS:
         if system in running:
             yield PortForwarder(LOOPBACK, port, LOOPBACK, port, near=inside)
+    yield from proxy_forwarders(os.environ, inside).values()
 
 
 def _listeners(
@@ -221,9 +223,9 @@ def sockets_inside(keeper: int) -> SocketOpener:
     return partial(open_socket, network, socket.AF_INET)
 
 
-def entering(keeper: int, arguments: Sequence[str]) -> list[str]:
-    """Return the command line that runs ``sextant ARGUMENTS`` in the namespaces of the process ``keeper``."""
-    return [sys.executable, "-I", "-S", str(_ENTER), str(keeper), sys.executable, "-P", "-m", "sextant", *arguments]
+def entering(keeper: int, arguments: Sequence[str], module: str = "sextant") -> list[str]:
+    """Return the command line that runs ``python -m MODULE ARGUMENTS`` in the namespaces of the process ``keeper``."""
+    return [sys.executable, "-I", "-S", str(_ENTER), str(keeper), sys.executable, "-P", "-m", module, *arguments]
 
 
 def _environment() -> dict[str, str]:

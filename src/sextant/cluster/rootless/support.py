@@ -2,11 +2,16 @@
 
 import os
 import pwd
+import shlex
 import sys
 from dataclasses import dataclass
 from pathlib import Path
 
+from sextant.cluster._doctor import fixes
+from sextant.cluster._doctor.privileges import PRIVILEGES_REMEDY
+from sextant.cluster.invocation import to_type
 from sextant.foundation._children.blocking import run_blocking
+from sextant.foundation._platform.packages import install_hint
 from sextant.foundation.programs import find_program
 
 PROGRAMS = {"runc": "runc", "nft": "nftables", "ip": "iproute2", "newuidmap": "uidmap", "newgidmap": "uidmap"}
@@ -28,7 +33,7 @@ class MissingPrerequisite:
 def missing() -> list[MissingPrerequisite]:
     """Return the missing prerequisites of a rootless node."""
     packages = dict.fromkeys(package for program, package in PROGRAMS.items() if not find_program(program))
-    found = [MissingPrerequisite(", ".join(packages), f"apt-get install {' '.join(packages)}")] if packages else []
+    found = [MissingPrerequisite(", ".join(packages), install_hint(*packages))] if packages else []
     if not has_ids():
         found.append(MissingPrerequisite("65536 ids for this user in /etc/subuid and /etc/subgid", ids_remedy()))
     if not can_make_namespaces():
@@ -44,7 +49,7 @@ def ids_remedy() -> str:
     """Return the command that gives this user an unused range of subordinate ids."""
     start = max(100_000, *(_first_free(kind) for kind in ("subuid", "subgid")))
     ids = f"{start}-{start + 65535}"
-    return f"usermod --add-subuids {ids} --add-subgids {ids} {user_name()}"
+    return f"usermod --add-subuids {ids} --add-subgids {ids} {shlex.quote(user_name())}"
 
 
 def _first_free(kind: str) -> int:
@@ -54,7 +59,7 @@ def _first_free(kind: str) -> int:
 def why_isolated() -> MissingPrerequisite | None:
     """Return the missing prerequisite for outbound networking from rootless pods, or None if there is none."""
     if not find_program(OUTSIDE_PROGRAM):
-        return MissingPrerequisite(OUTSIDE_PROGRAM, f"apt-get install {OUTSIDE_PROGRAM}")
+        return MissingPrerequisite(OUTSIDE_PROGRAM, install_hint(OUTSIDE_PROGRAM))
     if not os.access("/dev/net/tun", os.R_OK | os.W_OK):
         return MissingPrerequisite("access to /dev/net/tun", "chmod 666 /dev/net/tun")
     return None
@@ -94,13 +99,7 @@ def can_make_namespaces() -> bool:
 
 
 def namespaces_remedy() -> str:
-    """Return the command that lifts this kernel's restriction on unprivileged user namespaces."""
-    switches = {
-        "kernel.apparmor_restrict_unprivileged_userns": ("1", "0"),
-        "kernel.unprivileged_userns_clone": ("0", "1"),
-    }
-    for name, (closed, opened) in switches.items():
-        place = Path("/proc/sys") / name.replace(".", "/")
-        if place.exists() and place.read_text().strip() == closed:
-            return f"sysctl -w {name}={opened}"
-    return "sysctl -w user.max_user_namespaces=15000"
+    """Return how to lift this kernel's restriction on unprivileged user namespaces, for good."""
+    if fixes.allow_user_namespaces() is None:
+        return PRIVILEGES_REMEDY
+    return f"run the commands that '{to_type('doctor', '--fix')}' shows to this user"

@@ -18,7 +18,8 @@ PROGRESS_SECONDS = 15.0
 def install(packages: list[str]) -> None:
     """Install packages, or say why not. A step may take any time as long as it makes progress."""
     command = ["install", "-y", "-q", "--no-install-recommends", *packages]
-    is_fetched = _run(["update", "-q"]) and _run([*command, "--download-only"])
+    # The download fails if a package would have to go, so the installation is never reached then.
+    is_fetched = _run(["update", "-q"]) and _run([*command, "--no-remove", "--download-only"])
     if not is_fetched or not _run(command, runs_dpkg=True):
         report_progress("going on without these packages")
 

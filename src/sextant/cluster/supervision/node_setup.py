@@ -12,6 +12,7 @@ from sextant.cluster.nodes.members import FurtherNode, plan_nodes, stored_nodes,
 from sextant.cluster.settings import ClusterSettings, lock_holder
 from sextant.cluster.supervision.node_resources import has_running_pods
 from sextant.cluster.systems import CONTROL_PLANE
+from sextant.foundation._platform.packages import install_hint
 from sextant.foundation._reporting import CommandError, report_progress
 from sextant.foundation.programs import find_program
 from sextant.node.net.routes import overlapping, read_routes
@@ -44,7 +45,7 @@ def obstacle(layout: Layout, settings: ClusterSettings) -> str:
         )
     if not settings.node or CONTROL_PLANE in settings.without:
         return "further nodes need the control plane and the first node to run"
-    return "" if find_program("nsenter") else "missing nsenter (apt-get install util-linux)"
+    return "" if find_program("nsenter") else f"missing nsenter ({install_hint('util-linux')})"
 
 
 def _plan_problem(layout: Layout, settings: ClusterSettings) -> str:

@@ -7,6 +7,7 @@ from pathlib import Path
 from pkgutil import resolve_name
 
 from sextant.apimachinery.validation import dns1123_subdomain
+from sextant.cluster._doctor.privileges import PRIVILEGES_REMEDY, missing_privileges
 from sextant.cluster.bundled.parts import POD_NETWORK
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
@@ -18,7 +19,9 @@ from sextant.cluster.supervision.ports import PortInUseError, require_free
 from sextant.cluster.supervision.reserve import make_room
 from sextant.cluster.systems import API_BALANCER, CONTROL_PLANE, ETCD, NODE, chosen
 from sextant.foundation import extras
+from sextant.foundation._platform.packages import install_hint
 from sextant.foundation._reporting import CommandError, report_progress
+from sextant.foundation.kernel_modules import BRIDGE_NETFILTER, is_loaded
 from sextant.foundation.programs import find_program
 
 NODE_PROGRAMS = {"runc": "runc", "nft": "nftables", "ip": "iproute2"}
@@ -73,9 +76,13 @@ def can_run_node() -> bool:
     """
     if os.geteuid() != 0:
         return can_run_rootless()
+    if privileges := missing_privileges():
+        report_progress(f"no node: missing {', '.join(privileges)} ({PRIVILEGES_REMEDY})")
+        report_progress("the control plane runs without a node: pods, 'dev' and 'compose' cannot run")
+        return False
     missing = [package for program, package in NODE_PROGRAMS.items() if not find_program(program)]
     if missing:
-        report_progress(f"no node: missing {', '.join(missing)} (apt-get install {' '.join(missing)})")
+        report_progress(f"no node: missing {', '.join(missing)} ({install_hint(*missing)})")
         return False
     return True
 
@@ -93,6 +100,9 @@ def can_run_rootless() -> bool:
     if lack := why_isolated():
         text = f"pods reach no other networks and images must be loaded: missing {lack.what} (as root: {lack.remedy})"
         report_progress(text)
+    if not is_loaded(BRIDGE_NETFILTER):
+        loss = "Compose's networks are not separated, and pods under other NetworkPolicies do not start"
+        report_progress(f"{loss}: missing the kernel module {BRIDGE_NETFILTER} ('{doctor} --fix' loads it)")
     return True
 
 

@@ -1,6 +1,7 @@
 """The systemd unit that starts a cluster at boot: a system unit for root, a user unit for anyone else."""
 
 import os
+import re
 import sys
 from pathlib import Path
 
@@ -13,6 +14,9 @@ from sextant.foundation.errors import SextantError
 HEADER = "# Written by 'sextant service install'. Put changes into a drop-in: systemctl edit.\n"
 # systemd also runs ExecStop after the supervisor has crashed, without $MAINPID: pods must outlive that.
 _UNLESS_CRASHED = ("/bin/sh", "-c", 'test -z "$MAINPID" || exec "$0" "$@"')
+_SELINUX_ENFORCE = Path("/sys/fs/selinux/enforce")
+_USER_CONTENT = re.compile(r":(\w*home_\w*t|user_tmp_t)\b")
+"""The SELinux types of users' files, such as ``admin_home_t`` and ``data_home_t``."""
 _UNIT = """\
 [Unit]
 Description=Sextant cluster
@@ -63,6 +67,19 @@ def unit_text(layout: Layout, *, is_user: bool) -> str:
         privileged="" if is_user else "OOMScoreAdjust=-999\nLimitNOFILE=1048576\n",
         target="default.target" if is_user else "multi-user.target",
     )
+
+
+def require_startable() -> None:
+    """Raise if SELinux forbids a system unit to start this Python: the unit would loop with status 203."""
+    if not _SELINUX_ENFORCE.exists() or _SELINUX_ENFORCE.read_text().strip() != "1":
+        return
+    for path in (sys.executable, os.path.realpath(sys.executable)):  # a virtual environment's link, and its target
+        label = os.getxattr(path, "security.selinux", follow_symlinks=False).decode()
+        if match := _USER_CONTENT.search(label):
+            raise SextantError(
+                f"SELinux does not let systemd start {path}, which has the type {match[1]}: install Sextant and its "
+                "Python outside home folders, as in an environment from '/usr/bin/python3 -m venv /opt/sextant'"
+            )
 
 
 def _command(*words: str) -> str:
