@@ -202,3 +202,25 @@ async def test_a_name_that_a_shallow_clone_lacks_may_be_a_tag(tmp_path, revision
     report = await plan_of(root)
     assert writes(report) == ({"configmap/a": "changed"} if is_written else {})
     assert [one.what for one in report.not_checked] == (["whether stable is a branch"] if is_in_doubt else [])
+
+
+@pytest.mark.long(but_every=5)
+@pytest.mark.parametrize(
+    ("ref", "tag", "is_in_doubt"),
+    [
+        ("heads/1.x", "v2.0.0", False),
+        ("remotes/upstream/2.4-stable", "v2.4.0", False),
+        ("remotes/origin/20260101", "", False),
+        ("heads/1.x", "v1.2.0", True),
+        ("heads/stable", "stable", True),
+    ],
+)
+async def test_git_says_what_is_a_branch(tmp_path, ref, tag, is_in_doubt):
+    name = ref.rpartition("/")[2]
+    app = application(source={"targetRevision": name})
+    root = commit(tmp_path / "clone", {"cluster/shop.yaml": app, "shop/a.yaml": config_map("a")}, tag)
+    git(root, "update-ref", f"refs/{ref}", "HEAD")
+    git(root, "remote", "add", "origin", URL)
+    report = await plan_of(write_tree(root, {"shop/a.yaml": config_map("a", key="new")}))
+    assert writes(report) == {"configmap/a": "changed"}
+    assert [one.what for one in report.not_checked] == ([f"whether {name} is a branch"] if is_in_doubt else [])

@@ -13,8 +13,9 @@ import pytest
 from sextant.plan._gitops import charts, files, repositories, tools, versions
 from sextant.plan._gitops.downloads import Downloads
 from sextant.plan._gitops.model import RenderError, UnavailableError
+from sextant.plan._gitops.repository import Repository
 from sextant.plan._gitops.sources import same_url
-from tests.support.gitops_sources import archive, chart_files, commit, offline_sources, web_server, write_tree
+from tests.support.gitops_sources import archive, chart_files, commit, git, offline_sources, web_server, write_tree
 
 VERSIONS = ["0.0.3", "0.0.4", "0.2.3", "0.3.0", "1.2.3", "v1.2.10", "1.3.0", "2.0.0-rc.2", "2.0.0-rc.10", "latest"]
 
@@ -203,6 +204,19 @@ async def test_a_commit_is_exported_whole(tmp_path):
             await sources.git("https://git.test/app", "gone")
         with pytest.raises(RenderError, match="not the name of a branch"):
             await sources.git("https://git.test/app", "--help")
+
+
+async def test_a_branch_of_another_repository_may_look_like_a_range(tmp_path):
+    url = "https://git.test/app"
+    clone = commit(tmp_path / "clone", {"a": "tag"}, "v1.0.0")
+    commit(clone, {"a": "branch"})
+    for name in ("1.x", "2.x"):
+        git(clone, "update-ref", f"refs/remotes/origin/{name}", "HEAD")
+    async with offline_sources(tmp_path, {url: clone}) as sources:
+        assert (await sources.git(url, "1.x") / "a").read_text() == "branch"  # as kustomize asks
+        repository = Repository(tmp_path, [], sources)
+        for revision, expected in {"refs/heads/1.x": "branch", "2.x": "branch", "1.x": "tag", ">=1": "tag"}.items():
+            assert (await repository.other_tree(url, revision) / "a").read_text() == expected
 
 
 async def test_git_fetches_without_the_users_credentials(tmp_path, monkeypatch):

@@ -188,6 +188,9 @@ def _unknowns(walks: Walks, applied: Applied) -> Iterator[Unchecked]:
     for name in sorted(walker.repository.possible_tags):
         reason = "it was given this commit, which a tag would not get; this checkout lacks it, so fetch it first"
         yield Unchecked(f"whether {name} is a branch", reason)
+    for name in sorted(walker.repository.ambiguous):
+        reason = f"it was given this commit, but a tag matches it too; write refs/heads/{name} to mean the branch"
+        yield Unchecked(f"whether {name} is a branch", reason)
     is_read = any(outcome.reads_commit for outcome in walks.head.values() if outcome.depth)
     if walker.repository.has_other_sources and not is_read:
         reason = "no source reads it; if it is a fork or a mirror of one, add --source URL=. with that source's address"

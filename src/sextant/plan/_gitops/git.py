@@ -35,6 +35,14 @@ class _Blob:
     is_link: bool
 
 
+@dataclass(frozen=True, slots=True)
+class Refs:
+    """The names that a local repository knows. Its branches include those of its remotes."""
+
+    branches: frozenset[str] = frozenset()
+    tags: frozenset[str] = frozenset()
+
+
 class Git:
     """Exports commits into the scratch folder, each once. A tree's folder is named by its commit."""
 
@@ -43,8 +51,11 @@ class Git:
         self._downloads = downloads
 
     async def tree(self, url: str, revision: str, semver: str) -> Path:
-        """Return a repository's files at a branch, tag or commit, or at the highest tag in the range ``semver``."""
-        if not _REVISION.fullmatch(revision):
+        """Return a repository's files at a branch, tag or commit, or at the highest tag in the range ``semver``.
+
+        If both are the same, such as ``1.x``, it is a branch unless a tag is in that range, as in Argo CD.
+        """
+        if revision != semver and not _REVISION.fullmatch(revision):
             raise RenderError(f"{revision!r:.100} is not the name of a branch, tag or commit")
         mirror = self._downloads.mirror_of(url)
         if not isinstance(mirror, Path):
@@ -56,7 +67,7 @@ class Git:
         if not (mirror / ".git").exists() and any((parent / ".git").exists() for parent in mirror.parents):
             raise UnavailableError(f"{location(url)} is a bare repository inside a checkout, which a commit can write")
         if semver:
-            revision = _highest_tag(await self._git(mirror, ["for-each-ref", "refs/tags"]), semver, url)
+            revision = _highest_tag(await self._git(mirror, ["for-each-ref", "refs/tags"]), semver, url, revision)
         return await self.export(mirror, revision)
 
     async def export(self, repository: Path, revision: str) -> Path:
@@ -68,10 +79,15 @@ class Git:
 
     async def commit_of(self, repository: Path, revision: str) -> str:
         """Return the ID of a revision's commit, or "" if the local repository lacks it."""
-        names = f"{revision}^{{commit}}\norigin/{revision}^{{commit}}\n"
+        names = f"{revision}^{{commit}}\norigin/{revision.removeprefix('refs/heads/')}^{{commit}}\n"
         answer = await self._git(repository, ["cat-file", "--batch-check"], os.fsencode(names))
         found = re.search(rb"^([0-9a-f]+) commit ", answer, re.MULTILINE)
         return found[1].decode() if found else ""
+
+    async def refs(self, repository: Path) -> Refs:
+        listing = os.fsdecode(await self._git(repository, ["for-each-ref"]))
+        branches = re.findall(r"\trefs/(?:heads|remotes/[^/\n]+)/(.+)", listing)
+        return Refs(frozenset(branches), frozenset(re.findall(r"\trefs/tags/(.+)", listing)))
 
     async def remotes(self, repository: Path) -> list[str]:
         listing = os.fsdecode(await self._git(repository, ["remote", "--verbose"]))
@@ -92,7 +108,7 @@ class Git:
         repository.parent.mkdir(exist_ok=True)
         await self._git(repository, ["init", "--bare", "--template="])
         if semver:
-            revision = _highest_tag(await ask("ls-remote", "--tags", "--refs", "--", url), semver, url)
+            revision = _highest_tag(await ask("ls-remote", "--tags", "--refs", "--", url), semver, url, revision)
         await ask("fetch", "--quiet", "--depth=1", "--keep", "--no-tags", "--no-auto-gc", "--", url, revision)
         return await self.export(repository, "FETCH_HEAD")
 
@@ -164,8 +180,10 @@ def _web_url(url: str) -> str:
     return f"{scheme}://{place}"
 
 
-def _highest_tag(listing: bytes, wanted: str, url: str) -> str:
+def _highest_tag(listing: bytes, wanted: str, url: str, revision: str) -> str:
     tag = versions.highest(re.findall(r"\trefs/tags/(\S+)", os.fsdecode(listing)), wanted)
+    if tag is None and revision == wanted and _REVISION.fullmatch(revision):
+        return revision
     if tag is None:
         raise UnavailableError(f"{location(url)} has no tag in the range {wanted}")
     return f"refs/tags/{tag}"

@@ -4,10 +4,13 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
+from sextant.plan._gitops import versions
+from sextant.plan._gitops.git import Refs
 from sextant.plan._gitops.model import UnavailableError
 from sextant.plan._gitops.sources import Sources, same_url
 from sextant.plan.model import PlanError
 
+# Only for names that Git knows neither as a branch nor as a tag:
 _SURELY_A_BRANCH = re.compile(r"main|master|refs/heads/.*")
 _PINNED = re.compile(r"[0-9a-f]{7,64}|refs/tags/.*|[v^~<>= ]*\d+\..*")
 
@@ -26,6 +29,8 @@ class Repository:
         """Those that sources have named so far."""
         self.possible_tags: set[str] = set()
         """Those of the branches that the checkout lacks. A shallow clone lacks most tags too."""
+        self.ambiguous: set[str] = set()
+        """Those of the branches that also name a tag, or a range with a tag in it."""
         self.has_other_sources = False
         """Whether a source has named another Git repository."""
         self._checkout = checkout
@@ -38,26 +43,25 @@ class Repository:
 
     async def other_tree(self, url: str, revision: str) -> Path | None:
         """Return the tree of another repository or of a pinned revision. None means the commit that is walked."""
+        semver = revision if versions.is_range(revision) else ""
         if not self.has_url(url):
             self.has_other_sources = True
-            return await self._sources.git(url, revision)
+            return await self._sources.git(url, revision, semver=semver)
         if revision in {"", "HEAD"}:
             return None
-        if _PINNED.fullmatch(revision):
+        has_git = (self._checkout / ".git").exists()
+        refs = await self._sources.refs(self._checkout) if has_git else Refs()
+        if revision in refs.branches:
+            if revision in refs.tags or (semver and versions.highest(refs.tags, semver)):
+                self.ambiguous.add(revision)
+        elif revision in refs.tags or _PINNED.fullmatch(revision):
             if tree := await self._exported(revision):
                 return tree
             raise UnavailableError(f"it is pinned to {revision}, which this checkout lacks; fetch that first")
-        if tagged := await self._exported(f"refs/tags/{revision}"):
-            return tagged
-        self.branches.add(revision.removeprefix("refs/heads/"))
-        if await self._may_be_tag(revision):
+        elif has_git and not _SURELY_A_BRANCH.fullmatch(revision):
             self.possible_tags.add(revision)
+        self.branches.add(revision.removeprefix("refs/heads/"))
         return None
-
-    async def _may_be_tag(self, revision: str) -> bool:
-        if _SURELY_A_BRANCH.fullmatch(revision) or not (self._checkout / ".git").exists():
-            return False
-        return not await self._sources.has_revision(self._checkout, revision)
 
     async def _exported(self, revision: str) -> Path | None:
         async def export() -> Path | None:

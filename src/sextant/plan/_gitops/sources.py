@@ -6,9 +6,9 @@ Each is fetched once. A chart's folder is a copy that is safe to give to helm, a
 from collections.abc import Mapping
 from pathlib import Path
 
-from sextant.plan._gitops import charts, files, repositories, versions
+from sextant.plan._gitops import charts, files, repositories
 from sextant.plan._gitops.downloads import Downloads, location, url_key
-from sextant.plan._gitops.git import Git
+from sextant.plan._gitops.git import Git, Refs
 from sextant.plan._gitops.model import RenderError, UnavailableError
 from sextant.plan._gitops.tools import Tools
 
@@ -34,8 +34,6 @@ class Sources:
 
     async def git(self, url: str, revision: str = "", *, semver: str = "") -> Path:
         """Return a repository's tree at a branch, tag or commit, or at the highest tag in the range ``semver``."""
-        if versions.is_range(revision):
-            revision, semver = "", revision
         key = ("git", url_key(url), revision, semver)
         return await self.tools.once(key, lambda: self._git.tree(url, revision or "HEAD", semver))
 
@@ -43,9 +41,8 @@ class Sources:
         """Return the tree of a revision of the user's own repository."""
         return await self._git.export(repository, revision)
 
-    async def has_revision(self, repository: Path, revision: str) -> bool:
-        key = ("commit of", repository, revision)
-        return bool(await self.tools.once(key, lambda: self._git.commit_of(repository, revision)))
+    async def refs(self, repository: Path) -> Refs:
+        return await self.tools.once(("refs", repository), lambda: self._git.refs(repository))
 
     async def remotes(self, repository: Path) -> list[str]:
         return await self._git.remotes(repository)

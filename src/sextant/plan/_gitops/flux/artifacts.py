@@ -68,7 +68,7 @@ async def artifact_of(ref: ObjectRef, scope: Scope, sources: Sources) -> Artifac
         tree = await sources.git(spec.url, semver=spec.ref.semver)
     elif ref.kind == "GitRepository":
         url = "" if is_bootstrap else spec.url
-        branch = f"refs/heads/{spec.ref.branch}" if spec.ref.branch and scope.is_planned(url) else spec.ref.branch
+        branch = spec.ref.branch and f"refs/heads/{spec.ref.branch}"
         revision = spec.ref.commit or spec.ref.name or (spec.ref.tag and f"refs/tags/{spec.ref.tag}") or branch
         tree = await scope.tree(url, revision or ("" if is_bootstrap else "master"))
     elif is_bootstrap or (spec.url and scope.is_planned(spec.url)):
