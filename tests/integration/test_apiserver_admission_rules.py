@@ -119,3 +119,21 @@ async def test_settings_that_no_plugin_reads_are_warned_of(caplog):
     async with cluster_with(**settings):
         warnings = [text for text in caplog.messages if "admission plugin" in text]
     assert warnings == ["admission plugin LimitRanger has no settings on this server; ignoring strict"]
+
+
+async def test_a_failed_rule_names_the_missing_field_but_no_data():
+    @admission_rule("configmaps", mutating=True)
+    def label(review):
+        metadata = review.object["metadata"]
+        metadata["labels"] = {"copy": metadata[review.object["data"]["field"]]}
+
+    async with cluster_with(label) as cluster:
+        for data, ending in [
+            ({"field": "uid"}, ": metadata.uid is missing; .* validating rule"),
+            ({"field": "name"}, ": metadata.name is missing; .* validating rule"),
+            ({"other": ""}, ': the field "field" is missing'),
+            ({"field": "hunter2"}, ""),
+        ]:
+            body = {"metadata": {"generateName": "a-"}, "data": data}
+            with pytest.raises(StatusError, match=f'admission rule "label" failed: KeyError{ending}$'):
+                await cluster.client().call("POST", f"{HERE}/configmaps", body=body)

@@ -2,6 +2,7 @@
 
 import inspect
 import logging
+import traceback
 from typing import Any
 
 import msgspec
@@ -18,6 +19,8 @@ from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.config import ConfigError, is_configuration
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.registry import Factory
+
+_SET_AFTER_MUTATION = ("uid", "name", "creationTimestamp", "generation")
 
 _log = logging.getLogger("sextant.apiserver.admission")
 
@@ -94,8 +97,25 @@ class RulePlugin:
             raise
         except Exception as error:
             _log.exception("admission rule %s failed", self.name)
-            raise status.internal(f'admission rule "{self.name}" failed: {type(error).__name__}') from error
+            raise status.internal(f'admission rule "{self.name}" failed: {_cause(error, review)}') from error
         return review.object
+
+
+def _cause(error: Exception, review: Review) -> str:
+    """Describe a rule's exception to the client, who may not be allowed to see the data that its message quotes.
+
+    So a missing key is named only if it is a field that the server sets, or is written out in the rule's code.
+    """
+    kind = type(error).__name__
+    if not isinstance(error, KeyError) or not error.args:
+        return kind
+    key = error.args[0]
+    if review.operation == "CREATE" and key in _SET_AFTER_MUTATION and key not in review.object.get("metadata", {}):
+        return (
+            f"{kind}: metadata.{key} is missing; a new object gets it after mutation, so read it in a validating rule"
+        )
+    is_literal = any(key in frame.f_code.co_consts for frame, _ in traceback.walk_tb(error.__traceback__))
+    return f'{kind}: the field "{key}" is missing' if is_literal else kind
 
 
 def _configured(factory: Factory[Any, AdmissionRule], settings: JSONObject) -> Any:
