@@ -14,12 +14,14 @@ The compiled form is tested only on Linux. Other systems get the pure one, unles
 import hashlib
 import io
 import os
+import re
 import runpy
 import shlex
 import shutil
+import subprocess
 import sys
 import sysconfig
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor, as_completed
 from contextlib import redirect_stdout, suppress
 from importlib import metadata
 from pathlib import Path
@@ -27,12 +29,17 @@ from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-BUILD_TOOLS = ("mypy", "setuptools", "types-")
-"""The prefixes of the requirements in the ``dev`` extra that compilation needs: the compiler and all stubs."""
 MYPY_FLAGS = ["--config-file=", "--follow-imports=silent", "--ignore-missing-imports"]
 """Users build with the newest mypy and dependencies. What those find in uncompiled modules must not stop a build."""
 UNUSED_SECONDS = 7 * 24 * 3600
 """An object file is deleted if it was last used this long before the newest one."""
+MODULES_PER_UNIT = 6
+"""The C compiler reads a megabyte of headers for each translation unit, so modules share one."""
+QUICKER_GCC = ["-pipe", "-ftrack-macro-expansion=0", "--param=ggc-min-heapsize=262144"]
+"""These shorten GCC's work, and leave its output as it is."""
+MODULE_BODY = re.compile(rb"^char CPyDef_\w+__top_level__\(void\) \{", re.MULTILINE)
+UNOPTIMIZED = rb'__attribute__((optimize("O0"))) \g<0>'
+"""A module's body runs once, and bodies are a sixth of the C code."""
 WORK = Path("build/mypyc")
 LIBRARY = "sextant"
 """What the compiled modules share is in the extension module ``sextant__mypyc``."""
@@ -45,7 +52,7 @@ class NativeBuildHook(BuildHookInterface[Any]):
 
     def dependencies(self) -> list[str]:
         # the types of what the modules import decide what their code becomes
-        tools = [text for text in self.metadata.core.optional_dependencies["dev"] if text.startswith(BUILD_TOOLS)]
+        tools = self.metadata.core.optional_dependencies["compile"]
         return [*tools, *self.metadata.core.dependencies] if _is_wanted() else []
 
     def _fetch_web_libraries(self) -> None:
@@ -67,6 +74,7 @@ class NativeBuildHook(BuildHookInterface[Any]):
             _notify(f"{_missing_tool()} is missing")
             return
         os.chdir(self.root)
+        _say("compiling the hot modules, which takes minutes; SEXTANT_NATIVE=0 installs without compiling")
         try:
             compiled = _compile(self.config["modules"])
         except (Exception, SystemExit) as error:
@@ -96,9 +104,21 @@ def _is_wanted() -> bool:
     return _setting() != "0" if _setting() else not _missing_tool()
 
 
+def _compiler_command() -> list[str]:
+    return shlex.split(os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc")
+
+
+def _is_gcc() -> bool:
+    command = _compiler_command()
+    if shutil.which(command[0]) is None:  # as with Microsoft's compiler
+        return False
+    version = subprocess.run([*command, "--version"], capture_output=True, check=False)  # noqa: S603 - the user's CC
+    return b"Free Software Foundation" in version.stdout
+
+
 def _missing_tool() -> str:
     """Name what compilation needs and this machine lacks, or return an empty string."""
-    compiler = shlex.split(os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc")[0]
+    compiler = _compiler_command()[0]
     if shutil.which(compiler) is None:
         return f"the C compiler {compiler}"
     return "" if Path(sysconfig.get_path("include"), "Python.h").exists() else "Python.h (python3-dev)"
@@ -109,7 +129,7 @@ def _notify(cause: str) -> None:
 
 
 def _say(text: str) -> None:
-    """Tell of a fallback. Installers hide a successful build's output, so the terminal gets the line too."""
+    """Tell of progress or a fallback. Installers hide a successful build's output, so the terminal gets it too."""
     line = f"sextant: {text}\n"
     sys.stderr.write(line)
     if not sys.stderr.isatty():
@@ -125,31 +145,42 @@ def _compile(modules: list[str]) -> dict[str, Path]:
     class ParallelBuild(build_ext):
         """Compiles as many C files at once as there are processors, and none that was compiled before."""
 
-        def build_extension(self, ext: Extension) -> None:
-            headers = b"".join(path.read_bytes() for path in sorted(WORK.rglob("*.h")))
-            toolchain = repr(
-                (sys.version, metadata.version("mypy"), self.compiler.compiler_so, ext.extra_compile_args)
-            ).encode()
+        def compiled(self, source: str, ext: Extension) -> str:
+            toolchain = (sys.version, metadata.version("mypy"), self.compiler.compiler_so, ext.extra_compile_args)
+            inputs = repr(toolchain).encode() + headers + Path(source).read_bytes()
+            cached = cache / f"{hashlib.sha256(inputs).hexdigest()}.o"
+            if not cached.exists():
+                [object_file] = self.compiler.compile(
+                    [source], self.build_temp, include_dirs=ext.include_dirs, extra_postargs=ext.extra_compile_args
+                )
+                # Other builds may share the cache, and see the file whole or not at all.
+                Path(shutil.move(object_file, cached.with_suffix(f".{os.getpid()}"))).replace(cached)
+            cached.touch()
+            return str(cached)
 
-            def compiled(source: str) -> str:
-                cached = cache / f"{hashlib.sha256(toolchain + headers + Path(source).read_bytes()).hexdigest()}.o"
-                if not cached.exists():
-                    [object_file] = self.compiler.compile(
-                        [source], self.build_temp, include_dirs=ext.include_dirs, extra_postargs=ext.extra_compile_args
-                    )
-                    # Other builds may share the cache, and see the file whole or not at all.
-                    Path(shutil.move(object_file, cached.with_suffix(f".{os.getpid()}"))).replace(cached)
-                cached.touch()
-                return str(cached)
-
-            with ThreadPoolExecutor(os.cpu_count()) as pool:
-                ext.extra_objects = list(pool.map(compiled, sorted(ext.sources, key=os.path.getsize, reverse=True)))
-            ext.sources = []
-            super().build_extension(ext)
+        def build_extensions(self) -> None:
+            owners = {source: ext for ext in self.extensions for source in ext.sources}
+            largest_first = sorted(owners, key=os.path.getsize, reverse=True)
+            pool = ThreadPoolExecutor(os.cpu_count())
+            try:
+                jobs = {source: pool.submit(self.compiled, source, owners[source]) for source in largest_first}
+                _wait_with_progress({job: Path(source).stat().st_size for source, job in jobs.items()})
+            finally:
+                pool.shutdown(cancel_futures=True)
+            for ext in self.extensions:
+                ext.extra_objects = [jobs[source].result() for source in ext.sources]
+                ext.sources = []
+            super().build_extensions()
 
     cache = Path(os.environ.get("SEXTANT_NATIVE_CACHE") or WORK / "cache")
     cache.mkdir(parents=True, exist_ok=True)
     extensions = _translate([f"src/{module.replace('.', '/')}.py" for module in modules])
+    library = extensions[0]  # the others only import their module from it
+    is_gcc = _is_gcc()
+    library.sources = _translation_units(library.sources, is_gcc)
+    if is_gcc:
+        library.extra_compile_args = [*library.extra_compile_args, *QUICKER_GCC]
+    headers = hashlib.sha256(b"".join(path.read_bytes() for path in sorted(WORK.rglob("*.h")))).digest()
     command = ParallelBuild(Distribution({"name": LIBRARY, "ext_modules": extensions}))
     command.build_lib, command.build_temp = str(WORK / "lib"), str(WORK / "objects")
     command.force = True  # times of files do not tell whether a library is of this build
@@ -160,6 +191,31 @@ def _compile(modules: list[str]) -> dict[str, Path]:
         str(Path(path).relative_to(command.build_lib)): Path(path)
         for path in (command.get_ext_fullpath(extension.name) for extension in extensions)
     }
+
+
+def _translation_units(sources: list[str], is_gcc: bool) -> list[str]:
+    """Return the library's C files, with those of the modules joined into larger ones."""
+    modules = sorted(source for source in sources if Path(source).name.startswith(f"__native_{LIBRARY}_"))
+    units = [source for source in sources if source not in modules]
+    for first in range(0, len(modules), MODULES_PER_UNIT):
+        code = b"\n".join(Path(module).read_bytes() for module in modules[first : first + MODULES_PER_UNIT])
+        unit = WORK / "c" / f"unit_{first}.c"
+        unit.write_bytes(MODULE_BODY.sub(UNOPTIMIZED, code) if is_gcc else code)
+        units.append(str(unit))
+    return units
+
+
+def _wait_with_progress(sizes: dict[Future[str], int]) -> None:
+    """Wait for compilations, and report each quarter of their sources' bytes."""
+    done = 0
+    reported = 0
+    for job in as_completed(sizes):
+        job.result()
+        done += sizes[job]
+        percent = 100 * done // sum(sizes.values())
+        if percent >= reported + 25:
+            reported = percent
+            _say(f"compiled {percent} %")
 
 
 def _prune(cache: Path) -> None:
