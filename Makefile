@@ -11,6 +11,7 @@ AGAIN ?=
 SINCE ?= origin/main
 PARALLEL = -n $(WORKERS) --dist loadgroup --no-loadscope-reorder
 PYTEST_ARGUMENTS = -m pytest -q $(PARALLEL)
+INSTALL_INPUTS = pyproject.toml requirements.lock package-lock.json
 TEST_TOOLS = $(VENV)/.stamp $(if $(shell command -v npm),node_modules/.stamp)
 # named after the optimization level, so that a quick build for tests is never benchmarked
 NATIVE = build/native/.stamp$(SEXTANT_NATIVE_OPTIMIZATION)
@@ -24,11 +25,11 @@ MAKEFLAGS += --no-builtin-rules
 help:            ## this list
 	@grep -E '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*##/\t/'
 
-up: $(VENV)/.stamp ## set up the environment and start the cluster in the background
+up: $(VENV)/.run ## set up the environment and start the cluster in the background
 	@$(BIN)/python -m compileall -q src
 	$(BIN)/python scripts/run_compiled.py $(BIN)/sextant up --detach --install
 
-down: $(VENV)/.stamp ## stop the cluster and all its containers
+down: $(VENV)/.run ## stop the cluster and all its containers
 	$(BIN)/sextant down
 
 peers: $(VENV)/.stamp ## install kubectl, helm, etcd, Prometheus and the other programs that tests run against
@@ -80,18 +81,19 @@ node_modules/.stamp: package-lock.json
 	npm ci --ignore-scripts --no-audit --no-fund
 	touch $@
 
-$(VENV)/.stamp: pyproject.toml requirements.lock package-lock.json
-	@$(PY) -m venv $(shell $(PY) -c 'import ensurepip' 2>/dev/null || echo --without-pip) $(VENV)
-	@echo "installing into $(VENV) (about a minute on a fresh machine)"
-	SEXTANT_NATIVE=0 $(PY) -m pip --python $(BIN)/python install -q -e '.[dev]' -c requirements.lock
-	@# Python reads this file in the locale's encoding: a path with letters beyond ASCII becomes a relative one.
-	@for file in $(VENV)/lib/*/site-packages/*sextant*.pth; do \
-	  if LC_ALL=C grep -q '[^ -~]' $$file; then echo ../../../../src >$$file; fi; done
-	touch $@
+# what running needs, the examples included
+$(VENV)/.run: $(INSTALL_INPUTS)
+	@$(PY) scripts/install_environment.py $(VENV) examples
+	@touch $@
+
+# that, and the tools of development
+$(VENV)/.stamp: $(INSTALL_INPUTS)
+	@$(PY) scripts/install_environment.py $(VENV) dev
+	@touch $@ $(VENV)/.run
 
 $(VENV)/.bench $(VENV)/.dist $(VENV)/.site: $(VENV)/.%: $(VENV)/.stamp
-	SEXTANT_NATIVE=0 $(PY) -m pip --python $(BIN)/python install -q -e '.[$*]' -c requirements.lock
-	touch $@
+	@$(PY) scripts/install_environment.py $(VENV) $*
+	@touch $@
 
 $(NATIVE): $(VENV)/.stamp hatch_build.py $(shell find src -type f ! -path '*/__pycache__/*')
 	rm -rf build/wheel build/native

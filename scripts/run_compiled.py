@@ -11,6 +11,7 @@ import compileall
 import fcntl
 import hashlib
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -22,6 +23,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[1]
 BUILDS = ROOT / "build" / "compiled"
 LOG = BUILDS / "build.log"
+AUTOGROUP = Path("/proc/self/autogroup")
 KEPT_BUILDS = 3  # a running cluster may still import from an older one
 
 
@@ -33,6 +35,28 @@ def source_digest() -> str:
     return digest.hexdigest()[:16]
 
 
+def yield_to_other_work() -> None:
+    """Take only the processor time that nothing else wants.
+
+    With autogroups, Linux first shares time equally between sessions, and a process's nice value counts only within
+    its session. So a build that has a session of its own lowers the session's priority too.
+    """
+    os.nice(19)
+    if AUTOGROUP.exists() and os.getsid(0) == os.getpid():
+        try:
+            AUTOGROUP.write_text("19")
+        except OSError as error:
+            print(f"the build keeps its session's priority: {error}", file=sys.stderr)
+
+
+def compiler_environment(folder: Path) -> str:
+    """Install the compiler, which `make up` leaves out of its own environment. Return the Python that has it."""
+    installer = ROOT / "scripts" / "install_environment.py"
+    base_python = Path(sys.executable).resolve()
+    subprocess.run([base_python, installer, folder, "compile"], check=True)
+    return str(folder / "bin" / "python")
+
+
 def build() -> None:
     """Compile the sources, unless another build runs. The result appears whole or not at all."""
     with (BUILDS / "lock").open("w") as lock, tempfile.TemporaryDirectory(dir=BUILDS.parent) as scratch:
@@ -41,9 +65,10 @@ def build() -> None:
         except BlockingIOError:
             return
         LOG.write_bytes(b"")  # only now: until the lock was free, it was the running build's
-        os.nice(19)
+        compileall.compile_dir(sysconfig.get_path("purelib"), quiet=2, rx=re.compile("/tests/"))  # installers did not
+        python = compiler_environment(Path(scratch, "compiler"))
         digest, package = source_digest(), Path(scratch, "package")
-        command = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", scratch]
+        command = [python, "-m", "hatchling", "build", "-t", "wheel", "-d", scratch]
         subprocess.run(command, cwd=ROOT, env={**os.environ, "SEXTANT_NATIVE": "1"}, check=True)
         with zipfile.ZipFile(next(Path(scratch).glob("*.whl"))) as wheel:
             wheel.extractall(package)
@@ -73,6 +98,7 @@ def use_compiled_form() -> None:
 
 def main(command: list[str]) -> None:
     if not command:
+        yield_to_other_work()
         build()
         return
     if os.environ.get("SEXTANT_NATIVE") != "0":

@@ -9,7 +9,6 @@ tested=${1:?usage: test_other_pythons.sh PYTHON [PYTEST_FLAG...]}
 shift
 versions=${SEXTANT_PYTHONS:-3.11 3.12 3.13 3.14}
 downloads=${XDG_CACHE_HOME:-$HOME/.cache}/sextant/pythons
-export PIP_COMPILE=false  # the tests import a small part of what is installed
 
 version_of() { "$1" -c 'import sys; print("%d.%d" % sys.version_info[:2])' 2>/dev/null; }
 
@@ -41,7 +40,7 @@ for version in $versions; do
   [ "$version" != "$(version_of "$tested")" ] || continue
   echo "== the unit tests on Python $version"
   python=$(find_python "$version") &&
-    scripts/cached_environment.sh "$python" ".venv-$version" &&
+    make -s PY="$python" VENV=".venv-$version" ".venv-$version/.stamp" &&
     scripts/install_peers.sh ".venv-$version/bin/python" python-packages &&
     make -s test PY="$python" VENV=".venv-$version" TIER="${TIER:-all}" PYTEST_FLAGS="tests/unit $*" ||
     failed+=("$version")

@@ -6,7 +6,7 @@ from tests.support.long_tests import PACKAGE, PEERS, ROOT, WORDS, affected, has_
 
 COMPOSE = "tests/e2e/test_e2e_compose_data.py"
 STORE = "tests/integration/test_store_crash.py"
-HA = "tests/e2e/test_e2e_ha.py"
+HA = "tests/e2e/test_e2e_ha_faults.py"
 
 
 def test_a_file_is_selected_by_a_package_by_an_import_or_by_its_own_change():

@@ -38,3 +38,17 @@ def test_an_edit_is_not_hidden_by_a_build_and_a_running_build_keeps_its_log(scri
     (tmp_path / "src/a.py").write_text("edited")
     assert search_path(script) == ""
     assert log.read_text() == "compiling"
+
+
+def test_the_build_lowers_the_priority_of_its_own_session_alone(tmp_path):
+    code = """
+import os, pathlib, sys
+from scripts import run_compiled
+run_compiled.AUTOGROUP = pathlib.Path(sys.argv[1])
+run_compiled.yield_to_other_work()
+print(os.nice(0) > 10, run_compiled.AUTOGROUP.read_text())
+"""
+    (tmp_path / "autogroup").write_text("0")
+    command = [sys.executable, "-c", code, tmp_path / "autogroup"]
+    assert subprocess.check_output(command, cwd=SCRIPT.parents[1]) == b"True 0\n"
+    assert subprocess.check_output(command, cwd=SCRIPT.parents[1], start_new_session=True) == b"True 19\n"
