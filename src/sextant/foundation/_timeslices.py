@@ -8,15 +8,25 @@ the head of the queue first *gives way*: it yields until the loop has nothing el
 giving way is limited, and a loop that was busy for long grants a longer slice.
 
 Giving way takes no timer. The head of the queue is always runnable, so a simulated cluster does not look idle.
+
+Synchronous code takes part through ``run_in_slices``, which keeps a suspended function on a thread. Either the loop or
+one such thread runs, never both. That needs no locks, and has one rule: **no checkpoint under a thread lock**. Whoever
+wants the lock next would block the loop, which alone can resume the holder. ``cached_property`` has a hidden lock on
+Python 3.11, so checkpoints within one do not suspend. ``tests/architecture`` looks for checkpoints under other locks.
+
+Jobs beyond ``MAX_THREADS`` wait for a thread, in order. They cannot deadlock: a job that has a thread is synchronous,
+so it never waits for another job, only for its next slice.
 """
 
 import asyncio
 import contextvars
 import heapq
+import inspect
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import cached_property
 from itertools import chain, islice
 from queue import SimpleQueue
 from time import perf_counter
@@ -32,6 +42,8 @@ LONG_SLICE_SECONDS: Final = 0.005
 """For ``run_in_slices`` where throughput matters more than latency: each slice costs two switches of threads."""
 CHEAP_ITEMS: Final = 512
 """How many items lie between two checkpoints if each takes a microsecond or less."""
+MAX_THREADS: Final = 32
+"""How many functions one loop keeps suspended, besides those of ``urgent`` tasks."""
 _SORTED_AT_ONCE: Final = 2000
 _MAX_SLICE_SECONDS: Final = 0.01
 _BUSY_SLICE_RATIO: Final = 0.5
@@ -46,12 +58,13 @@ _IDLE_ITERATIONS: Final = 3
 
 # A lock wakes its waiters in order. It exists only while it has some.
 _QUEUES: Final[WeakValueDictionary[asyncio.AbstractEventLoop, asyncio.Lock]] = WeakValueDictionary()
+_FREE_THREADS: Final[WeakValueDictionary[asyncio.AbstractEventLoop, asyncio.Semaphore]] = WeakValueDictionary()
 _URGENT_TASKS: Final[list[object]] = []
 
 
 @contextmanager
 def urgent() -> Iterator[None]:
-    """Let the current task skip the queue, though it still gives way.
+    """Let the current task skip the queues for slices and threads, though it still gives way.
 
     This is for work that small requests wait for. In the queue, it would make them wait for all bulk jobs.
     """
@@ -120,6 +133,7 @@ class _ThreadState(threading.local):
 
 
 _THREAD: Final = _ThreadState()
+_CACHED_PROPERTY_CODE: Final = cached_property.__get__.__code__
 
 
 def checkpoint() -> None:
@@ -162,14 +176,14 @@ def sorted_with_checkpoints(
     return list(with_checkpoints(islice(merged, limit), CHEAP_ITEMS))
 
 
-async def run_in_slices(
-    function: Callable[[], _T], *, is_repeatable: bool = True, seconds: float = SLICE_SECONDS
-) -> _T:
+async def run_in_slices(function: Callable[[], _T], *, is_repeatable: bool, seconds: float = SLICE_SECONDS) -> _T:
     """Run a synchronous function that calls ``checkpoint()``, and let other tasks run at those calls.
 
-    A thread serves as a stack that can be suspended. The loop stands still while it runs, so no locks are needed.
-    To spare small work the thread, the function is first called directly, and **started again** if it outlasts one
-    slice. Pass ``is_repeatable=False`` if that is not safe. Cancellation unwinds the function from its checkpoint.
+    A thread serves as a stack that can be suspended. The loop stands still while it runs, so no locks are needed,
+    and none may be held at a checkpoint. To spare small work the thread, a function that ``is_repeatable`` is first
+    called directly, and **started again** if it outlasts one slice.
+
+    Cancellation unwinds the function from its checkpoint.
     Keep users' code out of it: what that holds, such as an SQLite connection, may be bound to its thread.
     """
     piece = TimeSlice(seconds=seconds)
@@ -182,8 +196,25 @@ async def run_in_slices(
             pass
         finally:
             _THREAD.job = outer
-        await piece.wait()
-    return await _run_suspendable(function, piece)
+    threads = _free_threads()
+    needs_new_slice = is_repeatable or threads.locked()
+    async with threads:
+        if needs_new_slice:
+            await piece.wait()
+        return await _run_suspendable(function, piece)
+
+
+def _free_threads() -> asyncio.Semaphore:
+    if asyncio.current_task() in _URGENT_TASKS:
+        return asyncio.Semaphore()  # one of its own
+    return _FREE_THREADS.setdefault(asyncio.get_running_loop(), asyncio.Semaphore(MAX_THREADS))
+
+
+def _is_in_cached_property() -> bool:
+    frame = inspect.currentframe()
+    while frame is not None and frame.f_code is not _CACHED_PROPERTY_CODE:
+        frame = frame.f_back
+    return frame is not None
 
 
 def _abandon() -> None:
@@ -196,6 +227,8 @@ async def _run_suspendable(function: Callable[[], _T], piece: TimeSlice) -> _T:
     loop = asyncio.get_running_loop()
 
     def suspend() -> None:
+        if _is_in_cached_property():
+            return
         has_more.put(item=True)
         if not may_go_on.get():
             _THREAD.job = None  # its clean-up may pass further checkpoints

@@ -145,14 +145,14 @@ class Draft:
         if isinstance(operation, PutRequest):
             return self._put(operation)
         response = await self._range(operation)
-        self._read_bytes = await run_in_slices(partial(count_read, response, self._read_bytes))
+        self._read_bytes = await run_in_slices(partial(count_read, response, self._read_bytes), is_repeatable=True)
         return replace(response, revision=self.revision)
 
     async def _range(self, request: RangeRequest) -> RangeResponse:
         if request.revision > 0:
             return await self._read(request)
         return await run_in_slices(
-            partial(ReadView(self.state).range_at, replace(request, revision=self.state.revision))
+            partial(ReadView(self.state).range_at, replace(request, revision=self.state.revision)), is_repeatable=True
         )
 
     def _put(self, request: PutRequest) -> PutResponse:
@@ -199,7 +199,7 @@ class LargeRevisions:
     def txn(self, request: TxnRequest) -> asyncio.Future[TxnResponse]:
         async def evaluate(draft: Draft) -> TxnResponse:
             before = Evaluation(ReadView(self._pending.state), self._lessor.can_attach)
-            path = await run_in_slices(partial(before.choose_branches, request))
+            path = await run_in_slices(partial(before.choose_branches, request), is_repeatable=True)
             return await draft.txn(request, path)
 
         return self._begin(evaluate)

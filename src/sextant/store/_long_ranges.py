@@ -32,7 +32,7 @@ class LongRanges:
 
     async def txn(self, request: TxnRequest, history: History) -> tuple[TxnResponse, Commit | None]:
         """Evaluate a transaction. Its commit must be queued in the same turn of the event loop."""
-        evaluate = partial(run_in_slices, partial(self._txn, request, history))
+        evaluate = partial(run_in_slices, partial(self._txn, request, history), is_repeatable=True)
         if not writes_of(request):
             return await self._beside_writes(evaluate)
         async with self._large.holding_writes():
@@ -53,7 +53,7 @@ class LongRanges:
         for page in view.pages(request):
             kvs += page
             await piece.next()
-        return await run_in_slices(partial(finish_with_checkpoints, request, kvs, view.revision))
+        return await run_in_slices(partial(finish_with_checkpoints, request, kvs, view.revision), is_repeatable=True)
 
     def _txn(self, request: TxnRequest, history: History) -> tuple[TxnResponse, Commit | None]:
         evaluation = Evaluation(ReadView(self._state), self._lessor.can_attach, history)

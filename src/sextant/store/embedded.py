@@ -181,7 +181,9 @@ class EmbeddedEngine:
             return await self._long.range(request) if self._state.is_long(request) else self._state.range(request)
         except HistoryInLogError:
             kvs = await self._log_pages.read(request)
-            return await run_in_slices(partial(finish_with_checkpoints, request, kvs, self._state.revision))
+            return await run_in_slices(
+                partial(finish_with_checkpoints, request, kvs, self._state.revision), is_repeatable=True
+            )
 
     def range_now(self, request: RangeRequest) -> RangeResponse:
         """Serve a range request synchronously, from memory.
@@ -339,7 +341,7 @@ class EmbeddedEngine:
         if not keys:
             return LeaseStatus(lease_id, lease.ttl, remaining, [])
         attached = list(self._state.lease_keys.get(lease_id, ()))
-        ordered = await run_in_slices(lambda: sorted_with_checkpoints(attached, key=bytes))
+        ordered = await run_in_slices(lambda: sorted_with_checkpoints(attached, key=bytes), is_repeatable=True)
         return LeaseStatus(lease_id, lease.ttl, remaining, ordered)
 
     async def leases(self) -> list[int]:

@@ -3,6 +3,10 @@
 A component runs one long job at a time, in the order of arrival, so only one long payload is decoded in it. If the work
 has no state, short payloads pass meanwhile. If it has, they and the component's timers wait for their turn, so that
 nobody sees half of a payload. A reload waits for this work before it stops what lies downstream.
+
+Data that has changed a component's state, or that nobody would send again, outlives its sender: the job becomes an
+*orphan*, and waits for as long as the exporters' own settings allow. A component with many orphans refuses new
+payloads, which their senders can retry. Only the component's stop gives orphans up, and counts their items.
 """
 
 import asyncio
@@ -10,12 +14,13 @@ import contextlib
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property, partial
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from sextant.foundation._timeslices import CHEAP_ITEMS, LONG_SLICE_SECONDS, run_in_slices, with_checkpoints
-from sextant.foundation.clock import SystemClock, timeout
+from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import one_sentence
-from sextant.telemetry.component import Consumer, Payload
+from sextant.telemetry.component import Consumer, Level, Payload, Settings
+from sextant.telemetry.errors import RefusedError
 
 K = TypeVar("K")
 T = TypeVar("T")
@@ -24,13 +29,89 @@ ENCODED_ITEMS_AT_ONCE: Final = 4096
 BYTES_AT_ONCE: Final = 64 * 1024
 """For requests that are translated item by item."""
 _GRACE_SECONDS: Final = 5.0
-"""How long the pipeline may take for a result whose sender has gone."""
-GRACE_ENDED: Final = "nobody will send this payload again"
-"""The message of the cancellation after that time. A stage that can hold the payload should keep it."""
+"""How long a cancelled sender stays with its job, which then goes on alone."""
+_MAX_ORPHANS: Final = 64
 _ITERATIONS_PER_SHIELD: Final = 3
 """A shielded job that never waits takes one iteration of the loop to run, and two to wake its caller."""
+_NOT_TAKEN: Final = "not taken before the component stopped"
 
-_logger = logging.getLogger("sextant.telemetry")
+
+class Orphans:
+    """One component's jobs whose senders have gone. What they lose is reported through ``settings``."""
+
+    def __init__(self) -> None:
+        self.settings: Settings | None = None
+        self.jobs: set[asyncio.Future[Any]] = set()
+        self._deliveries: dict[object, asyncio.Timeout] = {}  # by task, also of jobs that still have a sender
+        self._given_up: set[asyncio.Future[Any]] = set()
+
+    async def adopt(self, job: asyncio.Future[T], own_work: Awaitable[object]) -> None:
+        """Keep a job whose caller was cancelled. Wait for its ``own_work``, and then a while for the later stages."""
+        self.jobs.add(job)
+        job.add_done_callback(self._forget)
+        await own_work
+        await asyncio.wait([job], timeout=_GRACE_SECONDS)
+
+    async def deliver(self, next_: Consumer, payload: Payload) -> None:
+        """Pass a job's payload on. If that fails and there is no sender to tell, count it as dropped."""
+        job = asyncio.current_task()
+        items = payload.item_count
+        try:
+            async with asyncio.timeout(0 if job in self._given_up else None) as limit:
+                self._deliveries[job] = limit
+                await next_.consume(payload)
+        except Exception as error:
+            if job in self.jobs:
+                self._count(items, _NOT_TAKEN if limit.expired() else one_sentence(error))
+            if limit.expired():
+                raise RefusedError(_NOT_TAKEN) from error
+            raise
+        finally:
+            del self._deliveries[job]
+
+    async def finish(self, seconds: float) -> None:
+        """Wait so long for the jobs. Then fail each delivery of theirs that would wait, so that they end."""
+        if not self.jobs:
+            return
+        _, self._given_up = await asyncio.wait(self.jobs, timeout=seconds)
+        for job in self._given_up:
+            if limit := self._deliveries.get(job):
+                limit.reschedule(0)
+        await asyncio.gather(*self._given_up, return_exceptions=True)
+
+    @property
+    def _logger(self) -> logging.Logger:
+        return self.settings.logger if self.settings else logging.getLogger("sextant.telemetry")
+
+    def _count(self, items: int, cause: str) -> None:
+        self._logger.error("Data whose sender has gone is dropped: %s", cause, extra={"dropped_items": items})
+        if self.settings:
+            text = "Number of items that the pipeline did not take after their sender had gone."
+            self.settings.meter.counter("sextant_collector_dropped_items", text, "{item}").add(items)
+
+    def _forget(self, job: asyncio.Future[Any]) -> None:
+        self.jobs.discard(job)
+        if not job.cancelled() and (error := job.exception()):
+            self._logger.warning("A request failed after its sender had gone: %s", one_sentence(error))
+
+
+class _Outlet:
+    """The next consumer, for jobs that may become orphans."""
+
+    def __init__(self, orphans: Orphans, next_: Consumer) -> None:
+        self._orphans = orphans
+        self._next = next_
+
+    @property
+    def needs(self) -> Level:
+        return self._next.needs
+
+    @property
+    def mutates(self) -> bool:
+        return self._next.mutates
+
+    def consume(self, payload: Payload) -> Awaitable[None]:
+        return self._orphans.deliver(self._next, payload)
 
 
 class Sliced:
@@ -41,6 +122,13 @@ class Sliced:
     @cached_property
     def _turn_lock(self) -> asyncio.Lock:
         return asyncio.Lock()
+
+    @cached_property
+    def _orphans(self) -> Orphans:
+        return Orphans()
+
+    def _outlet(self, next_: Consumer) -> Consumer:
+        return _Outlet(self._orphans, next_)
 
     @contextlib.asynccontextmanager
     async def _in_turn(self) -> AsyncIterator[None]:
@@ -82,6 +170,8 @@ class Sliced:
         A sender's retry would not bring back what the state has taken in. A long payload that still waits for its turn
         is given up.
         """
+        if len(self._orphans.jobs) >= _MAX_ORPHANS:
+            raise RefusedError(f"{len(self._orphans.jobs)} requests whose senders have gone still wait in the pipeline")
         has_begun, has_worked = asyncio.Event(), asyncio.Event()
         self._jobs_in_turn += 1  # before the task starts, so that no payload overtakes this one
 
@@ -94,14 +184,14 @@ class Sliced:
                 self._jobs_in_turn -= 1
                 has_worked.set()
             if result is not None and next_ is not None:
-                await next_.consume(result)
+                await self._orphans.deliver(next_, result)
 
         job = asyncio.ensure_future(run())
         try:
             await asyncio.shield(job)
         except asyncio.CancelledError:
             if has_begun.is_set() or not is_long:
-                await _wind_up(job, has_worked.wait())
+                await self._orphans.adopt(job, has_worked.wait())
             else:
                 job.cancel()
             raise
@@ -114,31 +204,20 @@ class Sliced:
             return await _in_slices(work)
 
     async def _see_through(self, delivery: Awaitable[T]) -> T:
-        """Await the translation and delivery of data that nobody would send again, and put off one cancellation."""
+        """Await the translation and delivery of data that nobody would send again, and put off one cancellation.
+
+        The delivery must send through ``_outlet``, so that a stop can end it.
+        """
         job = asyncio.ensure_future(delivery)
         try:
             return await asyncio.shield(job)
         except asyncio.CancelledError:
-            await _wind_up(job, drain([self]))
+            await self._orphans.adopt(job, drain([self]))
             raise
 
 
-async def _wind_up(job: asyncio.Future[T], own_work: Awaitable[object]) -> None:
-    """Wait for a job whose caller was cancelled: for its ``own_work``, and then a while for the later stages."""
-    try:
-        await own_work
-        async with timeout(SystemClock(), _GRACE_SECONDS):
-            await asyncio.wait([job])
-    except TimeoutError:
-        job.cancel(GRACE_ENDED)
-        await asyncio.wait([job])
-    finally:
-        job.cancel()
-    if job.cancelled():
-        cause = f"not taken within {_GRACE_SECONDS:g} s"
-        _logger.warning("Unless it waits for a batch processor, data whose sender has gone is dropped: %s", cause)
-    elif error := job.exception():
-        _logger.warning("Data whose sender has gone is dropped: %s", one_sentence(error))
+def orphans_of(component: object) -> Orphans | None:
+    return component._orphans if isinstance(component, Sliced) else None  # noqa: SLF001
 
 
 def stale_keys(series: Mapping[K, T], is_stale: Callable[[T], bool]) -> Iterator[K]:
@@ -185,4 +264,4 @@ async def split_in_slices(
     """Call ``split_items`` or ``split_bytes``. Only cutting a request takes time."""
     if max(payload.counts, default=0) <= ENCODED_ITEMS_AT_ONCE:
         return split(payload, limit)
-    return await run_in_slices(partial(split, payload, limit), seconds=LONG_SLICE_SECONDS)
+    return await run_in_slices(partial(split, payload, limit), is_repeatable=True, seconds=LONG_SLICE_SECONDS)

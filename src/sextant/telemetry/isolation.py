@@ -68,7 +68,7 @@ async def encoded(encode: Callable[[Payload], R], payload: Payload, logger: logg
 
     try:
         if payload.item_count > _ENCODED_AT_ONCE:
-            return await run_in_slices(partial(encode, payload), seconds=LONG_SLICE_SECONDS), 0
+            return await run_in_slices(partial(encode, payload), is_repeatable=True, seconds=LONG_SLICE_SECONDS), 0
         return encode(payload), 0
     except Exception as error:  # noqa: BLE001 - the search raises what it cannot isolate
         rest = merged(await _search(checked, payload, error, logger), payload.client)

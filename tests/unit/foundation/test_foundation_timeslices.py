@@ -2,11 +2,12 @@
 
 import asyncio
 import threading
+from functools import cached_property
 
 import pytest
 
 from sextant.foundation import _timeslices
-from sextant.foundation._timeslices import SLICE_SECONDS, TimeSlice, checkpoint, run_in_slices
+from sextant.foundation._timeslices import SLICE_SECONDS, TimeSlice, checkpoint, run_in_slices, urgent
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.simulation.settling import monitoring_tasks
 from tests.support import event_loops
@@ -47,7 +48,7 @@ def processor(monkeypatch):
 def test_work_within_its_first_slice_does_not_yield(processor):
     on_virtual_time = TimeSlice(VirtualClock())
     processor.work("earlier")
-    for work in (TimeSlice().next(), run_in_slices(checkpoint), on_virtual_time.next()):
+    for work in (TimeSlice().next(), run_in_slices(checkpoint, is_repeatable=True), on_virtual_time.next()):
         with pytest.raises(StopIteration):
             work.send(None)
 
@@ -122,3 +123,51 @@ async def test_cancellation_unwinds_the_function_and_ends_its_thread(processor):
     with pytest.raises(asyncio.CancelledError):
         await job
     assert not processor.log[-1].is_alive()
+
+
+@pytest.mark.parametrize("is_repeatable", [True, False])
+async def test_threads_are_bounded_and_every_job_ends(processor, is_repeatable):
+    def function():
+        for _ in range(3):
+            processor.work(sum(thread.name.startswith("timeslices") for thread in threading.enumerate()))
+            checkpoint()
+        return "result"
+
+    jobs = [asyncio.create_task(run_in_slices(function, is_repeatable=is_repeatable)) for _ in range(100)]
+    await CLOCK.sleep(0)
+    for job in jobs[::2]:  # some have a thread, and some wait for one
+        job.cancel()
+    assert await asyncio.gather(*jobs[1::2]) == ["result"] * 50
+    assert 1 < max(processor.log) <= _timeslices.MAX_THREADS
+
+
+async def test_urgent_work_does_not_wait_for_a_thread(processor):
+    def until_urgent_work_is_done():
+        while "urgent" not in processor.log:
+            processor.work("bulk")
+            checkpoint()
+
+    jobs = asyncio.gather(*(run_in_slices(until_urgent_work_is_done, is_repeatable=False) for _ in range(40)))
+    await CLOCK.sleep(0)
+    with urgent():
+        await run_in_slices(lambda: processor.work("urgent"), is_repeatable=False)
+    await jobs
+    assert processor.log.index("urgent") == _timeslices.MAX_THREADS
+
+
+async def test_a_function_is_not_suspended_under_the_lock_of_a_cached_property(processor):
+    class Table:
+        @cached_property
+        def index(self):
+            processor.work("locked")
+            checkpoint()
+            processor.work("still locked")
+
+    def function():
+        assert Table().index is None
+        checkpoint()
+        processor.work("unlocked")
+
+    asyncio.get_running_loop().call_soon(processor.log.append, "other")
+    await run_in_slices(function, is_repeatable=False)
+    assert processor.log == ["locked", "still locked", "other", "unlocked"]

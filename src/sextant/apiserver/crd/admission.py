@@ -27,7 +27,7 @@ class CustomResourceAdmission(BasePlugin):
             if request.subresource or len(orjson.dumps(request.new)) <= LARGE_BYTES:
                 self._check_definition(request)
             else:
-                await run_in_slices(partial(self._check_definition, request))
+                await run_in_slices(partial(self._check_definition, request), is_repeatable=True)
         elif (
             request.operation == CREATE
             and not request.subresource

@@ -16,6 +16,6 @@ async def run_in_slices(work: Callable[[], Result]) -> Result:
     """
     token = AFTER_SLICE.set(_timeslices.checkpoint)
     try:
-        return await _timeslices.run_in_slices(work)
+        return await _timeslices.run_in_slices(work, is_repeatable=True)
     finally:
         AFTER_SLICE.reset(token)

@@ -110,7 +110,7 @@ class OpenAPI:
         if self._snapshot.generation < wanted:
             async with self._turn:
                 if self._snapshot.generation < wanted:
-                    self._snapshot = await run_in_slices(self._take_snapshot)
+                    self._snapshot = await run_in_slices(self._take_snapshot, is_repeatable=True)
         return self._snapshot
 
     def _take_snapshot(self) -> _Snapshot:

@@ -91,7 +91,7 @@ async def parse_in_slices(ctx: RequestContext, body: bytes, media_type: str) -> 
     if len(body) <= _YAML_AT_ONCE_BYTES or media_type not in YAML_TYPES:
         return parse(body, media_type)
     ctx.body_as_json = b""
-    document, duplicates = await run_in_slices(partial(parse, body, media_type))
+    document, duplicates = await run_in_slices(partial(parse, body, media_type), is_repeatable=True)
     with suppress(orjson.JSONEncodeError):  # it is nested too deeply for the audit log too
         ctx.body_as_json = orjson.dumps(document)
     return document, duplicates

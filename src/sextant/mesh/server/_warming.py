@@ -24,5 +24,7 @@ async def warm(graph: Graph, compute: Callable[[], object]) -> None:
             checkpoint()
 
     for _ in range(_ATTEMPTS):
-        if await run_in_slices(lambda: graph.compute_with_pauses(compute, pause), seconds=LONG_SLICE_SECONDS):
+        if await run_in_slices(
+            lambda: graph.compute_with_pauses(compute, pause), is_repeatable=True, seconds=LONG_SLICE_SECONDS
+        ):
             return

@@ -103,7 +103,7 @@ class DirectorySource:
         """Read the files in time slices, and apply their changes in one step, so that no proxy gets a part of them."""
         while True:
             await clock.sleep(POLL_SECONDS)
-            self._apply(*await run_in_slices(self._find_changes, seconds=LONG_SLICE_SECONDS))
+            self._apply(*await run_in_slices(self._find_changes, is_repeatable=True, seconds=LONG_SLICE_SECONDS))
 
     def _find_changes(self) -> tuple[list[Key], list[Config]]:
         """Return the objects that are gone, and those that have changed. It may be abandoned and started again."""

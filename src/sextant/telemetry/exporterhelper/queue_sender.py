@@ -1,7 +1,7 @@
 """The queue sender of one signal: enqueues payloads, batches them, and sends with bounded concurrency."""
 
 import asyncio
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Iterable, Sequence
 from typing import Final, Protocol
 
 from sextant.foundation.component import Host
@@ -123,6 +123,22 @@ class QueueSender:
         handle = self._handle
         if handle is None:
             return
+        try:
+            await self._drain(handle)
+        except asyncio.CancelledError:
+            self._is_closed = True
+            for partition in handle.queue.partitions.values():
+                self._drop_at_stop(handle, partition.entries)
+            raise
+
+    def _drop_at_stop(self, handle: QueueHandle, entries: Iterable[Entry], error: Exception | None = None) -> None:
+        """Count and log entries that a stop leaves unsent, unless their queue lives on."""
+        items = sum(entry.payload.item_count for entry in entries if entry.payload)
+        if items and not handle.queue.is_persistent and not handle.has_successor:
+            self._counters.failed.add(items)
+            self._log_dropped(error or InterruptedSendError("stopping took too long"), items)
+
+    async def _drain(self, handle: QueueHandle) -> None:
         self._is_stopping = True
         if not handle.queue.is_persistent and not handle.has_successor:
             self._dispatch()
@@ -187,10 +203,14 @@ class QueueSender:
             )
             if not is_requeued:
                 if isinstance(error, InterruptedSendError):
-                    self._log_dropped(error, sum(entry.payload.item_count for entry in entries if entry.payload))
+                    self._drop_at_stop(handle, entries, error)
                 handle.queue.finish(entries)
                 _resolve_results(entries, error)
                 is_finished = True
+        except asyncio.CancelledError:
+            if self._is_closed:
+                self._drop_at_stop(handle, entries)
+            raise
         finally:
             self._busy_consumers -= 1
             if not self._busy_consumers:

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from sextant.foundation.component import Component
 from sextant.foundation.errors import SextantError, one_sentence
-from sextant.telemetry._slicing import drain, settle
+from sextant.telemetry._slicing import drain, orphans_of, settle
 from sextant.telemetry.component import ComponentID, Settings
 from sextant.telemetry.config import CollectorConfig, ConfiguredComponent
 from sextant.telemetry.interfaces import Reloadable
@@ -119,6 +119,8 @@ class Pipelines:
             raise StartError(f'failed to create "{node.id}" {node.kind}: {one_sentence(error)}') from error
         if isinstance(member.component, StatelessProcessor):
             member.component.fault_logger = settings.logger
+        if orphans := orphans_of(member.component):
+            orphans.settings = settings
         return member
 
     async def exchange(self, state: State) -> list[Exception]:

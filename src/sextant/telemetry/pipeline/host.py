@@ -10,6 +10,7 @@ from sextant.foundation.clock import Clock
 from sextant.foundation.component import Component, Status
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.tasks import TaskSet
+from sextant.telemetry._slicing import orphans_of
 
 STOP_SECONDS: Final = 10.0
 
@@ -72,8 +73,10 @@ class ComponentHost:
     async def stop(self, component: Component, errors: list[Exception]) -> None:
         """Stop the component within ``STOP_SECONDS``, and append any failure to ``errors``."""
         self.report(Status.STOPPING)
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + STOP_SECONDS
         try:
-            async with asyncio.timeout(STOP_SECONDS):
+            async with asyncio.timeout_at(deadline):
                 await component.stop()
         except TimeoutError:
             errors.append(TimeoutError(f"{' '.join(self._key)} did not stop within {STOP_SECONDS:g} s"))
@@ -81,4 +84,6 @@ class ComponentHost:
             self._logger.error("failed to stop: %s", one_sentence(error))  # noqa: TRY400 - told in one sentence
             errors.append(error)
         await self._tasks.cancel()
+        if orphans := orphans_of(component):
+            await orphans.finish(deadline - loop.time())
         self.report(Status.STOPPED)

@@ -51,7 +51,7 @@ async def test_json_is_written_and_read_in_slices(meanwhile):
     assert not meanwhile
     assert text == orjson.dumps(MessageToDict(given.message(), use_integers_for_enums=True))
     meanwhile += [nothing(), nothing()]
-    assert await run_in_slices(lambda: from_json(Signal.METRICS, text)) == given.data
+    assert await run_in_slices(lambda: from_json(Signal.METRICS, text), is_repeatable=True) == given.data
 
 
 async def test_a_small_payload_passes_a_processor_that_works_on_a_large_one(meanwhile):
@@ -170,19 +170,6 @@ async def test_a_short_payload_reaches_a_busy_exporter_although_its_sender_goes(
         await senders[0]
     await file.stop()
     assert (tmp_path / "out").read_text().count("asInt") == 3
-
-
-async def test_a_stuck_exporter_does_not_keep_the_payloads_of_senders_that_have_gone(monkeypatch, caplog):
-    class Stuck(Sink):
-        async def consume(self, _):
-            sender.cancel()
-            await asyncio.Future()
-
-    monkeypatch.setattr("sextant.telemetry._slicing._GRACE_SECONDS", 0.001)
-    sender = asyncio.create_task(processor("delta_to_cumulative", "{}", Signal.METRICS, Stuck()).consume(deltas(1)))
-    with pytest.raises(asyncio.CancelledError):
-        await sender
-    assert "is dropped: not taken within" in caplog.text
 
 
 async def test_a_reload_lets_a_short_payload_reach_the_last_branch_of_a_fan_out():

@@ -193,7 +193,10 @@ class ServiceGraph(Connector, Sliced):
     async def _send_metrics(self) -> None:
         message = await self._run_on_state(self._message, _POINTS_PER_SERIES * len(self._calls))
         await send_detached(
-            self.next, Payload.of(Signal.METRICS, message), self._settings.logger, "failed to flush metrics"
+            self._outlet(self.next),
+            Payload.of(Signal.METRICS, message),
+            self._settings.logger,
+            "failed to flush metrics",
         )
 
     def _message(self) -> MetricsData:

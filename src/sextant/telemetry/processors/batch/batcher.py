@@ -6,7 +6,7 @@ from collections.abc import Awaitable
 from sextant.foundation._timeslices import LONG_SLICE_SECONDS, TimeSlice
 from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
-from sextant.telemetry._slicing import GRACE_ENDED, split_in_slices
+from sextant.telemetry._slicing import split_in_slices
 from sextant.telemetry.component import DONE, Consumer, Level, Payload, PermanentError, Processor, Settings
 from sextant.telemetry.errors import fault_in
 from sextant.telemetry.pdata.batches import merged, split_items
@@ -42,6 +42,7 @@ class BatchProcessor(Processor):
         self._logger = settings.logger
         self._keys = [key.lower() for key in config.metadata_keys]
         self._shards: dict[tuple[tuple[str, ...], ...], Shard] = {}
+        self._held_items = 0
         self._host: Host | None = None
         name = "otelcol_processor_batch"
         meter = settings.meter
@@ -55,6 +56,13 @@ class BatchProcessor(Processor):
         self._host = host
 
     async def stop(self) -> None:
+        try:
+            await self._flush()
+        except asyncio.CancelledError:
+            self._logger.error("Stopping took too long. Dropping data.", extra={"dropped_items": self._held_items})  # noqa: TRY400 - no fault
+            raise
+
+    async def _flush(self) -> None:
         for shard in self._shards.values():
             while shard.sending is not None:
                 await shard.sending.wait()
@@ -69,19 +77,14 @@ class BatchProcessor(Processor):
         return DONE
 
     async def _join_later(self, shard: Shard, payload: Payload) -> None:
-        try:
-            while shard.sending is not None and shard.count >= max(self._config.send_batch_size, 1):
-                await shard.sending.wait()
-        except asyncio.CancelledError as cancellation:
-            if GRACE_ENDED in cancellation.args:  # as in the Collector, it waits on without its sender
-                assert self._host is not None
-                self._host.spawn(self._join_later(shard, payload.shared()), name="join")
-            raise
+        while shard.sending is not None and shard.count >= max(self._config.send_batch_size, 1):
+            await shard.sending.wait()
         self._join(shard, payload)
 
     def _join(self, shard: Shard, payload: Payload) -> None:
         shard.payloads.append(payload.shared())
         shard.count += payload.item_count
+        self._held_items += payload.item_count
         assert self._host is not None
         if shard.sending is not None:
             return
@@ -142,12 +145,14 @@ class BatchProcessor(Processor):
         time_slice = TimeSlice(self._clock, seconds=LONG_SLICE_SECONDS)
         for piece in pieces:
             await time_slice.next()
-            self._sizes.record(piece.item_count)
+            items = piece.item_count
+            self._sizes.record(items)
             try:
                 await self.next.consume(piece)
             except Exception as error:
                 self._logger.error(  # noqa: TRY400 - a traceback only for a fault
                     "Sender failed",
                     exc_info=fault_in(error),
-                    extra={"error": one_sentence(error), "dropped_items": piece.item_count},
+                    extra={"error": one_sentence(error), "dropped_items": items},
                 )
+            self._held_items -= items

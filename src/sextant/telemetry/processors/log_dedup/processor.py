@@ -153,7 +153,7 @@ class LogDedup(Processor, Sliced):
         async with self._turn:
             records = sum(len(held.counts) for held in self._held.values())
             for payload in await self._run_on_state(self._take_held, records):
-                await send_detached(self.next, payload, self._settings.logger, "Failed to consume logs")
+                await send_detached(self._outlet(self.next), payload, self._settings.logger, "Failed to consume logs")
 
     def _take_held(self) -> list[Payload]:
         held, self._held, self._size = self._held, {}, 0

@@ -63,7 +63,7 @@ class FluentForward(Sliced):
         for value in values:
             is_long = len(value) > BYTES_AT_ONCE or b"compressed" in value
             event, payload = await self._run_stateless(partial(_translated, value), is_long=is_long)
-            error = await self._counters.deliver(self._next, payload, "Events were refused")
+            error = await self._counters.deliver(self._outlet(self._next), payload, "Events were refused")
             if not event.chunk:
                 continue
             if writer.is_closing() or (error is not None and is_retryable(error)):

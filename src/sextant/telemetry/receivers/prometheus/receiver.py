@@ -81,7 +81,7 @@ class PrometheusReceiver(Sliced):
     async def _deliver(self, conversion: Conversion, batch: Batch, *, is_long: bool) -> None:
         message = await self._run_stateless(partial(conversion.metrics, batch), is_long=is_long)
         payload = Payload.of(Signal.METRICS, message)
-        await self._counters.deliver(self._next, payload, "Scraped metrics were refused")
+        await self._counters.deliver(self._outlet(self._next), payload, "Scraped metrics were refused")
 
     def _discovered(self, labels: Labels) -> Mapping[str, str]:
         for pool in self._manager.pools.values():

@@ -74,7 +74,7 @@ class StatsD(Sliced):
         messages = await self._run_on_state(lambda: list(self._aggregator.take(self._now())), self._aggregator.size)
         for address, message in messages:
             payload = Payload.of(Signal.METRICS, message, Client(address))
-            await self._counters.deliver(self._next, payload, "Error flushing metrics")
+            await self._counters.deliver(self._outlet(self._next), payload, "Error flushing metrics")
 
     def _receive(self, data: bytes, address: Any) -> None:
         host, port = address[:2] if isinstance(address, tuple) else (str(address or ""), 0)
