@@ -6,7 +6,7 @@ from sextant.cluster.invocation import to_type
 from sextant.dev import workloads
 from sextant.dev.project import BuildKind
 from sextant.dev.python_project import PythonProject
-from sextant.dev.release import Project
+from sextant.dev.release import Project, Release
 
 _PUBLISHERS = frozenset({"library", "bitnami", "bitnamilegacy", "chainguard", "confluentinc", "grafana", "prom"})
 _PRODUCTS = frozenset({"mariadb", "memcached", "mongo", "mysql", "nginx", "postgres", "rabbitmq", "redis", "valkey"})
@@ -24,6 +24,13 @@ def replaced_images(project: Project) -> Iterator[str]:
                     f"{workloads.describe(obj)} runs the build of {source.name} in place of {image}: "
                     f"the workload's annotation {workloads.PULLED_ANNOTATION} prevents that"
                 )
+
+
+def uncopied_sources(release: Release) -> Iterator[str]:
+    """Name the sources that run in a copy of their folder, but lack the supervisor that copies files back."""
+    for name, artifact in release.artifacts.items():
+        if artifact.sources_path and name not in release.sync_tokens:
+            yield f"{name} runs without file sync, so what it writes outside volumes is deleted with its pod"
 
 
 def migration_commands(project: Project, namespace: str) -> Iterator[str]:

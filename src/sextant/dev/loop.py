@@ -11,7 +11,7 @@ from sextant.api._workloads.rollout import is_awaited, is_rolled_out
 from sextant.apimachinery.status import StatusError
 from sextant.cluster.images import NodeImageStore
 from sextant.dev import workloads
-from sextant.dev._written_files import is_data
+from sextant.dev._copy_back.names import is_data
 from sextant.dev.building import Artifact, input_snapshot
 from sextant.dev.contents import Contents
 from sextant.dev.errors import DevError
@@ -251,11 +251,14 @@ class WatchLoop:
             if current != self._seen:
                 files = current.source_files()
                 edited = changed_files(self._seen.source_files(), files) - self._copied(files)
-                if any(is_data(file.name) for file in edited):  # its sync would overwrite the container's version
+                if any(map(self._may_be_data, edited)):  # its sync would overwrite the container's version
                     await self._copy_data()
                 self._poll_seconds = _NOTIFIED_POLL_SECONDS if is_notified else self._poll_seconds
                 self._seen = current if is_notified else await self._settled(current)
                 return
+
+    def _may_be_data(self, file: Path) -> bool:
+        return self._may_have_data() and (is_data(file.name) or file in self._pipeline.data.copied)
 
     def _may_have_data(self) -> bool:
         return self._release is not None and any(one.sources_path for one in self._release.artifacts.values())

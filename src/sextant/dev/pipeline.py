@@ -19,13 +19,15 @@ from sextant.client.resources import DEPLOYMENTS, SERVICES
 from sextant.client.rest import RestClient, Selection
 from sextant.cluster.images import NodeImageStore
 from sextant.dev import workloads
-from sextant.dev._advice import migration_commands, replaced_images
-from sextant.dev._application_data import ApplicationData, Writer
+from sextant.dev._advice import migration_commands, replaced_images, uncopied_sources
 from sextant.dev._charts.generated import GeneratedValues
 from sextant.dev._charts.hooks import Hooks
+from sextant.dev._copy_back.application_data import ApplicationData
+from sextant.dev._copy_back.declarations import Declarations
+from sextant.dev._copy_back.left_files import file_nodes
+from sextant.dev._copy_back.writers import Writer
 from sextant.dev._earlier_pods import keep_earlier_pods
 from sextant.dev._external_claims import anonymous_in_use, possibly_external
-from sextant.dev._left_files import file_nodes
 from sextant.dev._networks import join_networks, leave_other_networks
 from sextant.dev._updates import UpdateRecorder
 from sextant.dev.approval import Approver
@@ -134,8 +136,9 @@ class Pipeline:
         self._pulls = LoginPulls(NodeImageStore(target.layout), cache.access, cache.progress)
         self._deployer = Deployer(client, options.name, target.namespace)
         copies_back = target.is_local and not options.trust.is_strict
+        build_cache = target.layout.build_cache if copies_back else None
         self.data = ApplicationData(
-            client, options.name, target.namespace, target.layout.build_cache if copies_back else None, self.progress
+            client, options.name, target.namespace, build_cache, self.progress, options.trust.confirm
         )
         self._generated = GeneratedValues(client, self._deployer.discovery, options.name, target.namespace)
         self._told: set[str] = set()
@@ -166,7 +169,7 @@ class Pipeline:
 
         def may_end(writer: Writer) -> bool:
             name = writer.source
-            if name not in release.artifacts:
+            if name not in release.artifacts or not writer.mark:
                 return True
             if last:
                 return last.project != release.project or last.build_ids.get(name) != release.build_ids[name]
@@ -190,6 +193,8 @@ class Pipeline:
         for warning in release.project.warnings:
             if not last or warning not in last.project.warnings:
                 self.progress(f"warning: {warning}")
+        for source in release.project.sources:
+            Declarations(source.directory)  # a mistake shows now, and not when a container is about to end
         self._warn_once(replaced_images(release.project))
         for note in release.project.contents.compose.notes:
             if not last or note not in last.project.contents.compose.notes:
@@ -229,6 +234,7 @@ class Pipeline:
         await self._remember(attempt, has_worked=True)
         self._warn_once(await hooks.delete_by_policy(release.applied, ()))
         if self.target.is_local and not last:
+            self._warn_once(uncopied_sources(release), "note")
             self._warn_once(migration_commands(release.project, self.target.namespace), "note")
         for warning in () if last else unused_options(self.options, release):
             self.progress(f"warning: {warning}")

@@ -19,7 +19,7 @@ from sextant.client.resources import NAMESPACES, PERSISTENTVOLUMECLAIMS, SERVICE
 from sextant.client.rest import RestClient
 from sextant.cluster.invocation import to_type
 from sextant.dev import workloads
-from sextant.dev._left_files import list_holders
+from sextant.dev._copy_back.left_files import list_holders
 from sextant.dev.deploying import Deployer, is_pruned
 from sextant.dev.errors import DevError
 from sextant.dev.options import DevOptions

@@ -16,10 +16,14 @@ from sextant.images.building.dockerignore import DockerIgnore
 Snapshot = Mapping[Path, tuple[int, ...]]
 """For each file, its modification time, size, inode and mode."""
 
+SET_ASIDE_FOLDER = ".sextant-set-aside"
+"""In a source folder: the archives of files that containers have written. They are no sources."""
+
 _TOOL_FOLDERS = (".git", ".hg", ".idea", ".vscode", ".tox", ".nox", ".venv", "node_modules", "__pycache__", ".*_cache")
 _BUNDLER_FOLDERS = (".next", ".nuxt", ".svelte-kit", ".angular", ".turbo", ".parcel-cache", ".pnpm-store", ".gradle")
 _EDITOR_FILES = ("*~", ".*.sw?", ".#*", "#*#", "4913", "*___jb_???___", ".DS_Store")
-_UNWATCHED = re.compile("|".join(map(fnmatch.translate, (*_TOOL_FOLDERS, *_BUNDLER_FOLDERS, *_EDITOR_FILES))))
+_UNWATCHED_NAMES = (SET_ASIDE_FOLDER, *_TOOL_FOLDERS, *_BUNDLER_FOLDERS, *_EDITOR_FILES)
+_UNWATCHED = re.compile("|".join(map(fnmatch.translate, _UNWATCHED_NAMES)))
 
 
 def take_snapshot(directory: Path, ignore: DockerIgnore | None = None) -> Snapshot:

@@ -5,17 +5,17 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from sextant.dev import _application_data, _copy_back
+from sextant.dev._copy_back import CopyBack, Sources, application_data, folder
 from sextant.dev.errors import DevError
 from sextant.dev.pipeline import Pipeline
 
 
 async def test_a_container_with_an_unchanged_image_is_kept_if_its_data_is_not_copied(tmp_path, monkeypatch):
     writer = Mock(source="web", token="web", container={"image": "same"}, service=Mock(replicas=[]))
-    data = _application_data.ApplicationData(Mock(), "shop", "default", tmp_path, print)
+    data = application_data.ApplicationData(Mock(), "shop", "default", tmp_path, print)
     data._writers = AsyncMock(return_value=[writer])
     data._copy_from = AsyncMock(side_effect=DevError("too large"))
-    monkeypatch.setattr(_application_data, "reader_of", lambda *_: contextlib.nullcontext())
+    monkeypatch.setattr(application_data, "reader_of", lambda *_: contextlib.nullcontext())
     data.copy_ended = AsyncMock()
     pipeline = AsyncMock(data=data, options=Mock(may_sync=False), target=Mock(image_name=lambda *_: "same"))
     with pytest.raises(DevError, match=r"is kept.*too large"):
@@ -23,8 +23,8 @@ async def test_a_container_with_an_unchanged_image_is_kept_if_its_data_is_not_co
 
 
 async def test_the_wait_for_a_locked_folder_ends(tmp_path, monkeypatch):
-    monkeypatch.setattr(_copy_back, "_TURN_SECONDS", 0)
-    copier = _copy_back.CopyBack(AsyncMock(), _copy_back.Sources("/app", "."), tmp_path)
-    async with _copy_back._turn(tmp_path):
+    monkeypatch.setattr(folder, "_TURN_SECONDS", 0)
+    copier = CopyBack(AsyncMock(), Sources("/app", "."), tmp_path)
+    async with folder.Folder(tmp_path, ".").turn():
         with pytest.raises(DevError, match="locked"):
             await copier.finish()

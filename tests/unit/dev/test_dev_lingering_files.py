@@ -11,10 +11,10 @@ from sextant.api.docker_annotations import FILES_LINEAGE, FILES_LINGER, KEEP_FIL
 from sextant.apimachinery.status import failure
 from sextant.cli._compose import removing
 from sextant.cli.commands.dev import dev
-from sextant.dev import _application_data
-from sextant.dev._container_files import _reader, execute
+from sextant.dev._copy_back import application_data
+from sextant.dev._copy_back.left_files import Holder, Listing, file_nodes
+from sextant.dev._copy_back.pods import _reader, execute
 from sextant.dev._job_files import name_job_files
-from sextant.dev._left_files import Holder, Listing, file_nodes
 from sextant.dev.errors import DevError
 from sextant.dev.filesync.syncer import _is_starting
 from sextant.dev.pipeline import Pipeline
@@ -56,14 +56,14 @@ async def test_left_files_are_discarded_once_copied_and_without_a_successor(
     pod = {"metadata": {"name": "web-1", "uid": "1", "annotations": marks}, "spec": {"containers": [{"name": "web"}]}}
     service = Mock(replicas=[], workload=applied_job(revision=revision)[0])
     said, discard = [], AsyncMock()
-    data = _application_data.ApplicationData(Mock(clock=VirtualClock()), "shop", "default", tmp_path, said.append)
+    data = application_data.ApplicationData(Mock(clock=VirtualClock()), "shop", "default", tmp_path, said.append)
     data._copy_from = AsyncMock(side_effect=[outcome])
-    monkeypatch.setattr(_application_data, "reader_of", lambda *_, **__: contextlib.nullcontext())
-    monkeypatch.setattr(_application_data, "list_services", AsyncMock(return_value=[service]))
-    monkeypatch.setattr(_application_data, "discard_files", discard)
+    monkeypatch.setattr(application_data, "reader_of", lambda *_, **__: contextlib.nullcontext())
+    monkeypatch.setattr(application_data, "list_services", AsyncMock(return_value=[service]))
+    monkeypatch.setattr(application_data, "discard_files", discard)
     for has_ended, lines in ((False, 0), (True, 1), (True, 1)):
         listing = Listing([Holder(pod, has_ended)])
-        monkeypatch.setattr(_application_data, "list_holders", AsyncMock(return_value=listing))
+        monkeypatch.setattr(application_data, "list_holders", AsyncMock(return_value=listing))
         await data.copy_ended(waits=False)
         assert len(said) == lines
         assert discard.called == (has_ended and is_discarded)
@@ -72,7 +72,7 @@ async def test_left_files_are_discarded_once_copied_and_without_a_successor(
 
 async def test_files_over_their_limit_are_discarded_once_copied(tmp_path):
     client, pod = AsyncMock(), {"metadata": {"uid": "1"}, "spec": {"nodeName": "far", "containers": []}}
-    data = _application_data.ApplicationData(client, "shop", "default", tmp_path, Mock())
+    data = application_data.ApplicationData(client, "shop", "default", tmp_path, Mock())
     data._left_files = AsyncMock(return_value=([(Holder(pod, has_ended=True, is_over_limit=True), True)], []))
     assert await data.copy_ended()
     assert client.request.call_args.args[0] == "DELETE"
@@ -112,7 +112,7 @@ async def test_a_node_that_may_have_files_and_does_not_tell_is_not_taken_for_emp
     tmp_path, monkeypatch, is_removal, nodes, ready, failing, code, warning
 ):
     record = None if nodes is None else Record("shop", "default", file_nodes=frozenset(nodes))
-    monkeypatch.setattr("sextant.dev._left_files.read_record", AsyncMock(return_value=record))
+    monkeypatch.setattr("sextant.dev._copy_back.left_files.read_record", AsyncMock(return_value=record))
     status = {
         "nodeInfo": {"containerRuntimeVersion": "sextant://1"},
         "conditions": [{"type": "Ready", "status": ready}],
@@ -120,7 +120,7 @@ async def test_a_node_that_may_have_files_and_does_not_tell_is_not_taken_for_emp
     said, client = [], AsyncMock(clock=VirtualClock())
     client.list.return_value = {"items": [{"metadata": {"name": "far"}, "status": status}]}
     getattr(client, failing).side_effect = failure(code, "", "refused")
-    data = _application_data.ApplicationData(client, "shop", "default", tmp_path, said.append)
+    data = application_data.ApplicationData(client, "shop", "default", tmp_path, said.append)
     assert await data.copy_ended(is_removal=is_removal) == (not warning)
     assert [warning in line for line in said] == ([True] if warning else [])
 
@@ -161,8 +161,8 @@ def test_synced_edits_are_built_in_on_exit_only_on_request(tmp_path, monkeypatch
 @pytest.mark.parametrize("scope", ["", "none"])
 async def test_a_silent_node_fails_a_removal_only_if_its_files_are_wanted(monkeypatch, capsys, scope):
     monkeypatch.setenv("SEXTANT_COPY_BACK", scope)
-    monkeypatch.setattr(_application_data, "list_services", AsyncMock(return_value=[]))
-    monkeypatch.setattr(_application_data, "list_holders", AsyncMock(return_value=Listing(gaps=["far is not ready"])))
+    monkeypatch.setattr(application_data, "list_services", AsyncMock(return_value=[]))
+    monkeypatch.setattr(application_data, "list_holders", AsyncMock(return_value=Listing(gaps=["far is not ready"])))
     for name in ("Remover", "Deployer"):
         monkeypatch.setattr(removing, name, Mock(return_value=AsyncMock()))
     session = Mock(place=("shop", "default"), client=Mock(clock=VirtualClock()))

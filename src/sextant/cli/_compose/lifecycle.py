@@ -3,10 +3,12 @@
 import asyncio
 import contextlib
 from collections.abc import Collection, Iterator, Sequence
+from functools import partial
 from types import SimpleNamespace
+from typing import TYPE_CHECKING
 
 from sextant.api._projects import OPTIONAL_ANNOTATION, RESTARTS_WITH_ANNOTATION, ProjectService, State
-from sextant.api.docker_annotations import STOPPED, listed_names, signal_name
+from sextant.api.docker_annotations import KEEP_FILES, STOPPED, listed_names, signal_name
 from sextant.apimachinery import meta
 from sextant.cli._compose.errors import RefusalError
 from sextant.cli._compose.runtime import NoContainerError
@@ -15,6 +17,9 @@ from sextant.cli.output import show
 from sextant.client._projects import stop_service
 from sextant.foundation.clock import timeout
 from sextant.foundation.jsonio import JSONObject
+
+if TYPE_CHECKING:
+    from sextant.dev._copy_back.application_data import ApplicationData
 
 
 async def start(session: Session, flags: SimpleNamespace) -> None:
@@ -34,7 +39,9 @@ async def start(session: Session, flags: SimpleNamespace) -> None:
 
 async def stop(session: Session, flags: SimpleNamespace) -> None:
     await session.open(flags.services)
-    await stop_in_order(session, await session.services(flags.services), flags.timeout)
+    services = await session.services(flags.services)
+    await save_unkept_files(session, services)
+    await stop_in_order(session, services, flags.timeout)
 
 
 async def restart(session: Session, flags: SimpleNamespace) -> None:
@@ -46,6 +53,7 @@ async def restart(session: Session, flags: SimpleNamespace) -> None:
             names += [other for other in others if definition.dependencies(other).get(name, {}).get("restart")]
     services = await session.services(names)
     _require_mounts(session, services)
+    await save_unkept_files(session, services)
     for service in services:
         session.report(service, "Restarting")
     for wave in _dependents_first(services):
@@ -59,6 +67,23 @@ def _require_mounts(session: Session, services: Sequence[ProjectService]) -> Non
 
     if definition := session.definition:
         require_mounts_of_existing(definition.model, definition.boundary, services)
+
+
+async def save_unkept_files(session: Session, services: Sequence[ProjectService]) -> None:
+    """Copy to the folder what a stop would delete: the files of containers that release 0.2.0 has deployed."""
+    pods = (replica.pod for service in services for replica in service.replicas)
+    if unkept := {meta.uid(pod) for pod in pods if not listed_names(pod, KEEP_FILES)}:
+        data = application_data(session)
+        await data.hand_over(lambda writer: meta.uid(writer.pod) in unkept)
+        await data.resume()  # a frozen process would not act on its stop signal
+
+
+def application_data(session: Session) -> "ApplicationData":
+    from sextant.cli.trust import take_trust
+    from sextant.dev._copy_back.application_data import ApplicationData
+
+    tell = partial(show, err=True)
+    return ApplicationData(session.client, *session.place, session.layout.build_cache, tell, take_trust({}).confirm)
 
 
 def _for_restart(workload: JSONObject) -> JSONObject:
@@ -93,6 +118,7 @@ async def kill(session: Session, flags: SimpleNamespace) -> None:
 
 
 async def kill_services(session: Session, services: Sequence[ProjectService]) -> None:
+    await save_unkept_files(session, services)
     for container in containers_of(services):
         if STOPPED in meta.annotations(container.replica.pod) and container.id:  # the node sits out a grace period
             with contextlib.suppress(NoContainerError):

@@ -9,12 +9,11 @@ from types import SimpleNamespace
 from sextant.api._projects import EXTERNAL_ANNOTATION, SERVICE_ANNOTATION, ProjectService, State
 from sextant.apimachinery import meta
 from sextant.cli._compose.errors import NO_FILE, RefusalError
-from sextant.cli._compose.lifecycle import stop_in_order
+from sextant.cli._compose.lifecycle import application_data, save_unkept_files, stop_in_order
 from sextant.cli._compose.session import Container, Session, confirm, containers_of
 from sextant.cli.output import show
 from sextant.client._apply.journal import wait_until_gone
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS
-from sextant.dev._application_data import ApplicationData
 from sextant.dev._copy_back import copy_scope
 from sextant.dev._external_claims import anonymous_in_use, possibly_external
 from sextant.dev._services.anonymous import leave_dangling
@@ -73,7 +72,9 @@ async def _take_down(session: Session, flags: SimpleNamespace) -> bool:
 async def remove(session: Session, flags: SimpleNamespace) -> None:
     await session.open(flags.services, wakes=True)
     if flags.stop:
-        await stop_in_order(session, await session.services(flags.services), None)
+        running = await session.services(flags.services)
+        await save_unkept_files(session, running)
+        await stop_in_order(session, running, None)
     services = await session.services(flags.services)
     stopped = [one for one in services if all(each.state in (State.EXITED, State.CREATED) for each in one.replicas)]
     if not stopped:
@@ -109,7 +110,7 @@ async def remove_containers(
         await remover.remove_containers(service, grace_seconds)
         session.report(service, "Removed")
 
-    data = ApplicationData(session.client, *session.place, session.layout.build_cache, partial(show, err=True))
+    data = application_data(session)
     await data.hand_over(lambda writer: any(writer.name == service.name for service in services))
     await asyncio.gather(*map(remove_one_off, one_offs))
     await stop_in_order(session, services, grace_seconds)

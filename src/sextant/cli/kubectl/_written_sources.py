@@ -38,14 +38,15 @@ async def copying_back(
 ) -> AsyncIterator[None]:
     """Copy what the block's command writes, if the container runs a copy of a folder.
 
-    A failure is a warning. With ``is_required`` it is raised, after the block as ``NotCopiedError``.
+    A failure is a warning. With ``is_required``, the container ends after the block: its other files are set aside,
+    and a failure is raised, after the block as ``NotCopiedError``.
     The project must have been deployed with the default data directory, or one that has one of the ``kubeconfigs``.
     """
     copier = None
     failure = ""
     try:
         if SOURCES_ANNOTATION + container in meta.annotations(pod):
-            copier = await _begin(client, pod, container, kubeconfigs)
+            copier = await _begin(client, pod, container, kubeconfigs, is_last=is_required)
     except* _FAILURES as errors:
         failure = one_sentence(flatten(errors)[0])
     if failure and is_required:
@@ -61,20 +62,27 @@ async def copying_back(
 
 async def _finish(copier: "CopyBack") -> str:
     """Copy the files and name them. Return what has failed, or ""."""
+    from sextant.dev._copy_back import copy_scope, names
+
     try:
-        _report(*await copier.finish())
-        failure = ", ".join(copier.left_behind)
+        _, warnings = await copier.finish()
+        for warning in warnings:
+            show(f"warning: {warning}", err=True)
+        failure = "" if copy_scope() == "partial" else names.listed(copier.left_behind)
     except* _FAILURES as errors:
-        _report(copier.written, [])
         failure = one_sentence(flatten(errors)[0])
+    for note in copier.notes:
+        show(note, err=True)
     return failure
 
 
-async def _begin(client: RestClient, pod: JSONObject, container: str, kubeconfigs: Sequence[Path]) -> "CopyBack | None":
+async def _begin(
+    client: RestClient, pod: JSONObject, container: str, kubeconfigs: Sequence[Path], *, is_last: bool
+) -> "CopyBack | None":
     if not is_linux():
         raise ExecError("its project was deployed from another machine")
-    from sextant.dev._container_files import execute
-    from sextant.dev._copy_back import CopyBack, Sources, copy_scope
+    from sextant.dev._copy_back import CopyBack, Occasion, Sources, copy_scope
+    from sextant.dev._copy_back.pods import execute
 
     if (scope := copy_scope()) == "none":
         return None
@@ -86,13 +94,7 @@ async def _begin(client: RestClient, pod: JSONObject, container: str, kubeconfig
         raise ExecError("its project was deployed from another data directory")
     sources = msgspec.json.decode(meta.annotations(pod)[SOURCES_ANNOTATION + container], type=Sources)
     run = partial(execute, client, pod, container)
-    copier = CopyBack(run, sources, Path(record.folder), may_write_code=scope == "all")
+    occasion = Occasion.LAST if is_last else Occasion.ROUTINE
+    copier = CopyBack(run, sources, Path(record.folder), may_write_code=scope == "all", occasion=occasion)
     await copier.begin()
     return copier
-
-
-def _report(names: list[str], warnings: list[str]) -> None:
-    for warning in warnings:
-        show(f"warning: {warning}", err=True)
-    if names:
-        show(f"copied to the project's folder: {', '.join(names)}", err=True)

@@ -24,6 +24,7 @@ from sextant.dev.compose._starting import Apply, start_in_order
 from sextant.dev.deploying import revision_of
 from sextant.dev.errors import DevError
 from sextant.dev.pipeline import Pipeline
+from sextant.dev.project import BuildKind
 from sextant.dev.release import Release, read_project
 from sextant.dev.target import Target
 from sextant.foundation.jsonio import JSONObject
@@ -78,6 +79,9 @@ class ServicePipeline(Pipeline):
         node = (load_settings(self.target.layout) or ClusterSettings()).effective_node_name
         await require_external(self.client, release.project, self.target.namespace, node)
         await self._check(release, last)
+        if any(source.kind in (BuildKind.PYTHON, BuildKind.GENERATED) for source in release.project.sources):
+            await self.data.copy_ended()
+            await self.data.copy_running()
         await self._builder.build(release, last, stale)
         objects = await self._assemble(release, {})
         for obj in objects:
@@ -132,6 +136,8 @@ class ServicePipeline(Pipeline):
         settled = {name for name in live if name in revisions and self._revisions.get(name) == revisions[name]}
         named = {meta.name(obj): obj for obj in objects if pod_template(obj)}
         replaced = {name for name in (named.keys() & live.keys()) - kept if self._replaces(named[name], live[name])}
+        if ending := {live[name].name for name in replaced}:
+            await self.data.hand_over(lambda writer: writer.name in ending)
         for name in sorted(named.keys() & live.keys()):
             if not replaced.isdisjoint(listed_names(named[name], RESTARTS_WITH_ANNOTATION)):
                 await stop_service(self.client, live[name], self._how.grace_seconds)

@@ -4,6 +4,7 @@ import posixpath
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from sextant.dev._copy_back import names
 from sextant.dev.filesync.planning import MAX_FILES, SyncedFile, SyncPlan
 from sextant.images.local import LocalImage, open_layer
 from sextant.images.oci.manifest import Descriptor
@@ -39,7 +40,7 @@ def plan_image_update(old: LocalImage, new: LocalImage) -> SyncPlan | None:
         versions = [members[path] for members in (before, after) if path in members]
         is_whiteout = posixpath.basename(path).startswith(".wh.")
         is_plain = all(version.content is not None and version[1:] == versions[0][1:] for version in versions)
-        if is_whiteout or not is_plain or not path.isprintable():
+        if is_whiteout or not is_plain or not names.is_plain(path):
             return None
         member = after.get(path)
         plan[path] = SyncedFile(member.content, bool(member.mode & 0o100)) if member else SyncedFile(None)

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from sextant.dev._copy_back import names
 from sextant.dev.boundary import Boundary, OutsideProjectError
 from sextant.dev.building import Artifact
 from sextant.dev.filesync.supervisor import STATE
@@ -65,7 +66,7 @@ def plan_files(artifact: Artifact, edited: Collection[Path]) -> SyncPlan | None:
                     synced, restarts=other.restarts or synced.restarts, hooks=other.hooks + synced.hooks
                 )
                 size += len(synced.content or b"")
-                if size > MAX_BYTES or len(plan) > MAX_FILES or not path.isprintable():
+                if size > MAX_BYTES or len(plan) > MAX_FILES or not names.is_plain(path):
                     return None
     except _RebuildError:
         return None

@@ -3,8 +3,7 @@
 #   init COMMAND...      PID 1: passes signals on to COMMAND, reaps zombies, and exits with COMMAND's code.
 #   run PID COMMAND...   Started by init: runs COMMAND, and runs it again after a sync.
 #   apply BYTES          Started by "sextant dev": installs the files of a tar archive on standard input.
-#   list_sources FOLDER, pack FOLDER, share, settle
-#                        Started to copy what a command or the application has written to the project's folder.
+#   eval COMMANDS        Started to copy what a command or the application has written to the project's folder.
 #
 # Applets are called through "$box", as only some builds of the shell find them by name.
 
@@ -159,6 +158,12 @@ run() {
     echo "$code" >&3
 }
 
+# Succeeds if $1 begins like an SQLite database, or $1-wal like a write-ahead log, as that of an encrypted one does.
+has_sqlite_log() {
+    [ "$("$box" head -c 15 "$1" 2>/dev/null)" = "SQLite format 3" ] ||
+        [ "$("$box" head -c 3 "$1-wal")" = "$("$box" printf '7\177\006')" ]
+}
+
 # Gives the path $2 the content of the file $1, or deletes it if $1 is "". Files are overwritten in place, which keeps
 # their owner and the watches on them. One that cannot be, such as a running program, is replaced.
 install_file() {
@@ -168,7 +173,10 @@ install_file() {
         [ ! -d "${2%/*}/__pycache__" ] || "$box" rm -f "${2%/*}/__pycache__/${stem%.py}".*.pyc 2>/dev/null
     esac
     # SQLite would apply the old database's log to the new one.
-    [ ! -e "$2-wal" ] || { "$box" rm -f "$2" "$2-wal" "$2-shm"; must_restart=1; }
+    if [ -e "$2-wal" ] && has_sqlite_log "$2"; then
+        "$box" rm -f "$2" "$2-wal" "$2-shm"
+        must_restart=1
+    fi
     [ -n "$1" ] || { "$box" rm -f "$2"; return; }
     [ -d "${2%/*}/" ] || "$box" mkdir -p "${2%/*}" || return
     is_program=
@@ -214,26 +222,15 @@ list_sources() {
     [ -d "$1" ] # a file may go while it is listed
 }
 
-# Prints one or more archives with the files below $1 that standard input names, each ended by a NUL.
-pack() {
-    cd "$1" || return
-    "$box" xargs -0 "$box" tar -c -f - || : # a file may go meanwhile, which the caller notices
-}
-
-# Adds the lines "DIGEST  PATH" of standard input to the versions that need no copying to the folder, and prints all.
-# Without those of the image, no program has run, and nothing does.
-settle() {
-    [ -e "$state/settled" ] || { "$box" cat >/dev/null; return; }
-    "$box" cat >>"$state/settled" && "$box" cat "$state/settled"
-}
-
+# Notes what the image has, before any program runs. For a file without a digest, the time of "started" tells.
 settle_image() {
+    "$box" touch "$state/started"
     (umask 0; list_sources "$SEXTANT_SOURCES" >"$state/settling") && "$box" mv "$state/settling" "$state/settled"
 }
 
-# Adds the lines "DIGEST  PATH" of standard input to the versions that the project's folder has, and prints all.
+# Adds the lines "DIGEST  PATH" of standard input to the versions that the project's folder has.
 share() {
-    (umask 0; "$box" cat >>"$state/shared") && "$box" cat "$state/shared"
+    (umask 0; "$box" cat >>"$state/shared")
 }
 
 # Sets "version" to the last digest that the list $1 has for the path $2.
@@ -260,7 +257,7 @@ is_shared() {
     echo "${digest%% *}  $2" >>"$state/sent"
     [ "${digest%% *}" != "$shared" ] || return 0
     [ -n "$is_database" ] || digest=edited
-    [ "$digest" = "$shared" ] || echo "${digest%% *}  $2" | share >/dev/null
+    [ "$digest" = "$shared" ] || echo "${digest%% *}  $2" | share
     return 1
 }
 

@@ -13,7 +13,7 @@ from sextant.dev.languages.folder import Folder
 from sextant.dev.languages.node_package import Package
 from sextant.dev.languages.template import APP, GeneratedDockerfile, NotRunnableError
 from sextant.dev.python_project import PythonProject
-from sextant.dev.watching import take_snapshot
+from sextant.dev.watching import SET_ASIDE_FOLDER, take_snapshot
 from sextant.images.building.dockerignore import FILE_NAME, DockerIgnore
 
 _IGNORED = (".git", ".idea", ".vscode", "**/node_modules", "**/.venv", "**/*.log", "**/.DS_Store")
@@ -156,7 +156,7 @@ def ignore_rules(directory: Path) -> list[str]:
     )
     if PythonProject.is_at(directory):
         outputs = (*outputs, "**/__pycache__", *(file.parent.name for file in sorted(directory.glob("*/pyvenv.cfg"))))
-    return [*_IGNORED, *outputs, *_CREDENTIALS, *_own_rules(folder)]
+    return [*_IGNORED, f"**/{SET_ASIDE_FOLDER}", *outputs, *_CREDENTIALS, *_own_rules(folder)]
 
 
 def _own_rules(folder: Folder) -> list[str]:

@@ -11,6 +11,7 @@ from sextant.apimachinery.status import suppress_status
 from sextant.client._remotecommand import STDOUT, V5, communicate, input_of
 from sextant.client.resources import PODS
 from sextant.client.rest import DeleteOptions, RestClient
+from sextant.dev._copy_back.copier import MAX_FILE_BYTES
 from sextant.dev.errors import DevError
 from sextant.foundation._waiting import Patience
 from sextant.foundation.jsonio import JSONMapping, JSONObject
@@ -19,7 +20,7 @@ from sextant.wire.http.messages import UpgradeRefusedError
 _BUSYBOX = "/.sextant/busybox"
 _SUPERVISOR = (_BUSYBOX, "sh", "/.sextant/supervisor.sh")
 _COMPLAINT_BYTES = 500
-_MAX_BYTES = 256 << 20
+_MAX_BYTES = MAX_FILE_BYTES + (1 << 20)
 _START_SECONDS = 120
 _READER_SECONDS = 900
 
@@ -41,7 +42,7 @@ async def execute(client: RestClient, pod: JSONObject, container: str, arguments
         else:
             complaint.extend(content[: _COMPLAINT_BYTES - len(complaint)])
         if len(output) > _MAX_BYTES:
-            raise DevError(f"they have over {_MAX_BYTES >> 20} MiB")
+            raise DevError(f"the container's answer has over {_MAX_BYTES >> 20} MiB")
 
     status = await communicate(socket, collect, input_of(data))
     if status is None:
@@ -51,14 +52,26 @@ async def execute(client: RestClient, pod: JSONObject, container: str, arguments
     return bytes(output)
 
 
-@contextlib.asynccontextmanager
-async def reader_of(
+def reader_of(
     client: RestClient, pod: JSONObject, container: JSONObject, *, has_ended: bool = False
-) -> AsyncIterator[JSONObject]:
-    """Yield an idle pod whose container has the name, user and kept files of one of ``pod``, and no volumes."""
+) -> contextlib.AbstractAsyncContextManager[JSONObject]:
+    """Run an idle pod whose container has the name, user and kept files of one of ``pod``, and no volumes."""
     wanted = _reader(pod, container)
+    wanted["metadata"]["annotations"] |= {KEEP_FILES: container["name"], FILES_OF: files_owner(pod)}
     if has_ended:  # it would be collected with its owner
         del wanted["metadata"]["ownerReferences"]
+    return _running(client, wanted)
+
+
+def image_reader_of(
+    client: RestClient, pod: JSONObject, container: JSONObject
+) -> contextlib.AbstractAsyncContextManager[JSONObject]:
+    """Like ``reader_of``, but with the files as they are in the container's image."""
+    return _running(client, _reader(pod, container))
+
+
+@contextlib.asynccontextmanager
+async def _running(client: RestClient, wanted: JSONObject) -> AsyncIterator[JSONObject]:
     reader = await client.create(PODS, wanted)
     name, namespace = meta.name(reader), meta.namespace(reader)
     try:
@@ -72,11 +85,10 @@ async def reader_of(
 
 
 def _reader(pod: JSONObject, container: JSONObject) -> JSONObject:
-    annotations = {KEEP_FILES: container["name"], FILES_OF: files_owner(pod)}
     metadata = {
         "generateName": f"files-of-{container['name']}-",
         "namespace": meta.namespace(pod),
-        "annotations": annotations | _only(meta.annotations(pod), USER),
+        "annotations": _only(meta.annotations(pod), USER),
         "ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": meta.name(pod), "uid": meta.uid(pod)}],
     }
     idle = _only(container, "name", "image", "imagePullPolicy", "securityContext", "resources")

@@ -1,35 +1,38 @@
-"""Brings what applications without a Dockerfile write into their sources to the project's folder, by ``_copy_back``.
+"""Brings what applications without a Dockerfile write into their sources to the project's folder.
 
 A container keeps its files while its pod lasts, and the next pod has those of the next image, which is built from the
 folder. So the data is copied before each build. A container that has data is stopped before it is replaced or removed,
-and copied once more: then no write comes too late, and the database never has two writers.
+and copied once more: then no write comes too late, and the database never has two writers. A container whose files
+would end with its process is frozen instead.
 
 Other containers end unannounced: one without data serves through a rollout, and any pod may be deleted or evicted.
 The node keeps their files, for a successor or until they are copied and discarded here.
 """
 
+import asyncio
 import contextlib
 import os
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable
 from functools import partial
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
 import msgspec
 
-from sextant.api._projects import REVISION_ANNOTATION, SOURCES_ANNOTATION, ProjectService, State
-from sextant.api.docker_annotations import FILES_LINEAGE, FILES_LINGER, KEEP_FILES, annotation, listed_names
+from sextant.api._projects import REVISION_ANNOTATION, State
+from sextant.api.docker_annotations import FILES_LINEAGE, FILES_LINGER, annotation
 from sextant.apimachinery import meta
 from sextant.client._projects import list_services, start_service, stop_service
 from sextant.client.rest import RestClient
-from sextant.dev._container_files import execute, reader_of
-from sextant.dev._copy_back import CopyBack, Sources, copy_scope
-from sextant.dev._left_files import Holder, discard_files, list_holders
+from sextant.dev._copy_back.copier import CopyBack, Occasion
+from sextant.dev._copy_back.declarations import FILE_NAME
+from sextant.dev._copy_back.left_files import Holder, discard_files, list_holders
+from sextant.dev._copy_back.names import listed
+from sextant.dev._copy_back.pods import execute, reader_of
+from sextant.dev._copy_back.sources import Sources, copy_scope
+from sextant.dev._copy_back.writers import Writer, adopt, copied_folders, ended_writers_of, writers_of
 from sextant.dev.errors import DevError
-from sextant.dev.languages.template import APP, APP_LINK
 from sextant.dev.records import read_record, run_lock
 from sextant.dev.watching import snapshot_of_files
-from sextant.dev.workloads import SYNC_ANNOTATION
 from sextant.foundation.clock import timeout
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
@@ -39,52 +42,34 @@ _FAILURES = (SextantError, OSError, TransportError, msgspec.DecodeError)
 _COPY_SECONDS = 300
 _ENDING_SECONDS = 10
 _POLL_SECONDS = 0.1
-
-
-@dataclass(frozen=True, slots=True)
-class Writer:
-    """A container that runs, or has run, a copy of a source folder."""
-
-    name: str
-    """That of its service, or of its pod if that has ended."""
-    pod: JSONObject
-    container: JSONObject
-    is_running: bool = False
-    service: ProjectService | None = None
-
-    @property
-    def key(self) -> tuple[str, str]:
-        return meta.uid(self.pod), self.container["name"]
-
-    @property
-    def token(self) -> str:
-        return annotation(self.pod, SYNC_ANNOTATION + self.container["name"])
-
-    @property
-    def source(self) -> str:
-        return self.token.partition(" ")[0]
-
-    @property
-    def is_read_only(self) -> bool:
-        return bool((self.container.get("securityContext") or {}).get("readOnlyRootFilesystem"))
-
-    def mounts(self) -> list[PurePosixPath]:
-        paths = [PurePosixPath("/", mount["mountPath"]) for mount in self.container.get("volumeMounts") or ()]
-        return paths + [APP / path.relative_to(APP_LINK) for path in paths if path.is_relative_to(APP_LINK)]
+_REMEDIES = f"To go on and lose them, list them under 'disposable' in {FILE_NAME}, or set SEXTANT_COPY_BACK=partial"
 
 
 class ApplicationData:
-    """Copies the data of one project in the local cluster. Without its ``build_cache``, nothing is copied."""
+    """Copies the data of one project in the local cluster. Without its ``build_cache``, nothing is copied.
+
+    ``confirm`` asks the user a question, and is None without a terminal.
+    """
 
     def __init__(
-        self, client: RestClient, project: str, namespace: str, build_cache: Path | None, tell: Callable[[str], None]
+        self,
+        client: RestClient,
+        project: str,
+        namespace: str,
+        build_cache: Path | None,
+        tell: Callable[[str], None],
+        confirm: Callable[[str], Awaitable[bool]] | None = None,
     ) -> None:
+        self._confirm = confirm
         self._client = client
         self._place = project, namespace
         self._build_cache = build_cache
         self._tell = tell
         self._told: set[str] = set()
         self._stopped: set[str] = set()
+        self._frozen: set[tuple[str, str]] = set()
+        self._unmarked_folders: dict[str, str] = {}
+        """For the containers without a mark, the folder of each source."""
         self._last_copies: dict[tuple[str, str], bool] = {}
         """For the containers that were read after their end, whether all has arrived."""
         self.holders: set[str] = set()
@@ -161,28 +146,31 @@ class ApplicationData:
             await clock.sleep(_POLL_SECONDS)
 
     async def _copy_left(self, pod: JSONObject, *, retries: bool) -> bool:
-        marked = (Writer(meta.name(pod), pod, container) for container in _marked_containers(pod))
-        writers = [writer for writer in marked if not writer.is_read_only and copy_scope() != "none"]
+        writers = ended_writers_of(pod) if copy_scope() != "none" else []
         for writer in writers:
             if writer.key not in self._last_copies or (retries and not self._last_copies[writer.key]):
                 self._last_copies[writer.key] = await self._copy_last_writes(writer)
         return all(self._last_copies[writer.key] for writer in writers)
 
     async def _copy_last_writes(self, writer: Writer) -> bool:
+        subject = f"what the pod {writer.name} wrote last"
         try:
             async with reader_of(self._client, writer.pod, writer.container, has_ended=True) as reader:
-                copier = await self._copy_from(writer, reader)
+                copier = await self._copy_from(writer, reader, Occasion.LAST)
         except _FAILURES as error:
-            self._tell_kept(writer.pod, one_sentence(error))
+            failure = one_sentence(error)
+        else:
+            if copier is None:
+                return False
+            failure = listed(copier.left_behind)
+            if not copier.has_baseline:
+                self._tell(f"warning: {subject}, if anything, is lost: its node has not kept the files")
+            elif copier.written and not failure:
+                self._tell(f"note: {subject} is in the folder, and in other pods after the next sync or deployment")
+        if failure and not self._is_waived(writer, failure):
+            self._tell_kept(writer.pod, f"{failure}\n{_REMEDIES}")
             return False
-        subject = f"what the pod {writer.name} wrote last"
-        if copier and not copier.has_baseline:
-            self._tell(f"warning: {subject}, if anything, is lost: its node has not kept the files")
-        elif copier and copier.left_behind:
-            self._tell_kept(writer.pod, ", ".join(copier.left_behind))
-        elif copier and copier.written:
-            self._tell(f"note: {subject} is in the folder, and in other pods after the next sync or deployment")
-        return copier is not None and not copier.left_behind
+        return True
 
     def _tell_kept(self, pod: JSONObject, reason: str) -> None:
         subject = f"what the pod {meta.name(pod)} wrote last"
@@ -195,20 +183,25 @@ class ApplicationData:
             DevError: some data is only in a container, which must therefore stay.
 
         """
-        holders = [writer for writer in await self._writers() if is_ending(writer) and await self._has_data(writer)]
-        for writer in holders:
-            if writer.service and any(replica.state is not State.EXITED for replica in writer.service.replicas):
-                self._stopped.add(writer.name)
-                await stop_service(self._client, writer.service)
-            self._last_copies[writer.key] = await self._copy_all(writer)
+        holders = [writer for writer in await self._writers() if is_ending(writer) and await self._must_halt(writer)]
+        try:
+            for writer in holders:
+                self._last_copies[writer.key] = await self._copy_all(writer)
+        except (Exception, asyncio.CancelledError):
+            await self.resume()
+            raise
         return {writer.source for writer in holders}
 
     async def resume(self) -> None:
-        """Start the containers that ``hand_over`` has stopped, if they are still there."""
+        """Let the containers run that ``hand_over`` has stopped or frozen, if they are still there."""
         stopped, self._stopped = self._stopped, set()
+        frozen, self._frozen = self._frozen, set()
         try:
             for service in await list_services(self._client, *self._place) if stopped else ():
-                if service.name in stopped:
+                for writer in writers_of(service):
+                    if writer.key in frozen and writer.is_running:
+                        await writer.files(self._client).signal("CONT")
+                if service.name in stopped and not service.is_only_created:
                     restarted = {meta.uid(replica.pod) for replica in service.current_replicas}
                     self._last_copies = {key: ok for key, ok in self._last_copies.items() if key[0] not in restarted}
                     await start_service(self._client, service)
@@ -216,53 +209,85 @@ class ApplicationData:
             self._tell(f"warning: {', '.join(sorted(stopped))} may still be stopped: {one_sentence(error)}")
 
     async def _writers(self) -> list[Writer]:
+        """Return the containers to copy from. Those whose files a stop of their service would delete come first."""
         services = await list_services(self._client, *self._place) if self._build_cache else []
-        writers = [writer for service in services for writer in _writers_of(service)]
-        return writers if writers and copy_scope() != "none" else []
+        writers = [writer for service in services for writer in writers_of(service)]
+        if not writers or copy_scope() == "none":
+            return []
+        if not all(writer.mark for writer in writers) and (folder := await self._folder()):
+            self._unmarked_folders = await asyncio.to_thread(copied_folders, folder, self._place[0])
+        known = (writer for writer in writers if writer.mark or writer.source in self._unmarked_folders)
+        return sorted(known, key=lambda writer: writer.keeps_files)
 
-    async def _has_data(self, writer: Writer) -> bool:
-        if writer.is_running:
+    async def _must_halt(self, writer: Writer) -> bool:
+        """Whether a container's last copy must come before its replacement, and cannot follow it."""
+        if not (writer.is_running or writer.keeps_files):
+            self._tell_once(f"warning: what {writer.name} has written, if anything, was lost when its container ended")
+            return False
+        if writer.is_running and writer.keeps_files:
             with contextlib.suppress(*_FAILURES):  # it may just have ended; what else is wrong shows once it is stopped
-                copier = await self._copy_from(writer, writer.pod)
-                return copier is not None and copier.has_data
+                copier = await self._copy_from(writer, writer.pod, Occasion.BEFORE_END)
+                return copier is not None and (copier.has_data or bool(copier.left_behind))
         return True
 
     async def _copy_all(self, writer: Writer) -> bool:
-        """Copy from a stopped container. Return False if there is no folder to take its files."""
+        """Halt a container and copy from it. Return False if there is no folder to take its files."""
         try:
-            async with reader_of(self._client, writer.pod, writer.container) as reader:
-                copier = await self._copy_from(writer, reader)
-            failure = ", ".join(copier.left_behind) if copier else ""
+            async with await self._halt(writer) as pod:
+                copier = await self._copy_from(writer, pod, Occasion.LAST)
+            if copier is None:
+                return False
+            failure = listed(copier.left_behind)
         except _FAILURES as error:
             failure = one_sentence(error)
-        if failure:
-            raise DevError(
-                f"{writer.name} is kept, as its files are not copied to the folder: {failure}\n"
-                "SEXTANT_COPY_BACK=none goes on, and loses them"
-            )
-        return copier is not None
+        if not failure or self._is_waived(writer, failure):
+            return True
+        if self._confirm and await self._confirm(f"Files of {writer.name} are not saved: {failure}. Lose them?"):
+            return True
+        raise DevError(f"{writer.name} is kept, as its files are not copied to the folder: {failure}\n{_REMEDIES}")
 
-    async def _copy_from(self, writer: Writer, pod: JSONObject) -> CopyBack | None:
+    async def _halt(self, writer: Writer) -> contextlib.AbstractAsyncContextManager[JSONObject]:
+        """End a container's writing, and return the pod by way of which its files are read."""
+        if not writer.keeps_files:
+            self._stopped.add(writer.name)
+            self._frozen.add(writer.key)
+            await writer.files(self._client).signal("STOP")
+            return contextlib.nullcontext(writer.pod)
+        if writer.service and any(replica.state is not State.EXITED for replica in writer.service.replicas):
+            self._stopped.add(writer.name)
+            await stop_service(self._client, writer.service)
+        return reader_of(self._client, writer.pod, writer.container)
+
+    def _is_waived(self, writer: Writer, failure: str) -> bool:
+        if is_waived := copy_scope() == "partial":
+            self._tell(f"warning: going on without files of {writer.name}, for SEXTANT_COPY_BACK=partial: {failure}")
+        return is_waived
+
+    async def _copy_from(
+        self, writer: Writer, pod: JSONObject, occasion: Occasion = Occasion.ROUTINE
+    ) -> CopyBack | None:
         """Copy a writer's files by way of ``pod``. Return None if there is no folder to take them."""
         if not (folder := await self._folder()):
             self._tell_once(f"warning: what {writer.name} has written is not copied, as its folder is not here")
             return None
-        name = writer.container["name"]
-        sources = msgspec.json.decode(annotation(writer.pod, SOURCES_ANNOTATION + name), type=Sources)
-        run = partial(execute, self._client, pod, name)
-        copier = CopyBack(run, sources, folder, may_write_code=copy_scope() == "all")
+        if writer.mark:
+            sources = msgspec.json.decode(writer.mark, type=Sources)
+        else:
+            sources = await adopt(self._client, writer, self._unmarked_folders[writer.source])
+        run = partial(execute, self._client, pod, writer.container["name"])
+        copier = CopyBack(run, sources, folder, may_write_code=copy_scope() == "all", occasion=occasion)
         self._last_copies.pop(writer.key, None)
         try:
             async with timeout(self._client.clock, _COPY_SECONDS):
-                names, warnings = await copier.collect(writer.mounts())
+                _, warnings = await copier.collect(writer.mounts())
+            for warning in warnings:
+                self._tell_once(f"warning: {warning}")
         finally:
             self.copied |= snapshot_of_files([folder / sources.folder / written for written in copier.written])
+            for note in copier.notes:
+                self._tell_once(note)
         if copier.has_data and writer.service:
             self.holders.add(writer.name)
-        for warning in warnings:
-            self._tell_once(f"warning: {warning}")
-        if names:
-            self._tell_once(f"copied to the project's folder: {', '.join(names)}")
         return copier
 
     async def _folder(self) -> Path | None:
@@ -277,17 +302,3 @@ class ApplicationData:
         if line not in self._told:
             self._told.add(line)
             self._tell(line)
-
-
-def _writers_of(service: ProjectService) -> Iterator[Writer]:
-    for pod in (replica.pod for replica in service.replicas if replica.state is not State.REMOVING):
-        status = pod.get("status") or {}
-        runs = {one["name"]: one for one in status.get("containerStatuses") or () if one.get("containerID")}
-        for container in _marked_containers(pod) if status.get("phase") != "Failed" else ():
-            if run := runs.get(container["name"]):
-                yield Writer(service.name, pod, container, "running" in run["state"], service)
-
-
-def _marked_containers(pod: JSONObject) -> list[JSONObject]:
-    names = [name for name in listed_names(pod, KEEP_FILES) if SOURCES_ANNOTATION + name in meta.annotations(pod)]
-    return [container for container in pod["spec"]["containers"] if container["name"] in names]

@@ -1,0 +1,117 @@
+"""Finds the containers that run a copy of a source folder, also those that release 0.2.0 has deployed.
+
+Such an earlier container has the supervisor, but no mark that names its folder and no list of its image's versions, and
+its files end with its process. The project's folder and a second container of its image supply what is missing.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path, PurePosixPath
+
+from sextant.api._projects import SOURCES_ANNOTATION, ProjectService, State
+from sextant.api.docker_annotations import KEEP_FILES, annotation, listed_names
+from sextant.apimachinery import meta
+from sextant.client.rest import RestClient
+from sextant.dev._copy_back.accounting import has_image_digest
+from sextant.dev._copy_back.container import ContainerFiles
+from sextant.dev._copy_back.pods import execute, image_reader_of
+from sextant.dev._copy_back.sources import Sources
+from sextant.dev.errors import DevError
+from sextant.dev.languages import generate_dockerfile
+from sextant.dev.languages.template import APP, APP_LINK
+from sextant.dev.project import BuildKind, Source, find_sources
+from sextant.dev.workloads import SYNC_ANNOTATION
+from sextant.foundation.jsonio import JSONObject
+
+
+@dataclass(frozen=True, slots=True)
+class Writer:
+    """A container that runs, or has run, a copy of a source folder."""
+
+    name: str
+    """That of its service, or of its pod if that has ended."""
+    pod: JSONObject
+    container: JSONObject
+    is_running: bool = False
+    service: ProjectService | None = None
+
+    @property
+    def key(self) -> tuple[str, str]:
+        return meta.uid(self.pod), self.container["name"]
+
+    @property
+    def token(self) -> str:
+        return annotation(self.pod, SYNC_ANNOTATION + self.container["name"])
+
+    @property
+    def source(self) -> str:
+        return self.token.partition(" ")[0]
+
+    @property
+    def mark(self) -> str:
+        """Its ``Sources`` as JSON, or ""."""
+        return annotation(self.pod, SOURCES_ANNOTATION + self.container["name"])
+
+    @property
+    def keeps_files(self) -> bool:
+        """Whether its files can be read after it has stopped."""
+        return self.container["name"] in listed_names(self.pod, KEEP_FILES)
+
+    @property
+    def is_read_only(self) -> bool:
+        return bool((self.container.get("securityContext") or {}).get("readOnlyRootFilesystem"))
+
+    def mounts(self) -> list[PurePosixPath]:
+        paths = [PurePosixPath("/", mount["mountPath"]) for mount in self.container.get("volumeMounts") or ()]
+        return paths + [APP / path.relative_to(APP_LINK) for path in paths if path.is_relative_to(APP_LINK)]
+
+    def files(self, client: RestClient, path: str = "/") -> ContainerFiles:
+        return ContainerFiles(partial(execute, client, self.pod, self.container["name"]), path)
+
+
+def writers_of(service: ProjectService) -> Iterator[Writer]:
+    """Yield the containers that have started and are marked, or are supervised and too old to be marked."""
+    for pod in (replica.pod for replica in service.replicas if replica.state is not State.REMOVING):
+        status = pod.get("status") or {}
+        runs = {one["name"]: one for one in status.get("containerStatuses") or () if one.get("containerID")}
+        for container in pod["spec"]["containers"] if status.get("phase") != "Failed" else ():
+            if run := runs.get(container["name"]):
+                writer = Writer(service.name, pod, container, "running" in run["state"], service)
+                if writer.mark or (writer.token and not writer.keeps_files):
+                    yield writer
+
+
+def ended_writers_of(pod: JSONObject) -> list[Writer]:
+    writers = (Writer(meta.name(pod), pod, container) for container in pod["spec"]["containers"])
+    return [writer for writer in writers if writer.mark and writer.keeps_files and not writer.is_read_only]
+
+
+def copied_folders(folder: Path, project: str) -> dict[str, str]:
+    """Return the relative folder of each source whose image runs a copy of it, by the source's name."""
+    sources = filter(_runs_as_copy, find_sources(folder, project))
+    return {source.name: str(source.directory.relative_to(folder)) for source in sources}
+
+
+def _runs_as_copy(source: Source) -> bool:
+    if source.kind is not BuildKind.GENERATED:
+        return source.kind is BuildKind.PYTHON
+    try:
+        generated = generate_dockerfile(source.directory, source.target)
+    except DevError:  # an edit has broken it since, and its container may still have data
+        return True
+    return bool(generated and generated.rebuilt_for)
+
+
+async def adopt(client: RestClient, writer: Writer, folder: str) -> Sources:
+    """Give a running container without a mark the versions of its image. Return the mark that it would have now."""
+    path = await writer.files(client, APP_LINK).real_path()
+    files = writer.files(client, path)
+    (settled,) = await files.versions("settled")
+    if not settled:
+        async with image_reader_of(client, writer.pod, writer.container) as reader:
+            image = Writer(writer.name, reader, writer.container).files(client, path)
+            listing = await image.listing(with_dependencies=False)
+            digests = await image.digests([name for name in listing.files if has_image_digest(name, listing)])
+        await files.record("settled", digests)
+    return Sources(path, folder)

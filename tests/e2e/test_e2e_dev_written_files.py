@@ -1,0 +1,102 @@
+"""No file that a real container has written into its sources is lost with it, whichever release has deployed it."""
+
+import contextlib
+import sqlite3
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.test_e2e_compose_data import NOTES
+from tests.e2e.test_e2e_compose_meaning import Folder
+from tests.support import written_files
+from tests.support.clusters import Cluster, needs_node, network_namespace, until
+
+pytestmark = [*needs_node, pytest.mark.ci, pytest.mark.timeout(900)]
+
+FLAGS = ("--no-instrument", "--port", "5091:5091")
+URL = "http://localhost:5091"
+FILES = {
+    "main.py": NOTES,
+    "requirements.txt": "",
+    "written_files.py": Path(written_files.__file__).read_text(),
+    ".sextant-files.yaml": written_files.DECLARATIONS,
+}
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    with network_namespace() as prefix:
+        cluster = Cluster(tmp_path, prefix)
+        yield cluster
+        cluster.stop()
+
+
+def run_unnoticed(project, *arguments):
+    """Run Python in the container. As with the application's own writes, nothing is copied when it ends."""
+    command = [*project.command[:3], "exec", "deploy/notes", "--", "python3", *arguments]
+    done = project.cluster.run(command, env={"SEXTANT_COPY_BACK": "none"})
+    assert done.code == 0, done.err
+
+
+def write_any_files(project, seed):
+    run_unnoticed(project, "written_files.py", str(seed), "200")
+    return written_files.generate(seed, 200)
+
+
+def test_any_file_outlasts_its_container_unless_the_user_gives_it_up(cluster):
+    cluster.start("--only", "node")
+    project = Folder(cluster, "notes", FILES)
+    project.once(*FLAGS)
+    files = write_any_files(project, seed=1)
+    project.edit("main.py", "v1", "v2")
+    replaced = project.dev("--once", *FLAGS)
+    assert f"set aside in {project.folder}/.sextant-set-aside/v1-0001.tar" in replaced.err
+    assert project.ask(f"{URL}/add/a") == "v2 a", replaced.err
+    assert written_files.lost(project.folder, files) == []
+
+    archived = written_files.set_aside(project.folder)
+    run_unnoticed(project, "-c", "import os; os.open('closed', os.O_CREAT, 0); os.open('.last', os.O_CREAT, 0o600)")
+    refused = project.dev("--delete")
+    assert (refused.code, "closed" in refused.err, "SEXTANT_COPY_BACK=partial" in refused.err) == (1, True, True)
+    until(lambda: project.ask(URL) == "v2 a", 120)
+    project.ask(f"{URL}/add/b")
+    assert project.dev("--delete", env={"SEXTANT_COPY_BACK": "partial"}).code == 0
+    assert (project.objects(), (project.folder / "b.pdf").read_text()) == ({}, "uploaded")
+    assert written_files.set_aside(project.folder) == [*archived, (".last", ("file", b"", 0o600))]
+
+
+def deployed_by(release, cluster):
+    """Return a project that a release has deployed before an upgrade. Of its rows, the image has only the first."""
+    old = Cluster(cluster.root, [*cluster.prefix, "env", f"PYTHONPATH={release}/src"])
+    old.start("--only", "node")
+    project = Folder(old, "notes", FILES)
+    with contextlib.closing(sqlite3.connect(project.folder / "db.sqlite3")) as database:
+        database.executescript("create table notes (text); insert into notes values ('a')")
+    project.once(*FLAGS)
+    assert project.ask(f"{URL}/add/b") == "v1 ab"
+    upgraded = cluster.sextant("upgrade", "--force", timeout=400)
+    assert upgraded.code == 0, upgraded.err
+    project.cluster = cluster
+    return project
+
+
+@pytest.mark.parametrize("role", ["fourth", pytest.param("last", marks=pytest.mark.long)])
+def test_any_file_outlasts_a_container_of_an_earlier_release(cluster, release_tree, role):
+    project = deployed_by(release_tree(role), cluster)
+    files = write_any_files(project, seed=2)
+    replaced = project.dev("--once", *FLAGS)
+    assert (replaced.code, project.ask(URL)) == (0, "v1 ab"), replaced.err
+    assert written_files.lost(project.folder, files) == []
+    assert {name for name, _ in written_files.set_aside(project.folder)} <= files.keys()
+
+
+@pytest.mark.long
+def test_a_restart_first_copies_from_a_container_that_keeps_no_files(cluster, release_tree):
+    project = deployed_by(release_tree("fourth"), cluster)
+    run_unnoticed(project, "-c", "import os; os.open('closed', os.O_CREAT, 0)")
+    assert "notes is kept" in project.sextant("compose", "restart", code=1).err
+    assert project.ask(f"{URL}/add/c") == "v1 abc"
+    project.write({".sextant-files.yaml": "disposable: [closed]"})
+    project.sextant("compose", "restart")
+    project.once(*FLAGS)
+    assert project.ask(URL) == "v1 abc"
