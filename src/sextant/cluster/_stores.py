@@ -7,7 +7,7 @@ fails the start. A missing volume fails only the pods that mount it.
 import asyncio
 import logging
 import os
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from pathlib import Path
 from typing import NamedTuple
 
@@ -106,6 +106,12 @@ def missing_volumes(layout: Layout) -> list[Missing]:
         unrecorded = [find_missing(link, Entry()) for link in links]
         found |= {missing.path: missing for missing in (*unrecorded, *inventory.missing()) if missing}
     return list(found.values())
+
+
+def unclaimed_volumes(layout: Layout, persistent_volumes: Container[str]) -> list[Path]:
+    """Return the directories of this machine's provisioned volumes that have none of these names."""
+    found = (path for inventory in volume_inventories(layout) for path in inventory.root.glob("volumes/pvc-*"))
+    return sorted(path for path in found if path.name not in persistent_volumes)
 
 
 def _volume_places(inventory: Inventory) -> list[Path]:

@@ -75,16 +75,17 @@ def adopt(directory: Path, wal: Path | None = None) -> None:
     )
 
 
-def export_member(directory: Path, target: Path) -> None:
+def export_member(directory: Path, target: Path, *, with_uncommitted: bool = False) -> None:
     """Copy a stopped etcd's data in ``directory`` to a new store in ``target``. Do not call it in an event loop.
 
     Unlike ``adopt``, it takes one of several members too: the store then has what that member knew to be committed.
+    ``with_uncommitted`` adds the rest of its log, which may or may not have been acknowledged.
     """
     member = directory / ETCD_MEMBER
     database = member / "snap" / "db"
     make_dir(target)
     with _locked(database), tempfile.TemporaryDirectory(dir=target, prefix=SCRATCH_PREFIX) as scratch:
-        _write_store(*_read(member, database), Path(scratch), target)
+        _write_store(*_read(member, database, with_uncommitted=with_uncommitted), Path(scratch), target)
 
 
 def _write_store(contents: Contents, log: RaftLog, scratch: Path, directory: Path) -> None:
@@ -128,12 +129,14 @@ def _locked(database: Path) -> Iterator[None]:
         os.close(descriptor)
 
 
-def _read(member: Path, database: Path, wal: Path | None = None) -> tuple[Contents, RaftLog]:
+def _read(
+    member: Path, database: Path, wal: Path | None = None, *, with_uncommitted: bool = False
+) -> tuple[Contents, RaftLog]:
     """Read an etcd member's data: the contents of its database, and the WAL entries not yet applied to it."""
     index, alarms = _settings(database)
     if wal is None or not any(wal.glob("*.wal")):
         wal = member / "wal"
-    log = read_raft_log(wal, member / "snap", index)
+    log = read_raft_log(wal, member / "snap", index, with_uncommitted=with_uncommitted)
     contents = read_backup(database)
     own = {"cluster_id": log.cluster_id, "member_id": log.member_id}
     return contents._replace(meta={**contents.meta, **own, **alarms}), log

@@ -11,6 +11,7 @@ import msgspec
 
 from sextant.cli._data_dir import data_dir_option
 from sextant.cli.nodeaddress import checked_address
+from sextant.cli.output import show
 from sextant.cli.tables import format_table
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
@@ -90,6 +91,32 @@ def remove(name: str, data_dir: Path) -> int:
     click.echo("'forget' also deletes the machine's volumes and snapshots: copy what you need first", err=True)
     click.echo("if its disk is in other hands, replace the cluster's keys: 'sextant certs rotate-ca --all'", err=True)
     return exit_codes.OK
+
+
+@member.command("set-aside")
+@click.argument("file", type=click.Path(path_type=Path, exists=True, dir_okay=False))
+@data_dir_option
+def print_set_aside(file: Path, data_dir: Path) -> int:
+    """Print as YAML the objects that this machine accepted after a restore elsewhere. 'sextant status' names FILE.
+
+    Secrets are decrypted. Deleted objects are listed on standard error.
+
+    \b
+    Examples:
+      sextant member set-aside /var/lib/sextant/etcd/set-aside/after-412.json >objects.yaml
+    """
+    from sextant.cluster.ha._set_aside import as_manifest, read_set_aside
+    from sextant.foundation import yamlio
+
+    writes = read_set_aside(Layout(data_dir.absolute()), file)
+    click.echo(yamlio.dump_all([as_manifest(stored) for stored in writes.objects.values()]), nl=False)
+    for key in writes.deleted:
+        show(f"deleted: {key}", err=True)
+    if not writes.has_all_deletions:
+        show("warning: etcd had compacted its history, so earlier deletions are not listed", err=True)
+    for key in writes.encrypted:
+        show(f"error: no key in encryption.yaml opens {key}", err=True)
+    return exit_codes.FAILURE if writes.encrypted else exit_codes.OK
 
 
 @member.command()

@@ -14,6 +14,7 @@ from sextant.client._node_epochs import read_record, write_epoch
 from sextant.client.kubeconfig import ClientConfig
 from sextant.client.rest import RestClient
 from sextant.cluster.ha import shared_keys
+from sextant.cluster.ha._following import INVITATIONS, set_aside_if_invited
 from sextant.cluster.ha.certificates import EtcdPKI
 from sextant.cluster.ha.founding import retire_data
 from sextant.cluster.ha.member import Member, MemberError, has_data, load_member, save_member, store_url
@@ -89,7 +90,11 @@ async def join_cluster(
         if settings.node:
             settings = replace(settings, pod_cidr=await _claim_pod_range(layout, server, name, address))
             save_settings(layout, settings)
+        await set_aside_if_invited(layout, client, address)
         peers = await add_learner(layout, client, name, address, tell)
+        await client.delete(INVITATIONS + address.encode())
+    if has_data(layout):
+        tell(f"this machine's former objects stay in {layout.etcd / 'data.old'}, until its next reset, restore or join")
     retire_data(layout)
     save_member(layout, replace(joining, peers={peer.label: peer.address for peer in peers}))
     return settings

@@ -16,15 +16,15 @@ from sextant.apiserver.persistence.keys import resource_prefix
 from sextant.apiserver.pki._rotation import fingerprints, load_record
 from sextant.cluster._keys.encryption import lost_keys
 from sextant.cluster.ha._drift import published
-from sextant.cluster.ha._following import INVITATIONS, fence_former_cluster
-from sextant.cluster.ha.founding import export_stopped, found_cluster
+from sextant.cluster.ha._following import INVITATIONS, fenced, fencing_peer, invitation
+from sextant.cluster.ha.founding import REVISION_BUMP, export_stopped, found_cluster
 from sextant.cluster.ha.member import Member, require_member
 from sextant.cluster.ha.membership import connect_etcd, peers_in_new_cluster, status_of, voter_among
 from sextant.cluster.ha.programs import find_etcd, require_startable
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import supervisor_pid
-from sextant.cluster.snapshots import history, revisions
+from sextant.cluster.snapshots import _volumes, history, revisions
 from sextant.cluster.snapshots.catalog import SnapshotError, explaining_full_disk
 from sextant.cluster.supervision import pausing
 from sextant.cluster.supervision.archives import Manifest
@@ -32,7 +32,6 @@ from sextant.foundation._reporting import report_progress
 from sextant.foundation.files import make_dir
 from sextant.foundation.trees import remove_path
 from sextant.store.disk.wal import holds_store
-from sextant.store.engine import KeyValue
 from sextant.store.migration_marker import migrated_to
 from sextant.store.recovery import Booted
 
@@ -57,12 +56,13 @@ def restore_objects(
         with explaining_full_disk(layout, f"{source.root.name!r} is not restored"):
             shutil.copytree(source.store, scratch / "saved")  # opening a store writes to it
             saved = revisions.read_store(scratch / "saved")
-            with pausing.paused(layout), without_backup:
-                _replace_cluster(layout, member, saved, scratch)
-                asyncio.run(fence_former_cluster(layout, member))
+            with fenced(layout, member), pausing.paused(layout), without_backup:
+                present = revisions.read_store(export_stopped(layout, scratch))
+                _replace_cluster(layout, member, saved, present, scratch)
                 history.record_restore(layout, manifest.created)
     finally:
         remove_path(scratch)
+    _volumes.warn_of_unclaimed(layout, saved, present)
     if member.peers:
         report_progress(f"{', '.join(member.peers)} will follow once this machine runs: see 'sextant member list'")
 
@@ -100,17 +100,19 @@ async def _require_followers(layout: Layout, member: Member) -> None:
                 f"{name} is still starting, or runs an earlier release that cannot follow a restore: upgrade it, or "
                 f"run 'sextant member remove {name}' and join it again afterwards"
             )
+    if restoring := await fencing_peer(layout, member, voter):
+        raise SnapshotError(f"{restoring} has begun a restore: start it, or if it is lost, run 'sextant member reset'")
 
 
-def _replace_cluster(layout: Layout, member: Member, saved: Booted, scratch: Path) -> None:
-    present = revisions.read_store(export_stopped(layout, scratch))[0]
+def _replace_cluster(layout: Layout, member: Member, saved: Booted, replaced: Booted, scratch: Path) -> None:
+    present = replaced[0]
     entries = saved[0].current
     for key in [key for key in entries if key.startswith(_NOT_RESTORED)]:
         del entries[key]
     entries.update({key: entry for key, entry in present.current.items() if key.startswith(_NOT_RESTORED)})
     for name, address in member.peers.items():
-        key = INVITATIONS + address.encode()
-        entries[key] = KeyValue(key=key, value=name.encode(), create_revision=1, mod_revision=1, version=1, lease=0)
+        entry = invitation(name, address, present.revision - REVISION_BUMP)
+        entries[entry.key] = entry
     make_dir(scratch / "new")
     revisions.write_store(saved, scratch / "new", max(present.revision, saved[0].revision))
     found_cluster(layout, scratch / "new", replace(member, phase="member", peers={}, cluster_id=0))

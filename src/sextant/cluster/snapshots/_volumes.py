@@ -14,7 +14,7 @@ import msgspec
 from sextant.apiserver.persistence.keys import resource_prefix
 from sextant.cluster._capture.copying import copy_tree, make_durable, require_room
 from sextant.cluster._capture.procedure import NO_VOLUMES
-from sextant.cluster._stores import volume_inventories
+from sextant.cluster._stores import unclaimed_volumes
 from sextant.cluster.layout import Layout
 from sextant.cluster.snapshots.catalog import SnapshotError
 from sextant.cluster.snapshots.exchange import Exchange
@@ -89,10 +89,20 @@ def refill(layout: Layout, source: Layout, volume: Refill) -> None:
     make_durable(target)
 
 
-def warn_of_unclaimed(layout: Layout, store: Booted) -> None:
-    """Name the volumes on this machine for which a restored store has no PersistentVolume."""
+def warn_of_unclaimed(layout: Layout, restored: Booted, replaced: Booted | None = None) -> None:
+    """Name the volumes that lose their PersistentVolume: this machine's, and those that the ``replaced`` store had."""
+    kept = _provisioned(restored)
+    local = unclaimed_volumes(layout, kept)
+    for volume in local:
+        report_warning(f"the snapshot has no PersistentVolume for {volume}: its data stays there, unused")
+    lost = _provisioned(replaced) - kept if replaced else set()
+    for name in sorted(lost - {volume.name for volume in local}):
+        report_warning(
+            f"the snapshot has no PersistentVolume {name}: its data stays, unused, and 'sextant status' on its "
+            "machine says where"
+        )
+
+
+def _provisioned(store: Booted) -> set[str]:
     prefix = resource_prefix("", "persistentvolumes", built_in=True)
-    for inventory in volume_inventories(layout):
-        for volume in sorted(inventory.root.glob("volumes/pvc-*")):
-            if prefix + os.fsencode(volume.name) not in store[0].current:
-                report_warning(f"the snapshot has no PersistentVolume for {volume}: its data stays there, unused")
+    return {os.fsdecode(key.removeprefix(prefix)) for key in store[0].current if key.startswith(prefix + b"pvc-")}

@@ -14,14 +14,16 @@ from sextant.foundation.files import make_dir
 
 
 @contextlib.contextmanager
-def locked(layout: Layout) -> Iterator[None]:
-    """Wait for the lock. It is on a directory, so a full disk has it too."""
+def locked(layout: Layout, *, waits: bool = True) -> Iterator[None]:
+    """Wait for the lock, or else raise ``BlockingIOError``. It is on a directory, so a full disk has it too."""
     make_dir(layout.run)
     descriptor = os.open(layout.run, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
+            if not waits:
+                raise
             with contextlib.suppress(OSError):  # standard error may be a file on a full disk
                 report_progress("waiting for a snapshot or backup command to end")
             fcntl.flock(descriptor, fcntl.LOCK_EX)

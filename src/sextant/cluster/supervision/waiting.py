@@ -173,8 +173,16 @@ class _Watch:
 
     async def _wait_for_etcd(self) -> None:
         if self._clock.monotonic() - self._advanced_at > QUORUM_SECONDS:
+            from sextant.cluster.ha._following import FOLLOWING, is_following
             from sextant.cluster.ha.member_lifecycle import missing_majority, why_left_behind
 
+            if await is_following(self._layout):
+                if FOLLOWING not in self._told:
+                    self._told.add(FOLLOWING)
+                    self._advanced_at = self._clock.monotonic()
+                    self._progress.clear()
+                    report_progress(FOLLOWING)
+                raise NotReadyError(FOLLOWING)
             if absent := await missing_majority(self._layout):
                 if advice := await why_left_behind(self._layout):
                     raise NeverReadyError(advice)

@@ -45,12 +45,12 @@ class RaftLog(NamedTuple):
     """The fields of each ``InternalRaftRequest``, in order."""
 
 
-def read_raft_log(wal: Path, snapshots: Path, after: int) -> RaftLog:
+def read_raft_log(wal: Path, snapshots: Path, after: int, *, with_uncommitted: bool = False) -> RaftLog:
     """Return the committed requests with an index above ``after``, the database's applied index.
 
     ``wal`` and ``snapshots`` are the directories ``member/wal`` and ``member/snap``. A single member commits its whole
     log on startup, so all entries are returned, acknowledged or not. For a member of a larger cluster, only entries
-    known to be committed are returned.
+    known to be committed are returned, unless ``with_uncommitted`` is set.
 
     Raises:
         CorruptLogError: the log is damaged or does not match the database.
@@ -64,7 +64,7 @@ def read_raft_log(wal: Path, snapshots: Path, after: int) -> RaftLog:
             entries.take(path, record)
     except ProtoError as exc:
         raise CorruptLogError(f"{wal} is not the log of an etcd: {exc}") from exc
-    log = entries.result(wal, index, voters)
+    log = entries.result(wal, index, voters, with_uncommitted=with_uncommitted)
     if entries.has_v2_keys or _V2_KEY_NODE in v2_store:  # they may have been deleted since
         logging.getLogger("sextant.store").warning(
             "keys were written to this etcd through its v2 API and are not imported; "
@@ -119,14 +119,14 @@ class _Entries:
         else:
             self._data.clear()
 
-    def result(self, wal: Path, snapshot: int, voters: Iterable[int]) -> RaftLog:
+    def result(self, wal: Path, snapshot: int, voters: Iterable[int], *, with_uncommitted: bool) -> RaftLog:
         known = max(self._commit, self._after)
         if known > self._last:
             raise CorruptLogError(f"{wal} ends with entry {self._last}, but entry {known} was committed")
         member = self._metadata.get("node_id", 0)
         changes = [change for index, change in self._changes if snapshot < index <= known]
         is_alone = _changed(voters, changes) == {member}
-        committed = self._data if is_alone else self._data[: known - self._after]
+        committed = self._data if is_alone or with_uncommitted else self._data[: known - self._after]
         requests = [request for data in committed if data and (request := _request(wal, data)) is not None]
         return RaftLog(self._metadata.get("cluster_id", 0), member, is_alone, requests)
 
