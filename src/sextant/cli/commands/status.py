@@ -51,6 +51,8 @@ def status(data_dir: Path, output: str | None) -> int:
         return exit_codes.FAILURE
     if notice := upgrade_notice(layout):
         show(f"warning: {notice}", err=True)
+    if settings.ha:
+        _warn_of_set_aside(layout)
     pid = supervisor_pid(layout)
     orphans = leftovers(layout)
     if pid is None and not orphans:
@@ -78,12 +80,30 @@ def status(data_dir: Path, output: str | None) -> int:
     for line in ignored_files(layout).values():
         show(f"warning: {line}", err=True)
     _warn_of_volumes(layout)
+    if not reason:
+        _warn_of_objects(layout, settings)
     _warn_of_backups(layout)
     _warn_of_site_folders(layout, settings)
     warn_of_host_conflicts(layout, settings)
     if settings.node and os.geteuid() != 0:
         click.echo("the node is rootless: no limits of CPU and memory, services reachable only within the cluster")
     return exit_codes.FAILURE if reason else exit_codes.OK
+
+
+def _warn_of_set_aside(layout: Layout) -> None:
+    from sextant.cluster.ha._set_aside import set_aside_notices
+
+    for notice in set_aside_notices(layout):
+        show(f"warning: {notice}", err=True)
+
+
+def _warn_of_objects(layout: Layout, settings: ClusterSettings) -> None:
+    import asyncio
+
+    from sextant.cluster.supervision._object_warnings import object_warnings
+
+    for problem in asyncio.run(object_warnings(layout, settings)):
+        show(f"warning: {problem}", err=True)
 
 
 def _warn_of_volumes(layout: Layout) -> None:
@@ -125,15 +145,23 @@ def _why_no_quorum(layout: Layout) -> str:
     import asyncio
 
     from sextant.cli.commands.member import show_members
+    from sextant.cluster.ha._following import FOLLOWING, fencing_peer, is_following
+    from sextant.cluster.ha.member import require_member
     from sextant.cluster.ha.member_lifecycle import why_left_behind
 
     has_quorum = show_members(layout)
     click.echo()
     if has_quorum:
         return ""
+    if asyncio.run(is_following(layout)):
+        return FOLLOWING
+    if advice := asyncio.run(why_left_behind(layout)):
+        return advice
     reset = to_type("member", "reset", layout=layout)
-    advice = asyncio.run(why_left_behind(layout))
-    return advice or f"etcd has no quorum: start the other control planes; if they are lost, use '{reset}'"
+    member = require_member(layout)
+    if restoring := asyncio.run(fencing_peer(layout, member, member.address)):
+        return f"{restoring} has stopped all writes for a restore: wait, or start it; if it is lost, use '{reset}'"
+    return f"etcd has no quorum: start the other control planes; if they are lost, use '{reset}'"
 
 
 def _readiness(layout: Layout) -> tuple[str, str]:

@@ -21,7 +21,8 @@ from sextant.foundation.files import LockFile
     help="Go on although this version runs already, the snapshot or standby DNS fails, etcd would lose its quorum, "
     "the container seems to end with the supervisor, or a rollback would lose data or a protection.",
 )
-def upgrade(data_dir: Path, rollback: bool, force: bool) -> int:
+@click.option("--close-ingresses", is_flag=True, help="Go on although an Ingress will answer 503. --force implies it.")
+def upgrade(data_dir: Path, rollback: bool, force: bool, close_ingresses: bool = False) -> int:
     """Restart this machine's systems on the installed version, after a snapshot without volumes. Pods keep running.
 
     Install the new package first. With several machines, upgrade one at a time, control planes first.
@@ -34,6 +35,8 @@ def upgrade(data_dir: Path, rollback: bool, force: bool) -> int:
     """
     from sextant.cluster.upgrade.procedure import prepare_rollback, upgrade_machine
 
+    if rollback and close_ingresses:
+        raise click.UsageError("--close-ingresses has no meaning with --rollback")
     layout = Layout(data_dir.absolute())
     if (settings := load_settings(layout)) is None:
         raise click.ClickException(f"there is no cluster in {layout.root}")
@@ -41,6 +44,6 @@ def upgrade(data_dir: Path, rollback: bool, force: bool) -> int:
     require_restore_finished(layout)
     with LockFile(layout.run / "upgrade.lock"):
         if not rollback:
-            return upgrade_machine(layout, settings, force=force)
+            return upgrade_machine(layout, settings, force=force, close_ingresses=close_ingresses)
         prepare_rollback(layout, settings, force=force)
     return exit_codes.OK

@@ -10,29 +10,36 @@ from functools import partial
 from pathlib import Path
 
 from sextant.apimachinery import meta
-from sextant.client.resources import DEPLOYMENTS, INGRESSCLASSES, INGRESSES
+from sextant.client.resources import DEPLOYMENTS
 from sextant.client.rest import RestClient
 from sextant.cluster._old_defaults import is_of_old_release
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
 from sextant.cluster.supervision import _deferred_check
+from sextant.cluster.supervision._object_warnings import unenforced_restrictions
 from sextant.cluster.wiring.remote import remote_endpoint
 from sextant.foundation._reporting import report_result, report_warning
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.wire.http.messages import TransportError
 
 _ANSWER_SECONDS = 20.0
+_WILL_CLOSE = "will answer 503 until you remove a restriction"
 _NOT_CHECKED = "not checked whether the upgrade affects"
 
 Check = Callable[[RestClient], Awaitable[list[str]]]
 """Returns a sentence for each change: the objects, what will differ, and the remedy."""
 
 
-def report_affected(layout: Layout, settings: ClusterSettings) -> None:
-    """Warn of each object of the running cluster that the upgrade affects. A worker leaves that to its cluster."""
-    if origin := _origin(layout, settings):
-        for line in asyncio.run(_ask_cluster(layout, origin)):
-            report_warning(line)
+def report_affected(layout: Layout, settings: ClusterSettings) -> bool:
+    """Warn of each object of the running cluster that the upgrade affects. A worker leaves that to its cluster.
+
+    Return whether an Ingress will be closed.
+    """
+    origin = _origin(layout, settings)
+    lines = asyncio.run(_ask_cluster(layout, origin)) if origin else []
+    for line in lines:
+        report_warning(line)
+    return any(_WILL_CLOSE in line for line in lines)
 
 
 def defer_affected(layout: Layout, settings: ClusterSettings) -> None:
@@ -82,21 +89,15 @@ async def _dev_projects(client: RestClient) -> list[str]:
 
 
 async def _annotated_ingresses(client: RestClient, *, is_from_0_1: bool = True) -> list[str]:
-    from sextant.mesh.model.config import config_of
-    from sextant.mesh.model.ingress import is_nginx_class, served_ingresses
-    from sextant.mesh.model.ingress_annotations import PREFIX, annotations_of
-    from sextant.mesh.model.push_context import World
+    from sextant.mesh.model.ingress import is_nginx_class
+    from sextant.mesh.model.ingress_annotations import PREFIX
 
-    world = World()
-    for resource in (INGRESSCLASSES, INGRESSES):
-        for stored in (await client.list(resource, ""))["items"]:
-            world.put(config_of(resource.kind, stored))
     lines = []
-    for ingress in served_ingresses(world, ""):
+    for ingress, reasons in await unenforced_restrictions(client):
         if is_from_0_1 and is_nginx_class(ingress):
             continue  # it stays unserved
-        if reasons := annotations_of(world, ingress).unenforced:
-            lines.append(f"{ingress.origin} will answer 503 until you remove a restriction: {'; '.join(reasons)}")
+        if reasons:
+            lines.append(f"{ingress.origin} {_WILL_CLOSE}: {'; '.join(reasons)}")
         elif is_from_0_1 and any(key.startswith(PREFIX) for key in ingress.annotations):
             lines.append(f"{ingress.origin}: its annotations {PREFIX}* will take effect; remove those that should not")
     return lines

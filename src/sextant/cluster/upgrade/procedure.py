@@ -41,7 +41,7 @@ from sextant.foundation.errors import SextantError
 _MOST_WORKERS = 5
 
 
-def upgrade_machine(layout: Layout, settings: ClusterSettings, *, force: bool) -> int:
+def upgrade_machine(layout: Layout, settings: ClusterSettings, *, force: bool, close_ingresses: bool = False) -> int:
     """Restart this machine's systems on the installed code, and return the exit code.
 
     Raises:
@@ -67,7 +67,7 @@ def upgrade_machine(layout: Layout, settings: ClusterSettings, *, force: bool) -
     checks.require_startable(layout, settings)
     if isinstance(launcher, SystemdUnit):
         launcher.require_this_installation()
-    report_affected(layout, settings)
+    _require_open_ingresses(layout, settings, is_agreed=force or close_ingresses)
     plan = _plan(layout, launcher, own_build())
     with _safeguard(force=force):
         checks.require_other_members(layout, settings)
@@ -104,6 +104,15 @@ def prepare_rollback(layout: Layout, settings: ClusterSettings, *, force: bool) 
     if _carry_out(layout, settings, plan, force=force).phase is not Phase.DONE:
         raise SextantError(f"the rollback has failed: {_upgrade_journal.reason(layout)}")
     report_progress(f"the cluster runs {earlier} again, until the next '{to_type('upgrade', layout=layout)}'")
+
+
+def _require_open_ingresses(layout: Layout, settings: ClusterSettings, *, is_agreed: bool) -> None:
+    """Name the affected objects, and raise if the upgrade would close an Ingress without the owner's consent."""
+    closes_ingress = report_affected(layout, settings)
+    is_closed_already = bool(running_build(layout).release)  # known from 0.3.0 on, which closes the same Ingresses
+    if closes_ingress and not (is_closed_already or is_agreed):
+        agree = to_type("upgrade", "--close-ingresses", layout=layout)
+        raise SextantError(f"nothing was stopped: change the Ingresses above, or accept their outage with '{agree}'")
 
 
 def _upgrade_stopped(layout: Layout, settings: ClusterSettings) -> None:
