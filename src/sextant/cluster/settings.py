@@ -34,6 +34,10 @@ _LOCK_VARIABLE = "SEXTANT_SUPERVISOR_LOCK"
 _LOCK_SECONDS, _LOCK_PAUSE_SECONDS = 10, 0.01
 
 
+def _normalised(url: str) -> str:
+    return url.lower().rstrip("/").removesuffix(":443")
+
+
 class ClusterSettings(msgspec.Struct, frozen=True):
     """A cluster's settings, from the flags of ``up``."""
 
@@ -111,8 +115,13 @@ class ClusterSettings(msgspec.Struct, frozen=True):
 
     def leads_here(self, server: str) -> bool:
         """Whether a kubeconfig's ``server`` is this cluster's: its API server, or this machine's API balancer."""
-        balancer = [f"https://{LOOPBACK}:{self.balancer_port}"] if self.has_balancer else []
-        return server.rstrip("/") in (self.server_url, *balancer)
+        urls = {self.server_url}
+        if self.has_balancer:
+            urls |= {f"https://{host}:{self.balancer_port}" for host in (LOOPBACK, "localhost")}
+        if not self.joined:
+            hosts = filter(None, ("localhost", self.host, self.advertise_address, *self.server_names))
+            urls |= {f"https://{host}:{self.port}" for host in hosts}
+        return _normalised(server) in map(_normalised, urls)
 
     @property
     def is_shared(self) -> bool:
