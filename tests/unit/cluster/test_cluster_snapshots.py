@@ -39,6 +39,7 @@ from sextant.foundation.files import LockFile
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.foundation.trees import remove_tree
 from sextant.images.content import ContentStore
+from sextant.runtime._containerd.records import Records
 from sextant.store.engine import PutRequest
 from sextant.store.local import local_engine
 from tests.support.archives import write_earlier_archive
@@ -104,6 +105,19 @@ def test_everything_comes_back_and_what_is_new_goes(tmp_path):
     assert not list(tmp_path.rglob(".restoring"))
     (blob,) = (layout.runtime / "content/blobs/sha256").iterdir()
     assert blob.samefile(layout.snapshots / "good" / blob.relative_to(tmp_path))
+
+
+@pytest.mark.parametrize("had_images", [True, False])
+def test_the_newer_blobs_of_containerds_clients_stay(tmp_path, had_images):
+    layout = cluster(tmp_path)
+    if not had_images:
+        remove_tree(layout.runtime)
+    save_snapshot(layout, "good")
+    content = ContentStore(layout.runtime / "content")
+    digest = content.put(b"layer")
+    Records(layout.runtime / "containerd").table("content").put("default", digest, {"digest": digest})
+    restore_snapshot(layout, "good", no_containers)
+    assert content.read(digest) == b"layer"
 
 
 @pytest.mark.parametrize("fate", ["intact", "deleted", "garbled"])

@@ -66,6 +66,8 @@ class Exchange:
     def __init__(self, root: Path) -> None:
         self._root, self._mounts = root, mount_points()
         self.places: list[Place] = []
+        self.replacements: dict[str, Path] = {}
+        """Where the replacement of each planned path is prepared."""
         self.scratch = root / SCRATCH
         self._place(".", [])
 
@@ -87,6 +89,7 @@ class Exchange:
             _require_no_lookalikes(path)
         self._place(name, None)
         (new := path / SCRATCH / "new").rmdir()
+        self.replacements[name] = new
         return new
 
     def require_reachable(self, name: str) -> None:
@@ -111,7 +114,8 @@ class Exchange:
         names = self._place(str(Path(name).parent), []).names
         assert names is not None, "no path of a snapshot is inside another"
         names.append(path.name)
-        return path.parent / SCRATCH / "new" / path.name
+        self.replacements[name] = path.parent / SCRATCH / "new" / path.name
+        return self.replacements[name]
 
     def _place(self, directory: str, names: list[str] | None) -> Place:
         if known := next((place for place in self.places if place.directory == directory), None):

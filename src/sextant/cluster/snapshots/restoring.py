@@ -15,7 +15,7 @@ from typing import Literal
 import msgspec
 
 from sextant.apiserver.pki._rotation import fingerprints, load_record
-from sextant.cluster._capture.copying import copy_tree
+from sextant.cluster._capture.copying import copy_tree, make_durable
 from sextant.cluster._capture.disks import DiskWatch, require_mounted
 from sextant.cluster._capture.revocations import carry_removals
 from sextant.cluster._stores import record_restored
@@ -95,6 +95,7 @@ def restore_snapshot(layout: Layout, name: str, stop_containers: Callable[[Layou
                 journal = _Journal(2, name, manifest, plan.places, _changes_identity(layout, source, settings), refills)
                 with pausing.paused(layout), _without_backup(layout):
                     _keep_removals(layout, source, saved)
+                    _keep_clients_blobs(plan, layout)
                     _renumber(layout, saved, store)
                     disks.require_same()
                     write_atomic(layout.restore_journal, msgspec.json.encode(journal))
@@ -229,6 +230,25 @@ def _keep_removals(layout: Layout, source: Layout, saved: Booted) -> None:
     if (load_settings(layout) or ClusterSettings()).advertise_address:
         remove = to_type("node", "remove", "NAME", layout=layout)
         report_warning(f"machines that were removed since the snapshot have access until '{remove}': {cause}")
+
+
+def _keep_clients_blobs(plan: exchange.Exchange, layout: Layout) -> None:
+    """Add the present blobs to the snapshot's if containerd's API has records, which no snapshot holds or replaces.
+
+    All namespaces share one content store. The runtime's garbage collection then frees what no record refers to.
+    """
+    prepared = plan.replacements.get(archives.IMAGE_BLOBS)
+    if prepared is None or not (layout.runtime / "containerd").exists():
+        return
+    prepared.mkdir(mode=0o700, exist_ok=True)
+    for blob in (layout.root / archives.IMAGE_BLOBS).glob("*"):
+        kept = prepared / blob.name
+        if blob.is_file() and not kept.exists():
+            try:
+                kept.hardlink_to(blob)
+            except OSError:  # the file system may have no hard links
+                _copy(layout, blob, kept)
+    make_durable(prepared)
 
 
 def _copy(layout: Layout, source: Path, target: Path, *, is_volume: bool = False) -> None:
