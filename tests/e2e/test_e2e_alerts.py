@@ -131,6 +131,42 @@ async def test_a_stopped_workload_is_reported_by_mail_and_to_a_webhook(cluster, 
         until(lambda kind=kind: received(messages, kind, "Deployment default/shop has no ready pod"), 180, kind)
 
 
+def test_the_last_valid_configuration_outlasts_a_typo_and_a_restart(cluster, tmp_path):
+    messages = tmp_path / "messages"
+    file, template = cluster.data_dir / "alertmanager.yaml", cluster.data_dir / "own.tmpl"
+    working = f"""
+        templates: [own.tmpl]
+        route: {{receiver: a, group_wait: 0s, group_by: [alertname]}}
+        receivers:
+        - name: a
+          slack_configs: [{{api_url_file: {cluster.data_dir}/url, title: 1.10, text: '{{{{ template "own" }}}}'}}]
+    """
+    files = {file: working, template: '{{ define "own" }}kept words{{ end }}'}
+    cluster.data_dir.mkdir()
+    (cluster.data_dir / "url").write_text(f"{WEBHOOK}/slack")
+    for path, text in files.items():
+        path.write_text(text)
+    cluster.start("--only", "control-plane,alertmanager")
+    until((cluster.data_dir / "alertmanager.valid-v1.yaml").exists, 60)
+
+    for path in files:
+        path.write_text("{{ typo")
+    until(lambda: "previous configuration stays" in cluster.sextant("status").err, 60)
+    cluster.stop()
+    cluster.start("--only", "control-plane,alertmanager")
+    for command in ("status", "alerts test"):
+        assert "runs with the last valid one" in cluster.sextant(command).err
+    assert cluster.run(["amtool", "--alertmanager.url=http://127.0.0.1:9093", "alert", "add", "Fire"]).code == 0
+    until(lambda: received(messages, "/slack", "kept words"), 60)
+    assert received(messages, "/slack", "1.10")
+
+    file.write_text(working)
+    until(lambda: re.search("own.tmpl.*last valid one", cluster.sextant("status").err), 60)
+    template.write_text(files[template])
+    until(lambda: "alertmanager.yaml" not in cluster.sextant("status").err, 60)
+    assert state_of(cluster).restarts == 0
+
+
 def test_a_broken_configuration_is_explained_and_harms_nothing(cluster, tmp_path):
     file = cluster.data_dir / "alertmanager.yaml"
     working = "route: {receiver: a, group_by: [alertname]}\n"

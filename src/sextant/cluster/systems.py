@@ -59,6 +59,8 @@ class Confinement:
     """A further configuration file, which ``up`` writes."""
     programs: tuple[str, ...] = ()
     """The programs that the system runs, wherever they are on the PATH."""
+    fallback_configuration: str = ""
+    """The supervisor's copy of the last valid configuration file, which need not exist."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -313,7 +315,12 @@ SYSTEMS = (
         needs=("alertmanager",),
         arguments=alertmanager.system_command,
         is_optional=True,
-        confinement=Confinement((ALERTMANAGER,), paths_start_at_file=True, programs=alertmanager.PROGRAMS),
+        confinement=Confinement(
+            (ALERTMANAGER,),
+            paths_start_at_file=True,
+            programs=alertmanager.PROGRAMS,
+            fallback_configuration=alertmanager.LAST_VALID,
+        ),
     ),
     System(
         "policies",

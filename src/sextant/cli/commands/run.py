@@ -192,7 +192,10 @@ def etcd_member(data_dir: Path) -> int:
 @run.command("managed-alertmanager", hidden=True)
 @click.argument("file", type=click.Path(path_type=Path))
 @click.argument("flags", nargs=-1)
-def managed_alertmanager(file: Path, flags: tuple[str, ...]) -> None:
+@click.option(
+    "--fall-back", is_flag=True, help="FILE is a data directory's: while it is invalid, use the last valid one."
+)
+def managed_alertmanager(file: Path, flags: tuple[str, ...], fall_back: bool = False) -> None:
     """Run the Alertmanager of 'up --with alertmanager' with the configuration FILE.
 
     If it listens on 127.0.0.1:9093, FILE is reloaded on change.
@@ -208,7 +211,7 @@ def managed_alertmanager(file: Path, flags: tuple[str, ...]) -> None:
     from sextant.foundation.clock import SystemClock
 
     logs.configure(format="text", level="info")
-    asyncio.run(run_alertmanager(file, flags, SystemClock()))
+    asyncio.run(run_alertmanager(file, flags, SystemClock(), falls_back=fall_back))
 
 
 @run.command("control-plane")

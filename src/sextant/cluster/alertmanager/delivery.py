@@ -13,8 +13,10 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
 
+from sextant.cluster._optional_files import ignored_files
 from sextant.cluster.alertmanager.api import AlertmanagerClient, AlertmanagerError, Samples, logged_errors
 from sextant.cluster.alertmanager.runner import CHECK_SECONDS, SETTLE_SECONDS
+from sextant.cluster.layout import Layout
 from sextant.cluster.supervision.process_status import last_lines
 from sextant.foundation import yamlio
 from sextant.foundation.clock import Clock
@@ -52,6 +54,8 @@ async def require_loaded(client: AlertmanagerClient, file: Path, clock: Clock) -
     """Wait until a recent edit of the configuration ``file`` has been picked up, and raise if it was refused."""
     if status := _status(file):
         await clock.sleep(min(max(status.st_ctime + _PICK_UP_SECONDS - clock.now(), 0), _PICK_UP_SECONDS))
+    if refusal := ignored_files(Layout(file.parent)).get(file.name):
+        raise AlertmanagerError(refusal)
     if (await client.samples(_IS_LOADED))[_IS_LOADED, ""]:
         return
     try:

@@ -2,22 +2,24 @@
 
 import asyncio
 import contextlib
-import glob
 import logging
 import os
 import signal
 import sys
 from collections import deque
-from collections.abc import Sequence
-from functools import lru_cache
+from collections.abc import Callable, Coroutine, Sequence
 from pathlib import Path
 from typing import Final
 
+from sextant.cluster.alertmanager._last_valid import content_of as _content
+from sextant.cluster.alertmanager._last_valid import note_accepted, note_refused, read_if_possible
 from sextant.cluster.alertmanager.api import AlertmanagerClient, AlertmanagerError, logged_errors
+from sextant.cluster.confinement.configured import needs_of
 from sextant.cluster.confinement.sandbox import end_with_parent
-from sextant.cluster.defaults.alertmanager import URL, find_alertmanager
+from sextant.cluster.defaults.alertmanager import LAST_VALID, URL, find_alertmanager
+from sextant.cluster.layout import Layout
 from sextant.cluster.sdnotify import Notifier
-from sextant.foundation import yamlio
+from sextant.cluster.systems import ALERTMANAGER
 from sextant.foundation.clock import Clock
 from sextant.foundation.programs import started_program
 
@@ -30,45 +32,130 @@ _LINE_BYTES: Final = 1 << 24
 logger = logging.getLogger("sextant.alertmanager")
 
 
-async def run_alertmanager(file: Path, flags: Sequence[str], clock: Clock) -> None:
+async def run_alertmanager(file: Path, flags: Sequence[str], clock: Clock, *, falls_back: bool = False) -> None:
     """Run Alertmanager with the configuration ``file`` until SIGTERM or SIGINT. It does not outlive this process.
+
+    With ``falls_back``, the file is that of a data directory, whose last valid copy is used while it is invalid.
 
     Raises:
         ProgramError: it is not installed.
         AlertmanagerError: it has ended by itself.
 
     """
-    notifier, is_stopping, content = Notifier.from_environment(), asyncio.Event(), _content(file)
-    async with started_program(
-        *(find_alertmanager(), f"--config.file={file}", *flags),
-        own_group=True,  # Ctrl-C in a terminal reaches it only through this process
-        limit=_LINE_BYTES,
-        stderr=asyncio.subprocess.PIPE,
-        preexec_fn=end_with_parent if sys.platform == "linux" else None,
-    ) as process:
+    runner = _Runner(file, flags, clock, Layout(file.parent) if falls_back else None)
+    for number in (signal.SIGINT, signal.SIGTERM):
+        asyncio.get_running_loop().add_signal_handler(number, runner.stop)
+    await runner.run()
 
-        def stop() -> None:
-            is_stopping.set()
-            with contextlib.suppress(ProcessLookupError):
-                process.terminate()
 
-        for number in (signal.SIGINT, signal.SIGTERM):
-            asyncio.get_running_loop().add_signal_handler(number, stop)
-        async with asyncio.TaskGroup() as group:
-            prober = group.create_task(_ping_while_it_answers(notifier, clock))
-            follower = group.create_task(_follow(file, content, notifier, clock))
+class _InvalidFileError(AlertmanagerError):
+    """Alertmanager has ended because of its configuration or a template."""
+
+
+class _Runner:
+    """One Alertmanager process after another: a process cannot be told to read another file."""
+
+    def __init__(self, file: Path, flags: Sequence[str], clock: Clock, layout: Layout | None) -> None:
+        self._file = file
+        self._flags = flags
+        self._clock = clock
+        self._layout = layout
+        self._notifier = Notifier.from_environment()
+        self._client = AlertmanagerClient(URL)
+        self._is_stopping = asyncio.Event()
+        self._seen = _content(file)
+        self._is_refused = False
+
+    def stop(self) -> None:
+        self._is_stopping.set()
+
+    async def run(self) -> None:
+        last_valid = self._file.with_name(LAST_VALID)
+        try:
+            while not self._is_stopping.is_set():
+                try:
+                    await self._run_process(self._file, self._reload_on_change)
+                except _InvalidFileError as error:
+                    if self._layout is None or not last_valid.exists():
+                        raise
+                    self._report_refused(f"{error}; Alertmanager runs with the last valid one, {last_valid}")
+                    await self._run_process(last_valid, self._await_change)
+        finally:
+            await self._client.close()
+
+    async def _run_process(self, file: Path, when_ready: Callable[[], Coroutine[None, None, None]]) -> None:
+        """Run Alertmanager until a stop, or until ``when_ready`` returns. Raises if it ends by itself."""
+        async with started_program(
+            *(find_alertmanager(), f"--config.file={file}", *self._flags),
+            own_group=True,  # Ctrl-C in a terminal reaches it only through this process
+            limit=_LINE_BYTES,
+            stderr=asyncio.subprocess.PIPE,
+            preexec_fn=end_with_parent if sys.platform == "linux" else None,
+        ) as process:
             assert process.stderr is not None
-            last_lines = await _copy_log(process.stderr)
+            async with asyncio.TaskGroup() as group:
+                log = group.create_task(_copy_log(process.stderr))
+                prober = group.create_task(_ping_while_it_answers(self._notifier, self._clock))
+                follower = group.create_task(self._follow(when_ready))
+                stop = group.create_task(self._is_stopping.wait())
+                await asyncio.wait((log, follower, stop), return_when=asyncio.FIRST_COMPLETED)
+                has_failed = log.done()
+                for task in (prober, follower, stop):
+                    task.cancel()
+                if not has_failed:
+                    with contextlib.suppress(ProcessLookupError):
+                        process.terminate()
             code = await process.wait()
-            follower.cancel()
-            prober.cancel()
-    if not is_stopping.is_set():
-        raise AlertmanagerError(why_ended(file, last_lines, code))
+        if has_failed and not self._is_stopping.is_set():
+            kind = _InvalidFileError if _configuration_errors(log.result(), code) else AlertmanagerError
+            raise kind(why_ended(file, log.result(), code))
+
+    async def _follow(self, when_ready: Callable[[], Coroutine[None, None, None]]) -> None:
+        while not await self._client.is_ready():
+            await self._clock.sleep(_POLL_SECONDS)
+        self._notifier.send("READY=1")
+        self._notifier.send("WATCHDOG=1")  # the first ping arms the watchdog
+        await when_ready()
+
+    async def _reload_on_change(self) -> None:
+        self._report_accepted()
+        while True:
+            await self._await_change()
+            try:
+                await self._client.reload()
+            except AlertmanagerError as error:
+                self._report_refused(f"{self._file} is not in use, and the previous configuration stays: {error}")
+            else:
+                self._report_accepted()
+
+    async def _await_change(self) -> None:
+        """Wait for an edit. After a refusal, that of any file that the configuration names counts, such as a CA's."""
+        named = needs_of(self._file, self._file.parent, system=ALERTMANAGER).read if self._is_refused else set()
+        before = [read_if_possible(path) for path in named]
+        while _content(self._file) == self._seen and [read_if_possible(path) for path in named] == before:
+            await self._clock.sleep(CHECK_SECONDS)
+        await self._clock.sleep(SETTLE_SECONDS)
+        self._seen = _content(self._file)
+
+    def _report_accepted(self) -> None:
+        self._is_refused = False
+        if self._layout is not None and _content(self._file) == self._seen:  # else it may have loaded another edit
+            note_accepted(self._layout, self._seen)
+
+    def _report_refused(self, sentence: str) -> None:
+        self._is_refused = True
+        logger.error("%s", sentence)
+        if self._layout is not None:
+            note_refused(self._layout, sentence)
+
+
+def _configuration_errors(last_lines: Sequence[str], code: int) -> list[str]:
+    return logged_errors(line for line in last_lines if "component=configuration" in line) if code > 0 else []
 
 
 def why_ended(file: Path, last_lines: Sequence[str], code: int) -> str:
     """Return one sentence on why Alertmanager has ended, from the end of its log."""
-    if code > 0 and (errors := logged_errors(line for line in last_lines if "component=configuration" in line)):
+    if errors := _configuration_errors(last_lines, code):
         return f"{file} is invalid: {errors[-1]}"
     reason = "".join(logged_errors(last_lines[-1:]) or last_lines[-1:]).strip()
     return f"Alertmanager has ended with code {code}: {reason}"
@@ -84,24 +171,6 @@ async def _copy_log(stream: asyncio.StreamReader) -> list[str]:
     return [line.decode(errors="replace") for line in last]
 
 
-async def _follow(file: Path, seen: dict[Path, bytes | None], notifier: Notifier, clock: Clock) -> None:
-    """Report readiness, and then reload the configuration whenever its content differs from ``seen``."""
-    client = AlertmanagerClient(URL)
-    try:
-        while not await client.is_ready():
-            await clock.sleep(_POLL_SECONDS)
-        notifier.send("READY=1")
-        notifier.send("WATCHDOG=1")  # the first ping arms the watchdog
-        while True:
-            await clock.sleep(CHECK_SECONDS)
-            if _content(file) != seen:
-                await clock.sleep(SETTLE_SECONDS)
-                seen = _content(file)
-                await _reload(client, file)
-    finally:
-        await client.close()
-
-
 async def _ping_while_it_answers(notifier: Notifier, clock: Clock) -> None:
     """Pass Alertmanager's signs of life to the supervisor's watchdog, which restarts both processes without them."""
     client = AlertmanagerClient(URL)
@@ -112,36 +181,3 @@ async def _ping_while_it_answers(notifier: Notifier, clock: Clock) -> None:
                 notifier.send("WATCHDOG=1")
     finally:
         await client.close()
-
-
-async def _reload(client: AlertmanagerClient, file: Path) -> None:
-    try:
-        await client.reload()
-    except AlertmanagerError as error:
-        logger.error("%s is not in use, and the previous configuration stays: %s", file, error)  # noqa: TRY400 - no bug
-
-
-def _content(file: Path) -> dict[Path, bytes | None]:
-    """Return the content of the configuration and of the templates that it names."""
-    content = {file: _read(file)}
-    for pattern in _template_patterns(content[file] or b""):
-        for name in glob.glob(pattern, root_dir=file.parent):  # noqa: PTH207 - a pattern may be absolute
-            content[file.parent / name] = _read(file.parent / name)
-    return content
-
-
-@lru_cache(maxsize=1)
-def _template_patterns(configuration: bytes) -> list[str]:
-    try:
-        document = yamlio.load(configuration, duplicates=[])
-    except yamlio.YAMLError:  # Alertmanager reports that when it tries
-        return []
-    patterns = document.get("templates") if isinstance(document, dict) else None
-    return list(map(str, patterns)) if isinstance(patterns, list) else []
-
-
-def _read(file: Path) -> bytes | None:
-    try:
-        return file.read_bytes()
-    except OSError:  # Alertmanager reports that when it tries
-        return None

@@ -104,6 +104,8 @@ def profile_of(
     if declared.generated_configuration:
         generated = layout.root / declared.generated_configuration
         needs.read |= {generated, *needs_of(generated, base, own, system=system.name).read}
+    if declared.fallback_configuration and (fallback := layout.root / declared.fallback_configuration).exists():
+        needs.read |= {fallback, *needs_of(fallback, base, own, system=system.name).read}
     warnings = _settle_undeclared(needs, override, system, layout)
     switched = [name for switch in needs.switches for name in declared.reads_if_enabled.get(switch, ())]
     needs.read |= {*named_by_objects, *(layout.root / name for name in (*override.read, *switched))}

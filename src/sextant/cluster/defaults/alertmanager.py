@@ -14,6 +14,9 @@ PROGRAMS: Final = ("alertmanager", "prometheus-alertmanager")
 ADDRESS: Final = f"{LOOPBACK}:{ALERTMANAGER_PORT}"
 URL: Final = f"http://{ADDRESS}"
 DEFAULT_CONFIGURATION: Final = Path(__file__).with_name("alertmanager.yaml")
+LAST_VALID: Final = "alertmanager.valid-v1.yaml"
+"""The copy of the last accepted configuration. It is beside the original, so that relative paths mean the same."""
+LAST_VALID_TEMPLATES: Final = "run/alertmanager-templates"
 
 
 def configuration_file(layout: Layout) -> Path:
@@ -44,7 +47,7 @@ def system_command(layout: Layout) -> list[str]:
     if not file.exists():
         write_atomic(file, DEFAULT_CONFIGURATION.read_bytes())
     return [
-        *("run", "managed-alertmanager", str(file), "--"),
+        *("run", "managed-alertmanager", str(file), "--fall-back", "--"),
         f"--storage.path={layout.root / 'alertmanager'}",
         *(f"--web.listen-address={ADDRESS}", f"--web.external-url={URL}"),
         *([] if settings and settings.ha else ["--cluster.listen-address="]),

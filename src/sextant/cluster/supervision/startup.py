@@ -265,6 +265,9 @@ async def _run_parts(
         if settings.ha:
             chores.append(group.create_task(_look_after_etcd(layout, parts[0], supervisor)))
         if settings.runs_optional(ALERTMANAGER):
+            from sextant.cluster.alertmanager._last_valid import keep_last_valid
+
+            chores.append(group.create_task(keep_last_valid(layout, clock)))
             chores.append(group.create_task(alert_of_missing_metrics(layout, settings.effective_node_name, clock)))
         await supervisor.run(has_started.set)
         for chore in chores:
