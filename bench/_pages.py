@@ -80,7 +80,7 @@ def _headlines(runs: Sequence[Run], everything: Iterable[Run]) -> str:
     worst = min(compared, key=lambda pair: _advantage(pair[0]))
     rows = [["Measure", "Compared with", "Sextant is"]]
     for one, run in [*(pair for pair in chosen if pair != worst), worst]:
-        label = f"{one.label} (the worst of all)" if one is worst[0] else one.label
+        label = f"{one.label} (the worst benchmark)" if one is worst[0] else one.label
         rows.append([label, _named(run.peers.items(), " and "), _verdict(_advantage(one))])
     machines = dict.fromkeys(_machine(run) for run in [*runs, worst[1]])
     return f"{_table(rows)}\n\nMeasured on {'; '.join(machines)}."

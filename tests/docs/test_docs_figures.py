@@ -101,7 +101,7 @@ def test_a_block_stands_until_all_its_scenarios_are_recorded():
 
 
 def test_headlines_end_with_the_worst_of_all_results():
-    worst = f"| Adoption (the worst of all) | Prometheus 3.16.0 | 7.3{TIMES} worse |"
+    worst = f"| Adoption (the worst benchmark) | Prometheus 3.16.0 | 7.3{TIMES} worse |"
     assert lines_of("headlines: store.put")[2:] == [
         f"| Puts | etcd 3.4.23 | 2.0{TIMES} better |",
         worst,
