@@ -1,5 +1,9 @@
 """One table of secrets, for everything that shows or keeps text."""
 
+import re
+from importlib.resources import files
+from itertools import product
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -7,22 +11,27 @@ from hypothesis import strategies as st
 from sextant._diagnosis.engine import diagnose
 from sextant._diagnosis.wording import shorten
 from sextant.addons.pipelines.chains.provenance import without_credentials
-from sextant.api._workloads.diff import diff
+from sextant.api._workloads.diff import diff, mask, masked_again
+from sextant.api.changes import FieldChange
 from sextant.cluster.outbound import _redacted
 from sextant.dev.excerpts import excerpt
-from sextant.foundation._secrets import is_secret_name, mask_secrets
+from sextant.foundation._secrets import is_secret_name, mask_secrets, may_name_secret
 from sextant.plan.formats import conceal
 from sextant.plan.redaction import Redactor
 from sextant.prometheus.config.scalars import Url
 from sextant.telemetry.confmap.decoding import encode
+from sextant.testing import report
 from tests.support.applications import obj, template
 from tests.unit.console.test_diagnosis_rules import crash, env, snapshot
 
 HIDDEN = "hunter2"
 SECRET_NAMES = """DB_PASS MYSQL_PWD PRIVATE_KEY ENCRYPTION_KEY GPG_PASSPHRASE DB_PASSWORD_PROD API_TOKEN_2 PGPASSWORD
-SECRET_KEY_BASE adminPassword apiKey DBPASS tls.key credentials Authorization REDIS_AUTH client_secret SECRETKEY"""
+SECRET_KEY_BASE adminPassword apiKey DBPASS tls.key credentials Authorization REDIS_AUTH client_secret SECRETKEY
+DB_PASSWORD_USER_SERVICE JWT_SECRET_AUTH_SERVICE API_KEY_PAYMENT_PROVIDER DB_PASSWORD_FILE_SERVICE SECRET_URL API_TOKENS
+DB_PASSWORD_TOKEN_SERVICE DB_PASSWORD_REPLICA_HOST API_KEY_LIVE_MODE PASSWORDPROD DB_PASSW AUTHORIZATION_VALUE"""
 OTHER_NAMES = """secretName DB_PASSWORD_FILE TOKEN_TTL token_url topologyKey key MAX_TOKENS TOKENIZER BYPASS
-PASSENGER_ENV KEYCLOAK_REALM InvalidTokenError external-secrets.io/owner"""
+PASSENGER_ENV KEYCLOAK_REALM InvalidTokenError external-secrets.io/owner TOKEN_SERVICE TOKEN_SERVICE_URL secretKeyRef
+CREDENTIALS_PROVIDER SECRET_KEY_FILE PASSWORD_MIN_LENGTH AWS_SECRET_ACCESS_KEY_FILE PASSWORDLESS"""
 URLS = ["postgres://app:%s@db/shop", "redis://:%s@cache", "https://app:p@%s@host/", "https://a@b.test:%s@host"]
 TEXTS = [
     *URLS,
@@ -107,6 +116,10 @@ def history(**container):
     return str(diff(None, obj("Pod", "web", spec=container)))
 
 
+def reported(**container):
+    return str(report._redacted(obj("Pod", "web", spec=container)))
+
+
 def rollout(**container):
     """What ``why`` says of a new revision on a cluster without a history."""
     owners = [{"apiVersion": "apps/v1", "kind": "Deployment", "name": "web", "controller": True}]
@@ -127,6 +140,7 @@ def shown(text):
         "why, of a log": str(diagnose(snapshot(crash(text)))),
         "dev": excerpt([text], 1)[0],
         "plan": conceal(text, Redactor()),
+        "test --report": reported(args=[text]),
         "print-config": encode(text),
     }
 
@@ -135,8 +149,10 @@ def shown(text):
 def test_all_agree_on_a_name(name):
     is_secret = name in SECRET_NAMES.split()
     assert is_secret_name(name) == is_secret
+    assert may_name_secret(name) or not is_secret
     variables = env(**{name: HIDDEN})
     outputs = [history(env=variables), rollout(env=variables), str(encode({"config": [{name: HIDDEN}]}))]
+    outputs.append(reported(env=variables))
     outputs += shown(f"{name}={HIDDEN}").values()
     assert [HIDDEN not in output for output in outputs] == [is_secret] * len(outputs)
 
@@ -154,7 +170,7 @@ def test_nobody_shows_the_password_of_a_url(url):
 @pytest.mark.parametrize("args", [["--password", "a %s"], ["/bin/mysql", "-p%s"], ["redis-cli", "-a", "%s"]])
 def test_an_option_and_its_value_may_be_separate_arguments(args):
     args = [argument.replace("%s", HIDDEN) for argument in args]
-    assert HIDDEN not in history(args=args) + rollout(args=args)
+    assert HIDDEN not in history(args=args) + rollout(args=args) + reported(args=args)
 
 
 @pytest.mark.parametrize("text", HARMLESS)
@@ -202,3 +218,63 @@ def test_nobody_shows_a_value_below_its_name(text):
     }
     assert [user for user, output in outputs.items() if HIDDEN in output] == []
     assert mask_secrets(text).endswith("\nhost: db")
+
+
+def test_every_name_and_assignment_that_the_history_of_0_2_0_hid_is_hidden():
+    words = "password passwd passphrase pass pwd secret token credential credentials apikey access-key private_key"
+    for start, word, case in product(("", "db_", "my-"), [*words.split(), "authorization"], (str.lower, str.upper)):
+        for joint, end in product(("", "_", "-"), ("key", "base", "value", "data", "hash", "keybase")):
+            assert is_secret_name(case(start + word + joint + end))
+        for sign, value in product((":", "=", ": ", '": "', " = "), (HIDDEN, "314159", "two words")):
+            assert value not in mask(case(start + word) + sign + value)
+
+
+def test_a_long_name_is_read_from_its_start():
+    assert is_secret_name("PASSWORD" + "_OF" * 50)
+
+
+@pytest.mark.parametrize("value", ["my-secret-%s", "set password %s", "https://%s@git.test/app"])
+def test_a_rollout_leaves_out_a_value_that_mentions_a_secret(value):
+    assert HIDDEN not in rollout(env=env(SETUP=value % HIDDEN))
+
+
+@pytest.mark.parametrize(
+    "stored",
+    [
+        FieldChange("spec.env[DB_PASSWORD_USER_SERVICE].value", "replace", HIDDEN, "new"),
+        FieldChange('data["password.user.service"]', "add", lines=(f"+{HIDDEN}",)),
+        FieldChange("data.API_TOKENS", "remove", HIDDEN),
+        FieldChange("spec.args", "add", new=["--password-user-service", HIDDEN]),
+        FieldChange("data.file", "replace", lines=(" api_tokens: |", f"+  {HIDDEN}", f"-API_TOKENS={HIDDEN}")),
+    ],
+)
+def test_a_secret_that_an_earlier_release_stored_is_masked(stored):
+    assert HIDDEN not in str(masked_again(stored))
+
+
+def test_masking_again_keeps_what_is_harmless():
+    spec = {"env": env(TOKEN_TTL="1", DB_PASS="x"), "automountServiceAccountToken": True, "file": "a: 1\ntoken: x"}
+    fields, _ = diff(None, obj("Pod", "web", spec=spec | {"args": ["a" * 2000] * 70}))
+    assert list(map(masked_again, fields)) == fields
+
+
+@pytest.mark.parametrize(
+    ("labels", "content"),
+    [
+        ({"owner": "helm"}, {"data": {"release": HIDDEN}}),
+        ({"OWNER": "TILLER"}, {"data": {"release": HIDDEN}}),
+        ({}, {"kind": "Bundle", "spec": {"manifest": {"kind": "Secret", "stringData": {"a": HIDDEN}}}}),
+    ],
+)
+def test_a_secret_inside_another_kind_is_neither_reported_nor_recorded(labels, content):
+    metadata = {"labels": labels, "annotations": {"kubectl.kubernetes.io/last-applied-configuration": HIDDEN}}
+    holder = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata} | content
+    assert HIDDEN not in f"{report._redacted(holder)} {diff(None, holder)}"
+
+
+def test_the_console_hides_at_least_the_same_variables():
+    script = (files("sextant.console") / "assets/containers.js").read_text(encoding="utf-8")
+    urls = [url % HIDDEN for url in (*URLS, "amqp://app:a/%s@queue", "https://%s@git.test", "https://a.test/?key=%s")]
+    for constant, cases in {"NAME": SECRET_NAMES.split(), "VALUE": urls}.items():
+        pattern = re.search(rf"CREDENTIAL_{constant} =\s+/(.*)/i;", script)[1]
+        assert [case for case in cases if not re.search(pattern, case, re.IGNORECASE)] == []

@@ -20,6 +20,7 @@ from sextant.api._workloads.diff import template_diff
 from sextant.api._workloads.templates import template_of
 from sextant.api.changes import Change, FieldChange, diff_lines
 from sextant.apimachinery import meta
+from sextant.foundation._secrets import mentions_secret
 from sextant.foundation.jsonio import JSONObject
 
 _WINDOW_SECONDS = 3600
@@ -28,6 +29,7 @@ _INSTRUMENTATION = re.compile(r"instrumentation\.opentelemetry\.io/|env\[OTEL_BS
 _BOOKKEEPING = re.compile(
     r'\["(sextant\.dev/(revision|config-hash|anonymous-volumes)"|(sync|sources|debug)\.sextant\.dev/)'
 )
+_REFERENCES = (".image", ".name", "Name", ".key", "Path")
 _MAX_CHANGES = 3
 _MAX_DIFF_LINES = 8
 _SAME_STEP_SECONDS = 120
@@ -218,6 +220,8 @@ def _rollout(snapshot: Snapshot, workload: JSONObject, *, may_undo: bool) -> Ite
 def _difference(field: FieldChange) -> str:
     name = field.path.removeprefix("spec.")
     if field.concealed or field.lines or field.old == field.new:
+        return f"{name} changed"
+    if not name.endswith(_REFERENCES) and mentions_secret(f"{field.old} {field.new}"):
         return f"{name} changed"
     values = (" ".join(map(str, value)) if isinstance(value, list) else value for value in (field.old, field.new))
     return f"{name}: " + " -> ".join("(unset)" if value is None else shorten(str(value), 60) for value in values)

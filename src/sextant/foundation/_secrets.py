@@ -22,17 +22,33 @@ URL_LOGIN: Final = re.compile(
 _WORD_START: Final = re.compile(r"(?<=[a-z\d])(?=[A-Z])")
 _PASSWORD: Final = r"pass ?(?:w(?:or)?d|phrase)|(?<!by)(?<!com)(?<!proxy_)pass|pwd|(?<![a-z])pw"  # noqa: S105
 _KEY: Final = r"(?:[_.-]|(?:api|access|private|secret|encryption|signing|master|license|account) ?)key"
-# DB_PASSWORD_PROD, apiKey, tls.key, REDIS_AUTH; the group is what follows the last such word
-_SECRET_NAME: Final = re.compile(
-    rf".*(?:(?:{_PASSWORD}|secret|credential|{_KEY})s?|token|authorization$|[_-]auth$|cookie$)"
-    r"(?:base|value|data|hash)?(?![a-z])(.*)"
+# These count inside a longer word too: PASSWORDPROD, but not TOKENIZER or MAX_TOKENS
+_UNMISTAKABLE: Final = (
+    r"pass ?w(?!ordless)(?:or)?d?s?|secret(?!ar[iy]|s ?manager)s?|credentials?|api[_ -]?keys?"
+    r"|token(?!s|i[sz]|review)|(?<!max.)(?<!num.)(?<!put.)(?<!total.)tokens"
 )
-# What a name ends with that only tells of a secret: secretName, DB_PASSWORD_FILE, TOKEN_TTL
+# DB_PASS_PROD, apiKey, tls.key, REDIS_AUTH
+_SECRET_WORD: Final = re.compile(
+    rf"{_UNMISTAKABLE}|(?:{_PASSWORD}|{_KEY})s?(?:key|base|value|data|hash){{0,3}}(?![a-z])"
+    r"|authorization(?:[_ -]?(?:key|base|value|data|hash|header)){0,3}$|[_-]auth$|cookie$"
+)
+_MEASURE: Final = r"ttl|seconds|minutes|timeout|expiry|length|size|enabled|required|error|exception"
+_PROPERTY: Final = r"name(?:space)?|ref|file|path|dir|endpoint|host|port|addr|type|mode|method|policy|class|prefix"
+_QUALIFIER: Final = r"key|secret|token|password|access|hash|reset|service|provider|server|store|header|mount"
+# All that follows the first secret word in a name that only tells of a secret. An unknown word may say whose secret it
+# is, as in DB_PASSWORD_USER_SERVICE, so it makes the name a secret's.
 _ABOUT_SECRET: Final = re.compile(
-    r"(?<![a-z])(?:name(?:space)?|ref|file|path|dir|url|uri|endpoint|host|port|addr|service|type|mode|method|policy"
-    r"|class|provider|ttl|seconds|minutes|timeout|expiry|length|size|prefix|enabled|required|error|exception)$"
+    rf"""(?x)[\W_]*+(?:
+        service|provider                                                            # TOKEN_SERVICE
+      | (?:(?:{_QUALIFIER}|{_PROPERTY})[\W_]*+){{0,4}}(?:{_PROPERTY})               # secretKeyRef, DB_PASSWORD_FILE
+      | (?:(?:{_QUALIFIER}|{_PROPERTY})[\W_]*+){{0,4}}(?<!secret.)ur[il]            # TOKEN_URL, but not SECRET_URL
+      | (?:.*[^a-z])?(?:{_MEASURE})                                                 # PASSWORD_MIN_LENGTH
+    )"""
 )
+_STEMS: Final = ("pass", "pw", "secret", "credential", "token", "key", "auth", "cookie")
+_LONGEST_CACHED_NAME: Final = 80
 _ENDS_WITH_PASSWORD: Final = re.compile(rf"(?i)(?:{_PASSWORD})$")
+_ENDS_WITH_SECRET: Final = re.compile(r"(?i)(?:secret|token|credentials?|key|authorization)$")
 
 # A name and what separates it from its value:
 _ASSIGNMENT: Final = re.compile(
@@ -97,14 +113,28 @@ _TOKEN: Final = re.compile(
 
 
 def is_secret_name(name: str) -> bool:
-    """Whether a variable, an option or a field of this name holds a secret."""
-    return _is_secret_name(name[-80:])
+    """Whether a variable, an option or a field of this name holds a secret. In doubt it does."""
+    if len(name) > _LONGEST_CACHED_NAME:
+        return _is_secret_name.__wrapped__(name)
+    return _is_secret_name(name)
 
 
 @lru_cache(maxsize=4096)
 def _is_secret_name(name: str) -> bool:
-    match = _SECRET_NAME.match(_WORD_START.sub(" ", name).lower().rpartition("/")[2])
-    return match is not None and not _ABOUT_SECRET.search(match[1])
+    words = _WORD_START.sub(" ", name).lower().rpartition("/")[2]
+    match = _SECRET_WORD.search(words)
+    return match is not None and not _ABOUT_SECRET.fullmatch(words, match.end())
+
+
+def may_name_secret(text: str) -> bool:
+    """Whether a secret's name can be anywhere in a text. This is a quick filter for long texts."""
+    lowered = text.lower()
+    return any(stem in lowered for stem in _STEMS)
+
+
+def mentions_secret(text: str) -> bool:
+    """Whether a value has a login or a word like a secret's name, and so may hold a secret in an unknown syntax."""
+    return bool(URL_LOGIN.search(text)) or any(map(is_secret_name, re.findall(r"[\w./-]+", text)))
 
 
 def mask_secrets(text: str, *, is_file: bool = False) -> str:
@@ -187,6 +217,8 @@ def _is_prose(assignment: re.Match[str], *, is_file: bool) -> bool:
     text = assignment.string
     if text.endswith("/", 0, assignment.start()):
         return True
+    if is_file and _ENDS_WITH_SECRET.search(assignment["name"]):
+        return False
     is_other = _OBJECT_NAME.match(text, assignment.start()) or _PROSE.match(text, assignment.end("name") + 1)
     return bool(is_other) and not _ENDS_WITH_PASSWORD.search(assignment["name"])
 

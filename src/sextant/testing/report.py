@@ -1,12 +1,13 @@
 """The state of a test cluster after its command: a summary for the terminal, and the files of ``--report``."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from sextant._diagnosis.snapshot import last_seen
 from sextant._diagnosis.wording import printable
+from sextant.api._workloads.diff import holds_secrets
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
 from sextant.client.discovery import Discovery
@@ -14,7 +15,7 @@ from sextant.client.resources import CORE_EVENTS
 from sextant.client.rest import RestClient
 from sextant.cluster.installed import installed
 from sextant.foundation import yamlio
-from sextant.foundation._secrets import mask_secrets
+from sextant.foundation._secrets import is_secret_name, mask_options, mask_secrets
 from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.jsonio import JSONObject
 
@@ -28,6 +29,7 @@ else:  # every envtest suite waits for a summary, and that of an API server alon
     findings_report = DeferredModule("sextant._diagnosis.report")
 
 LAST_EVENTS = 15
+_REDACTED = "REDACTED"
 _NOT_DIAGNOSED = "Under --api-only, objects that nothing acts on are expected, so only --report diagnoses the cluster."
 
 
@@ -81,12 +83,32 @@ async def _objects(client: RestClient) -> str:
 
 
 def _redacted(obj: JSONObject) -> JSONObject:
-    """Return an object without a Secret's values, since CI systems publish reports.
+    """Return an object without a Secret's values and what looks like a secret, since CI systems publish reports.
 
-    Its annotations lose their values too: kubectl, kopf and kapp each keep a copy of the object in one.
+    If it has any, its annotations lose their values too: kubectl, kopf and kapp each keep a copy of the object in one.
     """
-    if (obj["apiVersion"], obj["kind"]) != ("v1", "Secret"):
+    if obj["kind"] == "CustomResourceDefinition":
         return obj
-    annotations = dict.fromkeys(meta.annotations(obj), "REDACTED")
-    data = dict.fromkeys(obj.get("data") or (), "REDACTED")
-    return {**obj, "data": data, "metadata": {**obj["metadata"], "annotations": annotations}}
+    redacted: JSONObject = _without_secrets(obj)
+    if holds_secrets(obj):
+        redacted["data"] = dict.fromkeys(obj.get("data") or (), _REDACTED)
+    if holds_secrets(obj) or redacted != obj:
+        redacted["metadata"]["annotations"] = dict.fromkeys(meta.annotations(obj), _REDACTED)
+    return redacted
+
+
+def _without_secrets(value: Any, name: str = "") -> Any:
+    """Copy a value, which is under the key ``name`` or sets the variable of that name."""
+    if isinstance(value, list):
+        items = mask_options(value) if name in ("command", "args") else value
+        return [_without_secrets(item, name) for item in items]
+    if isinstance(value, dict):
+        variable = str(value.get("name", name))
+        copied = {key: _without_secrets(inner, variable if key == "value" else key) for key, inner in value.items()}
+        for section in ("data", "stringData"):
+            if value.get("kind") == "Secret" and isinstance(value.get(section), dict):  # also in a custom resource
+                copied[section] = dict.fromkeys(value[section], _REDACTED)
+        return copied
+    if not isinstance(value, str) or name == "name":
+        return value
+    return _REDACTED if is_secret_name(name) else mask_secrets(value)

@@ -282,6 +282,18 @@ async def test_a_purge_erases_values_from_the_files_of_every_server(engine, tmp_
     assert capsys.readouterr().out == "Records whose values were erased: 1\n"
 
 
+async def test_a_password_that_an_earlier_release_recorded_is_not_served(engine, tmp_path, monkeypatch):
+    data = {"DB_PASSWORD_USER_SERVICE": "swordfish", "word": "harmless"}
+    async with serving(engine, tmp_path) as server:
+        client = alice(server)
+        with monkeypatch.context() as earlier:
+            earlier.setattr("sextant.api._workloads.diff.is_secret_name", lambda _: False)
+            await client.create(CONFIGMAPS, named("web", data=data), "default")
+            assert "swordfish" in str(await list_changes(client, name="web"))
+        (record,) = (await list_changes(client, name="web")).items
+    assert [field.new for field in record.fields] == [None, "harmless"]
+
+
 async def test_a_flood_fills_only_half_of_the_queue(engine, tmp_path, monkeypatch):
     monkeypatch.setattr(recorder, "MAX_QUEUED_BYTES", 100_000)
     monkeypatch.setattr(recorder, "LINGER_SECONDS", 3600)

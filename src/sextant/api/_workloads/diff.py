@@ -38,6 +38,8 @@ _IGNORED_ANNOTATIONS: Final = re.compile(
 )
 _PUBLIC_IN_SECRET: Final = re.compile(r"(type|immutable|metadata\.(labels|finalizers|ownerReferences))(?!\w)")
 _PLAIN_KEY: Final = re.compile(r"[\w-]+", re.ASCII)
+# The key or variable that a path ends with: data.KEY, data["a.key"], env[KEY].value
+_LAST_NAME: Final = re.compile(r'(?:\["(?P<quoted>[^"]*+)"\]|(?<![\w-])(?P<plain>[\w-]++)\]?)(?:\.value)?$')
 
 _Leaf = tuple[str, Any, Any, bool]
 """A path, the old and the new value, and whether the place marks them as secret."""
@@ -49,7 +51,7 @@ def diff(old: JSONObject | None, new: JSONObject | None, *, conceal: bool = Fals
     Of a Secret, and of a ConfigMap in which Helm keeps a release, only the type and the labels have values. With
     ``conceal`` no field has one.
     """
-    is_secret = any(_holds_secrets(obj) for obj in (old, new) if obj)
+    is_secret = any(holds_secrets(obj) for obj in (old, new) if obj)
     fields: list[FieldChange] = []
     size = 0
     for path, before, after, is_marked in _leaves("", _content(old), _content(new), is_marked=False):
@@ -74,9 +76,22 @@ def mask(text: str, limit: int = _MAX_VALUE) -> str:
     return masked if len(masked) <= limit else f"{masked[:limit]}…"
 
 
-def _holds_secrets(obj: JSONObject) -> bool:
+def masked_again(field: FieldChange) -> FieldChange:
+    """Apply today's rules for secrets to a stored field, which an earlier release may have recorded."""
+    last = _LAST_NAME.search(field.path)
+    can_be_secret = field.lines or any(type(value) in (*_SECRET_TYPES, list) for value in (field.old, field.new))
+    if last and can_be_secret and is_secret_name(last["plain"] or last["quoted"]):
+        return FieldChange(field.path, field.op, concealed=True)
+    texts = mask_continuations((line[1:] for line in field.lines), is_file=True)
+    lines = tuple(line[:1] + mask(text) for line, text in zip(field.lines, texts, strict=True))
+    return FieldChange(field.path, field.op, _shown(field.old), _shown(field.new), lines, field.concealed)
+
+
+def holds_secrets(obj: JSONObject) -> bool:
+    """Whether an object is a Secret, or a ConfigMap in which Helm keeps a release with its Secrets."""
     labels = obj["metadata"].get("labels") or {}
-    return obj["kind"] == "Secret" or (obj["kind"] == "ConfigMap" and labels.get("owner") == "helm")
+    is_release = labels.get("owner") == "helm" or labels.get("OWNER") == "TILLER"
+    return obj["kind"] == "Secret" or (obj["kind"] == "ConfigMap" and is_release)
 
 
 def _content(obj: JSONObject | None) -> JSONObject:

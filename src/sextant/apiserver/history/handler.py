@@ -6,7 +6,8 @@ from typing import Final
 
 import msgspec
 
-from sextant.api.changes import MAX_LIMIT, PATH
+from sextant.api._workloads.diff import mask, masked_again
+from sextant.api.changes import MAX_LIMIT, PATH, Change
 from sextant.apimachinery import meta, status
 from sextant.apiserver.history.archive import ArchiveError, Query, Row
 from sextant.apiserver.history.recorder import Recorder
@@ -18,6 +19,7 @@ from sextant.apiserver.request.path import is_true
 from sextant.apiserver.request.replies import bytes_reply
 from sextant.apiserver.request.user import ANONYMOUS, UserInfo
 from sextant.apiserver.server import ApiServer
+from sextant.foundation._secrets import may_name_secret
 from sextant.wire.http.messages import Reply
 
 _DEFAULT_LIMIT: Final = 500
@@ -71,7 +73,8 @@ class HistoryHandler:
             raise status.service_unavailable(f"the history of changes cannot be read: {error}") from error
         parse = meta.parse_rfc3339
         gaps = [gap for gap in gaps if parse(gap.end) >= query.since and parse(gap.start) < query.until]
-        document = {"items": list(map(msgspec.Raw, reversed(records))), "gaps": gaps, "truncated": is_truncated}
+        items = await asyncio.to_thread(lambda: [_without_secrets(record) for record in reversed(records)])
+        document = {"items": items, "gaps": gaps, "truncated": is_truncated}
         return bytes_reply(msgspec.json.encode(document), "application/json")
 
     async def _read(self, query: Query, limit: int, access: "_Access") -> tuple[list[bytes], bool]:
@@ -134,6 +137,16 @@ class _Access:
     def _attributes(self, group: str, resource: str, namespace: str, name: str) -> Attributes:
         attributes = Attributes(self._user, "get" if name else "list", group, "", resource, "", namespace, name)
         return replace(attributes, namespace=name) if (group, resource) == ("", "namespaces") else attributes
+
+
+def _without_secrets(record: bytes) -> msgspec.Raw:
+    """Mask a record as it is served, since the release that stored it may have recognized fewer secrets."""
+    if not may_name_secret(record.decode()):
+        return msgspec.Raw(record)
+    change = msgspec.json.decode(record, type=Change)
+    fields = tuple(map(masked_again, change.fields))
+    event = change.event and msgspec.structs.replace(change.event, message=mask(change.event.message))
+    return msgspec.Raw(msgspec.json.encode(msgspec.structs.replace(change, fields=fields, event=event)))
 
 
 def _query(context: RequestContext) -> Query:
