@@ -2,7 +2,9 @@
 
 import os
 import re
+import stat
 from collections.abc import Iterable
+from functools import lru_cache
 from pathlib import Path
 
 from sextant.dev.python_metadata import text_of
@@ -10,20 +12,49 @@ from sextant.images.building.dockerignore import FILE_NAME, DockerIgnore
 
 _CREDENTIALS = re.compile(
     r"\.env(\.(?!example$|sample$|template$).+)?|\.(env|net|pypi)rc|id_(rsa|ecdsa|ed25519)|.+\.key|credentials\.json"
+    r"|(?!(example|sample|template)\.).+\.(env|p12|pfx|ppk|tfstate)|\.git-credentials|\.pgpass",
+    re.IGNORECASE,
 )
 _CREDENTIAL_FOLDERS = frozenset({".aws", ".ssh"})
 PEM_SUFFIXES = (".pem", ".crt", ".cer")
+_SECRET_CONTENT = re.compile(
+    r"""(?mx)^-----BEGIN\ [A-Z\d\ ]*PRIVATE\ KEY(\ BLOCK)?-----\r?$    # PEM, OpenSSH, PGP
+      | "private_key":\ ?"-----BEGIN                                  # a service account of Google Cloud
+      | ^[ \t]*+client-key-data:\ \w                                  # a kubeconfig
+      | ^AGE-SECRET-KEY-1
+      | ^(//\S*:)?_auth(Token)?\ ?=\ ?"?\w                            # a login to an npm registry
+    """
+)
+# A build needs these even if they quote a key.
+_SOURCE_SUFFIX = re.compile(r"\.(pyi?|[cm]?[jt]sx?|vue|svelte|go|java|kts?|rs|[ch]|sh|html|s?css|mdx?|rst)")
+_LARGEST_KEY_FILE = 32 << 10
 
 
 def holds_credentials(file: Path, directory: Path | None = None) -> bool:
-    """Whether a file is named like one with secrets, or is a PEM file with a private key. Links are not followed.
+    """Whether a file is named like one with secrets, or has a private key or a login in it. Links are not followed.
 
     Below the project's ``directory``, the names of its folders count too.
     """
     if directory is not None and _is_in_credential_folder(directory, file):
         return True
     is_pem = file.suffix in PEM_SUFFIXES and not file.is_symlink() and os.access(file, os.R_OK)
-    return is_credential_file(file.name) or (is_pem and "PRIVATE KEY-----" in text_of(file))
+    if is_credential_file(file.name) or (is_pem and "PRIVATE KEY-----" in text_of(file)):
+        return True
+    is_own_npmrc = file.name == ".npmrc" and file.parent == directory  # a generated Dockerfile has a rule for it
+    if is_own_npmrc or _SOURCE_SUFFIX.fullmatch(file.suffix):
+        return False
+    try:
+        status = file.lstat()
+        is_small_file = stat.S_ISREG(status.st_mode) and status.st_size <= _LARGEST_KEY_FILE
+        return is_small_file and _has_secret_content(file, (status.st_mtime_ns, status.st_ctime_ns, status.st_size))
+    except (FileNotFoundError, NotADirectoryError, PermissionError):  # a build cannot read it either
+        return False
+
+
+@lru_cache(maxsize=1 << 16)
+def _has_secret_content(file: Path, _version: tuple[int, ...]) -> bool:
+    """Read a file once for each version of it, since a watched folder is scanned again and again."""
+    return _SECRET_CONTENT.search(text_of(file)) is not None
 
 
 def is_credential_file(name: str) -> bool:

@@ -110,10 +110,24 @@ def input_files(place: Path, root: Path) -> Snapshot:
     if place.is_file():
         return snapshot_of_files([place])
     if place == root or (place / "Dockerfile").exists():  # the sources are here too
-        return {path: state for path, state in take_snapshot(place).items() if path.suffix in (".yaml", ".yml", ".tpl")}
+        return _without_sources(place, take_snapshot(place))
     return take_snapshot(
         next((folder for folder in place.parents if folder.name in _FOLDERS and root in folder.parents), place)
     )
+
+
+def _without_sources(place: Path, files: Snapshot) -> Snapshot:
+    """Keep YAML, a chart's templates, and the files that a kustomization or a template names, such as a ConfigMap's."""
+    naming = {path for path in files if path.name in KUSTOMIZATIONS}
+    if place / "Chart.yaml" in files:
+        naming |= {path for path in files if path.is_relative_to(place / "templates")}
+    texts = (text_of(path) for path in naming if not path.is_symlink())
+    named = {word for text in texts for word in re.findall(r"[\w.@+-]+", text)}
+    return {
+        path: state
+        for path, state in files.items()
+        if path.suffix in (".yaml", ".yml", ".tpl") or path in naming or path.name in named
+    }
 
 
 def find_missing_input(place: Path, boundary: Boundary) -> str:

@@ -4,6 +4,7 @@ The command's ``SEXTANT_DATA_DIR`` is not the cluster's data directory, whose pr
 outside its namespaces. It only leads to the node's images, for ``sextant image``.
 """
 
+import gzip
 import json
 import os
 import shutil
@@ -26,6 +27,7 @@ from sextant.foundation._secrets import mask_secrets
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import write_atomic
 from sextant.images._blob_cache import CACHE_LINK
+from sextant.node.logs.reader import rotated_files
 from sextant.testing._placeholder_pods import run_placeholder_pods, write_placeholder_image
 from sextant.testing.control_client import REAL_CLUSTER_MARK
 from sextant.testing.environment import CONTROL_VARIABLE, command_environment
@@ -142,9 +144,11 @@ def _copy_logs(layout: Layout, report: Path) -> None:
 
 def _join_logs(layout: Layout, logs: Iterable[Path], target: Path) -> None:
     with target.open("w", encoding="utf-8") as joined:
-        for path in sorted(logs):
+        parts = [part for path in sorted(logs) for part in (*rotated_files(path), path)]
+        for path in parts:
+            opener = gzip.open if path.suffix == ".gz" else open
             try:
-                log = path.open(encoding="utf-8", errors="replace")
+                log = opener(path, "rt", encoding="utf-8", errors="replace")
             except FileNotFoundError:  # its pod has just been deleted
                 continue
             with log:

@@ -1,5 +1,6 @@
 """What ``sextant test --containers`` refuses before it starts anything."""
 
+import gzip
 import os
 from pathlib import Path
 
@@ -9,7 +10,7 @@ from sextant.cli.commands import test as command
 from sextant.cluster._ephemeral import cluster
 from sextant.cluster.layout import Layout
 from sextant.foundation._reporting import CommandError
-from sextant.testing._containers import image_cache
+from sextant.testing._containers import _copy_logs, image_cache
 from sextant.testing.control_client import REAL_CLUSTER_MARK, ControlError, send
 from sextant.testing.environment import CONTROL_VARIABLE
 from tests.support.cli_runner import CliRunner
@@ -73,3 +74,14 @@ def test_a_temporary_folder_too_deep_for_sockets():
     layout = Layout(Path("/" + "x" * 54, "sextant-test-0123456789/cluster"))
     with pytest.raises(CommandError, match="TMPDIR is 2 bytes too long"), cluster.launched(layout, [], {}):
         pytest.fail("it was launched")
+
+
+def test_a_report_has_the_rotated_logs_too(tmp_path):
+    layout = Layout(tmp_path / "data")
+    folder = layout.logs / "pods/web/app"
+    folder.mkdir(parents=True)
+    (folder / "0.log.20270101-000000.gz").write_bytes(gzip.compress(b"first\n"))
+    (folder / "0.log.20270101-000100").write_text("second\n")
+    (folder / "0.log").write_text("third\n")
+    _copy_logs(layout, tmp_path)
+    assert (tmp_path / "containers.log").read_text().splitlines()[1::2] == ["first", "second", "third"]

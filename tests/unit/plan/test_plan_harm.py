@@ -199,6 +199,7 @@ CASES = {
     "hides the image's files": ([config("")], app(), mounting(mountPath="/etc"), mounting()),
     "becomes a directory": ([config("")], mounting(subPath="a.yaml"), mounting(), mounting(subPath="./a.yaml")),
     "its spec is malformed": ([scraped("http")], [], MONITOR | {"spec": {"endpoints": ["http"]}}, MONITOR),
+    "it connects to db.default.svc, but": ([app(env={"TOKEN_ISSUER_ADDRESS": "db.default.svc"})], DB, [], [*DB, ALIAS]),
     "password gets a new value": (
         [app(envFrom=[{"secretRef": {"name": "login"}}])], secret(password="YQ=="), secret(password="Yg=="),
         secret(password="YQ==", user="Yg=="),
@@ -215,3 +216,17 @@ def test_harm_is_named_only_when_it_is_new(expected):
     assert "correct-horse" not in said
     assert judge(before, harmless) == []
     assert judge(harmful, harmful) == []
+
+
+def test_a_data_folder_may_be_named_like_a_secret():
+    before, after = storing(), storing()
+    for workload, folder in ((before, "/data/a"), (after, "/data/b")):
+        workload["spec"]["template"]["spec"]["containers"][0]["env"] = [{"name": "TOKEN_DB_DIR", "value": folder}]
+    assert "moves its data folder" in str(judge([before], [after]))
+
+
+@pytest.mark.parametrize(("beside", "is_named"), [("user", True), ("master.crt", False)])
+def test_a_key_without_a_certificate_is_a_credential(beside, is_named):
+    reader = app(envFrom=[{"secretRef": {"name": "login"}}])
+    before, after = ([reader, secret(**{"master.key": value, beside: "YWFh"})] for value in ("YWFh", "YmJi"))
+    assert ("master.key gets a new value" in str(judge(before, after))) == is_named

@@ -101,7 +101,7 @@ class RulePlugin:
         return review.object
 
 
-def _cause(error: Exception, review: Review) -> str:
+def _cause(error: Exception, review: Review[Any]) -> str:
     """Describe a rule's exception to the client, who may not be allowed to see the data that its message quotes.
 
     So a missing key is named only if it is a field that the server sets, or is written out in the rule's code.

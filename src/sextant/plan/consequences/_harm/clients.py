@@ -87,7 +87,9 @@ def _bare_hosts(state: State, client: ObjectRef) -> Iterator[Call]:
     for container in containers(pod):
         for setting, value in settings_of(state, container).items():
             is_host = _HOST_SETTING.search(setting.name)
-            words = re.split(r"[\s,]+", value) if not is_secret_name(setting.name) else []
+            words = re.split(r"[\s,]+", value)
+            if is_secret_name(setting.name):  # a bare word may be a password, which must not be quoted
+                words = [word for word in words if ".svc" in word or ":" in word]
             for address in filter(None, (_ADDRESS.fullmatch(word) for word in words if is_host or ".svc" in word)):
                 service, member = resolver.resolve(address[2], address[1] or client.namespace)
                 evidence = Evidence("spec", f"{setting} of {container.title} names {address[0]}")

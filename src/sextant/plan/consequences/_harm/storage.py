@@ -1,7 +1,7 @@
 """Files that a container no longer finds, and data that it can no longer open: by path, owner, version or password."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from posixpath import normpath
 from typing import NamedTuple
 
@@ -110,9 +110,11 @@ def _setting_changes(comparison: Comparison, old: Container, new: Container) -> 
     folders = [path for path, mount in _mounts(old).items() if mount.claim]
     for setting, value in settings_of(comparison.after, new).items():
         former = before.get(setting, "")
-        if normpath(former) == normpath(value) or is_secret_name(setting.name):
+        if normpath(former) == normpath(value):
             continue
         was_stored = any(_is_within(former, folder) for folder in folders)
+        if is_secret_name(setting.name) and not (was_stored and value.startswith("/")):
+            continue
         is_first = setting.name == "PGDATA" and not former and normpath(value) != "/var/lib/postgresql/data"
         if is_first or (was_stored and _DATA_SETTING.search(setting.name)):
             yield f"moves its data folder ({setting}) from {former or 'the default'} to {value or 'the default'}"
@@ -185,7 +187,7 @@ def _new_credentials(comparison: Comparison) -> Iterator[Harm]:
     for ref, old, new in comparison.edits("Secret"):
         had, has = old.get("data") or {}, new.get("data") or {}
         changed = [key for key in sorted(had) if had[key] and has.get(key) and had[key] != has[key]]
-        keys = [key for key in changed if _is_credential(key)]
+        keys = [key for key in changed if _is_credential(key, has)]
         readers = [user for key, user in users.get(ref, ()) if not key or key in keys]
         if keys and readers and comparison.before.has_read("Secret", ref.namespace):
             message = f"its {listing(keys)} gets a new value; it is used by {listing(readers)}"
@@ -210,7 +212,8 @@ def _secret_variables(state: State, container: Container) -> Iterator[tuple[str,
                 yield variable["name"], (f"key {source['key']} of secret/{meta.name(secret)}", value)
 
 
-def _is_credential(key: str) -> bool:
-    """A certificate's key may be renewed freely."""
-    is_pem = key.endswith((".key", ".pem", ".crt"))
+def _is_credential(key: str, keys: Collection[str]) -> bool:
+    """A key beside a certificate may be renewed freely. One without, such as ``master.key``, may encrypt data."""
+    has_certificate = any(other.endswith((".pem", ".crt")) and "key" not in other for other in keys)
+    is_pem = key == "tls.key" or (has_certificate and key.endswith((".key", ".pem", ".crt")))
     return not is_pem and (is_secret_name(key) or bool(re.search(r"(?i)salt|cluster.?id", key)))
