@@ -16,6 +16,7 @@ from sextant.foundation._platform.packages import install_hint
 from sextant.foundation._reporting import CommandError, report_progress
 from sextant.foundation.programs import find_program
 from sextant.node.net.routes import overlapping, read_routes
+from sextant.node.volumes.hostpaths import written_views
 
 ContainerStopper = Callable[[Layout], None]
 """Stops the containers of a node's data directory, and removes its pod network from the current network namespace."""
@@ -75,7 +76,12 @@ def _require_no_volumes(layout: Layout, node: FurtherNode) -> None:
 
 
 def require_no_host_path_data(node: FurtherNode) -> None:
-    """Raise if a file in the node's own ``/var/lib`` has content. Its ``/run`` holds nothing that must last."""
+    """Raise if the node's directory has data in place of a host path. Its ``/run`` holds nothing that must last."""
+    for host_path, view in written_views(node.layout.node).items():
+        raise CommandError(
+            f"node {node.name} cannot be removed, since pods have data in its own {host_path}: "
+            f"move or delete what is in {view}"
+        )
     directory = node.layout.node / "daemon-state/var/lib"
     for path in directory.rglob("*"):
         if not path.is_symlink() and path.is_file() and path.stat().st_size:
