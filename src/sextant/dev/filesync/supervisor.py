@@ -8,6 +8,7 @@ from dataclasses import replace
 from importlib import resources
 from pathlib import Path
 
+from sextant.api._projects import DEPENDS_ON_ANNOTATION
 from sextant.api._workloads.templates import pod_template
 from sextant.dev import workloads
 from sextant.dev.building import Artifact
@@ -23,6 +24,8 @@ HOME = "/.sextant"
 STATE = f"{HOME}/run"
 SUPERVISOR = (f"{HOME}/busybox", "sh", f"{HOME}/supervisor.sh")
 _LABEL = "sextant.dev/supervisor"
+_MAX_STOP_SECONDS = 20
+"""A sync must answer within 30 s, its restart included."""
 _INIT_SYSTEMS = ("init", "systemd", "s6-svscan", "runit-init", "my_init")
 
 
@@ -55,7 +58,16 @@ def supervise(artifact: Artifact, users: Sequence[tuple[JSONObject, JSONObject]]
         container |= {"command": [*SUPERVISOR, "init"], "args": command}
         annotations = workloads.section(pod_template(obj) or {}, "metadata", "annotations")
         annotations[f"{workloads.SYNC_ANNOTATION}{container.get('name')}"] = token
+        _pass_grace_period(obj, container)
     return ""
+
+
+def _pass_grace_period(workload: JSONObject, container: JSONObject) -> None:
+    """Give a Compose service its time to stop also when a sync restarts it: it may be a database."""
+    if DEPENDS_ON_ANNOTATION in (workload.get("metadata", {}).get("annotations") or {}):
+        period = (pod_template(workload) or {})["spec"].get("terminationGracePeriodSeconds", _MAX_STOP_SECONDS)
+        variable = {"name": "SEXTANT_STOP_SECONDS", "value": str(min(period, _MAX_STOP_SECONDS))}
+        container["env"] = [*(container.get("env") or ()), variable]
 
 
 def _command_line(container: JSONObject, process: JSONObject) -> list[str]:

@@ -13,7 +13,8 @@ state=${0%/*}/run
 # has outlived the second, or listens on a port, is the version that a later one is rolled back to.
 PROBATION=1000
 PROVEN=200
-STOP_GRACE=100
+STOP_GRACE=$((${SEXTANT_STOP_SECONDS:-1} * 100))
+KILL_WAIT=100
 
 read_clock() {
     read -r now _ </proc/uptime
@@ -123,7 +124,7 @@ await_group() {
     while kill -0 "-$1" 2>/dev/null; do
         read_clock
         [ "$now" -lt "$deadline" ] || kill -KILL "-$1" 2>/dev/null
-        [ "$now" -lt $((deadline + STOP_GRACE)) ] || break
+        [ "$now" -lt $((deadline + KILL_WAIT)) ] || break
         "$box" usleep 3000
     done
 }
