@@ -16,7 +16,7 @@ _REFUSAL = "nothing is started, as a service would lack a mount that it may writ
 
 
 def require_mounts(translation: Translation, objects: Sequence[JSONObject]) -> None:
-    """Raise if one of the translation's workloads among ``objects`` lacks a writable mount. Else create their folders."""
+    """Raise if one of the translation's workloads among ``objects`` lacks a writable mount. Create absent folders."""
     workloads = [obj for obj in translation.objects if obj["kind"] in ("Deployment", "Job") and obj in objects]
     deployed = {obj["metadata"]["name"] for obj in workloads}
     missing = (mount for mount in translation.missing_mounts if resource_name(mount.service) in deployed)
