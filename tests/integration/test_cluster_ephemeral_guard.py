@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -50,6 +51,20 @@ async def test_a_frozen_process_ends_and_a_mounted_folder_is_not_emptied(layout,
             assert not any(layout.store.iterdir())
     assert not await asyncio.to_thread(Path(f"/proc/{sleeper}").exists)
     assert (tree.exists(cgroup), layout.root.exists(), (tmp_path / "kept").exists()) == (False, False, True)
+
+
+async def test_a_proxy_on_the_machines_loopback_is_reached(layout, monkeypatch):
+    with socket.create_server(("127.0.0.1", 0)) as proxy:
+        proxy.settimeout(30)
+        port = proxy.getsockname()[1]
+        monkeypatch.setenv("HTTPS_PROXY", f"socks5://127.0.0.1:{port}")
+        script = f"until echo pull >/dev/tcp/127.0.0.1/{port}; do sleep 0.1; done &"
+        monkeypatch.setattr(cluster, "own_command", lambda: ["/bin/bash", "-c", script])
+        with cluster.launched(layout, [], os.environ) as launched:
+            async with launched.serving():
+                connection, _ = await asyncio.to_thread(proxy.accept)
+                with connection:
+                    assert await asyncio.to_thread(connection.recv, 4) == b"pull"
 
 
 ASK_STUB_RESOLVER = """

@@ -38,6 +38,17 @@ def test_v2_enables_controllers_on_the_way_down(unified: Path) -> None:
     assert (inner / "cgroup.subtree_control").read_text() == "+memory"
 
 
+@pytest.mark.parametrize("is_container", [True, False])
+def test_only_a_containers_top_cgroup_is_vacated(unified: Path, is_container: bool) -> None:
+    (unified / "cgroup.procs").write_text("7\n0\n")
+    (unified / "init").mkdir()
+    (unified / "init/cgroup.procs").touch()
+    if is_container:
+        (unified / "cgroup.type").write_text("domain\n")
+    CgroupTree(unified).create("/kubepods")
+    assert (unified / "init/cgroup.procs").read_text() == ("7" if is_container else "")
+
+
 def test_v2_limits_are_written_in_its_own_terms(unified: Path) -> None:
     tree = CgroupTree(unified)
     group = unified / "g"
