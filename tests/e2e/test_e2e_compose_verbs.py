@@ -448,3 +448,26 @@ def test_what_a_command_writes_into_plain_sources_reaches_the_folder(compose):
     for verb in ("exec", "run"):
         compose(f"""{verb} {compose.name} python3 -c 'open("by_{verb}.sql", "w").write("1"); exit(3)'""", code=3)
         assert (compose.folder / f"by_{verb}.sql").read_text() == "1"
+
+
+@pytest.mark.long
+def test_nothing_starts_without_a_writable_mount_and_a_built_service_has_time_to_stop(compose):
+    outside = compose.folder.parent / "outside"
+    (compose.folder / "Dockerfile").write_text(f"FROM {IMAGE}\n")
+    script = "trap 'sleep 3; echo saved >>/data/log; exit' TERM; touch /data/up; sleep inf & wait"
+    database = {"build": ".", "command": ["sh", "-c", script], "volumes": ["../outside:/data"]}
+    compose.define(db=database, other=service("exec sleep inf", init=True, stop_grace_period="1h"))
+    flag = f"--allow-path {outside}"
+    for line in ("up -d", "run db true"):
+        assert flag in compose(line, code=1).err
+    dev = ["dev" if word == "compose" else word for word in compose.command("--once")]
+    refused = compose.cluster.run(dev, timeout=240)
+    assert (refused.code, flag in refused.err) == (1, True)
+    assert compose.states() == {}
+    compose("up -d other")
+    compose(f"{flag} up -d")
+    for line in ("restart", "down"):  # neither waits for the end of the other's hour
+        until((outside / "up").exists)
+        (outside / "up").unlink()
+        compose(line)
+    assert (outside / "log").read_text() == "saved\nsaved\n"

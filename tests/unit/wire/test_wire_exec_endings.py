@@ -31,7 +31,6 @@ from sextant.runtime.system.descriptors import Descriptor
 from sextant.wire.http import websocket
 from sextant.wire.http.client import HttpClient
 from sextant.wire.http.memory import PIPE_BYTES, raw_pair
-from sextant.wire.http.messages import UpgradeResponse
 from sextant.wire.http.outbound import WriteBuffer
 from sextant.wire.http.raw import RawConnection
 from sextant.wire.http.server import HttpServer, TCPListener
@@ -148,6 +147,10 @@ async def test_the_command_ends_before_the_input(hops, hop, stdin):
     connection = await client.websocket(path, subprotocols=[V5])
     await hops.finish(LONG)
     await settle()
+    await connection.send(b"\x00late")
+    await settle()
+    (served,) = hops.servers[-1]._state.connections
+    assert not served._transport.is_closing(), "only the client knows when it has read everything"
     assert await outcome(connection, stdin) == (CODE, LONG)
     await until(lambda: not hops.connections())
 
@@ -211,14 +214,22 @@ async def test_either_order_over_spdy(hops, hop, first):
     await until(lambda: not hops.connections())
 
 
-async def test_the_api_server_passes_on_all_of_a_kubelet_that_does_not_wait(hops):
-    kubelet = await hops.serve(partial(asyncio.to_thread, lambda _: UpgradeResponse(lambda raw: raw.write(LONG))))
-    _, raw = await (await hops.proxy(kubelet)).upgrade("POST", "/", headers=upgrade_headers(V4))
-    await until(lambda: not hops.servers[0]._state.connections)
-    await settle()
-    await raw.write(b"late")
-    await settle()
-    assert await read_all(raw) == LONG
+async def test_a_patient_close_outlasts_input_that_would_reset_the_connection():
+    loop, output = asyncio.get_running_loop(), LONG[:32768]
+    with socket.create_server(("127.0.0.1", 0)) as listener, socket.socket() as client:
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        client.connect(listener.getsockname())
+        client.setblocking(False)
+        transport, _ = await loop.connect_accepted_socket(asyncio.Protocol, listener.accept()[0])
+        raw = RawConnection(transport, WriteBuffer(transport, loop), b"", lambda _: None)
+        raw.patience_seconds = 3600
+        await raw.write(output)
+        closing = asyncio.create_task(raw.close())
+        await settle()
+        client.send(b"late")
+        await settle()
+        assert await read_all(SimpleNamespace(read=partial(loop.sock_recv, client, 65536))) == output
+        await closing
 
 
 async def read_all(raw):

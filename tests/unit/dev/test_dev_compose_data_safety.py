@@ -1,0 +1,109 @@
+"""A Compose service gets every writable mount that it names or does not start, and has time to stop."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from sextant.dev.boundary import Boundary
+from sextant.dev.compose._required_mounts import require_mounts, require_mounts_of_existing
+from sextant.dev.composefile.loading import load_model
+from sextant.dev.errors import DevError
+from sextant.dev.filesync import supervisor
+from tests.unit.dev import test_dev_compose_keys, test_dev_supervisor
+
+project, sandbox = test_dev_compose_keys.project, test_dev_supervisor.sandbox
+VOLUMES = """\
+configs: {data: {content: x}}
+volumes:
+  plain:
+  bound: {driver_opts: {type: none, o: bind, device: /srv/outside}}
+  share: {driver_opts: {type: nfs, o: addr=nas.test, device: ':/export'}}
+  plugin: {driver: rclone}
+  memory: {driver_opts: {type: tmpfs, device: tmpfs}}
+"""
+
+
+def check(project, keys, **options):
+    project.read(f"a: {{image: x, {keys}}}", VOLUMES, **options)
+    require_mounts(project.translation, project.objects)
+
+
+@pytest.mark.parametrize(
+    ("keys", "advice"),
+    [
+        ("volumes: ['../outside:/data:rw']", "--allow-path .*/outside$"),
+        ("volumes: ['./link:/data:rw']", "--allow-path .*/outside$"),
+        ("volumes: ['bound:/data:rw']", "--allow-path /srv/outside$"),
+        ("volumes: ['./.git:/data:rw']", "--allow-path .*/.git$"),
+        ("volumes: ['share:/data:rw']", "driver_opts"),
+        ("volumes: ['plugin:/data:rw']", "driver"),
+        ("volumes: ['plain:data:rw']", "absolute path"),
+        ("volumes: ['plain:/data:rw'], configs: [data]", "mounted too"),
+        ("volumes: [{type: cluster, source: s, target: /data, read_only: false}]", "type cluster"),
+        ("volumes_from: ['container:other:rw']", "not a service"),
+    ],
+)
+def test_a_missing_mount_is_refused_if_it_is_writable_and_the_cluster_local(project, keys, advice):
+    (project.root / "link").symlink_to("../outside")
+    with pytest.raises(DevError, match=f"service a: .*{advice}"):
+        check(project, keys)
+    require_mounts(project.translation, [project["service/a"]])  # a manifest has replaced the workload
+    check(project, keys.replace(":rw", ":ro").replace("false", "true"))
+    check(project, keys, is_local=False)
+    assert project.warnings
+
+
+@pytest.mark.parametrize("source", ["../outside", "./.git"])
+def test_the_flag_that_is_named_gives_the_mount(project, source):
+    check(project, f"volumes: ['{source}:/data']", allowed=[project.root / source])
+    assert "readOnly" not in project.mounts()["/data"]
+
+
+def test_an_allowed_folder_is_created_and_a_socket_is_not(project):
+    paths = [project.root.parent / name for name in ("outside", "docker.sock")]
+    check(project, "volumes: ['../outside:/data', '../docker.sock:/socket']", allowed=paths)
+    assert [path.exists() for path in paths] == [True, False]
+
+
+def test_mounts_that_hold_no_data_only_warn(project):
+    check(project, "volumes: ['/run/test/docker.sock:/var/run/docker.sock', 'memory:/m']")
+    assert "Docker's socket" in project.warnings[0]
+
+
+def test_no_implied_mount_replaces_one_that_is_named(project):
+    (project.root / ".git").mkdir()
+    check(project, "volumes: ['plain:/app/.git', '.:/app', 'plain:/dev/shm'], shm_size: 1m")
+    claim = {"persistentVolumeClaim": {"claimName": "shop-plain"}}
+    assert project.mounts()["/app/.git"] == project.mounts()["/dev/shm"] == claim
+
+
+def test_an_existing_service_starts_without_the_flag_only_if_it_has_its_mount(project):
+    def start(**created_with):
+        project.read("a: {image: x, volumes: ['../outside:/data']}", **created_with)
+        boundary = Boundary.of(project.root)
+        model = load_model([project.root / "compose.yaml"], {}, boundary)
+        require_mounts_of_existing(model, boundary, [SimpleNamespace(name="a", workload=project["deployment/a"])])
+
+    start(allowed=[project.root.parent / "outside"])
+    with pytest.raises(DevError, match="a was created without its mount at /data"):
+        start()
+
+
+@pytest.mark.parametrize(("keys", "to_stop", "to_restart"), [("", 10, "10"), ("stop_grace_period: 1m", 60, "20")])
+def test_a_built_service_has_dockers_time_to_stop(project, keys, to_stop, to_restart):
+    project.read(f"a: {{build: ., command: serve, {keys}}}")
+    assert project.template()["spec"]["terminationGracePeriodSeconds"] == to_stop
+    artifact = SimpleNamespace(process={"Labels": {supervisor._LABEL: ""}})
+    supervisor.supervise(artifact, [(project["deployment/a"], project.container())], "token")
+    assert project.container()["env"] == [{"name": "SEXTANT_STOP_SECONDS", "value": to_restart}]
+
+
+@pytest.mark.long
+@test_dev_supervisor.pytestmark
+def test_a_restart_waits_for_the_process_and_no_longer(sandbox, monkeypatch):
+    monkeypatch.setenv("SEXTANT_STOP_SECONDS", "3600")
+    process = sandbox.start_app("trap 'sleep 2; echo saved; exit' TERM; echo up; while :; do sleep 0.1; done")
+    assert process.stdout.readline() == "up\n"
+    sandbox.edit("echo again; exec sleep 600")
+    assert process.stdout.readline() == "saved\n"
+    assert process.stdout.readline() == "again\n"
