@@ -260,6 +260,7 @@ RENAMED: dict[str, str] = {
     "sextant.metrics.config.sections:SentMetadata": "MetadataConfig",
     "sextant.metrics.config_loader:Loaded": "LoadedConfig",
     "sextant.metrics.model.storage:Incomplete": "PartialResult",
+    "sextant.metrics.promql.columns.reductions:FEW_SAMPLES": "sextant.metrics.promql.windows.overtime:FEW_SAMPLES",
     "sextant.metrics.promql.columns.reductions:column_quantiles": "sextant.compat.promql_operators:column_quantiles",
     "sextant.metrics.promql.columns.reductions:compensated_columns": (
         "sextant.compat.promql_operators:compensated_columns"
