@@ -30,6 +30,9 @@ class _Series:
 class MemoryStorage:
     """In-memory storage that rejects out-of-order samples. Not thread-safe."""
 
+    has_series_order = False
+    """The order in which ``select`` returns series depends on the time range, so PromQL must not follow it."""
+
     def __init__(self) -> None:
         self._series: dict[Labels, _Series] = {}
         self._by_name: dict[str, list[_Series]] = {}

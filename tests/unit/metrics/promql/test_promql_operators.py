@@ -97,7 +97,7 @@ def test_operators_equal_the_plain_interpreter(form, monkeypatch):
         engine.range(query, storage, 0, TIMES[-1], TIMES.step)
         result = engine.range(query, storage, 0, TIMES[-1], TIMES.step)
         for column, wanted in enumerate(expected):
-            assert column_of(result, column) == pytest.approx(wanted, rel=1e-13, nan_ok=True), (seed, str(query))
+            assert column_of(result, column) == pytest.approx(wanted, rel=0, abs=0, nan_ok=True), (seed, str(query))
 
 
 def test_churn_computes_only_new_series_and_leaves_nothing_behind():

@@ -8,6 +8,7 @@ from numpy.typing import NDArray
 
 from sextant.metrics.promql.columns import statistics, sums
 from sextant.metrics.promql.columns.rates import delta, idelta, increase, irate, rate
+from sextant.metrics.promql.columns.slices import has_negative_zero
 from sextant.metrics.promql.columns.windows import ColumnFunction, ColumnWindows
 from sextant.metrics.promql.values.frames import Bools, Floats
 
@@ -55,7 +56,12 @@ def _extremes(windows: ColumnWindows, better: np.ufunc, keys: NDArray[Any]) -> N
 
 
 def _extreme(better: np.ufunc, windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, Bools]:
-    return _extremes(windows, better, windows.block.values), windows.has(1)
+    values = windows.block.values
+    result = _extremes(windows, better, values)
+    if np.count_nonzero(result) < result.size and has_negative_zero(values):  # of 0 and -0, the first wins
+        columns = np.where(values == 0, np.arange(values.shape[1]), values.shape[1])
+        result = np.where(result == 0, windows.at(values, _extremes(windows, np.fmin, columns)), result)
+    return result, windows.has(1)
 
 
 def _ts_of_extreme(sign: int, windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, Bools]:

@@ -1,25 +1,24 @@
-"""Vectorized aggregation of float series by group, for all steps at once."""
+"""Vectorized aggregation of float series by group, for all steps at once.
+
+Where the order of series shows in a result, it is that of ``Groups.order``.
+"""
 
 from collections.abc import Callable
+from itertools import product
 from typing import Final
 
 import numpy as np
 
-from sextant.metrics.promql.columns.slices import row_quantiles
+from sextant.metrics.promql._summation.kahan import KahanSums, added, ordered_sums, split
+from sextant.metrics.promql.columns.slices import has_negative_zero, row_quantiles
 from sextant.metrics.promql.values.frames import Bools, Floats, Ints, is_full
 from sextant.metrics.promql.values.grouping import Groups
 from sextant.metrics.promql.windows.overtime import float_mean, float_sum
 
-FEW_SAMPLES: Final = 512
-"""The most samples of an instant query that are evaluated one by one, in Prometheus' order.
-
-Rule unit tests compare results to the last bit, so the rounding must match.
-"""
 _FEW_TERMS: Final = 32
 """Up to this many samples are added faster one by one than as arrays."""
-_MAX_CANCELLATION: Final = 16
-"""A range query's sum is compensated if the magnitudes of its terms add up to more than this many times the sum."""
-_TINY: Final = 2.0**-36
+_FEW_RESULTS: Final = 32
+"""Up to this many variances are computed faster one by one than in lockstep."""
 
 
 def _running_variance(values: list[float]) -> float:
@@ -34,91 +33,113 @@ def _running_variance(values: list[float]) -> float:
 def _members(groups: Groups, values: Floats, present: Bools) -> list[list[float]]:
     """Return the samples of each group at a single step."""
     members: list[list[float]] = [[] for _ in range(groups.count)]
-    for group, (value,), (is_present,) in zip(groups.ids.tolist(), values.tolist(), present.tolist(), strict=True):
-        if is_present:
-            members[group].append(value)
+    ids, samples, is_present = groups.ids.tolist(), values.ravel().tolist(), present.ravel().tolist()
+    for row in groups.order.tolist():
+        if is_present[row]:
+            members[ids[row]].append(samples[row])
     return members
 
 
+def _samples_at(groups: Groups, values: Floats, present: Bools, group: int, step: int) -> list[float]:
+    rows = groups.rows(group)
+    samples: list[float] = values[rows, step][present[rows, step]].tolist()
+    return samples
+
+
+def unordered_sums(groups: Groups, values: Floats, present: Bools, *, is_mean: bool) -> Floats | None:
+    """Return the same as ``sums`` or ``group_means`` if the order of the series cannot matter, and otherwise None."""
+    if groups.is_distinct:
+        return groups.sorted(values) + 0.0
+    if values.shape[1] == 1 and len(values) <= _FEW_TERMS:
+        return None
+    terms = values if is_full(present) else np.where(present, values, 0.0)
+    if is_mean and not is_full(np.rint(terms) == terms):
+        return None
+    count = groups.sizes.item(groups.sizes.argmax())
+    largest = max(terms.item(terms.argmax()), -terms.item(terms.argmin()))
+    high, low, is_inexact = split(groups.sorted(terms), count * largest, count)
+    if is_inexact is not None or (is_mean and low is not None):
+        return None
+    result = groups.reduce_sorted(np.add, high)
+    if low is not None:
+        result += groups.reduce_sorted(np.add, low)
+    return result / groups.counts(present) if is_mean else result
+
+
 def sums(groups: Groups, values: Floats, present: Bools) -> Floats:
-    """Return the sum of each aggregation group at each step, compensated in instant queries and where terms cancel.
+    """Return the Kahan sum of each aggregation group at each step.
 
     ``values`` is a matrix of series by steps, and ``present`` masks the cells that have a sample.
     """
     if values.shape[1] == 1 and 0 < len(values) <= _FEW_TERMS:
         return np.array([[float_sum(terms)] for terms in _members(groups, values, present)])
-    totals, rests = _compensated_sums(groups, values, present)
-    return totals if rests is None else _recomputed(totals + rests, groups, values, present, float_sum)
+    totals, rests = _kahan_sums(groups, values, present)
+    return totals + rests
 
 
 def group_means(groups: Groups, values: Floats, present: Bools) -> Floats:
     """Return the mean of each aggregation group at each step, also where the sum overflows."""
-    totals, rests = _compensated_sums(groups, values, present)
-    counts = np.maximum(groups.counts(present), 1)
-    result = totals / counts if rests is None else totals / counts + rests / counts
-    return _recomputed(result, groups, values, present, float_mean)
+    if values.shape[1] == 1 and 0 < len(values) <= _FEW_TERMS:
+        return np.array([[float_mean(terms or [0.0])] for terms in _members(groups, values, present)])
+    totals, rests = _kahan_sums(groups, values, present)
+    counts = np.maximum(groups.counts(present), 1.0)
+    means: Floats = totals / counts + rests / counts
+    if not is_full(is_finite := np.isfinite(totals)):
+        is_huge = present & np.isfinite(values) & np.isinf(values * (2 * len(values)))
+        for group, step in np.argwhere(~is_finite & groups.any(is_huge)).tolist():
+            means[group, step] = float_mean(_samples_at(groups, values, present, group, step))
+    return means
 
 
-def _compensated_sums(groups: Groups, values: Floats, present: Bools) -> tuple[Floats, Floats | None]:
-    """Return the plain sums, and their rounding errors unless those are negligible.
-
-    An instant query always gets them, and is summed in Prometheus' order, as rule unit tests compare to the last bit.
-    An error is NaN if it is unknown: near overflow, and where huge terms cancel out and leave only tiny ones.
-    """
+def _kahan_sums(groups: Groups, values: Floats, present: Bools) -> KahanSums:
     if not is_full(present):
         values = np.where(present, values, 0.0)
-    is_instant = values.shape[1] == 1
-
-    def add(terms: Floats) -> Floats:
-        if is_instant:
-            return np.asarray(np.bincount(groups.ids, terms[:, 0]), np.float64)[:, np.newaxis]
-        return groups.reduce(np.add, terms)
-
-    if groups.is_distinct:
-        return groups.reduce(np.add, values) + 0.0, None
-    totals, has_negatives = add(values), np.count_nonzero(values < 0)
-    magnitudes = add(np.abs(values)) if has_negatives else totals
-    if not is_instant and not (has_negatives and (magnitudes / _MAX_CANCELLATION > np.abs(totals)).any()):
-        return totals, None
-    # Error-free extraction: adding and subtracting a larger number rounds the terms so that their sum is exact.
-    shifts = (4 * magnitudes).take(groups.ids, axis=0)
-    rounded = (values + shifts) - shifts
-    rests = (add(rounded) - totals) + add(values - rounded)
-    if has_negatives and (is_cancelled := np.abs(totals) < magnitudes * _TINY).any():
-        rests[is_cancelled & groups.any((values != 0) & (np.abs(values) < shifts * _TINY))] = np.nan
-    return totals, np.where(np.isfinite(totals), rests, 0.0)
-
-
-def _recomputed(
-    result: Floats, groups: Groups, values: Floats, present: Bools, reduce: Callable[[list[float]], float]
-) -> Floats:
-    """Compute anew, one by one, the results that are not finite although all their samples are."""
-    is_finite = np.isfinite(result)
-    if not is_full(is_finite):
-        for group, column in np.argwhere(~(is_finite | groups.any(present & ~np.isfinite(values)))).tolist():
-            rows = groups.rows(group)
-            result[group, column] = reduce(values[rows, column][present[rows, column]].tolist())
-    return result
+    totals, rests = np.empty((2, groups.count, values.shape[1]))
+    for batch, rows in groups.by_size:
+        terms = values.take(rows.T, axis=0)  # by member, group and step
+        terms[rows.T < 0] = 0.0
+        totals[batch], rests[batch] = added(KahanSums(terms[0], np.zeros(terms.shape[1:])), terms[1:])
+    return KahanSums(totals, rests)
 
 
 def extremes(groups: Groups, values: Floats, present: Bools, *, is_max: bool) -> Floats:
     """Return the maximum or minimum of each aggregation group at each step.
 
-    The result is NaN only if the group has no other value.
+    The result is NaN only if the group has no other value. Of 0 and -0, the first wins.
     """
     if not is_full(present):
         values = np.where(present, values, np.nan)
-    return groups.reduce(np.fmax if is_max else np.fmin, values)
+    result = groups.reduce(np.fmax if is_max else np.fmin, values)
+    if np.count_nonzero(result) < result.size and has_negative_zero(values):
+        ranks = np.where(values == 0, groups.order.argsort()[:, np.newaxis], len(values) - 1)
+        first_zeros = np.take_along_axis(values, groups.order[groups.reduce(np.minimum, ranks)], axis=0)
+        return np.where(result == 0, first_zeros, result)
+    return result
 
 
 def group_variances(groups: Groups, values: Floats, present: Bools) -> Floats:
-    """Return the variance of each aggregation group at each step. Equal values give exactly zero."""
-    if values.shape[1] == 1 and values.size <= FEW_SAMPLES:
-        return np.array([[_running_variance(found) if found else 0.0] for found in _members(groups, values, present)])
-    counts = groups.counts(present)
-    distances = values - extremes(groups, values, present, is_max=False)[groups.ids]
-    averages = sums(groups, distances, present) / counts
-    return sums(groups, (distances - averages[groups.ids]) ** 2, present) / counts
+    """Return the variance of each aggregation group at each step, by Welford's recurrence."""
+    result = np.empty((groups.count, values.shape[1]))
+    for batch, rows in groups.by_size:
+        if len(batch) * values.shape[1] > _FEW_RESULTS:
+            result[batch] = _variances_in_lockstep(values[rows.T], present[rows.T] & (rows.T >= 0)[:, :, np.newaxis])
+            continue
+        for group, step in product(batch.tolist(), range(values.shape[1])):
+            result[group, step] = _running_variance(_samples_at(groups, values, present, group, step) or [0.0])
+    return result
+
+
+def _variances_in_lockstep(members: Floats, present: Bools) -> Floats:
+    """Return the variances along the first axis. Only the means need a loop."""
+    members = np.where(present, members, 0.0)
+    counts = present.cumsum(axis=0, dtype=np.int32)
+    divisors = np.where(present, counts, np.inf)  # so that a gap leaves the mean as it is
+    means = np.zeros((len(members) + 1, *members.shape[1:]))
+    for values, divisor, before, after in zip(members, divisors, means, means[1:], strict=False):
+        np.add(before, (values - before) / divisor, after)
+    squares = np.where(present, (members - means[:-1]) * (members - means[1:]), 0.0)
+    variances: Floats = ordered_sums(squares, axis=0) / counts[-1]
+    return variances
 
 
 def quantiles(groups: Groups, values: Floats, present: Bools, q: Floats) -> Floats:
@@ -135,13 +156,16 @@ def quantiles(groups: Groups, values: Floats, present: Bools, q: Floats) -> Floa
     return result
 
 
-def smallest(groups: Groups, keys: Floats, present: Bools, k: Ints) -> Bools:
+def smallest(
+    groups: Groups, keys: Floats, present: Bools, k: Ints, tie_order: Callable[[], Groups] | None = None
+) -> Bools:
     """Return a mask of the samples with the ``k`` smallest keys of their group, with a ``k`` for each step.
 
-    NaN ranks last, and ties go to the earlier series.
+    NaN ranks last. Ties go to the earlier series of ``groups``, or of the same groups as ``tie_order`` sorts them.
     """
     is_selected, least = present.copy(), k.min()
-    for _, rows in groups.by_size:
+    tie_groups = None
+    for batch, (_, rows) in enumerate(groups.by_size):
         if rows.shape[1] <= least:
             continue
         is_member = rows >= 0
@@ -155,6 +179,10 @@ def smallest(groups: Groups, keys: Floats, present: Bools, k: Ints) -> Bools:
         is_tied = is_sample & ~is_better & ((members == kth) | np.isnan(kth))
         places_left = k - is_better.sum(axis=1, keepdims=True)
         if (is_tied.sum(axis=1, keepdims=True) > places_left).any():
-            is_tied &= is_tied.cumsum(axis=1) <= places_left
+            tie_groups = tie_groups or (tie_order() if tie_order else groups)
+            places = groups.order.argsort() - groups.starts[groups.ids]  # of each series in its group
+            order = np.where(is_member, places[tie_groups.by_size[batch][1]], np.arange(rows.shape[1]))
+            in_order = np.arange(len(rows))[:, np.newaxis], order
+            is_tied[in_order] &= is_tied[in_order].cumsum(axis=1) <= places_left
         is_selected[rows[is_member]] = (is_better | is_tied)[is_member]
     return is_selected

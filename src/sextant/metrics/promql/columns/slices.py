@@ -6,10 +6,13 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from sextant.metrics.promql._summation.kahan import ordered_sums, rounding_errors, split
 from sextant.metrics.promql.values.frames import Floats, Ints
+from sextant.metrics.promql.windows.overtime import float_mean
 
 BATCH_CELLS: Final = 1 << 15
 """About how many numbers a matrix has at most, so that it fits the CPU cache."""
+_NEGATIVE_ZERO: Final = np.uint64(1 << 63)
 
 
 class Slices(NamedTuple):
@@ -52,29 +55,45 @@ def in_batches(firsts: Ints, counts: Ints, item_size: int = 1) -> Iterator[Slice
 
 def running_sums(rows: Floats) -> tuple[Floats, Floats]:
     """Return the running sums along the second axis, and the exact rounding error of each addition."""
-    totals, errors = rows.cumsum(axis=1), np.zeros(rows.shape)
-    before, after = totals[:, :-1], totals[:, 1:]
-    taken = after - before
-    np.add(before - (after - taken), rows[:, 1:] - taken, out=errors[:, 1:])
-    return totals, errors
+    totals = rows.cumsum(axis=1)
+    before = np.zeros(rows.shape)
+    before[:, 1:] = totals[:, :-1]
+    return totals, rounding_errors(before, rows, totals)
 
 
 def kahan_sums(rows: Floats) -> tuple[Floats, Floats]:
     """Return the sums along the second axis and their compensation terms, bit for bit as Kahan-Neumaier's loop."""
     totals, errors = running_sums(rows)
-    # numpy sums pairwise only along the last axis.
-    rests = errors.cumsum(axis=1)[:, -1] if rows.ndim == 2 else errors.sum(axis=1)
-    return totals[:, -1], np.where(np.isinf(totals[:, -1]), 0.0, rests)
+    return totals[:, -1], np.where(np.isinf(totals[:, -1]), 0.0, ordered_sums(errors, axis=1))
+
+
+def row_sums(rows: Floats) -> Floats:
+    """Return the Kahan sum of each row of a matrix."""
+    width = rows.shape[1]
+    high, low, is_inexact = split(rows, width * float(np.abs(rows).max()), width)
+    if is_inexact is not None:
+        totals, rests = kahan_sums(rows)
+        return totals + rests
+    sums: Floats = np.einsum("ij->i", high)
+    return sums if low is None else sums + np.einsum("ij->i", low)
 
 
 def kahan_quotients(rows: Floats, divisors: NDArray[Any]) -> Floats:
-    """Return the sums along the second axis divided by ``divisors``. A mean is finite even if its sum overflows."""
+    """Return the sums along the second axis for ``divisors`` of 1, and else the means of so many items.
+
+    A mean is finite even if its sum overflows.
+    """
     totals, rests = kahan_sums(rows)
     quotients: Floats = totals / divisors + rests / divisors
-    if np.count_nonzero(is_finite := np.isfinite(totals)) < totals.size:
-        totals, rests = kahan_sums(rows / divisors[:, np.newaxis])
-        return np.where(is_finite, quotients, totals + rests)
+    counts = np.broadcast_to(divisors, totals.shape)
+    for row, *others in np.argwhere(~np.isfinite(totals) & (counts > 1)).tolist():
+        quotients[row, *others] = float_mean(rows[row, : int(counts[row, *others]), *others].tolist())
     return quotients
+
+
+def has_negative_zero(values: Floats) -> bool:
+    """Whether there is a -0. It compares equal to 0, so the order of samples decides which of them is picked."""
+    return bool(np.count_nonzero(values.view(np.uint64) == _NEGATIVE_ZERO))
 
 
 def row_quantiles(rows: Floats, counts: Ints, q: Floats | float) -> Floats:
@@ -82,7 +101,7 @@ def row_quantiles(rows: Floats, counts: Ints, q: Floats | float) -> Floats:
 
     A row has ``counts`` samples and is padded with +Inf. A ``q`` outside [0, 1] gives the infinity of its sign.
     """
-    rows.sort(axis=1)
+    rows.sort(axis=1, kind="stable" if has_negative_zero(rows) else None)
     is_valid = (q >= 0) & (q <= 1)
     rank = np.where(is_valid, q, 0.0) * (counts - 1)
     lower = rank.astype(np.int64)

@@ -4,28 +4,52 @@ from typing import Final
 
 import numpy as np
 
-from sextant.metrics.promql.columns.slices import Slices, kahan_sums, row_quantiles
+from sextant.metrics.promql._summation.kahan import KahanSums, incremented, ordered_sums
+from sextant.metrics.promql.columns.slices import Slices, in_batches, row_quantiles, row_sums
+from sextant.metrics.promql.columns.sums import sum_over_time
 from sextant.metrics.promql.columns.windows import ColumnWindows
 from sextant.metrics.promql.values.frames import Bools, Floats, Ints
-from sextant.metrics.promql.windows.overtime import smoothed_level
+from sextant.metrics.promql.windows.overtime import FEW_SAMPLES, float_variance, smoothed_level
 
 _FEW_WINDOWS: Final = 48
 """The most windows for which a recurrence is faster in Python than in lockstep with numpy."""
-_EXACT_SAMPLES: Final = 2048
-"""The most samples whose regression repeats Prometheus' rounding, as rule unit tests compare to the last bit."""
-_ILL_CONDITIONED: Final = 2.0**-30
-_LARGE_SWING: Final = 2.0**20
-"""A window repeats Prometheus' rounding where that shows: if its trend is below ``_ILL_CONDITIONED`` times a large
-swing, or its swing below that share of its values."""
+_WINDOWS_IN_LOCKSTEP: Final = 1 << 13
 
 
 def stdvar_over_time(windows: ColumnWindows, _: tuple[Floats, ...]) -> tuple[Floats, Bools]:
+    """Return the ``float_variance`` of each window."""
     result, values = np.zeros(windows.shape), windows.block.values.ravel()
-    for batch in windows.batches():
+    is_long = windows.counts > FEW_SAMPLES
+    for batch in windows.batches(is_long) if is_long.any() else ():
         rows = _relative(batch, values, values[batch.firsts])  # so that equal values give exactly 0
-        rows -= (np.einsum("ij->i", rows) / batch.counts)[:, np.newaxis]
-        result.put(batch.places, _dot(batch.pad(rows), rows) / batch.counts)
+        rows -= (ordered_sums(rows.copy(), axis=1) / batch.counts)[:, np.newaxis]
+        result.put(batch.places, ordered_sums(batch.pad(rows * rows), axis=1) / batch.counts)
+    firsts, counts = windows.slices(~is_long)
+    order = (-counts).argsort(kind="stable")[: np.count_nonzero(counts)]
+    for start in range(0, len(order), _WINDOWS_IN_LOCKSTEP):
+        places = order[start : start + _WINDOWS_IN_LOCKSTEP]
+        result.put(places, _running_variances(values, firsts[places], counts[places]))
     return result, windows.has(1)
+
+
+def _running_variances(values: Floats, firsts: Ints, counts: Ints) -> Floats:
+    """Apply Welford's recurrence to slices of ``values``, the longest first, in lockstep."""
+    if len(firsts) <= _FEW_WINDOWS:
+        slices = map(slice, firsts.tolist(), (firsts + counts).tolist())
+        return np.array([float_variance(values[own].tolist()) for own in slices])
+    result, means = np.zeros(len(firsts)), np.zeros(len(firsts))
+    mean_sums = squares = KahanSums(means, means)
+    for place, size in enumerate((-counts).searchsorted(-np.arange(counts[0] + 1)).tolist()):
+        if size < len(firsts):  # the last slices have ended
+            result[size : len(firsts)] = (squares.totals[size:] + squares.rests[size:]) / place
+            firsts, means = firsts[:size], means[:size]
+            mean_sums, squares = (KahanSums(totals[:size], rests[:size]) for totals, rests in (mean_sums, squares))
+        samples = values[place:].take(firsts)
+        distances = samples - means
+        mean_sums = incremented(mean_sums, distances / (place + 1))
+        means = mean_sums.totals + mean_sums.rests
+        squares = incremented(squares, distances * (samples - means))
+    return result
 
 
 def stddev_over_time(windows: ColumnWindows, parameters: tuple[Floats, ...]) -> tuple[Floats, Bools]:
@@ -37,11 +61,6 @@ def _relative(batch: Slices, source: Floats, origins: Floats) -> Floats:
     rows = batch.rows(source)
     rows -= origins[:, np.newaxis]
     return batch.pad(rows)
-
-
-def _dot(left: Floats, right: Floats) -> Floats:
-    products: Floats = np.einsum("ij,ij->i", left, right)
-    return products
 
 
 def quantile_over_time(windows: ColumnWindows, parameters: tuple[Floats, ...]) -> tuple[Floats, Bools]:
@@ -76,33 +95,33 @@ def predict_linear(windows: ColumnWindows, parameters: tuple[Floats, ...]) -> tu
 
 def _regression(windows: ColumnWindows, at: Ints | None) -> tuple[Floats, Floats]:
     """Return each window's least-squares slope per second, and the intercept ``at`` a time, if given."""
-    slopes, intercepts = np.zeros(windows.shape), np.zeros(windows.shape)
-    values, times = windows.block.values.ravel(), np.empty(windows.block.values.size)
-    times.reshape(windows.block.values.shape)[:] = windows.block.times
-    is_small = windows.shape[1] == 1 and len(values) <= _EXACT_SAMPLES
-    is_exact = np.full(windows.shape, is_small)
-    for batch in () if is_small else windows.batches():  # relative to the first sample, sums need no compensation
-        first_times, first_values = times[batch.firsts], values[batch.firsts]
-        x, y = _relative(batch, times, first_times), _relative(batch, values, first_values)
-        sum_x, swing = np.einsum("ij->i", x), np.sqrt(_dot(y, y))
-        slope, intercept = _line(batch.counts, sum_x, np.einsum("ij->i", y), _dot(x, y), _dot(x, x))
-        is_flat = np.abs(slope) * sum_x / batch.counts < _ILL_CONDITIONED * swing
-        is_nearly_constant = (swing > 0) & (swing < _ILL_CONDITIONED * np.abs(first_values))
-        is_exact.put(batch.places, (is_flat & (swing > _LARGE_SWING)) | is_nearly_constant)
-        slopes.put(batch.places, slope * 1000)
-        if at is not None:
-            intercepts.put(
-                batch.places, first_values + (intercept + slope * (at[batch.places % len(at)] - first_times))
-            )
-    for batch in windows.batches(is_exact) if is_exact.any() else ():
+    block = windows.block
+    sum_x, sum_xx, sum_xy = _moments(windows, at)
+    slopes, intercepts = _line(windows.counts, sum_x, sum_over_time(windows, ())[0], sum_xy, sum_xx)
+    is_change = block.values != np.roll(block.values, 1, axis=1)
+    first_values = windows.at(block.values, windows.first)
+    is_constant = (windows.total(is_change) == windows.at(is_change, windows.first)) & np.isfinite(first_values)
+    return np.where(is_constant, 0.0, slopes), np.where(is_constant, first_values, intercepts)
+
+
+def _moments(windows: ColumnWindows, at: Ints | None) -> tuple[Floats, Floats, Floats]:
+    """Return each window's Kahan sums of x, x * x and x * y. An x is the seconds since ``at``, or the first sample."""
+    block = windows.block
+    times = block.times.astype(np.float64).ravel()
+    values = block.values.reshape(-1, len(times))  # a row for each series that has these timestamps
+    firsts = windows.first + np.arange(0, len(times), block.times.shape[1])[:, np.newaxis]
+    sum_x, sum_xx = np.zeros((2, *firsts.shape))
+    sum_xy = np.zeros((len(values), firsts.size))
+    for batch in in_batches(firsts.ravel(), windows.counts.ravel(), len(values)):
         origins = times[batch.firsts] if at is None else at[batch.places % len(at)].astype(np.float64)
-        x, y = _relative(batch, times, origins) / 1000, batch.pad(batch.rows(values))
-        sums = np.add(*kahan_sums(np.concatenate((x, y, x * y, x * x))))
-        slope, intercept = _line(batch.counts, *sums.reshape(4, -1))
-        varies = _relative(batch, values, y[:, 0]).any(axis=1)
-        slopes.put(batch.places, np.where(varies, slope, 0.0))
-        intercepts.put(batch.places, np.where(varies, intercept, y[:, 0]))
-    return slopes, intercepts
+        x = _relative(batch, times, origins) / 1000
+        positions = np.arange(x.shape[1])
+        products = x * values.take(batch.firsts[:, np.newaxis] + positions, axis=1, mode="clip")
+        products[:, positions >= batch.counts[:, np.newaxis]] = 0.0
+        sum_x.put(batch.places, row_sums(x))
+        sum_xx.put(batch.places, row_sums(x * x))
+        sum_xy[:, batch.places] = row_sums(products.reshape(-1, x.shape[1])).reshape(len(values), -1)
+    return sum_x, sum_xx, sum_xy.reshape(windows.shape)
 
 
 def _line(count: Ints, sum_x: Floats, sum_y: Floats, sum_xy: Floats, sum_xx: Floats) -> tuple[Floats, Floats]:

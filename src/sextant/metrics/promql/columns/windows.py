@@ -79,7 +79,11 @@ class ColumnWindows:
 
         It is exact for integers, and counts the samples that a mask marks.
         """
-        sums = np.zeros((len(source), source.shape[1] + 1), np.promote_types(source.dtype, np.int32))
+        dtype = np.promote_types(source.dtype, np.int32)
+        if self.first.size == 1:
+            first = self.first.item()
+            return np.add.reduce(source[:, first : first + self.counts.item()], axis=1, dtype=dtype, keepdims=True)
+        sums = np.zeros((len(source), source.shape[1] + 1), dtype)
         source.cumsum(axis=1, dtype=sums.dtype, out=sums[:, 1:])
         return self.growth(sums)
 

@@ -8,10 +8,19 @@ from typing import Final
 import numpy as np
 
 from sextant.foundation.go.floats import format_float, format_general
-from sextant.metrics.promql.columns.reductions import extremes, group_means, group_variances, quantiles, smallest, sums
+from sextant.metrics.promql.columns.reductions import (
+    extremes,
+    group_means,
+    group_variances,
+    quantiles,
+    smallest,
+    sums,
+    unordered_sums,
+)
+from sextant.metrics.promql.columns.slices import has_negative_zero
 from sextant.metrics.promql.evaluation.histogram_aggregation import aggregate_histograms
 from sextant.metrics.promql.histograms.buckets import describe
-from sextant.metrics.promql.syntax.ast import Aggregation, StringLiteral
+from sextant.metrics.promql.syntax.ast import Aggregation, Call, Expr, StringLiteral, walk
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.syntax.text import is_label_name
 from sextant.metrics.promql.values.annotations import (
@@ -27,7 +36,7 @@ from sextant.metrics.promql.values.frames import (
     empty_frame,
     is_full,
 )
-from sextant.metrics.promql.values.grouping import RESERVED, Groups, group_by, grouping_keys, numbered
+from sextant.metrics.promql.values.grouping import RESERVED, Groups, group_by, grouping_keys, in_label_order, numbered
 from sextant.metrics.promql.values.histogram_cells import as_objects
 from sextant.prometheus.model.labels import Labels, labels_of
 
@@ -41,6 +50,8 @@ _REDUCTIONS: Final[dict[str, Callable[[Groups, Floats, Bools], Floats]]] = {
     "stdvar": group_variances,
     "stddev": lambda groups, values, present: np.sqrt(group_variances(groups, values, present)),
 }
+_ROUNDING: Final = ("sum", "avg", "stddev", "stdvar")
+_COMPARING: Final = ("min", "max", "quantile")
 _TAKES_HISTOGRAMS: Final = ("sum", "avg", "count", "group")
 
 
@@ -48,10 +59,13 @@ def _groups(node: Aggregation, frame: Frame) -> tuple[Groups, list[Labels]]:
     return group_by(grouping_keys(frame.labels, node.grouping, is_without=node.is_without))
 
 
-def aggregate(node: Aggregation, frame: Frame, parameter: Floats | None, notes: Annotations) -> Frame:
+def aggregate(
+    node: Aggregation, frame: Frame, parameter: Floats | None, notes: Annotations, *, keeps_order: bool = True
+) -> Frame:
     """Evaluate an aggregation such as ``sum`` or ``avg``, reducing each group of ``frame`` to one series.
 
-    ``parameter`` is the quantile at each step, for ``quantile``. Annotations are added to ``notes``.
+    ``parameter`` is the quantile at each step, for ``quantile``. Annotations are added to ``notes``. Series are taken
+    in the order of their labels, unless ``keeps_order``.
     """
     if parameter is not None:
         _check_quantile(node, parameter, notes)
@@ -59,20 +73,29 @@ def aggregate(node: Aggregation, frame: Frame, parameter: Floats | None, notes: 
         return frame
     groups, labels = _groups(node, frame)
     if frame.histograms is not None and node.op in ("sum", "avg"):
-        floats = _reduce(node.op, frame.floats_only(), groups, labels, None)
+        groups = groups if keeps_order else in_label_order(frame.labels, groups)
+        floats = _reduce(node.op, frame.floats_only(), groups, labels, None, keeps_order=True)
         return aggregate_histograms(node, frame, groups, floats, notes).without_empty_rows()
     if frame.histograms is not None and node.op not in _TAKES_HISTOGRAMS:
         if frame.is_histogram.any():
             notes.info(ignored_in_aggregation(node.op), node.expr.span)
         frame = frame.floats_only()
-    return _reduce(node.op, frame, groups, labels, parameter).without_empty_rows()
+    return _reduce(node.op, frame, groups, labels, parameter, keeps_order=keeps_order).without_empty_rows()
 
 
-def _reduce(op: str, frame: Frame, groups: Groups, labels: list[Labels], parameter: Floats | None) -> Frame:
-    reduce = _REDUCTIONS[op] if parameter is None else partial(quantiles, q=parameter)
+def _reduce(
+    op: str, frame: Frame, groups: Groups, labels: list[Labels], parameter: Floats | None, *, keeps_order: bool
+) -> Frame:
+    """Reduce each group. Its series are sorted only if their order can show in the result."""
+    values = unordered_sums(groups, frame.values, frame.present, is_mean=op == "avg") if op in ("sum", "avg") else None
+    if values is None:
+        if not keeps_order and (op in _ROUNDING or (op in _COMPARING and has_negative_zero(frame.values))):
+            groups = in_label_order(frame.labels, groups)
+        reduce = _REDUCTIONS[op] if parameter is None else partial(quantiles, q=parameter)
+        values = reduce(groups, frame.values, frame.present)
     drops = None if frame.drops_name is None else groups.any(frame.drops_name)
     present = frame.present[: groups.count] if is_full(frame.present) else groups.any(frame.present)
-    return Frame(labels, reduce(groups, frame.values, frame.present), present, None, drops)
+    return Frame(labels, values, present, None, drops)
 
 
 def _check_quantile(node: Aggregation, parameter: Floats, notes: Annotations) -> None:
@@ -121,10 +144,13 @@ def _value_texts(frame: Frame) -> tuple[list[str], Ints]:
     return texts, ids
 
 
-def choose(node: Aggregation, frame: Frame, parameter: Floats, notes: Annotations) -> Frame:
+def choose(
+    node: Aggregation, frame: Frame, parameter: Floats, notes: Annotations, *, keeps_order: bool = True
+) -> Frame:
     """Evaluate ``topk``, ``bottomk`` or ``limitk``, with ``parameter`` as ``k`` at each step.
 
-    In an instant query, the highest-ranked series of a group come first. Annotations are added to ``notes``.
+    In an instant query, the highest-ranked series of a group come first. Annotations are added to ``notes``. Labels
+    break ties, unless ``keeps_order`` or the operand is sorted.
     """
     lowest, highest = float(parameter.min()), float(parameter.max())
     if highest < 1:
@@ -140,12 +166,20 @@ def choose(node: Aggregation, frame: Frame, parameter: Floats, notes: Annotation
     if groups.is_distinct and lowest >= 1:
         return frame.without_empty_rows()
     keys = np.zeros(frame.values.shape) if node.op == "limitk" else frame.values * (-1 if node.op == "topk" else 1)
-    is_selected = smallest(groups, keys, frame.present, parameter.astype(np.int64))
+
+    def tie_order() -> Groups:
+        return groups if keeps_order or any(map(_sorts, walk(node.expr))) else in_label_order(frame.labels, groups)
+
+    is_selected = smallest(groups, keys, frame.present, parameter.astype(np.int64), tie_order)
     selected = Frame(frame.labels, frame.values, is_selected, frame.histograms, frame.drops_name)
     rows = groups.order[selected.is_used[groups.order]]
     if len(parameter) == 1 and highest >= 2:
         rows = rows[np.lexsort((keys[rows, 0], groups.ids[rows]))]
     return selected.rows(rows)
+
+
+def _sorts(expr: Expr) -> bool:
+    return isinstance(expr, Call) and expr.function.name.startswith("sort")
 
 
 def _check_k(lowest: float, highest: float) -> None:

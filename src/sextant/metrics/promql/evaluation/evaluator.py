@@ -297,8 +297,8 @@ class Evaluator:
         if parameter is not None and expr.op == "limit_ratio":
             return limit_ratio(expr, frame, parameter, self._notes)
         if parameter is not None and expr.op != "quantile":
-            return aggregation.choose(expr, frame, parameter, self._notes)
-        return aggregation.aggregate(expr, frame, parameter, self._notes)
+            return aggregation.choose(expr, frame, parameter, self._notes, keeps_order=self._reader.keeps_order)
+        return aggregation.aggregate(expr, frame, parameter, self._notes, keeps_order=self._reader.keeps_order)
 
     def _call(self, expr: Call) -> Value:
         name, arguments = expr.function.name, expr.arguments

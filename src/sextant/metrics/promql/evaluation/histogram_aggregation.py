@@ -19,7 +19,8 @@ def aggregate_histograms(node: Aggregation, frame: Frame, groups: Groups, floats
 
     ``floats`` and the result have one row per group. A group with both kinds of sample at a step gives no result.
     """
-    rows, columns = marked_cells(frame.is_histogram)
+    ranks, columns = marked_cells(frame.is_histogram[groups.order])
+    rows = groups.order[ranks]
     targets, has_histograms = groups.ids[rows] * floats.present.shape[1] + columns, np.zeros_like(floats.present)
     has_histograms.flat[targets] = True
     if (floats.present & has_histograms).any():
@@ -28,19 +29,15 @@ def aggregate_histograms(node: Aggregation, frame: Frame, groups: Groups, floats
     if frame.histograms is None or not np.count_nonzero(is_summed):
         return Frame(floats.labels, floats.values, present, None, floats.drops_name)
     is_term = is_summed.take(targets)
-    rows, columns, targets = rows[is_term], columns[is_term], targets[is_term]
-    terms = as_columns(frame.histograms[rows, columns])
-    if len(terms.tables) > len({table.schema for table in terms.tables}):
-        terms = terms.compacted()
-    order = (targets * len(terms.tables) + terms.locations()[0]).argsort(kind="stable")
+    order = is_term.nonzero()[0][targets[is_term].argsort(kind="stable")]
+    terms = as_columns(frame.histograms[rows[order], columns[order]])
     starts = run_starts(targets[order])
-    sizes = run_lengths(starts, len(order))
-    sums = histogram_sums(terms[order], sizes, notes, node.expr.span, is_mean=node.op == "avg")
+    sums = histogram_sums(terms, run_lengths(starts, len(order)), notes, node.expr.span, is_mean=node.op == "avg")
     if np.count_nonzero(is_mixed := sums.index < 0):
         # The warning names the first series whose kind of buckets differs from that of the series before it.
-        is_custom, rows = (schemas_of(terms) == CUSTOM_BUCKETS)[order], rows[order]
-        firsts = [np.minimum.reduceat(np.where(kind, rows, rows.max()), starts) for kind in (is_custom, ~is_custom)]
-        for row in np.unique(np.maximum(*firsts)[is_mixed]).tolist():
+        changes = run_starts(schemas_of(terms) == CUSTOM_BUCKETS)
+        culprits = changes[changes.searchsorted(starts[is_mixed], side="right")]
+        for row in np.unique(rows[order[culprits]]).tolist():
             notes.warn(mixed_schemas(metric_name(frame.labels[row])), node.expr.span)
     cells = sums.spread(is_summed)
     return Frame(floats.labels, floats.values, present | (cells.index >= 0), cells, floats.drops_name)

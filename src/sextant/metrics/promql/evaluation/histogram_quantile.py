@@ -10,7 +10,6 @@ import numpy as np
 from sextant.foundation.go.floats import format_general
 from sextant.foundation.go.quoting import quote
 from sextant.metrics.model.arrays import run_starts
-from sextant.metrics.model.histogram_cells import HistogramCells
 from sextant.metrics.model.histogram_table import HistogramTable
 from sextant.metrics.promql.columns.classic_histograms import bucket_fractions, bucket_quantiles
 from sextant.metrics.promql.columns.histogram_quantiles import has_nan_observations, table_fractions, table_quantiles
@@ -29,7 +28,7 @@ from sextant.metrics.promql.values.frames import (
     without_names,
 )
 from sextant.metrics.promql.values.grouping import drop_labels
-from sextant.metrics.promql.values.histogram_cells import as_objects
+from sextant.metrics.promql.values.histogram_cells import as_columns
 from sextant.metrics.promql.values.label_cache import reusable
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels, labels_of
@@ -157,18 +156,19 @@ class HistogramFunctions:
     ) -> Frame:
         assert frame.histograms is not None
         values, is_pending = np.zeros(frame.values.shape), frame.present.copy()
-        if isinstance(frame.histograms, HistogramCells):
-            for cells, table in frame.histograms.by_table(frame.present, _BATCH_BUCKETS):
-                values.reshape(-1)[cells], is_done = of_table(table, cells % frame.values.shape[1])
-                is_pending.reshape(-1)[cells] = ~is_done
-                if len(skewed := cells[is_done & has_nan_observations(table)]):
-                    # One sample of each series and effect is evaluated again, for its annotation.
-                    kinds = 2 * (skewed // frame.values.shape[1]) + np.isnan(values.take(skewed))
-                    is_pending.flat[skewed[np.unique(kinds, return_index=True)[1]]] = True
-        pending = zip(np.argwhere(is_pending).tolist(), as_objects(frame.histograms[is_pending]), strict=True)
-        for (row, column), histogram in pending:
+        histograms, is_example = as_columns(frame.histograms), np.zeros_like(is_pending)
+        for cells, table in histograms.by_table(frame.present, _BATCH_BUCKETS):
+            values.reshape(-1)[cells], is_done = of_table(table, cells % frame.values.shape[1])
+            is_pending.reshape(-1)[cells] = ~is_done
+            if len(skewed := cells[is_done & has_nan_observations(table)]):
+                # One sample of each series and effect is evaluated again, only for its annotation.
+                kinds = 2 * (skewed // frame.values.shape[1]) + np.isnan(values.take(skewed))
+                is_example.flat[skewed[np.unique(kinds, return_index=True)[1]]] = True
+        singles = is_pending | is_example
+        for (row, column), histogram in zip(np.argwhere(singles).tolist(), histograms[singles].objects(), strict=True):
             result = function(histogram, column)
-            values[row, column] = result.value
+            if is_pending[row, column]:
+                values[row, column] = result.value
             if result.effect is not NanEffect.NONE:
                 text = with_metric(texts[result.effect], self._shown_name(frame.labels[row]))
                 self._notes.info(text, self._span)

@@ -30,9 +30,17 @@ from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 
 
 def _power(base: Floats, exponent: Floats) -> Floats:
-    """Return the power, correcting numpy's result for minus infinity raised to 0.5."""
+    """Return the power. numpy has exact forms for some exponents, but uses them only on arrays of some shapes."""
     result: Floats = np.power(base, exponent)
-    return np.where(np.isneginf(base) & (exponent == 0.5), np.inf, result)
+    for special, exact in ((2.0, np.square), (-1.0, np.reciprocal), (1.0, np.positive), (0.5, _square_root)):
+        if np.count_nonzero(is_special := exponent == special):
+            result = np.where(is_special, exact(base), result)
+    return result
+
+
+def _square_root(base: Floats) -> Floats:
+    """Return the power 0.5, which unlike ``sqrt`` is positive for -0 and -Inf."""
+    return np.where(np.isneginf(base), np.inf, np.sqrt(base) + 0.0)
 
 
 TRIMS: Final = ("</", ">/")

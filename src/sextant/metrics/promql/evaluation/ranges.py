@@ -9,19 +9,19 @@ import numpy as np
 from sextant.metrics.promql.columns.extended import extended
 from sextant.metrics.promql.columns.histogram_windows import HISTOGRAM_FUNCTIONS, HistogramWindows
 from sextant.metrics.promql.columns.overtime import COLUMN_FUNCTIONS
-from sextant.metrics.promql.columns.reductions import FEW_SAMPLES
 from sextant.metrics.promql.columns.windows import ColumnWindows
 from sextant.metrics.promql.evaluation.histogram_quantile import check_quantile
 from sextant.metrics.promql.evaluation.selectors import frame_of, window_of
 from sextant.metrics.promql.syntax.ast import Span
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.values.annotations import Annotations
-from sextant.metrics.promql.values.frames import Floats, Frame, Ints, Objects, empty_frame, stacked
+from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints, Objects, empty_frame, stacked
 from sextant.metrics.promql.values.samples import (
     Block,
     MixedSeries,
     Samples,
     histogram_blocks,
+    joined_blocks,
     part_of,
     series_of,
     with_own_table,
@@ -48,10 +48,10 @@ _OF_TIMESTAMPS: Final = (
 """The functions that do not look at the sample values."""
 _PICKING: Final = ("first_over_time", "last_over_time")
 
-_SEQUENTIAL: Final = ("integral", "stddev_over_time", "stdvar_over_time")
-"""The functions that are recurrences in Prometheus. Small instant queries follow them, to be equal to the last bit."""
+_RECURRENCES: Final = ("double_exponential_smoothing", "stddev_over_time", "stdvar_over_time")
+"""The functions that take one sample of every window at a time, so they need many windows to be fast."""
+_FEW_STEPS: Final = 16
 
-_FEW_SERIES: Final = 16
 _BATCH_VALUES: Final = 1 << 17
 """Number of values processed per batch."""
 
@@ -112,8 +112,11 @@ def apply(name: str, samples: Samples, windows: Range, notes: Annotations) -> Fr
     """
     blocks, per_sample_series = histogram_blocks(samples.mixed)
     frames: list[Frame] = []
-    for block in samples.blocks + blocks:
-        if _is_per_window(name, block, windows):
+    blocks = samples.blocks + blocks
+    if name in _RECURRENCES and len(windows.moments) <= _FEW_STEPS:
+        blocks = joined_blocks(blocks)
+    for block in blocks:
+        if block.table is not None and windows.extension:
             per_sample_series += series_of(block)
         elif block.table is None:
             frames.append(_of_floats(name, block, windows, notes))
@@ -124,29 +127,27 @@ def apply(name: str, samples: Samples, windows: Range, notes: Annotations) -> Fr
     return stacked(frames, len(windows.moments)).without_empty_rows()
 
 
-def _is_per_window(name: str, block: Block, windows: Range) -> bool:
-    if block.table is not None:
-        return bool(windows.extension)
-    is_small = len(windows.moments) == 1 and len(block.labels) <= _FEW_SERIES and block.values.size <= FEW_SAMPLES
-    return is_small and name in _SEQUENTIAL
-
-
 def _of_floats(name: str, block: Block, windows: Range, notes: Annotations) -> Frame:
     """Apply a vectorized function to a few series at a time, so that intermediate arrays fit the CPU cache."""
     shape = (len(block.labels), len(windows.moments))
-    values, present = np.empty(shape), np.empty(shape, dtype=np.bool_)
-    samples_at_once = 1 if name == "double_exponential_smoothing" else block.values.shape[1]
+    samples_at_once = 1 if name in _RECURRENCES else block.values.shape[1]
     batch_size = max(_BATCH_VALUES // max(shape[1], samples_at_once), 1)
-    for start in range(0, shape[0], batch_size):
-        batch = slice(start, start + batch_size)
-        columns = _columns(block if shape[0] <= batch_size else part_of(block, batch), windows)
-        _check_parameters(name, columns, windows, notes)
-        if windows.extension:
-            is_smoothed = windows.extension == "smoothed"
-            values[batch], present[batch] = extended(name, columns, windows.lookback, is_smoothed=is_smoothed)
-        else:
-            values[batch], present[batch] = COLUMN_FUNCTIONS[name](columns, windows.parameters)
-    return Frame(block.labels, values, present, None, block.drops_name)
+    if shape[0] <= batch_size:
+        values, present = _of_batch(name, block, windows, notes)
+    else:
+        values, present = np.empty(shape), np.empty(shape, dtype=np.bool_)
+        for start in range(0, shape[0], batch_size):
+            batch = slice(start, start + batch_size)
+            values[batch], present[batch] = _of_batch(name, part_of(block, batch), windows, notes)
+    return Frame(block.labels, values if values.flags.writeable else values.copy(), present, None, block.drops_name)
+
+
+def _of_batch(name: str, block: Block, windows: Range, notes: Annotations) -> tuple[Floats, Bools]:
+    columns = _columns(block, windows)
+    _check_parameters(name, columns, windows, notes)
+    if windows.extension:
+        return extended(name, columns, windows.lookback, is_smoothed=windows.extension == "smoothed")
+    return COLUMN_FUNCTIONS[name](columns, windows.parameters)
 
 
 def _columns(block: Block, windows: Range) -> ColumnWindows:

@@ -336,7 +336,8 @@ def replace_sum(running: HistogramSum) -> HistogramSum:
 
 
 def _growing_mean(running: HistogramSum, histograms: list[Histogram], position: int) -> HistogramSum:
-    running.scale(1 / (position - 1))
+    running.total = divided(running.total, position - 1)
+    running.rest = None if running.rest is None else divided(running.rest, position - 1)
     for count, histogram in enumerate(histograms[position - 1 :], position):
         running.scale((count - 1) / count)
         running.add(divided(histogram, count))

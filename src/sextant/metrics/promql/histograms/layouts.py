@@ -2,7 +2,8 @@
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
-from functools import partial
+from functools import lru_cache, partial
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -16,6 +17,7 @@ from sextant.metrics.model.histogram_table import (
     widened,
 )
 from sextant.metrics.promql.histograms.buckets import exponential_bound
+from sextant.prometheus.model.histogram import CUSTOM_BUCKETS
 
 
 def aligned(
@@ -76,46 +78,95 @@ def outside_zero(table: HistogramTable) -> HistogramTable:
     return table.holding(numbers, table.hints)
 
 
+def zero_thresholds(table: HistogramTable, threshold: float) -> NDArray[np.float64]:
+    """Return each histogram's narrowest zero bucket of at least ``threshold`` that cuts no populated bucket."""
+    schema, own, _ = table.schema
+    thresholds = np.full(len(table), max(threshold, own))
+    if threshold > own:
+        for column, index in enumerate(table.positive + table.negative, FIRST_BUCKET):
+            if exponential_bound(index - 1, schema) < threshold < (upper := exponential_bound(index, schema)):
+                thresholds[table.numbers[:, column] != 0] = upper
+    return thresholds
+
+
 def with_wider_zero(table: HistogramTable, threshold: float) -> Iterator[tuple[NDArray[np.intp], HistogramTable]]:
     """Widen the zero bucket to ``threshold``, or to the end of a populated bucket around it. Yield the rows of each."""
-    schema, sides = table.schema.schema, (table.positive, table.negative)
-    if threshold == table.schema.zero_threshold:
-        yield np.arange(len(table)), table
-        return
-    counts = [bisect_left(side, threshold, key=lambda index: exponential_bound(index - 1, schema)) for side in sides]
-    columns = _lowest_columns(table, counts)
-    bounds = np.array([exponential_bound(index, schema) for index in sides[0][: counts[0]] + sides[1][: counts[1]]])
-    inside, numbers = table.numbers[:, columns], np.delete(table.numbers, columns, axis=1)
-    numbers[:, ZERO_COUNT] += inside.sum(axis=1)
-    is_crossed = np.asarray(inside[:, bounds > threshold].any(axis=1))
-    positive, negative = sides[0][counts[0] :], sides[1][counts[1] :]
-    for mask, width in ((~is_crossed, threshold), (is_crossed, float(bounds.max(initial=0.0)))):
-        if len(rows := mask.nonzero()[0]):
-            wider = table.schema._replace(zero_threshold=width)
-            yield rows, HistogramTable(wider, positive, negative, numbers[rows], table.hints[rows])
+    thresholds = zero_thresholds(table, threshold)
+    for width in np.unique(thresholds).tolist():
+        rows = (thresholds == width).nonzero()[0]
+        yield rows, _converted(table.take(rows), table.schema._replace(zero_threshold=width))
 
 
 def with_schema(table: HistogramTable, schema: int) -> HistogramTable:
     """Reduce the resolution to a lower ``schema`` by merging adjacent buckets."""
-    if not (steps := table.schema.schema - schema):
-        return table
-    positive, negative = ([((index - 1) >> steps) + 1 for index in side] for side in (table.positive, table.negative))
-    return _merged(table, table.schema._replace(schema=schema), positive, negative)
+    return _converted(table, table.schema._replace(schema=schema))
 
 
 def _with_bounds(table: HistogramTable, bounds: tuple[float, ...]) -> HistogramTable:
-    if (own := table.schema.custom_values) == bounds:
+    return _converted(table, table.schema._replace(custom_values=bounds))
+
+
+def _converted(table: HistogramTable, schema: BucketSchema) -> HistogramTable:
+    if schema == table.schema:
         return table
-    positive = [bisect_left(bounds, own[index]) if index < len(own) else len(bounds) for index in table.positive]
-    return _merged(table, table.schema._replace(custom_values=bounds), positive, table.negative)
+    plan = conversion(table, schema)
+    numbers = table.numbers.take(plan.firsts, axis=1)
+    for targets, sources in plan.additions:
+        numbers[:, targets] += table.numbers[:, sources]
+    return plan.table(numbers, table.hints)
 
 
-def _merged(
-    table: HistogramTable, schema: BucketSchema, positive: Sequence[int], negative: Sequence[int]
-) -> HistogramTable:
-    """Add up the buckets that have the same new index. ``positive`` and ``negative`` have that for each column."""
-    starts = list(range(FIRST_BUCKET))
-    for first, side in ((FIRST_BUCKET, positive), (FIRST_BUCKET + len(positive), negative)):
-        starts += [first + place for place, index in enumerate(side) if not place or index != side[place - 1]]
-    numbers = np.add.reduceat(table.numbers, starts, axis=1)
-    return HistogramTable(schema, tuple(dict.fromkeys(positive)), tuple(dict.fromkeys(negative)), numbers, table.hints)
+class Conversion(NamedTuple):
+    """How the columns of a table merge into those of a coarser layout.
+
+    Buckets are added one by one, as in Prometheus. So the rounding does not depend on a table's empty buckets.
+    """
+
+    schema: BucketSchema
+    positive: tuple[int, ...]
+    negative: tuple[int, ...]
+    firsts: NDArray[np.intp]
+    """For each new column, the first old column that goes into it."""
+    additions: list[tuple[NDArray[np.intp], NDArray[np.intp]]]
+    """The new columns that take a second old column, with those old columns. Then the same for a third, and so on."""
+
+    def table(self, numbers: NDArray[np.float64], hints: NDArray[np.uint8]) -> HistogramTable:
+        return HistogramTable(self.schema, self.positive, self.negative, numbers, hints)
+
+
+def conversion(table: HistogramTable, schema: BucketSchema) -> Conversion:
+    """Plan the conversion to a lower resolution, a wider zero bucket or fewer custom bounds."""
+    return _conversion(table.schema, schema, table.positive, table.negative)
+
+
+@lru_cache(maxsize=64)
+def _conversion(
+    old: BucketSchema, new: BucketSchema, positive: tuple[int, ...], negative: tuple[int, ...]
+) -> Conversion:
+    sources = [[column] for column in range(FIRST_BUCKET)]
+    sides: list[tuple[int, ...]] = []
+    for first_column, side in ((FIRST_BUCKET, positive), (FIRST_BUCKET + len(positive), negative)):
+        by_index: dict[int, list[int]] = {}
+        for column, index in enumerate(side, first_column):
+            if (new_index := _new_index(index, old, new)) is None:
+                sources[ZERO_COUNT].append(column)
+            else:
+                by_index.setdefault(new_index, []).append(column)
+        sources += by_index.values()
+        sides.append(tuple(by_index))
+    by_rank: dict[int, dict[int, int]] = {}
+    for target, columns in enumerate(sources):
+        for rank, column in enumerate(columns):
+            by_rank.setdefault(rank, {})[target] = column
+    (_, firsts), *additions = [(np.array(list(pairs)), np.array(list(pairs.values()))) for pairs in by_rank.values()]
+    return Conversion(new, sides[0], sides[1], firsts, additions)
+
+
+def _new_index(index: int, old: BucketSchema, new: BucketSchema) -> int | None:
+    """Return the bucket into which a bucket merges, or None for the zero bucket."""
+    if old.schema == CUSTOM_BUCKETS:
+        is_bounded = index < len(old.custom_values)
+        return bisect_left(new.custom_values, old.custom_values[index]) if is_bounded else len(new.custom_values)
+    if new.zero_threshold > old.zero_threshold and exponential_bound(index - 1, old.schema) < new.zero_threshold:
+        return None
+    return ((index - 1) >> (old.schema - new.schema)) + 1

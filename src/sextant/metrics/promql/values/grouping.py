@@ -8,6 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.model._label_sets import filtered
+from sextant.metrics.model._sorting import label_order
 from sextant.metrics.promql.values.label_cache import per_series, reusable
 from sextant.prometheus.model.labels import NAME, Labels
 
@@ -20,17 +21,18 @@ RESERVED: Final = frozenset((NAME, "__type__", "__unit__"))
 class Groups:
     """A partition of series into ``count`` groups, none of them empty. ``ids`` is the group of each series."""
 
-    def __init__(self, ids: _Ints, count: int) -> None:
+    def __init__(self, ids: _Ints, count: int, ranking: _Ints | None = None) -> None:
+        """``ranking`` lists all rows in the order that they have within their groups. By default they ascend."""
         self.count = count
         self.ids = ids
-        self.order = ids.argsort(kind="stable")
+        self.order = ids.argsort(kind="stable") if ranking is None else ranking[ids[ranking].argsort(kind="stable")]
         """The series' rows, sorted by group."""
         self.sizes = np.bincount(ids, minlength=count)
         self.starts = self.sizes.cumsum() - self.sizes
         """Where each group begins in ``order``."""
         self.is_distinct = count == len(ids)
         """Whether each series is alone in its group."""
-        self._is_sorted = not np.count_nonzero(ids[1:] < ids[:-1])
+        self._is_sorted = not np.count_nonzero(self.order[1:] < self.order[:-1])
 
     @classmethod
     def of(cls, keys: Iterable[Hashable]) -> "Groups":
@@ -64,7 +66,10 @@ class Groups:
 
     def reduce(self, function: np.ufunc, values: NDArray[Any]) -> NDArray[Any]:
         """Reduce the rows of each group to one. The result may be ``values`` itself."""
-        values = self.sorted(values)
+        return self.reduce_sorted(function, self.sorted(values))
+
+    def reduce_sorted(self, function: np.ufunc, values: NDArray[Any]) -> NDArray[Any]:
+        """Do as ``reduce`` does, for rows that are ``sorted`` already."""
         if self.is_distinct:
             return values
         if values.size > len(values) and not np.count_nonzero(self.sizes - self.sizes[0]):  # faster on wide rows
@@ -98,6 +103,15 @@ def group_by(keys: list[Labels]) -> tuple[Groups, list[Labels]]:
     """Group series with equal keys. Return the groups and their keys, in the order of their first series."""
     numbers: dict[Labels, int] = {}
     return Groups(numbered(keys, numbers), len(numbers)), list(numbers)
+
+
+@reusable
+def in_label_order(series: list[Labels], groups: Groups) -> Groups:
+    """Sort the series of each group by their labels, as Prometheus' blocks do.
+
+    The order of a frame's rows depends on the time range that was read, so no value may depend on it.
+    """
+    return groups if groups.is_distinct else Groups(groups.ids, groups.count, np.array(label_order(series)))
 
 
 def grouping_keys(series: list[Labels], names: Sequence[str], *, is_without: bool) -> list[Labels]:

@@ -20,7 +20,7 @@ from weakref import WeakValueDictionary
 MAX_BYTES: Final = 64 << 20
 """The estimated size of a full cache."""
 INSTANT_SHARE: Final = 1 / 8
-RANGE_SHARE: Final = 1 / 256
+RANGE_SHARE: Final = 1 / 64
 """The share of the free space that a query may take. A large range query spends little of its time on labels."""
 EXPIRY_QUERIES: Final = 8192
 """The number of queries after which the cache calls ``expire`` by itself."""

@@ -62,6 +62,10 @@ class Block:
         firsts = np.where(self.is_histogram, self.values, np.inf).min(axis=1)
         return np.asarray(firsts[np.isfinite(firsts)], np.int64)
 
+    def flattened(self, wanted: Bools) -> tuple[Ints, Ints, Floats]:
+        """Return how many ``wanted`` cells each series has, and their timestamps and values, series by series."""
+        return wanted.sum(axis=1), np.broadcast_to(self.times, wanted.shape)[wanted], self.values[wanted]
+
     def positions(self, moments: Ints) -> Ints:
         """Count the samples at or before each ascending timestamp. The result has one row if timestamps are shared."""
         if self.counts is None:
@@ -262,6 +266,18 @@ def _blocks_of(groups: Sequence[RaggedGroup], *, keeps_stale: bool) -> list[Bloc
         times, values = times[~is_marker], values[~is_marker]
     blocks = _by_length(labels, counts, times, values, None)
     return blocks if groups[0].table is None else [replace(block, table=groups[0].table) for block in blocks]
+
+
+def joined_blocks(blocks: list[Block]) -> list[Block]:
+    """Repack the stored float series of many blocks into few."""
+    others: list[Block] = []
+    groups: list[RaggedGroup] = []
+    for block in blocks:
+        if len(blocks) == 1 or block.table is not None or block.drops_name is not None:
+            others.append(block)
+        else:
+            groups.append(RaggedGroup(block.labels, *block.flattened(block.is_sample)))
+    return _blocks_of(groups, keeps_stale=True) + others
 
 
 def _by_length(labels: list[Labels], counts: Ints, times: Ints, values: Floats, drops: Bools | None) -> list[Block]:

@@ -132,16 +132,21 @@ class Reader:
     """The query positions of the selectors that need only the count and sum of native histograms, not the buckets."""
     warnings: set[str] = field(default_factory=set)
     """Storage warnings that explain why samples may be missing."""
+    keeps_order: bool = True
+    """Whether aggregations take series in the storage's order. Sextant's storages have none, so labels decide."""
 
     def select(
         self, matchers: tuple[Matcher, ...], first: int, last: int, *, needs_only_last: bool = False
     ) -> Selected:
         """Select series from the storage, with their samples from ``first`` to ``last`` inclusive."""
         groups = self.source.select(matchers, first, last)
+        self.keeps_order &= getattr(self.source, "has_series_order", True)
         if isinstance(groups, PartialResult):
+            self.keeps_order = False
             self.warnings.update(groups.warnings)
             stop_caching()  # nothing else holds labels from remote read, and the cache does not weigh them
         elif isinstance(groups, ColumnarResult):
+            self.keeps_order = False
             return self.as_matrix(groups, needs_only_last=needs_only_last)
         return groups
 

@@ -3,7 +3,9 @@
 import math
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
+from functools import reduce
 from itertools import pairwise
+from operator import add
 from typing import Final
 
 from sextant.foundation.go.floats import format_general
@@ -26,6 +28,9 @@ from sextant.metrics.promql.values.annotations import (
 )
 from sextant.metrics.promql.windows.window import Sample, Window, is_start_time_reset
 from sextant.prometheus.model.histogram import CounterResetHint, Histogram
+
+FEW_SAMPLES: Final = 512
+"""The longest window whose variance follows Prometheus' recurrence, which cannot be vectorized along time."""
 
 Point = tuple[int, int, Sample]
 """A sample as timestamp, start timestamp and value."""
@@ -159,12 +164,22 @@ def _deviation(window: Window) -> float:
 
 
 def _variance(window: Window) -> float:
+    return float_variance(window.floats.values)
+
+
+def float_variance(values: Sequence[float]) -> float:
+    """Return the variance by Welford's recurrence with Kahan sums, or in two passes for over ``FEW_SAMPLES`` values."""
+    if len(values) > FEW_SAMPLES:
+        offsets = [value - values[0] for value in values]
+        center = reduce(add, offsets) / len(values)
+        variance: float = reduce(add, ((offset - center) * (offset - center) for offset in offsets)) / len(values)
+        return variance
     average = average_rest = total = total_rest = 0.0
-    for count, value in enumerate(window.floats.values, 1):
+    for count, value in enumerate(values, 1):
         difference = value - (average + average_rest)
         average, average_rest = compensated(difference / count, average, average_rest)
         total, total_rest = compensated(difference * (value - (average + average_rest)), total, total_rest)
-    return (total + total_rest) / len(window.floats.values)
+    return (total + total_rest) / len(values)
 
 
 def _root(value: float) -> float:
