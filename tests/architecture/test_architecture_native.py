@@ -119,6 +119,7 @@ def test_the_list_is_in_order() -> None:
     assert sorted(set(MODULES)) == MODULES
 
 
+@pytest.mark.ci
 def test_every_module_can_be_imported() -> None:
     """Compiled, this fails for a class whose base is compiled while it is not."""
     code = """

@@ -105,7 +105,6 @@ def test_pods_are_real_containers_with_networks_of_their_own(web: Kubectl) -> No
     assert "/hello" in web.ok("exec deployment/web -- cat /proc/1/cmdline").replace("\0", " ")
 
 
-@pytest.mark.quick
 def test_cluster_dns(web: Kubectl) -> None:
     address = web.path("service web", "{.spec.clusterIP}")
     until(lambda: answering(fetch(web, f"http://{address}/")), what="the node's rules for the service")
@@ -254,7 +253,6 @@ def test_a_change_of_a_config_map_reaches_its_volume(web: Kubectl) -> None:
     assert web.ok("exec deployment/web -- ls /etc/conf").split() == ["greeting", "more"]
 
 
-@pytest.mark.quick
 def test_environment_secrets_and_the_downward_api(pods: Kubectl) -> None:
     pods.ok("create secret generic pw --from-literal=PASSWORD=geheim --from-literal=other=x")
     pods.apply(
@@ -372,7 +370,6 @@ spec:
     assert 2.5 < took < 25, "killed when its own grace period is over: not before, nor after the default of 30 s"
 
 
-@pytest.mark.quick
 def test_a_job_runs_to_its_completions(pods: Kubectl) -> None:
     pods.apply(
         f"""

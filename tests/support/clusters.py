@@ -58,7 +58,6 @@ def why_no_node() -> str:
 
 needs_node = [
     pytest.mark.root,
-    pytest.mark.slow,
     pytest.mark.skipif(bool(why_no_node()), reason=why_no_node()),
 ]
 

@@ -4,7 +4,6 @@ Every worker imports all test files, in the same order. With an empty bytecode c
 at the same moment as the others. So the workers first share that work out among themselves.
 """
 
-import compileall
 import gc
 import sys
 from collections.abc import Iterator
@@ -14,9 +13,7 @@ from pathlib import Path
 import pytest
 from _pytest.assertion import rewrite
 
-import sextant
-
-FILES_PER_DOT = 40
+FILES_PER_DOT = 20
 
 
 def pytest_addoption(pluginmanager: pytest.PytestPluginManager) -> None:
@@ -74,9 +71,6 @@ def pytest_collection_finish() -> None:
 
 def compile_share(config: pytest.Config, share: slice, progress: Progress) -> None:
     """Fill a share of the bytecode cache. A file that does not compile is reported when it is imported."""
-    for file in sorted(Path(sextant.__file__).parent.rglob("*.py"))[share]:
-        compileall.compile_file(file, quiet=2)
-        progress.count_file()
     for file in sorted(selected_files(config))[share]:
         with suppress(SyntaxError):
             rewrite_assertions(file, config)

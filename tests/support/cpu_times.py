@@ -16,8 +16,8 @@ import pytest
 
 from tests.support.tiers import tier_of
 
-LIMIT_SECONDS = 4
-SLOW_LIMIT_SECONDS = 30
+LIMIT_SECONDS = 2
+MARKED_QUICK_LIMIT_SECONDS = 20
 
 PERF_EVENT_OPEN = {"x86_64": 298, "aarch64": 241}
 PERF_TYPE_SOFTWARE = PERF_COUNT_SW_TASK_CLOCK = 1
@@ -74,7 +74,7 @@ class Recorder:
             return
         self._phases.setdefault(report.nodeid, []).append(report)
         # Set-up is left out here: the first test that asks for a shared cluster pays for all.
-        limit = SLOW_LIMIT_SECONDS if "slow" in report.keywords else LIMIT_SECONDS
+        limit = MARKED_QUICK_LIMIT_SECONDS if "quick" in report.keywords else LIMIT_SECONDS
         if report.when == "call" and report.tier == "quick" and report.cpu_seconds > limit:
             self._expensive.append((report.cpu_seconds, report.nodeid))
         if report.when == "teardown":
@@ -89,7 +89,7 @@ class Recorder:
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
         if self._expensive:
-            terminalreporter.section("expensive for `make test`: make them cheaper, or mark them slow or long")
+            terminalreporter.section("expensive for `make test`: make them cheaper, or mark them slow")
             for seconds, name in sorted(self._expensive, reverse=True):
                 terminalreporter.line(f"{seconds:5.1f} CPU seconds  {name}")
 

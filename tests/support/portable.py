@@ -1,4 +1,4 @@
-"""The pytest option ``--portable``: the quick unit tests of what runs on Windows and macOS.
+"""The pytest option ``--portable``: the quick and the ``slow`` unit tests of what runs on Windows and macOS.
 
 Every test of ``FOLDERS`` is portable unless a table here leaves it out. A reason is that its subject needs another
 system, or that the test's own means do; a defect is none. An entry is a file's name without ``test_`` and ``.py``,
@@ -12,7 +12,9 @@ from pathlib import Path
 import pytest
 
 import sextant
+from tests.support.tiers import marked_tier
 
+HAS_CHOSEN_TIERS = pytest.StashKey[bool]()
 UNIT_TESTS = Path(__file__).parents[1] / "unit"
 FOLDERS = (
     *("foundation", "wire", "store", "client", "cli", "simulation", "explore", "plan", "console"),
@@ -118,6 +120,8 @@ def short_name(file: Path) -> str:
 
 
 def is_left_out(item: pytest.Item) -> bool:
+    if marked_tier(item) == "ci" and not item.config.stash[HAS_CHOSEN_TIERS]:
+        return True
     file = short_name(item.path)
     own_entries = (entry.partition("::") for entry in LEFT_OUT if entry.startswith(file))
     return any(name == file and part in item.name for name, _, part in own_entries)
@@ -129,7 +133,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     if config.getoption("portable"):
-        config.option.tier = config.option.tier or ["quick"]
+        config.stash[HAS_CHOSEN_TIERS] = bool(config.option.tier)
+        config.option.tier = config.option.tier or ["quick", "ci"]
         if config.args_source is not pytest.Config.ArgsSource.ARGS:
             config.args = [str(UNIT_TESTS / folder) for folder in FOLDERS]
 

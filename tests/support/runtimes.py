@@ -37,7 +37,6 @@ def why_not() -> str:
 
 needs_containers = [
     pytest.mark.root,
-    pytest.mark.slow,
     pytest.mark.skipif(bool(why_not()), reason=why_not()),
 ]
 

@@ -13,16 +13,17 @@ from pathlib import Path
 import pytest
 from xdist.scheduler.loadscope import LoadScopeScheduling
 
-from tests.support.tiers import tier_of
+from tests.support.tiers import marked_tier, text_of
 
 NEXT_UNIT = pytest.StashKey[str | None]()
 LONG_TIMEOUT_SECONDS = 900
+SCENARIOS = ("tests/e2e/", "tests/conformance/")
 
 
 @cache
 def unit_of(file: Path) -> str:
     """The group is read from the file: those of pytest-xdist 3.8 get lost in pytest 9.2."""
-    group = re.search(r'xdist_group\("([^"]+)"\)', file.read_text(encoding="utf-8"))
+    group = re.search(r'xdist_group\("([^"]+)"\)', text_of(file))
     return group[1] if group else str(file)
 
 
@@ -31,6 +32,12 @@ class UnitScheduling(LoadScopeScheduling):
 
     def _split_scope(self, nodeid: str) -> str:
         return unit_of(self.config.rootpath / nodeid.partition("::")[0])
+
+    def _pending_of(self, workload: dict[str, dict[str, bool]]) -> int:
+        """Forget the finished units, whose tests pytest-xdist would count again after every report."""
+        for unit in [unit for unit, is_done in workload.items() if all(is_done.values())]:
+            del workload[unit]
+        return super()._pending_of(workload)
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -49,7 +56,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 def weight(unit: list[pytest.Item]) -> tuple[bool, bool, int]:
     """Rank by duration: virtual machines take longest, then scenarios with a long timeout, then many slow tests."""
-    slow_tests = sum(tier_of(item) != "quick" or "slow" in item.keywords for item in unit)
+    slow_tests = sum(bool(marked_tier(item)) or item.nodeid.startswith(SCENARIOS) for item in unit)
     timeouts = [seconds for item in unit for marker in item.iter_markers("timeout") for seconds in marker.args[:1]]
     is_lengthy = max(timeouts, default=0) >= LONG_TIMEOUT_SECONDS
     return unit[0].nodeid.startswith("tests/vm/"), is_lengthy, slow_tests

@@ -1,18 +1,19 @@
-"""A pytest plugin that sorts the tests into three tiers by their markers, and selects among them.
+"""A pytest plugin that sorts the tests into tiers by their markers and folders, and selects among them.
 
-``quick`` is ``make test``, ``ci`` is what ``.ci/run`` adds, and ``long`` is ``make test-long``. A test
-without a marker is ``ci`` in the folders whose tests need a running cluster or the originals' programs, and
-otherwise quick. ``long(but_every=4)`` leaves a parametrized test's first, fifth, ... case in the tier around it.
+``quick`` is ``make test``, ``check`` is part of ``make check``, ``ci`` is what ``.ci/run`` adds to both, and ``long``
+is ``make test-long``. A test without a tier's marker is ``ci`` if it is ``slow``, and otherwise has its folder's tier.
+``long(but_every=4)`` leaves a parametrized test's first, fifth, ... case in the tier around it.
 
 Without ``--tier``, a file or test that is named on the command line runs whatever its tier, and a folder gives its
-quick tests, or all of them with ``SEXTANT_LONG=1``.
+``quick`` and ``check`` tests, or all of them with ``SEXTANT_LONG=1``.
 
 A test marked ``uncompiled`` is left out on the compiled form. ``--of-compiled-modules`` selects it, and the other tests
 that ``.ci/run`` repeats on the sources.
 
-Each worker imports the tests anew. To save that time, a file is left out if its text has no marker that selects it.
+Each worker imports the tests anew. To save that time, a file is left out if its text shows that none is selected.
 """
 
+import re
 from collections import Counter
 from functools import cache
 from importlib.util import find_spec
@@ -22,40 +23,63 @@ import pytest
 
 from tests.support.effort import LONG
 
-TIERS = ("quick", "ci", "long")
-CI_FOLDERS = ("tests/e2e/", "tests/conformance/")
+TIERS = ("quick", "check", "ci", "long")
+TIER_MARKERS = ("quick", "ci", "long")
+FOLDERS = {
+    "check": ("tests/architecture/", "tests/docs/"),
+    "ci": ("tests/integration/", "tests/e2e/", "tests/conformance/"),
+    "long": ("tests/vm/",),
+}
+MARKS_OF_FILE = re.compile(r"^pytestmark = .*(\n .*)*", re.MULTILINE)
+MARK_OF_ALL_CASES = re.compile(r" \[?pytest\.mark\.(slow|ci|long)\b(?!\()")
 IS_COMPILED = find_spec("sextant__mypyc") is not None
 OF_COMPILED_MODULES = ("tests/unit/store/", "tests/unit/telemetry/", "tests/unit/wire/", "tests/property/")
 CASES_SEEN = pytest.StashKey[Counter[str]]()
 CASE_NUMBER = pytest.StashKey[int]()
+TIER = pytest.StashKey[str]()
 
 
 def default_tier(path: str) -> str:
-    if path.startswith("tests/vm/"):
-        return "long"
-    return "ci" if path.startswith(CI_FOLDERS) else "quick"
+    return next((tier for tier, folders in FOLDERS.items() if path.startswith(folders)), "quick")
 
 
 @cache
+def text_of(file: Path) -> str:
+    return file.read_text(encoding="utf-8")
+
+
 def names_marker(file: Path, marker: str) -> bool:
-    text = file.read_bytes()
-    return f"mark.{marker}".encode() in text or (marker == "long" and b"long_test" in text)
+    text = text_of(file)
+    return f"mark.{marker}" in text or (marker == "long" and "long_test" in text)
 
 
+@cache
 def possible_tiers(file: Path, path: str) -> set[str]:
     """Return the tiers that a file's tests can be in, without importing it."""
-    named = {tier for tier in TIERS if names_marker(file, tier)}
-    return named | {default_tier(path)}
+    tiers = {tier for tier in TIER_MARKERS if names_marker(file, tier)}
+    if names_marker(file, "slow"):
+        tiers.add("ci")
+    marks = MARKS_OF_FILE.search(text_of(file))
+    if not (marks and MARK_OF_ALL_CASES.search(marks[0])):
+        tiers.add(default_tier(path))
+    return tiers
 
 
-def tier_of(item: pytest.Item) -> str:
+def marked_tier(item: pytest.Item) -> str | None:
     """The marker closest to the test decides, so one test of a ``long`` file can be ``ci``."""
     for marker in item.iter_markers():
         step = marker.kwargs.get("but_every")
         is_exempt = step is not None and item.stash[CASE_NUMBER] % step == 0
-        if marker.name in TIERS and not is_exempt:
+        if marker.name in TIER_MARKERS and not is_exempt:
             return marker.name
-    return default_tier(item.nodeid)
+    return None
+
+
+def tier_of(item: pytest.Item) -> str:
+    if TIER not in item.stash:
+        unmarked = "ci" if item.get_closest_marker("slow") else default_tier(item.nodeid)
+        item.stash[TIER] = marked_tier(item) or unmarked
+    return item.stash[TIER]
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -84,10 +108,10 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 def refuse_hidden_markers(item: pytest.Item) -> None:
     """Refuse a marker that ``pytest_ignore_collect`` would not see, since its test would silently never run."""
-    selecting = {*TIERS, "uncompiled"} - {default_tier(item.nodeid)}
-    for marker in item.iter_markers():
-        if marker.name in selecting and not names_marker(item.path, marker.name):
-            raise pytest.UsageError(f"{item.nodeid}: write pytest.mark.{marker.name} in the test's own file")
+    if tier_of(item) not in possible_tiers(item.path, item.nodeid.partition("::")[0]):
+        raise pytest.UsageError(f"{item.nodeid}: write pytest.mark.{tier_of(item)} in the test's own file")
+    if item.get_closest_marker("uncompiled") and not names_marker(item.path, "uncompiled"):
+        raise pytest.UsageError(f"{item.nodeid}: write pytest.mark.uncompiled in the test's own file")
 
 
 def is_selected(item: pytest.Item) -> bool:
@@ -99,7 +123,7 @@ def is_selected(item: pytest.Item) -> bool:
         return False
     if tiers := item.config.getoption("tier"):
         return "all" in tiers or tier_of(item) in tiers
-    return LONG or tier_of(item) == "quick" or item.session.isinitpath(item.path)
+    return LONG or tier_of(item) in ("quick", "check") or item.session.isinitpath(item.path)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

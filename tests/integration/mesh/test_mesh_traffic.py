@@ -36,6 +36,7 @@ async def test_a_service_answers_to_all_its_names(mesh):
         assert (await mesh.get(f"http://{host}/")).workload == "other-v1"
 
 
+@pytest.mark.quick
 async def test_weights(mesh):
     await route(
         mesh,
