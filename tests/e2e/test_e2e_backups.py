@@ -1,5 +1,6 @@
 """Backups of databases that are being written restore whole. ``SEXTANT_EFFORT`` is the number of rounds."""
 
+import sys
 from pathlib import Path
 
 import pytest
@@ -60,3 +61,15 @@ def test_databases_are_backed_up_on_a_further_node(tmp_path: Path) -> None:
 @pytest.mark.skipif(bool(why_not_rootless()), reason=why_not_rootless())
 def test_databases_are_backed_up_without_root(request: pytest.FixtureRequest) -> None:
     run_rounds(Cluster(*request.getfixturevalue("machine")), "one")
+
+
+@pytest.mark.skipif(bool(why_not_rootless()), reason=why_not_rootless())
+def test_a_backup_is_piped_into_a_restore_without_root(request: pytest.FixtureRequest) -> None:
+    cluster = Cluster(*request.getfixturevalue("machine"))
+    script = """
+        cd "$1"; mkdir -p lost/store lost/node/volumes/pvc-1; printf rows >lost/node/volumes/pvc-1/table
+        "$0" -m sextant backup - --data-dir lost | "$0" -m sextant restore - --data-dir rebuilt
+    """
+    done = cluster.run(["bash", "-eo", "pipefail", "-c", script, sys.executable, str(cluster.root)], timeout=200)
+    assert done.code == 0, done.err
+    assert (cluster.root / "rebuilt/node/volumes/pvc-1/table").read_text() == "rows"

@@ -5,6 +5,12 @@ import stat
 import tarfile
 from pathlib import Path
 
+ENCRYPTION = f"""
+apiVersion: apiserver.config.k8s.io/v1
+kind: EncryptionConfiguration
+resources: [{{resources: [secrets], providers: [aesgcm: {{keys: [{{name: first, secret: {"A" * 32}}}]}}]}}]
+"""
+
 
 def write_earlier_archive(root: Path, archive: Path, *names: str) -> Path:
     with tarfile.open(archive, "w", pax_headers={"comment": str(root)}) as tar:

@@ -1,14 +1,16 @@
-"""What ``backup`` and ``restore`` do for buckets and encrypted archives, with the settings of ``backup.yaml``."""
+"""What ``backup`` and ``restore`` do for buckets, pipes and encrypted archives, as set in ``backup.yaml``."""
 
 import signal
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager, nullcontext
+from io import BufferedReader
 from pathlib import Path
 from typing import Any
 
 import click
 
 from sextant.cluster import outbound
+from sextant.cluster._capture import last_backup, streams
 from sextant.cluster.layout import Layout
 from sextant.cluster.offsite import encryption, transfer
 from sextant.cluster.offsite._retention import expired, note_consistency, offer_of_adoption
@@ -22,6 +24,7 @@ from sextant.cluster.offsite.locations import (
     leave_shared_series,
     note_archive,
     own_series,
+    staging_directory,
 )
 from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.cluster.supervision._read_back import replacing_compared
@@ -41,6 +44,8 @@ def back_up_to_bucket(
     with _connected(layout, schedule) as client, _interruptible():
         earlier = transfer.own_archives(layout, client, target) if target.is_folder else []
         if target.is_folder:
+            if not earlier:
+                _warn_of_vanished(layout, client, folder)
             now = SystemClock().now()
             if warning := leave_shared_series(layout, (name for name, _ in earlier), now):
                 click.echo(f"warning: {warning}", err=True)
@@ -55,11 +60,19 @@ def back_up_to_bucket(
             raise BackupError(f"{error}: back up again") from error
         if folder.is_folder:
             note_consistency(layout, name)
+            last_backup.note_upload(layout, str(folder), target.name)
         click.echo(f"uploaded: {target}, {size / 1e6:.1f} MB", err=True)
         if not keys:
             click.echo("warning: it is not encrypted, and holds the cluster's keys: name a recipient", err=True)
         if keep and folder.is_folder:
             _delete_expired(layout, client, folder, schedule.adopt, keep)
+
+
+def _warn_of_vanished(layout: Layout, client: S3Client, folder: S3Location) -> None:
+    """Only warn: unlike an archive in a bare mount point, the new one does get off the machine."""
+    written = set(last_backup.written_to(layout, str(folder)))
+    if written and written.isdisjoint(item.location.name for item in client.stored(folder)):
+        click.echo(f"warning: all archives that were written to {folder} have vanished", err=True)
 
 
 def _delete_expired(layout: Layout, client: S3Client, folder: S3Location, adopted: Sequence[str], keep: int) -> None:
@@ -79,8 +92,31 @@ def _delete_expired(layout: Layout, client: S3Client, folder: S3Location, adopte
 def back_up_encrypted(layout: Layout, save: transfer.Save, target: Path, recipients: Sequence[str]) -> None:
     require_cluster(layout)
     keys = _keys(layout, target.name, recipients)
-    with _interruptible(), replacing_compared(target) as file:
+    is_file = not streams.is_stream(target)
+    if is_file:
+        last_backup.require_same_disk(layout, target.parent)
+    with _interruptible(), (replacing_compared if is_file else streams.writer)(target) as file:
         transfer.write_encrypted(layout, save, target.name, file, keys)
+    if is_file:
+        last_backup.note_files(layout, target.parent, [target.name])
+
+
+def is_users_stream(layout: Layout, target: Path) -> bool:
+    """Whether ``target`` is a pipe or a device, other than the FIFO that the rootless step of a transfer writes to."""
+    return streams.is_stream(target) and target.parent != staging_directory(layout)
+
+
+@contextmanager
+def opened(layout: Layout, source: S3Location | Path, identity: Path | None, scratch: Path) -> Iterator[BufferedReader]:
+    """Open a backup to be read once, unencrypted. An unencrypted stream needs no room in ``scratch``."""
+    if isinstance(source, Path) and streams.is_stream(source) and identity is None:
+        with streams.reader(source) as stream:
+            if encryption.begins_encrypted(stream):
+                _require_key(source, identity)
+            yield stream
+    else:
+        with fetched(layout, source, identity, scratch=scratch) as archive, archive.open("rb") as file:
+            yield file
 
 
 @contextmanager
@@ -89,14 +125,15 @@ def fetched(
 ) -> Iterator[Path]:
     """Yield a backup as an unencrypted local file, which lasts until exit: in ``scratch``, or the data directory."""
     identities = encryption.read_identities(identity) if identity else []
-    if isinstance(source, Path) and not (source.is_file() and encryption.is_encrypted(source)):
+    is_stream = isinstance(source, Path) and streams.is_stream(source)
+    if isinstance(source, Path) and not is_stream and not (source.is_file() and encryption.is_encrypted(source)):
         _warn_of_needless_key(source, identity)
         yield source
         return
     place = nullcontext(scratch) if scratch else transfer.staging(layout.create())
     with place as directory, _interruptible():
         if isinstance(source, Path):
-            archive = source
+            archive = transfer.spool(source, directory) if is_stream else source
         else:
             with _connected(layout, _schedule_for(layout, source)) as client:
                 source = transfer.newest(client, source) if source.is_folder else source

@@ -1,16 +1,39 @@
-"""Giving up a missing store or volume on purpose."""
+"""Giving up a missing store, volume, key or disk on purpose."""
 
 from pathlib import Path
 
 from sextant.cluster import _stores
+from sextant.cluster._capture import last_backup
+from sextant.cluster._keys import essentials
 from sextant.cluster._new_directory import is_blank
+from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.offsite._retention import end_series
+from sextant.cluster.settings import supervisor_pid
 from sextant.foundation._inventory import Inventory, InventoryError, is_broken_link
 from sextant.foundation._reporting import report_warning
 from sextant.foundation.files import fsync_dir, make_dir
 
 _IN_SCHEDULED_BACKUPS = ("store", "pki", "node", "nodes", "mesh", "registry")
+
+
+def accept_loss(layout: Layout, path: Path) -> list[str]:
+    """Go on without whatever is missing at ``path``, and return what follows from that. Raises as ``give_up`` does."""
+    for loss in essentials.losses(layout):
+        if layout.root / loss.name == path and essentials.can_be_replaced(loss):
+            if supervisor_pid(layout) is not None:
+                raise InventoryError(f"the cluster runs: stop it with '{to_type('down', layout=layout)}' first")
+            _keep_archives(layout)
+            aside = essentials.set_aside(layout, loss.essential)
+            return [f"the next start makes {loss.essential.what} anew; the remaining files are in {aside}"]
+    outcomes = []
+    if last_backup.is_missed(layout, path):
+        _keep_archives(layout)
+        last_backup.give_up(layout, path)
+        outcomes.append(f"backups go on without what was in {path}")
+    if not outcomes or path in [missing.path for missing in _stores.missing_volumes(layout)]:
+        outcomes += [f"{directory} starts empty" for directory in give_up(layout, path)]
+    return outcomes
 
 
 def give_up(layout: Layout, path: Path) -> list[Path]:

@@ -11,6 +11,7 @@ from collections.abc import Container, Iterable
 from pathlib import Path
 from typing import NamedTuple
 
+from sextant.cluster._keys import essentials
 from sextant.cluster.invocation import forget_advice, to_type
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import load_settings
@@ -25,6 +26,7 @@ from sextant.foundation._inventory import (
     is_broken_link,
     is_empty,
 )
+from sextant.foundation._reporting import report_warning
 from sextant.foundation.clock import Clock, SystemClock
 
 logger = logging.getLogger("sextant.supervisor")
@@ -143,11 +145,17 @@ def volume_warnings(layout: Layout) -> list[str]:
 
 
 def require_stores(layout: Layout, systems: Iterable[str]) -> None:
-    """Raise InventoryError if a store of one of these systems is missing."""
+    """Raise InventoryError if a store or an essential file of one of these systems is missing."""
     starting = set(systems)
     needed = [missing for missing in missing_stores(layout) if STORES[missing.path.name].system in starting]
     if needed:
         raise InventoryError("\n".join(describe(layout, missing) for missing in needed))
+    for loss in essentials.losses(layout):
+        if loss.essential.system not in starting:
+            continue
+        if loss.essential.is_required:
+            raise InventoryError(essentials.describe(layout, loss))
+        report_warning(essentials.describe(layout, loss))
 
 
 def record_stores(layout: Layout) -> None:

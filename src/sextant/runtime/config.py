@@ -76,17 +76,18 @@ class RuntimeConfig:
 
     @property
     def root(self) -> Path:
-        return self.data_dir / "runtime"
+        """The directory of images and containers. It may be linked to another disk, and runc takes only real paths."""
+        return (self.data_dir / "runtime").resolve()
 
     @property
     def image_root(self) -> Path:
         """The root directory of the runtime that stores this one's images."""
-        return self.image_sharing.owner_root if self.image_sharing else self.root
+        return self.image_sharing.owner_root.resolve() if self.image_sharing else self.root
 
     @property
     def task_root(self) -> Path:
         """The directory of the tasks of containerd's API. Several runtimes may have one ``state_dir``."""
-        return self.state_dir / f"tasks-v1-{zlib.crc32(os.fsencode(self.root.resolve())):08x}"
+        return self.state_dir / f"tasks-v1-{zlib.crc32(os.fsencode(self.root)):08x}"
 
     @property
     def socket_path(self) -> Path:

@@ -207,6 +207,23 @@ async def test_a_tilde_is_the_home_directory_and_an_absent_one_is_not_made_anew(
             await on_day(layout, 2, f"directory: {directory}")
 
 
+@pytest.mark.parametrize("is_recorded", [True, False])
+async def test_backups_fail_once_their_archives_have_vanished(cli, layout, on_day, tmp_path, is_recorded):
+    disk = tmp_path / "usb"
+    await on_day(layout, 1, f"directory: {disk}")
+    if not is_recorded:  # as after an upgrade
+        (layout.run / "last-backup-contents.json").unlink()
+        await on_day(layout, 1.5, f"directory: {disk}")
+    disk.rename(tmp_path / "unplugged")
+    disk.mkdir()
+    with pytest.raises(SextantError, match=f"have vanished.*start-afresh {disk}"):
+        await on_day(layout, 2, f"directory: {disk}")
+    assert not any(disk.iterdir())
+    assert cli("start-afresh", disk, "--data-dir", layout.root).code == 0
+    await on_day(layout, 2, f"directory: {disk}")
+    assert len(list(disk.iterdir())) == 1
+
+
 async def test_a_moved_cluster_is_offered_its_earlier_archives(layout, on_day, copy, caplog):
     for day in (1, 2):
         await on_day(layout, day, "keep: 3")

@@ -221,6 +221,52 @@ def test_a_volume_is_taken_again_if_a_container_started_meanwhile(site, monkeypa
     assert (len(running), noted_inconsistency(site.layout)) == (2, "")
 
 
+def test_a_backup_into_a_volume_holds_no_archive(site):
+    for name in ("1.tar", "2.tar"):
+        backups.save(site.layout, site.volume / name)
+    with tarfile.open(site.volume / "2.tar") as tar:
+        assert [name for name in tar.getnames() if "pvc-1/" in name] == []
+    assert noted_inconsistency(site.layout) == ""
+
+
+LEASING = """
+import fcntl, os, signal, sys
+def give_up(*_):
+    os.write(file, b"cached")
+    fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_UNLCK)
+signal.signal(signal.SIGIO, give_up)
+input()
+file = os.open(sys.argv[1], os.O_RDWR | os.O_CREAT)
+fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+print(flush=True)
+sys.stdin.read()
+"""
+
+
+@pytest.mark.parametrize("when", ["ahead", "frozen", "last attempt", "stopped"])
+def test_a_write_lease_is_waited_for_while_its_holder_runs(site, monkeypatch, when):
+    def lease():
+        os.write(monitor.stdin.fileno(), b"\n")
+        assert monitor.stdout.readline()
+
+    monkeypatch.setattr(sys.modules[__name__], "picture", lambda _top: None)  # it would break the lease
+    command = ["sh", "-c", '"$@"; true', "sh", sys.executable, "-Sc", LEASING, site.volume / "shared"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as monitor:
+        monkeypatch.setattr(pods, "pods_of", lambda node: [pod_with(node, "one", "pvc-1", monitors=[monitor.pid])])
+        if when == "stopped":
+            monkeypatch.setattr(backups, "supervisor_pid", lambda _layout: None)
+        elif when == "last attempt":
+            monkeypatch.setattr("sextant.cluster._capture.procedure.ATTEMPTS", 1)
+            monkeypatch.setattr(ledger, "_MOST_HELD_OPEN", 0)
+        if when in ("ahead", "stopped"):
+            lease()
+        else:
+            site.before = lease
+        site.captured()
+    assert (site.archive.with_name("copy") / "node/volumes/pvc-1/shared").read_text() == "cached"
+    assert bool(noted_inconsistency(site.layout)) == (when == "last attempt")
+
+
 FREEZING = """
 import sys
 from pathlib import Path

@@ -134,6 +134,13 @@ def test_retention_deletes_only_this_clusters_backups_and_only_after_a_success(s
     assert numbers(s3) == [2, 3, 4, 99]
 
 
+def test_a_folder_that_has_lost_its_archives_is_named(s3, tmp_path):
+    root = site(tmp_path / "a").root
+    assert "vanished" not in run(backup, root, FOLDER)
+    s3.objects.clear()
+    assert f"written to {FOLDER}/ have vanished" in run(backup, root, FOLDER)
+
+
 def test_a_cloned_disk_begins_its_own_series_in_a_bucket(s3, tmp_path):
     root = site(tmp_path / "a").root
     run(backup, root, FOLDER)

@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from sextant.api.removed_nodes import epoch_groups
 from sextant.apiserver.pki._rotation import chain_of
+from sextant.apiserver.pki._witnesses import require_unused
 from sextant.apiserver.pki.certificates import (
     KeyPair,
     Subject,
@@ -182,6 +183,7 @@ class ClusterPKI:
         """The key that signs service-account tokens; never renewed by itself, since tokens in use depend on it."""
         if self.service_account_key_file.exists():
             return load_private_key(self.service_account_key_file.read_bytes())
+        require_unused(self.service_account_key_file)
         key = new_key()
         self._write(self.service_account_key_file, private_key_pem(key), 0o600)
         self._write(self.service_account_public_key_file, public_key_pem(key.public_key()), 0o644)
@@ -190,6 +192,7 @@ class ClusterPKI:
     def _load_or_make_authority(self, file_name: str, common_name: str) -> KeyPair:
         now, files = self._clock.now(), self._files(file_name)
         if not (files.certificate.exists() and files.key.exists()):
+            require_unused(files.certificate if files.key.exists() else files.key)
             return self._make_authority(file_name, common_name, b"")
         pair = load_pair(files.certificate.read_bytes(), files.key.read_bytes())
         problem = clock_problem(pair.certificate, now)

@@ -1,4 +1,4 @@
-"""``sextant start-afresh``: give up a store or a volume that is missing."""
+"""``sextant start-afresh``: give up a store, volume, key or disk that is missing."""
 
 from pathlib import Path
 
@@ -13,17 +13,19 @@ from sextant.foundation import exit_codes
 @click.argument("path", type=click.Path(path_type=Path, readable=False))
 @data_dir_option
 def start_afresh(path: Path, data_dir: Path) -> int:
-    """Go on with an empty directory in place of the missing store or volume PATH. No data is deleted.
+    """Go on without the missing store, volume, key or disk at PATH. No data is deleted.
 
+    A store or volume starts empty, and a key is made anew. Backups stop expecting a disk or earlier archives there.
     A relative PATH starts at the data directory.
 
     \b
     Examples:
       sextant start-afresh metrics
       sextant start-afresh node/volumes/pvc-5f0c
+      sextant start-afresh pki/ca.key
     """
-    from sextant.cluster._afresh import give_up
+    from sextant.cluster._afresh import accept_loss
 
-    for directory in give_up(Layout(data_dir), data_dir / path):
-        click.echo(f"{directory} starts empty", err=True)
+    for outcome in accept_loss(Layout(data_dir), data_dir / path):
+        click.echo(outcome, err=True)
     return exit_codes.OK

@@ -32,7 +32,7 @@ _FILE = click.Path(path_type=Path, dir_okay=False, exists=True)
 @click.option(
     "--keep", type=click.IntRange(min=1), help="In an S3 folder, keep only this many of this data directory's backups."
 )
-@click.option("--verify", is_flag=True, help="Write nothing: read all of ARCHIVE, check it, and open its store.")
+@click.option("--verify", is_flag=True, help="Write nothing: read all of ARCHIVE, and check its files, store and keys.")
 @click.option("-i", "--identity", type=_FILE, help="With --verify, the file with an encrypted backup's private key.")
 @click.option("--read-back", is_flag=True, hidden=True)
 @data_dir_option
@@ -46,19 +46,22 @@ def backup(
     identity: Path | None = None,
     read_back: bool = False,
 ) -> int:
-    """Back up the cluster's objects, keys and persistent volume data to ARCHIVE, a file or an s3:// URL.
+    """Back up the cluster's objects, keys and persistent volume data to ARCHIVE.
 
-    It has only the volumes that Sextant provisioned on this machine. On a worker, or after 'up --store', it does not
-    have the objects.
+    ARCHIVE is a file, a pipe, - for standard output, or an s3:// URL. It has only the volumes that Sextant provisioned
+    on this machine. On a worker, or after 'up --store', it does not have the objects.
 
     \b
     Examples:
       sextant backup monday.tar.gz                   while it runs; pods with volumes pause briefly
       sextant backup --verify monday.tar.gz
       sextant down && sextant backup monday.tar.gz   with its metrics, and with volumes at rest
+      sextant backup - | zstd >monday.tar.zst
       sextant backup s3://backups/edge1 --keep 7 --recipient age1...
     """
     from sextant.cli import offsite_backups
+    from sextant.cluster._capture import last_backup
+    from sextant.cluster.offsite import transfer
     from sextant.cluster.offsite._streaming import StreamingSave
     from sextant.cluster.offsite.locations import ENCRYPTED_SUFFIX, s3_location, staging_directory
     from sextant.cluster.supervision import backups
@@ -79,13 +82,23 @@ def backup(
         offsite_backups.back_up_to_bucket(layout, save, location, recipients, keep)
         return exit_codes.OK
     target = _as_path(_NEW_FILE, archive).absolute()
+    is_stream = offsite_backups.is_users_stream(layout, target)
+    if is_stream and read_back:
+        raise click.UsageError("--read-back needs a regular file")
     if recipients or target.suffix.lower() == ENCRYPTED_SUFFIX:
         offsite_backups.back_up_encrypted(layout, save, target, recipients)
+    elif is_stream:
+        backups.require_cluster(layout)
+        transfer.write_stream(layout, save, target)
     elif backups.done_as_root(layout, "backup", str(target), *["--read-back"] * read_back):
         return exit_codes.OK
     else:
         backups.save(layout, target, read_back=read_back)
-    if target.parent != staging_directory(layout):  # else this is the rootless step of a transfer
+    if is_stream:
+        if target.is_file():  # the shell has redirected the output
+            last_backup.note_files(layout, target.resolve().parent, [target.resolve().name])
+        click.echo(f"written: {target}", err=True)
+    elif target.parent != staging_directory(layout):  # else this is the rootless step of a transfer
         click.echo(f"written: {archive}, {target.stat().st_size / 1e6:.1f} MB", err=True)
     return exit_codes.OK
 
@@ -110,19 +123,22 @@ def _verify(layout: Layout, source: "S3Location | Path", identity: Path | None) 
     import tempfile
 
     from sextant.cli import offsite_backups
-    from sextant.cluster._capture.consistency import warn_of_inconsistent
+    from sextant.cluster._capture.consistency import warn_of_inconsistent, warn_of_omitted
+    from sextant.cluster._capture.errors import BackupError
     from sextant.cluster._capture.reading import verify
 
     with (
         tempfile.TemporaryDirectory(prefix="sextant-verify-") as scratch,
-        offsite_backups.fetched(layout, source, identity, scratch=Path(scratch)) as archive,
-        archive.open("rb") as file,
+        offsite_backups.opened(layout, source, identity, Path(scratch)) as file,
     ):
-        scan = verify(file, archive)
+        scan = verify(file, source if isinstance(source, Path) else Path(source.name))
     if scan.index is None:
         click.echo("warning: it has no checksums, so changed or missing files may go unnoticed", err=True)
     else:
         warn_of_inconsistent(scan.index.inconsistent)
+    warn_of_omitted(scan.omitted)
+    if scan.lacking:
+        raise BackupError(f"{source} cannot bring the cluster back: it lacks {'; '.join(scan.lacking)}")
     objects = "a store that opens" if scan.has_objects else "no objects"
     volumes = "1 volume" if len(scan.volumes) == 1 else f"{len(scan.volumes)} volumes"
     click.echo(f"{'verified' if scan.index else 'readable'}: {source}, with {objects} and {volumes}", err=True)
@@ -130,6 +146,12 @@ def _verify(layout: Layout, source: "S3Location | Path", identity: Path | None) 
 
 
 def _as_path(kind: click.Path, archive: str | Path) -> Path:
+    from sextant.cluster._capture import streams
+
+    if archive == "-":
+        return streams.STDIN if kind.exists else streams.STDOUT
+    if streams.is_stream(Path(archive)):
+        return Path(archive)
     return Path(str(kind.convert(archive, None, click.get_current_context(silent=True))))
 
 
@@ -140,7 +162,7 @@ def _as_path(kind: click.Path, archive: str | Path) -> Path:
 def restore(archive: str | Path, data_dir: Path, identity: Path | None = None) -> int:
     """Restore a backup into a data directory that has no cluster. It is not started.
 
-    ARCHIVE is a file, or the s3:// URL of an archive or of a folder, whose newest backup is taken.
+    ARCHIVE is a file, a pipe, - for standard input, or an s3:// URL. Of a folder in S3, the newest backup is taken.
 
     \b
     Examples:

@@ -2,6 +2,7 @@
 
 import signal
 import sys
+from contextlib import ExitStack
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -163,16 +164,20 @@ def delete(name: str, data_dir: Path) -> int:
 
 @snapshot.command()
 @click.argument("name")
-@click.argument("archive", type=click.Path(dir_okay=False))
+@click.argument("archive", type=click.Path(dir_okay=False, allow_dash=True))
 @data_dir_option
 def export(name: str, archive: str, data_dir: Path) -> int:
-    """Write the snapshot NAME to the file ARCHIVE, which then holds the cluster's keys and Secrets.
+    """Write the snapshot NAME to ARCHIVE: a file, a pipe or -. It then holds the cluster's keys and Secrets.
 
     \b
     Examples:
       sextant snapshot export seeded seeded.tar.gz
     """
+    from sextant.cli.offsite_backups import is_users_stream
+    from sextant.cluster._capture import streams
+    from sextant.cluster.offsite._streaming import StreamingSave
     from sextant.cluster.offsite.locations import ENCRYPTED_SUFFIX, is_remote
+    from sextant.cluster.offsite.transfer import write_stream
     from sextant.cluster.snapshots.catalog import existing
     from sextant.cluster.snapshots.transfer import export_snapshot
     from sextant.cluster.supervision.backups import done_as_root
@@ -181,36 +186,55 @@ def export(name: str, archive: str, data_dir: Path) -> int:
         raise click.BadParameter("export to a local file, and upload that", param_hint="ARCHIVE")
     if archive.lower().endswith(ENCRYPTED_SUFFIX):
         raise click.BadParameter("an export is not encrypted: choose another name, and run age", param_hint="ARCHIVE")
-    layout, target = Layout(data_dir.absolute()), Path(archive).absolute()
+    layout = Layout(data_dir.absolute())
+    target = streams.STDOUT if archive == "-" else Path(archive).absolute()
     existing(layout, name)
-    if not done_as_root(layout, "snapshot", "export", name, str(target)):
-        _progress(f"exporting {name}")
-        export_snapshot(layout, name, target)
-        click.echo(f"written: {archive}, {target.stat().st_size / 1e6:.1f} MB", err=True)
+
+    def write(file: Path) -> None:
+        if not done_as_root(layout, "snapshot", "export", name, str(file)):
+            _progress(f"exporting {name}")
+            export_snapshot(layout, name, file)
+            if file.is_file():
+                click.echo(f"written: {archive}, {file.stat().st_size / 1e6:.1f} MB", err=True)
+
+    if is_users_stream(layout, target):
+        write_stream(layout, StreamingSave(write, expected_bytes=lambda: 0), target)
+        click.echo(f"written: {target}", err=True)
+    else:
+        write(target)
     return exit_codes.OK
 
 
 @snapshot.command("import")
 @click.argument("name")
-@click.argument("archive", type=click.Path(path_type=Path, dir_okay=False, exists=True))
+@click.argument("archive", type=click.Path(dir_okay=False, exists=True, allow_dash=True))
 @data_dir_option
-def import_archive(name: str, archive: Path, data_dir: Path) -> int:
+def import_archive(name: str, archive: str | Path, data_dir: Path) -> int:
     """Add the exported snapshot or unencrypted backup ARCHIVE as the snapshot NAME. It may be another cluster's.
+
+    ARCHIVE is a file, a pipe, or - for standard input.
 
     \b
     Examples:
       sextant snapshot import seeded seeded.tar.gz && sextant snapshot restore seeded
     """
+    from sextant.cluster._capture import streams
+    from sextant.cluster.offsite.transfer import spool, staging
     from sextant.cluster.snapshots.catalog import directory_of
     from sextant.cluster.snapshots.transfer import import_snapshot
     from sextant.cluster.supervision.backups import done_as_root
 
     layout = Layout(data_dir.absolute())
     directory_of(layout, name)
-    if not done_as_root(layout.create(), "snapshot", "import", name, str(archive.absolute())):
-        _progress(f"importing {name}")
-        import_snapshot(layout, name, archive)
-        click.echo(f"imported: {name}", err=True)
+    layout.create()
+    source = streams.STDIN if archive == "-" else Path(archive)
+    with ExitStack() as stack:
+        if streams.is_stream(source):
+            source = spool(source, stack.enter_context(staging(layout)))
+        if not done_as_root(layout, "snapshot", "import", name, str(source.absolute())):
+            _progress(f"importing {name}")
+            import_snapshot(layout, name, source)
+            click.echo(f"imported: {name}", err=True)
     return exit_codes.OK
 
 

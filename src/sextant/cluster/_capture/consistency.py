@@ -1,6 +1,7 @@
-"""Telling the user of volumes that a backup could not take at one moment."""
+"""Telling the user of volumes that a backup could not take at one moment, and of what it lacks."""
 
 import os
+from collections.abc import Iterable
 from pathlib import Path
 
 from sextant.cluster.layout import Layout
@@ -13,11 +14,19 @@ def warn_of_inconsistent(volumes: list[str]) -> None:
         report_warning(f"{volume} was written to from outside its pods: its saved files may not fit together")
 
 
-def note_inconsistent(layout: Layout, volumes: list[str]) -> None:
-    """Keep the latest backup's finding for ``status``."""
+def warn_of_omitted(omitted: Iterable[str]) -> None:
+    for what in omitted:
+        report_warning(f"the backup lacks {what}")
+
+
+def note_inconsistent(layout: Layout, volumes: list[str], lacking: Iterable[str] = ()) -> None:
+    """Keep the latest backup's flaws for ``status``. The last archive without any does not expire."""
+    flaws = [f"the last backup lacks {what}" for what in lacking]
     if volumes:
         text = f"in the last backup, the files of {', '.join(volumes)} may not fit together"
-        write_atomic(_note(layout), os.fsencode(f"{text}: stop the program that writes there from outside the pods"))
+        flaws.append(f"{text}: stop the program that writes there from outside the pods")
+    if flaws:
+        write_atomic(_note(layout), os.fsencode("; ".join(flaws)))
     elif _note(layout).exists():
         _note(layout).unlink()
 

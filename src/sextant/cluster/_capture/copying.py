@@ -9,6 +9,7 @@ import tempfile
 from pathlib import Path
 from typing import NamedTuple
 
+from sextant.cluster._capture.walking import open_entry
 from sextant.foundation.sparse import data_extents
 from sextant.foundation.syscalls import syncfs
 
@@ -145,7 +146,7 @@ class _Copier:
 
     def _copy_file(self, name: str, new_name: str, status: os.stat_result) -> None:
         with contextlib.ExitStack() as stack:
-            stack.callback(os.close, source := os.open(name, _READ, dir_fd=self._source))
+            stack.callback(os.close, source := open_entry(self._source, name))
             target = os.open(new_name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=self._target)
             stack.callback(os.close, target)
             if size := os.fstat(source).st_size:

@@ -31,6 +31,8 @@ class Index(msgspec.Struct):
     withdrawn: list[int] = []
     """The members that are no part of the backup, since their files changed or went after they were written."""
     checksums: bytes = b""
+    omitted: list[str] = []
+    """What the cluster uses and the backup lacks, in words."""
 
 
 class _Sealed(msgspec.Struct):

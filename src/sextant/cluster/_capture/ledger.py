@@ -4,6 +4,9 @@ A file's data is in one of two places. A file that has been quiet is *sent* stra
 local room; if it changes after all, the archive's index withdraws that member. Any other file is *staged*: it gets a
 copy in the scratch directory, which can be brought up to date quickly. Copies are named by inode, so they outlast
 renames. The ledger is a SQLite file, so memory does not grow with the number of files.
+
+A file under a write lease opens only when the holder gives the lease up, which a frozen holder cannot. So a freeze
+skips such a file. After the thaw the file is opened and kept open, which prevents a new lease in the next freeze.
 """
 
 import contextlib
@@ -21,11 +24,12 @@ from sextant.cluster._capture.changes import ChangeDetector, age_of, stamp_of
 from sextant.cluster._capture.copying import update_copy
 from sextant.cluster._capture.index import IndexedTar, checksum_of
 from sextant.cluster._capture.items import Item, decode_item, describe, encode_item, header_of
-from sextant.cluster._capture.walking import Found, opened_file, walk_changing
+from sextant.cluster._capture.walking import Found, LeasedError, LeftOut, open_after_lease, opened_file, walk_changing
 from sextant.cluster.sparse_tar import add_file
 
 QUIET_SECONDS = 30.0
 """How long a file must have been unchanged to be sent while its pod runs."""
+_MOST_HELD_OPEN = 512
 
 _SCHEMA = """
 pragma journal_mode = off;
@@ -43,6 +47,12 @@ class Volume(NamedTuple):
 
     name: str
     source: Path
+    left_out: LeftOut | None = None
+
+    def walk(self) -> Iterator[Found]:
+        for found in walk_changing(self.source, self.name):
+            if not (self.left_out and self.left_out(found)):
+                yield found
 
 
 class _Copy(NamedTuple):
@@ -67,28 +77,48 @@ class Ledger:
         self._database.executescript(_SCHEMA)
         self.lacked_room = False
         """Whether a file had to be sent during a freeze."""
+        self.leased: dict[Volume, set[str]] = {}
+        """The volumes whose record is incomplete, with the keys of the leased files that it lacks."""
+        self._held_open: list[int] = []
 
     def close(self) -> None:
+        while self._held_open:
+            os.close(self._held_open.pop())
         self._database.close()
 
     def copy_ahead(self, volume: Volume) -> None:
         """Copy what is new or has changed in a volume whose pods run."""
         self._database.execute("delete from links")
-        for found in walk_changing(volume.source, volume.name):
+        for found in volume.walk():
             if stat.S_ISREG(found.status.st_mode):
                 key = _key_of(volume, found)
                 if not self._earlier_name(key, found):
                     with contextlib.suppress(FileNotFoundError):
-                        self._copy(key, found, is_frozen=False)
+                        self._copy_after_lease(key, found, is_frozen=False)
 
     def take(self, volume: Volume) -> int:
         """Record a volume whose pods are frozen, in place of any earlier record. Return its ``fingerprint`` as read."""
+        return self._take(volume, waits=False)
+
+    def take_thawed(self, volume: Volume) -> None:
+        """Record all of a volume whose pods run, as a last resort. The record is not of one moment."""
+        self._take(volume, waits=True)
+
+    def outwait_leases(self, volume: Volume) -> None:
+        """Open the leased files that ``take`` has skipped, and keep them open. The volume's pods must run."""
+        for found in volume.walk():
+            if _key_of(volume, found) in self.leased[volume] and len(self._held_open) < _MOST_HELD_OPEN:
+                with contextlib.suppress(FileNotFoundError):
+                    self._held_open.append(open_after_lease(found))
+
+    def _take(self, volume: Volume, *, waits: bool) -> int:
+        self.leased.pop(volume, None)
         self._database.execute("delete from links")
         self._database.execute("delete from items where volume = ?", (os.fsencode(volume.name),))
         seen = xxhash.xxh3_64()
-        for found in walk_changing(volume.source, volume.name):
+        for found in volume.walk():
             seen.update(_trace_of(found))
-            self._record(volume, found)
+            self._record(volume, found, waits=waits)
         return seen.intdigest()
 
     def items(self, volume: Volume) -> Iterator[Item]:
@@ -104,12 +134,16 @@ class Ledger:
         """Return the members that were sent, and had changed or gone by their volume's moment."""
         return [member for (member,) in self._database.execute("select * from sent except select member from items")]
 
-    def _record(self, volume: Volume, found: Found) -> None:
+    def _record(self, volume: Volume, found: Found, *, waits: bool) -> None:
+        copy = self._copy_after_lease if waits else self._copy
         key = _key_of(volume, found) if stat.S_ISREG(found.status.st_mode) else ""
         earlier = self._earlier_name(key, found) if key else b""
         try:
-            member = self._copy(key, found, is_frozen=True) if key and not earlier else None
+            member = copy(key, found, is_frozen=True) if key and not earlier else None
             item = describe(found) if member is None else None
+        except LeasedError:
+            self.leased.setdefault(volume, set()).add(key)
+            return
         except FileNotFoundError:  # the fingerprint will differ
             if not earlier:
                 self._database.execute("delete from links where key = ?", (key,))
@@ -117,6 +151,8 @@ class Ledger:
         if item is not None and key:
             item.key = key
             item.target = earlier
+            if waits and not earlier:  # the file may have grown during the wait
+                item.size = self.staged(item).stat().st_size
         row = (os.fsencode(volume.name), member, encode_item(item))
         self._database.execute("insert into items values (?, ?, ?)", row)
 
@@ -128,6 +164,14 @@ class Ledger:
             return bytes(row[0])
         self._database.execute("insert into links values (?, ?)", (key, os.fsencode(found.name)))
         return b""
+
+    def _copy_after_lease(self, key: str, found: Found, *, is_frozen: bool) -> int | None:
+        try:
+            return self._copy(key, found, is_frozen=is_frozen)
+        except LeasedError:
+            with os.fdopen(open_after_lease(found), "rb") as held:
+                status = os.fstat(held.fileno())  # the holder has written what it had cached
+                return self._copy(key, found._replace(status=status), is_frozen=is_frozen)
 
     def _copy(self, key: str, found: Found, *, is_frozen: bool) -> int | None:
         """Bring a file's copy up to date. Return its member's number if it is in the archive."""
@@ -192,7 +236,7 @@ def _trace_of(found: Found) -> bytes:
 def fingerprint(volume: Volume) -> int:
     """Return a number that changes with the name or the stamp of anything in a volume."""
     seen = xxhash.xxh3_64()
-    for found in walk_changing(volume.source, volume.name):
+    for found in volume.walk():
         seen.update(_trace_of(found))
     return seen.intdigest()
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from sextant.cluster._capture import pods, stores
+from sextant.cluster._capture.completeness import require_essentials
 from sextant.cluster._capture.copying import copy_tree
 from sextant.cluster._capture.disks import DiskWatch, require_present
 from sextant.cluster._capture.ledger import Ledger, Volume, fingerprint, open_ledger
@@ -22,6 +23,7 @@ from sextant.cluster.layout import RESTORE_SCRATCH, Layout
 from sextant.foundation._reporting import report_warning
 from sextant.foundation.trees import remove_path
 from sextant.store.disk.wal import holds_store
+from sextant.store.engine import KeyValue
 from sextant.store.migration_marker import migrated_to
 
 ATTEMPTS = 3
@@ -60,15 +62,18 @@ class Outcome:
     inconsistent: list[str] = field(default_factory=list)
     withdrawn: list[int] = field(default_factory=list)
     containers: dict[str, str] = field(default_factory=dict)
+    encrypted: list[KeyValue] = field(default_factory=list)
 
 
 def capture(request: Request, sink: Sink) -> Outcome:
     """Copy a cluster to ``sink``. Raises ``BackupError`` if a part of it is missing or its store is damaged."""
     disks = DiskWatch(request.layout, request.paths)
     require_present(request.layout, request.paths)
+    require_essentials(request.layout)
     outcome = _Capture(request, sink).run()
     disks.require_same()
     require_present(request.layout, request.paths)
+    require_essentials(request.layout)
     return outcome
 
 
@@ -100,7 +105,7 @@ class _Capture:
         """List the volumes. One that is itself a link is followed: only the machine's owner can have made that."""
         paths = (path for folder in self._folders() for path in sorted((self._root / folder).iterdir()))
         volumes = (path for path in paths if path.name not in NO_VOLUMES)
-        return [Volume(str(path.relative_to(self._root)), path.resolve()) for path in volumes]
+        return [Volume(str(path.relative_to(self._root)), path.resolve(), self._sink.left_out) for path in volumes]
 
     def _add_volumes(self, volumes: list[Volume], add: Callable[[Volume], None]) -> None:
         for folder in self._folders():
@@ -138,6 +143,8 @@ class _Capture:
                 if not group <= consistent:
                     consistent |= group
                     consistent -= self._take_group(ledger, machine, [volumes[name] for name in sorted(group)])
+        for volume in list(ledger.leased):
+            ledger.take_thawed(volume)
         self._outcome.inconsistent = sorted(volumes.keys() - consistent)
         return list(volumes.values())
 
@@ -150,7 +157,12 @@ class _Capture:
             if self._request.is_one_moment:
                 self._take_store()
             changed = {volume.name for volume in volumes if fingerprint(volume) != taken[volume]}
-            return changed if is_undisturbed() else names
+            if not is_undisturbed():
+                changed = names
+        for volume in ledger.leased.keys() & volumes:
+            ledger.outwait_leases(volume)
+            changed.add(volume.name)
+        return changed
 
     def _take_store(self) -> None:
         directory = self._request.scratch / "fetched"
@@ -162,7 +174,8 @@ class _Capture:
     def _add_store(self) -> None:
         self._sink.add_tree(self._store, "store")
         if holds_store(self._store) and not migrated_to(self._store):
-            stores.require_sound(self._disposable_store(), f"the store in {self._request.layout.store}")
+            subject = f"the store in {self._request.layout.store}"
+            self._outcome.encrypted = stores.require_sound(self._disposable_store(), subject)
             self._outcome.has_objects = True
 
     def _disposable_store(self) -> Path:

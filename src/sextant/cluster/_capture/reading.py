@@ -16,7 +16,8 @@ import msgspec
 from isal import igzip, isal_zlib
 
 from sextant.cluster._capture import stores
-from sextant.cluster._capture.consistency import warn_of_inconsistent
+from sextant.cluster._capture.completeness import Excerpt, unusable_keys
+from sextant.cluster._capture.consistency import warn_of_inconsistent, warn_of_omitted
 from sextant.cluster._capture.errors import BackupError
 from sextant.cluster._capture.index import (
     BUFFER_BYTES,
@@ -29,7 +30,11 @@ from sextant.cluster._capture.index import (
 )
 from sextant.cluster._capture.manifest import MANIFEST, ORIGIN, VERSION, Manifest, parse_manifest
 from sextant.cluster._capture.tar_trees import is_volume
+from sextant.cluster._keys import essentials
+from sextant.cluster._keys.encrypted_objects import lacking_keys
+from sextant.foundation.config import ConfigError
 from sextant.store.disk.wal import holds_store
+from sextant.store.engine import KeyValue
 from sextant.store.migration_marker import MARKER
 
 _DECOMPRESSORS: dict[bytes, Any] = {b"\x1f\x8b": igzip.open, b"BZh": bz2.open, b"\xfd7zXZ": lzma.open}
@@ -49,6 +54,10 @@ class Scan:
         self.manifest = Manifest(origin=self.tar.pax_headers.get(ORIGIN, ""))
         self.index: Index | None = None
         self.has_objects = False
+        self.lacking: list[str] = []
+        """What ``verify`` has missed of the cluster's identity and of the keys to its objects."""
+        self.omitted: list[str] = []
+        """What else the cluster uses, and ``verify`` has missed."""
 
     @property
     def volumes(self) -> list[str]:
@@ -153,6 +162,7 @@ def reading(archive: Path) -> Iterator[tuple[tarfile.TarFile, Manifest]]:
             members = list(scan.members())
         index = scan.index or Index()
         warn_of_inconsistent(index.inconsistent)
+        warn_of_omitted(index.omitted)
         withdrawn = set(index.withdrawn)
         scan.tar.getmembers()[:] = [member for number, member in enumerate(members) if number not in withdrawn]
         created = scan.manifest.created or archive.stat().st_mtime
@@ -165,18 +175,36 @@ def reading(archive: Path) -> Iterator[tuple[tarfile.TarFile, Manifest]]:
 def verify(file: io.BufferedReader, archive: Path, scratch: Path | None = None) -> Scan:
     """Read all of ``file``, which may be a pipe, and open its store below ``scratch``. Raises as ``reading`` does."""
     with tempfile.TemporaryDirectory(dir=scratch, prefix="sextant-verify-") as directory:
-        store = Path(directory)
+        store = Path(directory, "store")
+        store.mkdir()
+        excerpt = Excerpt(Path(directory, "excerpt"))
         with _explaining(archive, ValueError, RecursionError):
             scan = Scan(_decompressed(file), archive)
             for member in scan.members():
                 folder, _, name = member.name.rpartition("/")
+                place = excerpt.place_for(member)
                 if folder == "store" and member.isfile() and (stores.is_read_at_start(name) or name == MARKER):
-                    with (store / name).open("wb") as copy:
+                    place = store / name
+                if place:
+                    with place.open("wb") as copy:
                         scan.copy_data(member, copy)
                 forget_members(scan.tar)
         scan.has_objects = holds_store(store) and not (store / MARKER).exists()
-        if scan.has_objects:
-            stores.require_sound(store, f"the store in {archive}")
-        elif scan.index and scan.index.has_objects:
+        if not scan.has_objects and scan.index and scan.index.has_objects:
             raise BackupError(f"{archive} is damaged: its store is empty")
+        encrypted = stores.require_sound(store, f"the store in {archive}") if scan.has_objects else []
+        try:
+            _find_lacking(scan, excerpt, encrypted)
+        except (ConfigError, msgspec.DecodeError) as error:
+            cause = str(error).replace(f"{directory}/excerpt/", "")
+            raise BackupError(f"the settings in {archive} are damaged: {cause}") from error
     return scan
+
+
+def _find_lacking(scan: Scan, excerpt: Excerpt, encrypted: list[KeyValue]) -> None:
+    saved = excerpt.as_data_directory()
+    for loss in essentials.losses(saved):
+        (scan.lacking if loss.essential.is_required else scan.omitted).append(str(loss))
+    scan.lacking += [*excerpt.outside_links(), *unusable_keys(saved), *lacking_keys(saved, encrypted)]
+    if scan.index:
+        scan.omitted += [what for what in scan.index.omitted if what not in scan.lacking]

@@ -10,8 +10,9 @@ from sextant.cluster._capture.copying import copy_tree
 from sextant.cluster._capture.index import IndexedTar
 from sextant.cluster._capture.items import Item, describe, header_of
 from sextant.cluster._capture.ledger import Ledger, Volume
+from sextant.cluster._capture.links import followed_links
 from sextant.cluster._capture.tar_trees import IN_VOLUMES, add_tree
-from sextant.cluster._capture.walking import walk_changing
+from sextant.cluster._capture.walking import LeftOut, walk_changing
 from sextant.cluster.sparse_tar import add_file
 
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
@@ -23,6 +24,10 @@ class Sink(Protocol):
     @property
     def tar(self) -> IndexedTar | None:
         """The archive to which files can be sent ahead."""
+
+    @property
+    def left_out(self) -> LeftOut | None:
+        """The test for the files that the sink does not take."""
 
     def add_directory(self, source: Path, name: str) -> None:
         """Add a directory without its contents."""
@@ -37,7 +42,8 @@ class Sink(Protocol):
 class ArchiveSink:
     """Writes to an archive."""
 
-    def __init__(self, tar: IndexedTar) -> None:
+    def __init__(self, tar: IndexedTar, left_out: LeftOut = lambda _found: False) -> None:
+        self.left_out = left_out
         self.tar = tar
         tar.keeps_members = False
 
@@ -45,7 +51,10 @@ class ArchiveSink:
         self.tar.addfile(header_of(_describe_top(source, name)))
 
     def add_tree(self, source: Path, name: str) -> None:
-        add_tree(self.tar, source, name)
+        links = followed_links(source, name)
+        add_tree(self.tar, source, name, lambda found: found.name in links or self.left_out(found))
+        for link, path in links.items():
+            self.add_tree(path, link)
 
     def add_volume(self, volume: Volume, ledger: Ledger) -> None:
         for item in ledger.items(volume):
@@ -61,6 +70,7 @@ class DirectorySink:
     """Fills ``root``, and leaves ``floor`` bytes free. The ledger's copies must be on the same file system."""
 
     tar = None
+    left_out = None
 
     def __init__(self, root: Path, floor: int) -> None:
         self._root = root
@@ -74,6 +84,10 @@ class DirectorySink:
 
     def add_tree(self, source: Path, name: str) -> None:
         copy_tree(source, self._root / name, is_volume=bool(IN_VOLUMES.match(name)), floor=self._floor)
+        if name.partition("/")[0] == "pki":  # a snapshot is restored in place, where the other links are to stay links
+            for link, path in followed_links(source, name).items():
+                (self._root / link).unlink()
+                self.add_tree(path, link)
 
     def add_volume(self, volume: Volume, ledger: Ledger) -> None:
         with contextlib.closing(_TreeBuilder((self._root / volume.name).parent)) as builder:

@@ -4,9 +4,10 @@ import contextlib
 from pathlib import Path, PurePath
 
 from sextant.cluster._capture.errors import BackupError
+from sextant.cluster._keys.encrypted_objects import encrypted_among
 from sextant.store.disk.segment import OLDER_STORE
 from sextant.store.disk.wal import FileOptions
-from sextant.store.engine import StoreError
+from sextant.store.engine import KeyValue, StoreError
 from sextant.store.errors import DiskFullError
 from sextant.store.local import FileLog
 from sextant.store.mvcc import HistoryLimits
@@ -20,11 +21,14 @@ def is_read_at_start(name: str) -> bool:
     return any(map(PurePath(name).match, _READ_AT_START))
 
 
-def require_sound(copy: Path, subject: str) -> None:
-    """Read every row of the store in ``copy``, which that changes. Raises ``BackupError``, naming ``subject``."""
+def require_sound(copy: Path, subject: str) -> list[KeyValue]:
+    """Read every row of the store in ``copy``, which that changes, and return the objects that are encrypted.
+
+    Raises ``BackupError``, naming ``subject``.
+    """
     try:
         with contextlib.closing(FileLog(copy, FileOptions(allow_network_file_system=True))) as log:
-            boot(log, HistoryLimits())
+            return encrypted_among(boot(log, HistoryLimits())[0].current.values())
     except DiskFullError as error:
         raise BackupError(f"{subject} cannot be checked: {error}") from error
     except StoreError as error:

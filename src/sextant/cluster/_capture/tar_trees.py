@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from sextant.cluster._capture import xattrs
-from sextant.cluster._capture.walking import walk_changing
+from sextant.cluster._capture.walking import LeftOut, open_entry, walk_changing
 from sextant.cluster.sparse_tar import add_file
 
 VOLUMES = "node/volumes"
@@ -22,10 +22,10 @@ def is_volume(name: str) -> bool:
     return bool(IN_VOLUMES.fullmatch(name.rpartition("/")[0]))
 
 
-def add_tree(tar: tarfile.TarFile, source: Path, name: str) -> None:
+def add_tree(tar: tarfile.TarFile, source: Path, name: str, left_out: LeftOut | None = None) -> None:
     """Add a file or directory as ``name``, without holes. Files of volumes keep their extended attributes."""
     source = source.resolve()  # it may be a link to a larger disk
-    add_changing(tar, source, name, partial(_with_xattrs, source, name) if IN_VOLUMES.match(name) else None)
+    add_changing(tar, source, name, partial(_with_xattrs, source, name) if IN_VOLUMES.match(name) else None, left_out)
 
 
 def _with_xattrs(volumes: Path, name: str, member: tarfile.TarInfo) -> tarfile.TarInfo:
@@ -35,7 +35,11 @@ def _with_xattrs(volumes: Path, name: str, member: tarfile.TarInfo) -> tarfile.T
 
 
 def add_changing(
-    tar: tarfile.TarFile, path: Path, name: str, adjust: Callable[[tarfile.TarInfo], tarfile.TarInfo] | None
+    tar: tarfile.TarFile,
+    path: Path,
+    name: str,
+    adjust: Callable[[tarfile.TarInfo], tarfile.TarInfo] | None,
+    left_out: LeftOut | None = None,
 ) -> None:
     """Add the tree at ``path`` to a tar archive as ``name``, while another process may be writing to it.
 
@@ -45,7 +49,8 @@ def add_changing(
     """
     archived: dict[tuple[int, int, int], str] = {}
     for found in walk_changing(path, name):
-        _add_entry(tar, found.parent, found.entry, found.name, adjust or (lambda header: header), archived)
+        if not (left_out and left_out(found)):
+            _add_entry(tar, found.parent, found.entry, found.name, adjust or (lambda header: header), archived)
 
 
 def _add_entry(
@@ -68,7 +73,7 @@ def _add_entry(
         if not (member.isreg() or member.islnk()):
             tar.addfile(adjust(member))
             return
-        descriptor = os.open(entry, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=parent)
+        descriptor = open_entry(parent, entry)
         stack.callback(os.close, descriptor)
         status = os.fstat(descriptor)
         identity = (status.st_dev, status.st_ino, status.st_ctime_ns)

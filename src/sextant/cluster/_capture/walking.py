@@ -4,11 +4,15 @@ import contextlib
 import errno
 import os
 import stat
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
+
+
+class LeasedError(Exception):
+    """Another process holds a write lease on a file, and has now been asked to give it up."""
 
 
 class Found(NamedTuple):
@@ -18,6 +22,10 @@ class Found(NamedTuple):
     entry: str
     name: str
     status: os.stat_result
+
+
+LeftOut = Callable[[Found], bool]
+"""Tells the entries that a capture skips. It is never true of a directory."""
 
 
 def walk_changing(path: Path, name: str) -> Generator[Found, None, None]:
@@ -36,22 +44,48 @@ def walk_changing(path: Path, name: str) -> Generator[Found, None, None]:
                 position.enter(entry, member)
 
 
-@contextlib.contextmanager
-def opened_file(found: Found) -> Iterator[int]:
+def _reopen(found: Found, flags: int) -> int:
     """Open a regular file. Raises ``FileNotFoundError`` if another has taken its name: that may be a device."""
-    with contextlib.ExitStack() as stack:
-        handle = os.open(found.entry, os.O_PATH | os.O_NOFOLLOW, dir_fd=found.parent)
-        stack.callback(os.close, handle)
+    handle = os.open(found.entry, os.O_PATH | os.O_NOFOLLOW, dir_fd=found.parent)
+    try:
         status = os.fstat(handle)
         if not (stat.S_ISREG(status.st_mode) and os.path.samestat(status, found.status)):
             raise FileNotFoundError(errno.ENOENT, "it was replaced", found.name)
-        try:
-            file = os.open(f"/proc/self/fd/{handle}", os.O_RDONLY | os.O_NONBLOCK)
-        except OSError as error:
-            error.filename = found.name
-            raise
-        stack.callback(os.close, file)
+        return os.open(f"/proc/self/fd/{handle}", flags)
+    except OSError as error:
+        error.filename = found.name
+        raise
+    finally:
+        os.close(handle)
+
+
+@contextlib.contextmanager
+def opened_file(found: Found) -> Iterator[int]:
+    """Open the regular file that was found. Raises ``LeasedError`` if a process holds a write lease on it."""
+    try:
+        file = _reopen(found, os.O_RDONLY | os.O_NONBLOCK)
+    except BlockingIOError as error:
+        raise LeasedError(found.name) from error
+    try:
         yield file
+    finally:
+        os.close(file)
+
+
+def open_after_lease(found: Found) -> int:
+    """Open a regular file once its write lease is given up. The kernel revokes one after ``fs.lease-break-time``.
+
+    Nobody gets a new write lease while the returned descriptor is open.
+    """
+    return _reopen(found, os.O_RDONLY)
+
+
+def open_entry(parent: int, entry: str) -> int:
+    """Open an entry of the directory ``parent`` to read it. Only a write lease is waited for, and never a FIFO."""
+    try:
+        return os.open(entry, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=parent)
+    except BlockingIOError:
+        return open_after_lease(Found(parent, entry, entry, os.lstat(entry, dir_fd=parent)))
 
 
 class _Level(NamedTuple):

@@ -1,1 +1,1 @@
-"""Replacing a cluster's keys, and bringing the new ones to its other machines."""
+"""A cluster's keys: noticing their loss, replacing them, and bringing the new ones to its other machines."""

@@ -1,5 +1,6 @@
 """Encrypting archives in the age format, with pyrage (the ``age`` extra). Encrypting needs only public keys."""
 
+import io
 import os
 from collections.abc import Generator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -26,7 +27,12 @@ def require_public_keys(recipients: Sequence[str]) -> None:
 
 def is_encrypted(archive: Path) -> bool:
     with archive.open("rb") as file:
-        return file.read(max(map(len, _HEADERS))).startswith(_HEADERS)
+        return begins_encrypted(file)
+
+
+def begins_encrypted(file: io.BufferedReader) -> bool:
+    """Whether an open archive is encrypted. Nothing is consumed, so it may be a pipe."""
+    return file.peek(max(map(len, _HEADERS))).startswith(_HEADERS)
 
 
 def parse_recipients(recipients: Sequence[str]) -> list[Any]:

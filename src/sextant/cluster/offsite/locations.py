@@ -116,6 +116,11 @@ def staging_directory(layout: Layout) -> Path:
     return layout.run / "transfer"
 
 
+def destination_link(layout: Layout) -> Path:
+    """Return the link to the local file that a transfer is writing, which the backup must leave out."""
+    return staging_directory(layout) / "destination"
+
+
 def own_series(layout: Layout) -> str:
     """Return how the names of this data directory's archives begin. A restored or copied directory gets another."""
     if not (file := layout.run / "owner-id").exists():

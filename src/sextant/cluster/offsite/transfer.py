@@ -1,17 +1,19 @@
-"""Sending a backup to a bucket or an encrypted file, and fetching it from there.
+"""Sending a backup to a bucket, a pipe or an encrypted file, and fetching it from there.
 
 The archive is verified, encrypted and sent while it is written, so nothing unencrypted reaches the destination.
 """
 
+import io
 import itertools
 import os
 import shutil
 from collections.abc import Callable, Generator, Iterable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import IO, Any
 
+from sextant.cluster._capture import streams
 from sextant.cluster.layout import Layout
 from sextant.cluster.offsite import encryption
 from sextant.cluster.offsite._streaming import producing
@@ -21,9 +23,11 @@ from sextant.cluster.offsite.locations import (
     ENCRYPTED_SUFFIX,
     NumberedName,
     S3Location,
+    destination_link,
     own_series,
     staging_directory,
 )
+from sextant.cluster.supervision.archives import is_compressed
 from sextant.foundation._reporting import report_status, report_transfer, report_warning
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import LockFile, make_dir
@@ -53,11 +57,40 @@ def staging(layout: Layout) -> Iterator[Path]:
 def write_encrypted(layout: Layout, save: Save, name: str, file: IO[bytes], recipients: list[Any]) -> None:
     """Write an encrypted backup to ``file``, which is to be called ``name``."""
     with (
-        staging(layout) as directory,
+        _staging_for(layout, file) as directory,
         producing(save, directory / _staged_name(name)) as archive,
         closing(encryption.encrypted(archive.path, recipients, PART_BYTES)) as pieces,
     ):
         file.writelines(pieces)
+
+
+def write_stream(layout: Layout, save: Save, target: Path) -> None:
+    """Write an unencrypted archive to a pipe or a device. The name decides on gzip."""
+    name = "backup.tar.gz" if is_compressed(target) else "backup.tar"
+    with (
+        streams.writer(target) as file,
+        _staging_for(layout, file) as directory,
+        producing(save, directory / name) as archive,
+        archive.path.open("rb") as source,
+    ):
+        shutil.copyfileobj(source, file)
+
+
+@contextmanager
+def _staging_for(layout: Layout, file: IO[bytes]) -> Iterator[Path]:
+    """Like ``staging``, and tell the backup, which may be another process, where its archive ends up."""
+    with staging(layout) as directory:
+        with suppress(io.UnsupportedOperation, AttributeError):  # a caller's own writer
+            destination_link(layout).symlink_to(Path(f"/proc/self/fd/{file.fileno()}").readlink())
+        yield directory
+
+
+def spool(source: Path, directory: Path) -> Path:
+    """Copy a stream to a file in ``directory``: an archive is checked to its end before any of it is extracted."""
+    archive = directory / "piped-archive"
+    with streams.reader(source) as file:
+        _write(archive, iter(partial(file.read, PART_BYTES), b""))
+    return archive
 
 
 def upload(

@@ -36,6 +36,9 @@ class _Digesting(io.RawIOBase):
         self._file = file
         self.digest = xxhash.xxh3_64()
 
+    def fileno(self) -> int:
+        return self._file.fileno()
+
     def write(self, data: Any) -> int:
         self.digest.update(data)
         return self._file.write(data)

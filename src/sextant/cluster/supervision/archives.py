@@ -9,6 +9,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO
 
+from sextant.cluster._capture import streams
 from sextant.cluster._capture.errors import BackupError
 from sextant.cluster._capture.extracting import IMAGE_BLOBS, extract, require_inside
 from sextant.cluster._capture.manifest import MANIFEST, ORIGIN, VERSION, Manifest, parse_manifest
@@ -48,7 +49,14 @@ def is_compressed(archive: Path) -> bool:
 
 @contextmanager
 def replacing(archive: Path) -> Iterator[IO[bytes]]:
-    """Yield a file that only its owner can read. It becomes ``archive``, durably, unless the block raises."""
+    """Yield a file that only its owner can read. It becomes ``archive``, durably, unless the block raises.
+
+    A pipe or a device is written to instead.
+    """
+    if streams.is_stream(archive):
+        with streams.writer(archive) as stream:
+            yield stream
+        return
     temporary = archive.with_name(f".{archive.name}.part")
     try:
         temporary.unlink(missing_ok=True)  # an existing file would keep its owner and mode

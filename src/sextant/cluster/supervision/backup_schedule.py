@@ -219,6 +219,8 @@ async def _write_if_due(layout: Layout, schedule: Schedule, now: float) -> None:
     # in threads, since the directory may be on a file server that hangs
     await asyncio.to_thread(_require_mounted, layout, schedule, directory)
     found = await asyncio.to_thread(_archives, directory, series)
+    listed = await asyncio.to_thread(directory.stat)
+    await asyncio.to_thread(_compare_with_record, layout, directory, found)
     names = {one.path: NumberedName(series, one.number, one.time) for one in found}
     if warning := leave_shared_series(layout, names.values(), now):
         logger.warning("%s", warning)
@@ -239,7 +241,9 @@ async def _write_if_due(layout: Layout, schedule: Schedule, now: float) -> None:
         name = NumberedName(series, 1, now)
     try:
         note_archive(layout, name)
-        await _back_up(layout, directory / name.text(is_encrypted=bool(schedule.recipients)), floor)
+        archive = directory / name.text(is_encrypted=bool(schedule.recipients))
+        await _back_up(layout, archive, floor)
+        await asyncio.to_thread(_require_same_disk, archive, listed, found)
     except (SextantError, OSError):
         await asyncio.to_thread(_release, directory, series)
         raise
@@ -278,6 +282,23 @@ def _require_mounted(layout: Layout, schedule: Schedule, directory: Path) -> Non
     # an earlier release took a leading ~ for the name of a folder
     if was_used and not (is_inside or directory.exists() or (layout.root / schedule.directory).exists()):
         raise SextantError(f"{directory} has held backups, and is missing: mount its disk, or create it again")
+
+
+def _require_same_disk(archive: Path, listed: os.stat_result, earlier: list[_Archive]) -> None:
+    """Raise if the directory's disk went during the backup. An archive in the bare mount point would hide that."""
+    if not (os.path.samestat(archive.parent.stat(), listed) or any(one.path.exists() for one in earlier)):
+        archive.unlink(missing_ok=True)
+        raise SextantError(f"the disk of {archive.parent} has gone meanwhile: mount it")
+
+
+def _compare_with_record(layout: Layout, directory: Path, found: list[_Archive]) -> None:
+    """Raise if the directory's archives have vanished. Record those that are there: an earlier release has not."""
+    from sextant.cluster._capture import last_backup  # a supervisor without a schedule does not load it
+
+    if found:
+        last_backup.note_files(layout, directory, [archive.path.name for archive in found])
+    else:
+        last_backup.require_archives(layout, directory)
 
 
 async def _is_sound(layout: Layout, archive: Path) -> bool:

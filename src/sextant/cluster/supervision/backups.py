@@ -4,6 +4,7 @@ Files created by rootless containers belong to subordinate ids, so the command r
 to access them.
 """
 
+import io
 import os
 import shutil
 import signal
@@ -18,15 +19,20 @@ from typing import IO, Literal
 import msgspec
 
 from sextant.cluster import live_backup
-from sextant.cluster._capture.consistency import note_inconsistent, warn_of_inconsistent
+from sextant.cluster._capture import last_backup, streams
+from sextant.cluster._capture.completeness import unusable_keys, warn_of_losses
+from sextant.cluster._capture.consistency import note_inconsistent, warn_of_inconsistent, warn_of_omitted
 from sextant.cluster._capture.copying import SPARE_BYTES
 from sextant.cluster._capture.disks import DiskWatch, require_present, require_targets, volume_places
 from sextant.cluster._capture.extracting import drop_linked_volumes, require_no_data_at, require_room_for
 from sextant.cluster._capture.index import Index
+from sextant.cluster._capture.links import unsaved_targets
 from sextant.cluster._capture.manifest import WITHDRAWING_VERSION
 from sextant.cluster._capture.named_files import named_files
 from sextant.cluster._capture.procedure import STAGING, Request, capture
 from sextant.cluster._capture.sinks import ArchiveSink
+from sextant.cluster._keys.encrypted_objects import lacking_keys, missing_configuration
+from sextant.cluster._keys.essentials import ENCRYPTION
 from sextant.cluster._stores import record_restored
 from sextant.cluster.defaults.config_files import relocate_telemetry
 from sextant.cluster.ha.founding import REVISION_BUMP, export_running, export_stopped
@@ -34,7 +40,7 @@ from sextant.cluster.ha.member import member_file
 from sextant.cluster.invocation import forget_advice, to_type
 from sextant.cluster.layout import RESTORE_SCRATCH, Layout
 from sextant.cluster.nodes.members import stored_nodes
-from sextant.cluster.offsite.locations import staging_directory
+from sextant.cluster.offsite.locations import destination_link, staging_directory
 from sextant.cluster.settings import ClusterSettings, load_settings, require_restore_finished, supervisor_pid
 from sextant.cluster.supervision import archives
 from sextant.cluster.supervision._forgetting import delete_cluster
@@ -46,7 +52,7 @@ from sextant.cluster.supervision.orphans import leftovers
 from sextant.cluster.supervision.snapshot_lock import locked
 from sextant.cluster.systems import systems
 from sextant.foundation._children.blocking import run_blocking
-from sextant.foundation._inventory import Inventory
+from sextant.foundation._inventory import Inventory, is_empty
 from sextant.foundation._reporting import report_progress, report_warning
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.files import LockFile, fsync_dir, write_atomic
@@ -149,6 +155,11 @@ def save(layout: Layout, archive: Path, *, read_back: bool = False) -> None:
     It is written atomically, and only its owner can read it. With ``read_back``, it gets its name only once verified.
     """
     require_cluster(layout)
+    is_file = not streams.is_stream(archive)
+    if is_file:
+        last_backup.require_same_disk(layout, archive.absolute().parent)
+    elif read_back:
+        raise BackupError(f"{archive} is no regular file, so it cannot be read back")
     is_running = supervisor_pid(layout) is not None
     # a running cluster's backup has a lock of its own, which does not hold up snapshots
     lock = nullcontext() if is_running else locked(layout)
@@ -157,6 +168,8 @@ def save(layout: Layout, archive: Path, *, read_back: bool = False) -> None:
         if read_back:
             with _scratch(layout, is_running=is_running) as scratch:
                 verify_written(file, archive, scratch)
+    if is_file:
+        last_backup.note_files(layout, archive.absolute().parent, [archive.name])
 
 
 def _opened(layout: Layout, archive: Path) -> AbstractContextManager[IO[bytes]]:
@@ -174,45 +187,77 @@ def write_archive(layout: Layout, file: IO[bytes], *, compress: bool) -> None:
     if is_on_outside_etcd(layout):
         report_warning("the objects are in etcd, not in this backup: use 'sextant store snapshot save'")
     is_running = supervisor_pid(layout) is not None
-    paths = _backed_up_paths(layout, is_running=is_running)
+    for key in unusable_keys(layout):
+        raise BackupError(f"{layout.root} lacks {key}: put the files back from a backup or another control plane")
+    paths, omitted = _backed_up_paths(layout, is_running=is_running)
+    left_out = last_backup.own_archives(layout, _destination_of(layout, file))
     version = WITHDRAWING_VERSION if is_running else archives.VERSION
     manifest = archives.Manifest(version, created=SystemClock().now(), origin=str(layout.root))
     with (
         _scratch(layout, is_running=is_running) as scratch,
         _staging(layout, scratch) if is_running else nullcontext(scratch) as staging,
         archives.writing(file, manifest, compress=compress) as tar,
+        last_backup.compared(layout, paths),
     ):
         store = partial(steady_store, layout, is_running=is_running)
         floor = _staging_floor(layout, staging) if is_running else 0
-        outcome = capture(Request(layout, paths, is_running, store, scratch, staging, floor), ArchiveSink(tar))
+        outcome = capture(
+            Request(layout, paths, is_running, store, scratch, staging, floor), ArchiveSink(tar, left_out)
+        )
+        if outcome.encrypted and not (layout.root / ENCRYPTION).exists():
+            raise BackupError(missing_configuration(layout))
+        lacking = lacking_keys(layout, outcome.encrypted)
         tar.index = Index(outcome.has_objects, outcome.volumes, outcome.inconsistent, outcome.withdrawn)
+        tar.index.omitted = [*omitted, *lacking]
+    warn_of_losses(layout)
+    warn_of_omitted(lacking)
     warn_of_inconsistent(outcome.inconsistent)
-    note_inconsistent(layout, outcome.inconsistent)
+    note_inconsistent(layout, outcome.inconsistent, lacking)
 
 
-def _backed_up_paths(layout: Layout, *, is_running: bool) -> list[str]:
+def _destination_of(layout: Layout, file: IO[bytes]) -> os.stat_result | None:
+    """Return the status of the file in which the archive ends up, if that is known."""
+    try:
+        status = os.fstat(file.fileno())
+    except (io.UnsupportedOperation, AttributeError):  # a caller's own writer
+        return None
+    link = destination_link(layout)
+    is_transfer = link.exists() and any(os.path.samestat(status, fifo.stat()) for fifo in link.parent.glob("backup.*"))
+    return link.stat() if is_transfer else status
+
+
+def _backed_up_paths(layout: Layout, *, is_running: bool) -> tuple[list[str], list[str]]:
+    """Return the paths to save, and a description of each file that the cluster uses elsewhere. Warn of those."""
     paths = kept_paths(layout)
     if is_running:  # the blocks and write-ahead log of metrics fit together only while the server is stopped
         paths[paths.index("metrics")] = _ALERT_RULES
     if (load_settings(layout) or ClusterSettings()).joined:
         paths.append(_WORKER_KUBECONFIG)
-    return [*paths, *_named_by_settings(layout, paths)]
+    included, elsewhere = _named_by_settings(layout, paths)
+    paths += included
+    for file in elsewhere:
+        report_warning(f"the settings name {file}, which is not in the backup: move it into the data directory")
+    linked = [f"{target!r}, the target of the link {link!r}" for link, target in unsaved_targets(layout, paths).items()]
+    warn_of_omitted(linked)
+    return paths, [*linked, *(f"{str(file)!r}, which the settings name" for file in elsewhere)]
 
 
-def _named_by_settings(layout: Layout, paths: list[str]) -> list[str]:
-    """Return the user's further files in the data directory that its settings name, and warn of those elsewhere."""
+def _named_by_settings(layout: Layout, paths: list[str]) -> tuple[list[str], list[Path]]:
+    """Return the user's further files that the settings name: those in the data directory, and those elsewhere."""
     settings = [*map(layout.root.joinpath, (*paths, "mesh/config.yaml")), *layout.root.glob("certs.d/*/hosts.toml")]
     own = [layout.root / name for name in (*paths, *KNOWN) if name in paths or name not in _SHARED_WITH_THE_USER]
-    included = []
+    included, elsewhere = [], []
     for file in sorted(named_files(settings)):
         name = os.path.relpath(file, layout.root)
         if any(map(file.is_relative_to, own)):
             continue
-        if file.resolve() == layout.root.resolve() / name:
+        is_followed = Path(name).parts[0] not in _SHARED_WITH_THE_USER  # a confined system can make links there
+        place = file.parent.resolve() / file.name if is_followed else file.resolve()
+        if place == layout.root.resolve() / name:
             included.append(name)
         else:
-            report_warning(f"the settings name {file}, which is not in the backup: move it into the data directory")
-    return included
+            elsewhere.append(file)
+    return included, elsewhere
 
 
 def kept_paths(layout: Layout) -> list[str]:
@@ -313,10 +358,13 @@ def restore(layout: Layout, archive: Path) -> None:
         _make_durable(layout, members)
         _bump_revision(layout)
         record_restored(layout)
+        last_backup.forget_contents(layout)
         _expect_volumes(layout, absent)
         watch.require_same()
         layout.restore_journal.unlink()
         fsync_dir(layout.root)
+    warn_of_losses(layout)
+    warn_of_omitted(unusable_keys(layout))
     if not manifest.has_volumes:
         report_warning(f"{archive} has no volumes, since it was saved with --state-only")
 
@@ -351,7 +399,7 @@ def require_vacant(layout: Layout) -> None:
 
 def _is_occupied(layout: Layout) -> bool:
     """Whether the directory has a store, or belongs to a machine whose objects are elsewhere, such as a worker."""
-    if layout.store.exists() and any(layout.store.iterdir()):
+    if layout.store.exists() and not is_empty(layout.store):
         return True
     try:
         settings = load_settings(layout) or ClusterSettings()
@@ -373,7 +421,7 @@ def _empty_disks(layout: Layout, members: list[tarfile.TarInfo]) -> dict[Path, P
     """Return the linked disks that a restore may fill. It overwrites nothing outside the data directory."""
     root, disks = layout.root.resolve(), {}
     for link, target in _linked_disks(layout).items():
-        if all(path.name == "lost+found" for path in target.iterdir()):
+        if is_empty(target):
             disks[link] = target
         elif any(member.name.startswith(f"{link.relative_to(root)}/") for member in members):
             raise BackupError(f"{link} is a link to {target}, which is not empty: empty it, or remove the link")
@@ -398,7 +446,8 @@ def _undo_unfinished(layout: Layout) -> None:
         delete_path(root / name)
     if root / layout.store.name not in disks:
         for path in layout.store.glob("*"):  # it was empty, and opening it has added files that the journal lacks
-            delete_path(path)
+            if path.name != "lost+found":
+                delete_path(path)
 
 
 def _write_journal(layout: Layout, members: list[tarfile.TarInfo]) -> None:

@@ -29,6 +29,7 @@ from sextant.apiserver.server import ApiServer, ApiServerConfig
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
 from sextant.cluster._images_in_use import answer_registry
+from sextant.cluster._keys.encrypted_objects import require_configuration
 from sextant.cluster._optional_files import ignored_if_invalid
 from sextant.cluster._stores import record_stores, require_stores, store_inventory
 from sextant.cluster.bundled.parts import CLUSTER_DNS, INGRESS, LOCAL_STORAGE, METRICS_SERVER, SERVICE_LB
@@ -184,6 +185,7 @@ def _with_bundled_parts(features: FeaturesConfig, layout: Layout, settings: Clus
     systems = {system.name for system in chosen(settings)} | set(settings.displaced)
 
     async def on_assembled(server: ApiServer, definitions: CRDController) -> None:
+        await require_configuration(layout, server.engine)
         await take_local_names(server, layout, settings)
         TelemetryRoute(server, explorer_socket(layout)).install()
         if settings.advertise_address or server.config.shared_store:

@@ -77,6 +77,7 @@ def running_monitors(parent: Path) -> Iterator[tuple[int, Path]]:
 
     A standalone monitor is recognised by its command line, a forked one by its process name.
     """
+    parents = (parent, parent.resolve())
     for process in Path("/proc").glob("[0-9]*"):
         try:
             words = os.fsdecode((process / "cmdline").read_bytes()).split("\0")
@@ -85,9 +86,9 @@ def running_monitors(parent: Path) -> Iterator[tuple[int, Path]]:
             name = (process / "comm").read_text().strip()
         except OSError:
             continue  # it has just ended
-        if Path(words[5]).parent == parent:
+        if Path(words[5]).parent in parents:
             yield int(process.name), Path(words[5])
-        elif Path(words[6]) == parent and name.startswith("pod"):
+        elif Path(words[6]) in parents and name.startswith("pod"):
             yield int(process.name), next(parent.glob(f"{name[3:]}*"), parent / name)
 
 

@@ -1,0 +1,54 @@
+"""Checking that a cluster has the keys of the objects that are encrypted at rest. The store says which it needs."""
+
+from collections.abc import Iterable
+
+from sextant.apiserver.persistence.backend import Backend
+from sextant.apiserver.persistence.ciphers import ENCRYPTED, Cipher, read_encryption_config
+from sextant.cluster._keys.essentials import ENCRYPTION
+from sextant.cluster.layout import Layout
+from sextant.foundation.errors import SextantError
+from sextant.store.engine import KeyValue, RangeRequest
+
+_SECRETS, _SECRETS_END = b"/registry/secrets/", b"/registry/secrets0"
+_PAGE = 100
+
+
+def encrypted_among(pairs: Iterable[KeyValue]) -> list[KeyValue]:
+    return [pair for pair in pairs if pair.value.startswith(ENCRYPTED)]
+
+
+def lacking_keys(layout: Layout, encrypted: list[KeyValue]) -> list[str]:
+    """Describe each key that one of these objects needs and ``encryption.yaml`` lacks. Raises if that is invalid."""
+    file = layout.root / ENCRYPTION
+    entries = read_encryption_config(file).resources if encrypted and file.exists() else []
+    ciphers = [cipher for entry in entries for provider in entry.providers for cipher in provider.ciphers()]
+    examples: dict[str, str] = {}
+    for pair in encrypted:
+        if not any(_opens(cipher, pair) for cipher in ciphers):
+            name = pair.value.partition(b":v1:")[2].partition(b":")[0]
+            examples.setdefault(name.decode(errors="replace"), pair.key.decode(errors="replace"))
+    return [f"the key {name!r} of {ENCRYPTION}, which {example!r} needs" for name, example in examples.items()]
+
+
+def _opens(cipher: Cipher, pair: KeyValue) -> bool:
+    if not pair.value.startswith(cipher.prefix):
+        return False
+    return cipher.open(pair.value.removeprefix(cipher.prefix), pair.key) is not None
+
+
+def missing_configuration(layout: Layout) -> str:
+    return (
+        f"{layout.root / ENCRYPTION} is missing, and the store has objects that are encrypted with its keys. "
+        "Put it back from a backup or another control plane; to go on without these objects, write a new one"
+    )
+
+
+async def require_configuration(layout: Layout, store: Backend) -> None:
+    """Raise if ``encryption.yaml`` has gone while Secrets need it. New Secrets would be stored unencrypted."""
+    if (layout.root / ENCRYPTION).exists():
+        return
+    start = _SECRETS
+    while page := (await store.range(RangeRequest(start, _SECRETS_END, limit=_PAGE))).kvs:
+        if encrypted_among(page):
+            raise SextantError(missing_configuration(layout))
+        start = page[-1].key + b"\0"
