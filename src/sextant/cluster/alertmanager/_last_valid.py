@@ -122,6 +122,7 @@ def _with_templates(configuration: bytes, patterns: list[str]) -> bytes:
     if not _template_patterns(configuration):
         return configuration
     document = yaml.compose(configuration, yaml.SafeLoader)
+    assert document is not None, "it has templates"
     replacement = yaml.compose(yamlio.dump(patterns), yaml.SafeLoader)
     document.value = [(key, replacement if key.value == "templates" else value) for key, value in document.value]
     return str(yaml.serialize(document)).encode()

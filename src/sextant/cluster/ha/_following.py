@@ -129,6 +129,8 @@ async def lift_abandoned_fence(layout: Layout) -> None:
     """Lift the fence of a restore that was killed before its commit. One that still runs holds the lock."""
     if not _fence_note(layout).exists():
         return
+    if await peers_in_new_cluster(layout, require_member(layout)):  # a reset there has replaced this cluster
+        return
     with contextlib.suppress(BlockingIOError), locked(layout, waits=False):
         if _fence_note(layout).exists() and await _lift_fence(layout, require_member(layout)):
             logger.warning("a restore was interrupted: nothing is restored, and the cluster takes writes again")
