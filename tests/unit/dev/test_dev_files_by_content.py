@@ -4,6 +4,7 @@ import pytest
 
 from sextant.dev._credentials import withheld_files
 from sextant.dev.manifests import input_files
+from sextant.images.building.run_inputs import may_consume
 from tests.support.gitops_sources import write_tree
 
 KEY = "-----BEGIN OPENSSH PRIVATE KEY-----\nabcd\n-----END OPENSSH PRIVATE KEY-----\n"
@@ -37,3 +38,8 @@ def test_secrets_stay_out_of_an_image_under_any_name(tmp_path):
 def test_a_file_that_manifests_beside_the_sources_name_is_watched(tmp_path, manifests):
     write_tree(tmp_path, manifests | {"conf/app.properties": "a=1", "app.py": ""})
     assert set(input_files(tmp_path, tmp_path)) == {tmp_path / name for name in (*manifests, "conf/app.properties")}
+
+
+def test_a_requirements_file_may_include_one_of_any_name():
+    assert may_consume("pip install -r deps/dev.txt", "/app/deps/base.txt")
+    assert not may_consume("pip install flask", "/app/deps/base.txt")

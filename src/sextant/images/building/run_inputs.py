@@ -32,6 +32,7 @@ _HOOK_WITHOUT_SOURCES = re.compile(
     r"|nux[ti] prepare|(svelte-kit|astro) sync|playwright install|opencollective\S*|git|echo|true|exit|cd|test)( .*)?"
 )
 _RUNS_HOOKS = re.compile(r"(npm|pnpm|yarn)\b(?! cache| global|.* (-g|--global|--ignore-scripts)( |$))")
+_READS_REQUIREMENTS = re.compile(r"pip3? install.* (-r|--requirement)")
 _THROUGH_COREPACK = re.compile(r"^corepack (npm|pnpm|yarn)(@\S+)?")
 
 
@@ -65,6 +66,7 @@ def may_consume(script: str, path: str, *, has_hooks: bool = False) -> bool:
             if (
                 is_dependency_file(path)
                 or posixpath.basename(path) in command
+                or (path.endswith(".txt") and _READS_REQUIREMENTS.search(command))  # one may include another
                 or (has_hooks and _RUNS_HOOKS.search(command))
             ):
                 return True
