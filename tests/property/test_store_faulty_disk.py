@@ -18,7 +18,7 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.component import Status
 from sextant.foundation.errors import SextantError
 from sextant.foundation.lifecycle import StandaloneHost
-from sextant.store.disk import appender, wal
+from sextant.store.disk import appender, defragmentation, wal
 from sextant.store.disk.wal import Durability, FileOptions
 from sextant.store.embedded import EngineOptions
 from sextant.store.engine import Alarm, DeleteRangeRequest, PutRequest, RangeRequest, StoreError, TxnRequest
@@ -29,6 +29,7 @@ from sextant.testing.faulty_disk import Fault, FaultKind, FaultyDisk
 from sextant.testing.linearizability import Call, check_history
 from sextant.testing.power_loss import PowerLoss, Step, Survival
 from tests.support.effort import LONG
+from tests.support.overflow_rows import DELETE_MANY, MANY_KEYS, overflow_segments, put_many
 
 EVERY_POINT = LONG
 
@@ -62,6 +63,9 @@ class Run:
 
 class Driver:
     """Sends requests that may fail, and goes on."""
+
+    rooms = (700, 5600)
+    survivals = (*Survival, Survival.ANY, Survival.ANY)
 
     def __init__(self, engine, run, disk):
         self.engine, self.run, self.disk = engine, run, disk
@@ -120,20 +124,47 @@ class Driver:
             await self.engine.defragment()
 
 
-async def lives(directory, disk, run):
+class LargeDriver(Driver):
+    """Sets thousands of keys at once in the first life, deletes them in the second, and has their files rewritten."""
+
+    rooms = (70_000, 280_000)
+    survivals = tuple(Survival)
+
+    async def work(self, life):
+        await self.send(PutRequest(b"a", b"%d" % life))
+        large = put_many(b"v") if life == 0 else DELETE_MANY
+        await asyncio.gather(self.send(large), self.send(PutRequest(b"b", b"%d" % life)))
+        await self.send(PutRequest(MANY_KEYS[-2], b"replaces an overflow row"))
+        for number in range(3):
+            await self.send(PutRequest(b"c", b"%d.%d" % (life, number)))
+        await self.upkeep()
+
+
+LARGE = pytest.param(LargeDriver, id="large", marks=pytest.mark.long)
+
+
+@pytest.fixture(params=[pytest.param(Driver, id="small"), LARGE])
+def workload(request, monkeypatch, _small_log_files):
+    if request.param is LargeDriver:
+        # a few steps to rewrite a large revision, not hundreds
+        monkeypatch.setattr(defragmentation, "BATCH_BYTES", 70_000)
+    return request.param
+
+
+async def lives(directory, disk, run, workload):
     """Let the store live twice; a life may end by its own refusal.
 
     In the first one there is so little room that the thread writes and files grow, in the second the system writes by
     itself.
     """
-    for life, room in enumerate((700, 5600)):
+    for life, room in enumerate(workload.rooms):
         appender.ROOM_BYTES = room
         engine = local_engine(directory, SystemClock(), OPTIONS)
         try:
             async with StandaloneHost("store") as host:
                 await engine.start(host)
                 try:
-                    await Driver(engine, run, disk).work(life)
+                    await workload(engine, run, disk).work(life)
                 finally:
                     await engine.stop()
         except (CorruptLogError, OSError, SextantError) as exc:
@@ -178,18 +209,18 @@ def write_image(directory, image):
         (directory / name).write_bytes(content)
 
 
-async def recorded_run(tmp_path, fault=None):
+async def recorded_run(tmp_path, workload, fault=None):
     run = Run()
     directory = tmp_path / "faulty"
     with FaultyDisk(directory, fault) as disk:
         async with asyncio.timeout(30):
-            await lives(directory, disk, run)
+            await lives(directory, disk, run, workload)
     return run, disk, directory
 
 
-async def test_power_may_fail_at_any_point(tmp_path):
+async def test_power_may_fail_at_any_point(tmp_path, workload):
     """At every step of a sound disk, with nothing, everything or anything of what was not synced."""
-    run, disk, directory = await recorded_run(tmp_path)
+    run, disk, directory = await recorded_run(tmp_path, workload)
     assert run.refusals == []
     assert all(call.response is not None for call in run.calls)
     await read_and_judge(directory, run.calls, run.ticks)
@@ -198,13 +229,16 @@ async def test_power_may_fail_at_any_point(tmp_path):
     assert {step.step for step in disk.trace} >= set(Step) - {Step.FAILED_SYNC}
     rng = random.Random(5)
     cuts = range(steps + 1) if EVERY_POINT else sorted(rng.sample(range(steps + 1), 60))
-    images = 0
+    images = with_overflow = with_rewritten_overflow = 0
     for cut in cuts:
-        for survival in (*Survival, Survival.ANY, Survival.ANY) if EVERY_POINT else rng.choices(list(Survival), k=2):
+        for survival in workload.survivals if EVERY_POINT else rng.choices(list(Survival), k=2):
             image = PowerLoss(disk.trace[:cut], rng, survival).image()
             place = tmp_path / f"image-{images}"
             write_image(place, image)
             images += 1
+            headers = overflow_segments(place)
+            with_overflow += bool(headers)
+            with_rewritten_overflow += any(header.end for header in headers)
             try:
                 await read_and_judge(place, list(known_at(run, cut)), run.ticks)
             except BaseException as exc:
@@ -212,15 +246,18 @@ async def test_power_may_fail_at_any_point(tmp_path):
                 raise
             for path in place.iterdir():
                 path.unlink()
-    sys.stdout.write(f"{images} images at {len(cuts)} of {steps} steps\n")
+    sys.stdout.write(f"{images} images at {len(cuts)} of {steps} steps, {with_overflow} with a segment of version 2\n")
+    if workload is LargeDriver:
+        assert with_overflow > with_rewritten_overflow > 0
 
 
 @pytest.mark.long
-async def test_power_may_fail_again(tmp_path):
+async def test_power_may_fail_again(tmp_path, workload):
     """Soon after the store was opened with the files that a first power loss had left."""
-    first, disk, _ = await recorded_run(tmp_path)
+    first, disk, _ = await recorded_run(tmp_path, workload)
     rng = random.Random(7)
-    for number in range(400 if EVERY_POINT else 25):
+    long_rounds = 100 if workload is LargeDriver else 400
+    for number in range(long_rounds if EVERY_POINT else 25):
         cut = rng.randint(0, len(disk.trace))
         files = PowerLoss(disk.trace[:cut], rng).image()
         write_image(tmp_path / f"{number}", files)
@@ -282,13 +319,15 @@ async def test_relaxed_durability_loses_the_newest_writes_alone(tmp_path):
     assert lost
 
 
-def fault_points(total):
+def fault_points(total, workload):
     kinds = list(FaultKind)
-    if EVERY_POINT:
+    if EVERY_POINT and workload is Driver:
         points = range(1, total + 1)
         return [Fault(at, kind, lasting) for at in points for kind in kinds for lasting in (False, True)]
     rng = random.Random(9)
-    return [Fault(at, rng.choice(kinds), rng.random() < 0.3) for at in sorted(rng.sample(range(1, total + 1), 40))]
+    # a run with large revisions is slow, so each of its operations meets one fault at most
+    points = rng.sample(range(1, total + 1), total if EVERY_POINT else 40)
+    return [Fault(at, rng.choice(kinds), rng.random() < 0.3) for at in sorted(points)]
 
 
 async def ready(host):
@@ -334,20 +373,20 @@ CLEAR = re.compile(
 )
 
 
-@pytest.mark.ci
-async def test_any_operation_may_fail(tmp_path):
+@pytest.mark.parametrize("workload", [pytest.param(Driver, id="small", marks=pytest.mark.ci), LARGE], indirect=True)
+async def test_any_operation_may_fail(tmp_path, workload):
     """EIO, ENOSPC or a short write at every operation, once or for ever; then the disk recovers or power fails."""
     (tmp_path / "count").mkdir()
-    _, disk, _ = await recorded_run(tmp_path / "count")
+    _, disk, _ = await recorded_run(tmp_path / "count", workload)
     rng = random.Random(6)
-    points = fault_points(disk.operations)
+    points = fault_points(disk.operations, workload)
     refused = failed = 0
     refusals = Counter()
     for point, fault in enumerate(points):
         scratch = tmp_path / f"{point}"
         scratch.mkdir()
         try:
-            run, disk, directory = await recorded_run(scratch, fault)
+            run, disk, directory = await recorded_run(scratch, workload, fault)
             assert disk.faults_hit or fault.is_lasting or fault.at > disk.operations
             for refusal in run.refusals:
                 assert CLEAR.search(refusal), refusal

@@ -27,12 +27,15 @@ from sextant.store.engine import (
     SortOrder,
     SortTarget,
     TxnRequest,
+    TxnResponse,
 )
 from sextant.testing.gateway_client import GatewayClient, RequestRefusedError, UnknownOutcomeError
 from sextant.testing.linearizability import Call, NotLinearizableError, check_history
 from sextant.testing.store_model import Model
 from sextant.wire.http.client import HttpClient
 from tests.support.effort import scaled
+from tests.support.overflow_rows import DELETE_MANY, READ_AT_OVERFLOW, overflow_segments, put_many
+from tests.support.waits import until
 
 SECONDS = scaled(6)
 CLIENTS = 8
@@ -86,6 +89,14 @@ class Server:
         self.kills += 1
 
 
+def with_nested_revisions(response):
+    """Give a nested transaction its last operation's revision, as the model does. etcd's protocol leaves it out."""
+    if not isinstance(response, TxnResponse):
+        return response
+    inner = [with_nested_revisions(one) for one in response.responses]
+    return replace(response, revision=response.revision or inner[-1].revision, responses=inner)
+
+
 class Clients:
     """Clients that note what they called and what they were told, on one counter."""
 
@@ -95,6 +106,7 @@ class Clients:
         self.clock = SystemClock()
         self.calls = []
         self.ticks = 0
+        self.large_revisions = 0
         self.is_running = True
 
     def tick(self):
@@ -105,7 +117,7 @@ class Clients:
         call = Call(request, self.tick())
         self.calls.append(call)
         try:
-            call.response = await self.server.client.send(request)
+            call.response = with_nested_revisions(await self.server.client.send(request))
         except UnknownOutcomeError:
             await self.clock.sleep(0.05)
             return None
@@ -132,11 +144,24 @@ class Clients:
             number += 1
             await self.step(b"%d.%d" % (name, number))
 
+    async def run_large(self):
+        """Set and delete thousands of keys at once, now and then, and count the acknowledged revisions."""
+        while self.is_running:
+            if await self.send(put_many(b"%d" % self.ticks)):
+                self.large_revisions += 1
+            await self.send(READ_AT_OVERFLOW)
+            deletion = await self.send(DELETE_MANY)
+            if deletion and deletion.deleted:
+                self.large_revisions += 1
+            await self.clock.sleep(LIFE_SECONDS * self.rng.random())
+
     async def step(self, value):
         key, other = self.rng.sample(KEYS, 2)
         kind = self.rng.random()
         if kind < 0.3:
             await self.send(PutRequest(key, value, prev_kv=self.rng.random() < 0.5))
+        elif kind < 0.35:
+            await self.send(READ_AT_OVERFLOW)
         elif kind < 0.5:
             await self.send(RangeRequest(key, serializable=self.rng.random() < 0.2))
         elif kind < 0.6:
@@ -169,6 +194,8 @@ async def test_killed_and_restarted_servers_stay_linearizable(tmp_path):
         async with asyncio.TaskGroup() as tasks:
             for name in range(CLIENTS):
                 tasks.create_task(clients.run(name))
+            tasks.create_task(clients.run_large())
+            await until(lambda: clients.large_revisions >= 2)
             while clock.monotonic() < deadline or server.kills < 3 or clients.answered() <= 5 * SECONDS:
                 await clock.sleep(LIFE_SECONDS * clients.rng.uniform(0.3, 1.3))
                 await server.kill()
@@ -179,7 +206,8 @@ async def test_killed_and_restarted_servers_stay_linearizable(tmp_path):
     finally:
         await server.kill()
     verdict = check_history(clients.calls)
-    sys.stdout.write(f"{server.kills} kills, {verdict}\n")
+    sys.stdout.write(f"{server.kills} kills, {clients.large_revisions} large revisions acknowledged, {verdict}\n")
+    assert overflow_segments(server.directory)
     assert verdict.answered > 5 * SECONDS
     assert server.kills >= 3
     assert verdict.unknown_that_happened + verdict.unknown_that_did_not >= server.kills
