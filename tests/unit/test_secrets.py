@@ -278,3 +278,8 @@ def test_the_console_hides_at_least_the_same_variables():
     for constant, cases in {"NAME": SECRET_NAMES.split(), "VALUE": urls}.items():
         pattern = re.search(rf"CREDENTIAL_{constant} =\s+/(.*)/i;", script)[1]
         assert [case for case in cases if not re.search(pattern, case, re.IGNORECASE)] == []
+
+
+def test_a_report_keeps_certificates():
+    body = "Zq8XKabcd12RT4bWQmLP0"
+    assert body in reported(ca=f"-----BEGIN CERTIFICATE-----\n{body}\n-----END CERTIFICATE-----\n")

@@ -1,5 +1,6 @@
 """The state of a test cluster after its command: a summary for the terminal, and the files of ``--report``."""
 
+import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -30,6 +31,7 @@ else:  # every envtest suite waits for a summary, and that of an API server alon
 
 LAST_EVENTS = 15
 _REDACTED = "REDACTED"
+_CERTIFICATES = re.compile(r"(-----BEGIN CERTIFICATE-----[^-]++-----END CERTIFICATE-----\s*+)+")
 _NOT_DIAGNOSED = "Under --api-only, objects that nothing acts on are expected, so only --report diagnoses the cluster."
 
 
@@ -109,6 +111,6 @@ def _without_secrets(value: Any, name: str = "") -> Any:
             if value.get("kind") == "Secret" and isinstance(value.get(section), dict):  # also in a custom resource
                 copied[section] = dict.fromkeys(value[section], _REDACTED)
         return copied
-    if not isinstance(value, str) or name == "name":
+    if not isinstance(value, str) or name in ("name", "caBundle") or _CERTIFICATES.fullmatch(value):
         return value
     return _REDACTED if is_secret_name(name) else mask_secrets(value)
