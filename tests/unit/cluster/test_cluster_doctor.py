@@ -7,7 +7,8 @@ import sys
 import pytest
 
 from sextant.cli.commands.doctor import doctor
-from sextant.cluster._doctor import containers, fixes, privileges
+from sextant.cluster import _privileges
+from sextant.cluster._doctor import containers, fixes
 from sextant.cluster._doctor.findings import Finding
 from sextant.cluster.supervision import apt, preflight, systemd
 from sextant.foundation._platform.packages import install_hint
@@ -126,7 +127,7 @@ def test_remedies_suit_the_distribution(monkeypatch, release, hint):
 
 def test_root_with_dockers_default_capabilities_gets_no_node(monkeypatch, capsys):
     monkeypatch.setattr(os, "geteuid", lambda: 0)
-    monkeypatch.setattr(privileges, "current_capabilities", lambda: 0xA80425FB)
+    monkeypatch.setattr(_privileges, "current_capabilities", lambda: 0xA80425FB)
     assert not preflight.can_run_node()
     assert "no node: missing CAP_SYS_ADMIN, CAP_NET_ADMIN" in capsys.readouterr().err
     assert not next(finding for finding in containers.check_containers() if finding.name == "isolation").is_well

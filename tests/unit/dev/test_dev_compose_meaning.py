@@ -49,6 +49,7 @@ def test_what_the_node_is_asked_for(tmp_path, keys, annotation, in_dev, in_compo
 def test_a_service_admits_those_of_its_project_that_share_a_network(tmp_path):
     services = "db: {image: x, networks: [back]}, api: {image: x, networks: [back, default]}, web: {image: x}"
     policy = objects_of(options_of(tmp_path, services, "networks: {back: }"))["networkpolicy/db-networks"]
+    assert policy["metadata"]["annotations"]["sextant.dev/best-effort"] == "true"
     peer, *guests = policy["spec"]["ingress"][0]["from"]
     assert [list(guest["namespaceSelector"]["matchLabels"].values()) for guest in guests] == [["shared"]] * 2
     assert "namespaceSelector" not in peer

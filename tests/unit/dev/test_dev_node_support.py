@@ -36,3 +36,12 @@ async def test_a_user_who_may_not_list_nodes_still_deploys_what_keeps_its_files(
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"containers": []}}
     (warning,) = await check_node_support(client, [pod], Layout(tmp_path))
     assert "it is not checked" in warning
+
+
+@pytest.mark.parametrize("is_loaded", [True, False])
+async def test_networks_that_cannot_be_separated_are_warned_of(tmp_path, monkeypatch, is_loaded):
+    monkeypatch.setattr("sextant.dev.node_support.is_loaded", lambda _: is_loaded)
+    metadata = {"name": "db-networks", "annotations": {docker_annotations.BEST_EFFORT: "true"}}
+    policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata}
+    warnings = await check_node_support(Mock(), [policy], Layout(tmp_path))
+    assert [text.partition(":")[0] for text in warnings] == ([] if is_loaded else ["networks are not separated"])

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from sextant.cluster._doctor import fixes, trials
 from sextant.cluster._doctor.findings import Finding
-from sextant.cluster._doctor.privileges import PRIVILEGES_REMEDY, missing_privileges
+from sextant.cluster._privileges import PRIVILEGES_REMEDY, missing_privileges
 from sextant.cluster.rootless import support
 from sextant.foundation._children.blocking import run_blocking
 from sextant.foundation._platform.packages import install_hint
@@ -96,7 +96,8 @@ def _rootless() -> Iterator[Finding]:
     usermod = support.ids_remedy()
     yield Finding("user ids", support.has_ids(), sizes, usermod, fix=fixes.Fix("Add subordinate ids", (usermod,)))
     if not support.can_make_namespaces():
-        yield Finding("user namespaces", False, "", support.namespaces_remedy(), fix=fixes.allow_user_namespaces())
+        fix = fixes.allow_user_namespaces()
+        yield Finding("user namespaces", False, "", support.namespaces_remedy() if fix else PRIVILEGES_REMEDY, fix=fix)
         return
     failure = _try("namespaces").failure if support.has_ids() and find_program("newuidmap") else ""
     remedy = "newuidmap and newgidmap must be able to gain privileges: check their modes, and NoNewPrivileges"

@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from sextant.cluster._doctor.privileges import PRIVILEGES_REMEDY, missing_privileges
+from sextant.cluster._privileges import PRIVILEGES_REMEDY, missing_privileges
 from sextant.cluster.layout import Layout
 from sextant.cluster.nodes.members import MAX_NODES
 from sextant.cluster.rootless import support

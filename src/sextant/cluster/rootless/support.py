@@ -7,8 +7,6 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-from sextant.cluster._doctor import fixes
-from sextant.cluster._doctor.privileges import PRIVILEGES_REMEDY
 from sextant.cluster.invocation import to_type
 from sextant.foundation._children.blocking import run_blocking
 from sextant.foundation._platform.packages import install_hint
@@ -100,6 +98,4 @@ def can_make_namespaces() -> bool:
 
 def namespaces_remedy() -> str:
     """Return how to lift this kernel's restriction on unprivileged user namespaces, for good."""
-    if fixes.allow_user_namespaces() is None:
-        return PRIVILEGES_REMEDY
     return f"run the commands that '{to_type('doctor', '--fix')}' shows to this user"

@@ -7,7 +7,7 @@ from pathlib import Path
 from pkgutil import resolve_name
 
 from sextant.apimachinery.validation import dns1123_subdomain
-from sextant.cluster._doctor.privileges import PRIVILEGES_REMEDY, missing_privileges
+from sextant.cluster._privileges import PRIVILEGES_REMEDY, missing_privileges
 from sextant.cluster.bundled.parts import POD_NETWORK
 from sextant.cluster.invocation import to_type
 from sextant.cluster.layout import Layout

@@ -18,6 +18,7 @@ from pathlib import Path
 import orjson
 
 from sextant.foundation._children.blocking import run_blocking
+from sextant.foundation._platform.packages import install_hint
 from sextant.foundation._temporary import work_directory
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.programs import find_program, run_program
@@ -111,7 +112,7 @@ async def build_dockerfile(
     if not builder:
         raise UnavailableError(
             f"{dockerfile.path} needs {os.environ.get(BUILDER_VARIABLE) or 'buildah, Podman or a running Docker'}: "
-            "install one, as with 'apt-get install buildah' or 'sextant up --install'"
+            f"install one, as with '{install_hint('buildah')}' or 'sextant up --install'"
         )
     context = await asyncio.to_thread(context.resolve)
     if roots and not any(map(context.is_relative_to, roots)):
