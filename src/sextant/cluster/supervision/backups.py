@@ -34,6 +34,7 @@ from sextant.cluster._capture.sinks import ArchiveSink
 from sextant.cluster._keys.encrypted_objects import lacking_keys, missing_configuration
 from sextant.cluster._keys.essentials import ENCRYPTION
 from sextant.cluster._stores import record_restored
+from sextant.cluster.defaults.alertmanager import LAST_VALID
 from sextant.cluster.defaults.config_files import relocate_telemetry
 from sextant.cluster.ha.founding import REVISION_BUMP, export_running, export_stopped
 from sextant.cluster.ha.member import member_file
@@ -103,6 +104,7 @@ KNOWN = (
     "logs",
     "telemetry",
     "alertmanager",
+    LAST_VALID,
     "history",
     "image-policies.json",
     "approvals",
