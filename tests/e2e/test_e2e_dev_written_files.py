@@ -61,7 +61,7 @@ def test_any_file_outlasts_its_container_unless_the_user_gives_it_up(cluster):
     until(lambda: project.ask(URL) == "v2 a", 120)
     project.ask(f"{URL}/add/b")
     assert project.dev("--delete", env={"SEXTANT_COPY_BACK": "partial"}).code == 0
-    assert (project.objects(), (project.folder / "b.pdf").read_text()) == ({}, "uploaded")
+    assert (project.get("deployments"), (project.folder / "b.pdf").read_text()) == ([], "uploaded")
     assert written_files.set_aside(project.folder) == [*archived, (".last", ("file", b"", 0o600))]
 
 

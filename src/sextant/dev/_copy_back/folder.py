@@ -10,7 +10,7 @@ from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 from sextant.dev._copy_back import databases
-from sextant.dev._copy_back.names import is_of_tools, is_relative
+from sextant.dev._copy_back.names import is_protected, is_relative
 from sextant.dev.errors import DevError
 from sextant.foundation._waiting import Patience
 from sextant.foundation.clock import SystemClock
@@ -32,7 +32,7 @@ class Folder:
     """The folder ``relative`` of a ``project``."""
 
     def __init__(self, project: Path, relative: str) -> None:
-        if relative != "." and (not is_relative(relative) or is_of_tools(relative)):
+        if relative != "." and (not is_relative(relative) or is_protected(relative)):
             raise DevError(f"{relative!r} is not among the project's sources")
         self._project = project
         self._relative = PurePosixPath(relative)
