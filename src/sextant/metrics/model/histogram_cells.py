@@ -144,6 +144,18 @@ class HistogramCells:
         return iter(self.objects())
 
 
+@dataclass(frozen=True, slots=True)
+class MixedCells(HistogramCells):
+    """A vector of samples of both types. Where a cell has no histogram, the sample is its item of ``floats``."""
+
+    floats: NDArray[np.float64]
+
+
+def with_floats(cells: HistogramCells, floats: NDArray[np.float64]) -> HistogramCells:
+    """Fill the empty cells of a vector, if it has any, with their items of ``floats``."""
+    return MixedCells(cells.index, cells.tables, floats) if np.count_nonzero(cells.index < 0) else cells
+
+
 def have_similar_buckets(tables: Sequence[HistogramTable], max_widening: float = _MAX_WIDENING) -> bool:
     """Whether one table for all these histograms would not consist mostly of empty buckets."""
     united_size = sum(map(len, tables)) * (FIRST_BUCKET + sum(map(len, united_buckets(tables))))

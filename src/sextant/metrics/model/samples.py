@@ -63,5 +63,5 @@ class RaggedGroup:
     table: HistogramRows | None = None
     """If given, the series are native histograms, and each value is a row number of this table or ``STALE``.
 
-    The table has the histograms in the order of the samples.
+    The table has the histograms in the order of the samples. For series that also have floats, it is ``MixedCells``.
     """

@@ -1,5 +1,6 @@
 """The PromQL engine, for instant and range queries."""
 
+from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
 import numpy as np
@@ -15,10 +16,10 @@ from sextant.metrics.promql.syntax.functions import ValueType
 from sextant.metrics.promql.syntax.parser import ParserOptions, parse
 from sextant.metrics.promql.values.annotations import Annotations
 from sextant.metrics.promql.values.frames import Frame, Grid, Ints, merged, stacked, without_reserved
-from sextant.metrics.promql.values.histogram_cells import as_objects, has_histogram
+from sextant.metrics.promql.values.histogram_cells import as_columns, has_histogram
 from sextant.metrics.promql.values.histogram_stats import selectors_of_totals
 from sextant.metrics.promql.values.label_cache import RANGE_SHARE, LabelCache, reusable
-from sextant.metrics.promql.values.result import Result, SparseResult
+from sextant.metrics.promql.values.result import Result, ResultHistograms, SparseResult
 from sextant.metrics.promql.values.source import Guard, Limits, Options, Reader
 from sextant.metrics.promql.values.sparse import SparseFrame, Vector
 from sextant.prometheus.model.histogram import Histogram
@@ -184,18 +185,13 @@ def _label_order(series: list[Labels]) -> Ints | None:
     return None if order == list(range(len(order))) else np.array(order, dtype=np.int64)
 
 
-def _by_row(frame: Vector) -> dict[int, dict[int, Histogram]]:
-    found: dict[int, dict[int, Histogram]] = {}
+def _by_row(frame: Vector) -> Mapping[int, Mapping[int, Histogram]]:
     if frame.histograms is None:
-        return found
+        return {}
     if isinstance(frame, Frame):
         cells = frame.is_histogram
         rows, columns = marked_cells(cells)
     else:
         cells = has_histogram(frame.histograms)
         rows, columns = np.arange(len(frame.labels)).repeat(frame.sample_counts)[cells], frame.columns[cells]
-    for row, column, histogram in zip(
-        rows.tolist(), columns.tolist(), as_objects(frame.histograms[cells]), strict=True
-    ):
-        found.setdefault(row, {})[column] = histogram
-    return found
+    return ResultHistograms(rows, columns, as_columns(frame.histograms[cells]))

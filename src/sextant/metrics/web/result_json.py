@@ -1,6 +1,6 @@
 """JSON encoding of query results for API v1: values are strings, and timestamps are seconds."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
 from typing import Any, Final
 
@@ -9,14 +9,18 @@ import orjson
 
 from sextant.foundation.go.floats import format_float, format_sample
 from sextant.metrics._streaming import PIECE_BYTES
+from sextant.metrics.model.histogram_cells import HistogramCells
+from sextant.metrics.model.histogram_table import COUNT, FIRST_BUCKET, SUM, ZERO_COUNT, BucketSchema, HistogramTable
 from sextant.metrics.promql import Result, ValueType
 from sextant.metrics.promql.histograms.buckets import Bucket, all_buckets, is_custom
-from sextant.metrics.promql.values.frames import Floats
+from sextant.metrics.promql.values.frames import Floats, Objects
+from sextant.metrics.promql.values.result import ResultHistograms
 from sextant.metrics.web.responses import valid_utf8
 from sextant.prometheus.model.histogram import Histogram
 
 _OPEN_LEFT, _OPEN_RIGHT, _CLOSED = 0, 1, 3
 _SERIES_PER_CHECK: Final = 16
+_NUMBERS_AT_ONCE: Final = 1 << 15
 _CACHED_STEPS: Final = 2500
 _NAMES: Final = {ValueType.VECTOR: "vector", ValueType.MATRIX: "matrix", ValueType.SCALAR: "scalar"}
 
@@ -38,13 +42,55 @@ def value_text(value: float) -> str:
 
 def histogram_document(histogram: Histogram) -> dict[str, Any]:
     """Return a native histogram's JSON form: its non-empty buckets, each with its boundary rule."""
+    document: dict[str, Any] = orjson.loads(_table_texts(HistogramTable.of([histogram]))[0])
+    return document
+
+
+def _histogram_texts(histograms: HistogramCells) -> Iterator[str]:
+    """Yield the JSON of each histogram of a vector, encoding a few at a time."""
+    size = max(_NUMBERS_AT_ONCE * len(histograms) // histograms.size, 1)
+    for start in range(0, len(histograms), size):
+        batch = histograms[start : start + size]
+        texts = np.empty(len(batch), object)
+        for cells, table in batch.parts():
+            texts[cells] = _table_texts(table)
+        yield from texts.tolist()
+
+
+def _table_texts(table: HistogramTable) -> list[str]:
+    """Return the JSON of each histogram. All are written as one text, with a line for each."""
+    first_negative = FIRST_BUCKET + len(table.positive)
+    negatives = range(table.numbers.shape[1] - 1, first_negative - 1, -1)
+    numbers = table.numbers.take([COUNT, SUM, *negatives, ZERO_COUNT, *range(FIRST_BUCKET, first_negative)], axis=1)
+    is_written = numbers != 0
+    is_written[:, :2] = True
+    is_written[:, 2 + len(negatives)] = table.numbers[:, ZERO_COUNT] > 0
+    prefixes = np.broadcast_to(_prefixes(table.schema, table.positive, table.negative), numbers.shape)[is_written]
+    pieces = [""] * (2 * len(prefixes))
+    pieces[::2], pieces[1::2] = prefixes.tolist(), value_texts(numbers[is_written])
+    lines = (line.partition('"],') for line in "".join(pieces).split("\n")[1:])
+    return [f'{totals}","buckets":[{buckets}"]]}}' if buckets else f'{totals}"}}' for totals, _, buckets in lines]
+
+
+@lru_cache(maxsize=32)
+def _prefixes(schema: BucketSchema, positive: tuple[int, ...], negative: tuple[int, ...]) -> Objects:
+    """Return the text before the count, the sum, and each bucket's count. A bucket's begins by closing another."""
+    ones = np.ones((1, FIRST_BUCKET + len(positive) + len(negative)))
+    (model,) = HistogramTable(schema, positive, negative, ones, np.zeros(1, np.uint8)).histograms()
     buckets = [
-        [_boundary_rule(histogram, bucket), *map(value_text, (bucket.lower, bucket.upper, bucket.count))]
-        for bucket in all_buckets(histogram)
-        if bucket.count
+        f'"],[{_boundary_rule(model, bucket)},"{value_text(bucket.lower)}","{value_text(bucket.upper)}","'
+        for bucket in all_buckets(model)
     ]
-    found = {"count": value_text(histogram.count), "sum": value_text(histogram.sum)}
-    return found | ({"buckets": buckets} if buckets else {})
+    return np.array(['\n{"count":"', '","sum":"', *buckets], object)
+
+
+def _histogram_points(result: Result) -> Iterator[str]:
+    """Yield the ``[timestamp, histogram]`` pairs of each series that has histograms, separated by commas."""
+    histograms = ResultHistograms.of(result.histograms)
+    times, texts = list(map(seconds, result.times.tolist())), _histogram_texts(histograms.cells)
+    for row in sorted(result.histograms):
+        columns = histograms.columns[histograms.slices.get(row, slice(0))].tolist()
+        yield ",".join([f"[{times[column]},{next(texts)}]" for column in columns])
 
 
 def _boundary_rule(histogram: Histogram, bucket: Bucket) -> int:
@@ -100,10 +146,10 @@ def _metric(result: Result, row: int) -> str:
 
 
 def _vector(result: Result, rows: range) -> Iterable[str]:
-    time = seconds(int(result.times[0]))
+    time, histograms = seconds(int(result.times[0])), _histogram_points(result)
     for row, value in zip(rows, result.values[:, 0].tolist(), strict=False):
         if row in result.histograms:
-            sample = f'"histogram":[{time},{orjson.dumps(histogram_document(result.histograms[row][0])).decode()}]'
+            sample = f'"histogram":{next(histograms)}'
         else:
             sample = f'"value":[{time},"{value_text(value)}"]'
         yield f'{{"metric":{_metric(result, row)},{sample}}}'
@@ -148,18 +194,14 @@ def _matrix(result: Result, rows: range) -> Iterable[str]:
     if not rows:
         return
     openings = (_recent_openings if len(result.times) <= _CACHED_STEPS else _openings)(result.times.tobytes())
+    histograms = _histogram_points(result)
     for row, (columns, values) in zip(rows, result.float_samples(), strict=False):
-        histograms = result.histograms.get(row, {})
         parts = [f'"metric":{_metric(result, row)}']
         if len(values):
             first, last = int(columns[0]), int(columns[-1])
             is_gapless = last - first + 1 == len(columns)
             own = openings[first : last + 1] if is_gapless else [openings[column] for column in columns.tolist()]
             parts.append(f'"values":{_points(own, values)}')
-        if histograms:
-            found = [
-                f"[{seconds(int(result.times[place]))},{orjson.dumps(histogram_document(one)).decode()}]"
-                for place, one in sorted(histograms.items())
-            ]
-            parts.append(f'"histograms":[{",".join(found)}]')
+        if row in result.histograms and (points := next(histograms)):
+            parts.append(f'"histograms":[{points}]')
         yield f"{{{','.join(parts)}}}"

@@ -165,6 +165,16 @@ def test_range_functions_of_histograms(seed):
         compare(f"{name}({rng.choice(['m[25s]', 'm[1m]', 'm[1m:13s]'])})", memory)
 
 
+@pytest.mark.long(but_every=2)
+@pytest.mark.parametrize("seed", SEEDS)
+def test_range_modifiers_of_histograms(seed):
+    rng = random.Random(seed)
+    memory = messy(rng, histograms)
+    for modifier, names in (("anchored", ranges.ANCHORED), ("smoothed", ranges.SMOOTHED)):
+        for name in names:
+            compare(f"{name}(m[{rng.choice(['5s', '30s', '1m'])}] {modifier})", memory)
+
+
 @pytest.mark.parametrize("seed", SEEDS)
 def test_aggregations_of_histograms(seed):
     memory, groups, expected = messy(random.Random(seed), histograms), {}, {}

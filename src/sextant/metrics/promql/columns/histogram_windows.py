@@ -7,11 +7,11 @@ from typing import Final
 import numpy as np
 
 from sextant.metrics.model.arrays import ranges
-from sextant.metrics.model.histogram_cells import HistogramCells, Part, cells_of
+from sextant.metrics.model.histogram_cells import HistogramCells, MixedCells, Part, cells_of
 from sextant.metrics.model.histogram_table import FIRST_BUCKET, HistogramTable
 from sextant.metrics.promql.columns.histogram_sums import histogram_sums
 from sextant.metrics.promql.columns.rates import extrapolation_factors
-from sextant.metrics.promql.columns.windows import ColumnWindows
+from sextant.metrics.promql.columns.windows import ColumnWindows, metric_names
 from sextant.metrics.promql.histograms import vectors
 from sextant.metrics.promql.histograms.layouts import with_schema
 from sextant.metrics.promql.syntax.ast import Span
@@ -24,7 +24,6 @@ from sextant.metrics.promql.values.annotations import (
 )
 from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, CounterResetHint
-from sextant.prometheus.model.labels import NAME
 
 _TERMS_AT_ONCE: Final = 1 << 18
 
@@ -32,7 +31,8 @@ _TERMS_AT_ONCE: Final = 1 << 18
 class HistogramWindows:
     """The windows of a block of histograms that have at least ``min_count`` samples, as one vector.
 
-    The block's table must have just the block's samples. Each method evaluates a range function.
+    The block's table must have just the block's samples. Each method evaluates a range function. Only ``resets`` and
+    ``changes`` accept windows with floats.
     """
 
     def __init__(self, windows: ColumnWindows, min_count: int, notes: Annotations, span: Span) -> None:
@@ -93,10 +93,20 @@ class HistogramWindows:
         return self._frame(HistogramCells.of_parts(len(counts), parts))
 
     def resets(self) -> Frame:
-        return self._counted(vectors.resets(self._samples, self._series_starts))
+        is_reset = vectors.resets(self._samples, self._series_starts)
+        return self._counted(self._with_floats(is_reset, np.less))
 
     def changes(self) -> Frame:
-        return self._counted(np.concatenate(([False], ~vectors.are_same(self._samples[1:], self._samples[:-1]))))
+        is_change = np.concatenate(([False], ~vectors.are_same(self._samples[1:], self._samples[:-1])))
+        return self._counted(self._with_floats(is_change, _differ))
+
+    def _with_floats(self, is_marked: Bools, compare: Callable[[Floats, Floats], Bools]) -> Bools:
+        """Also mark each change of the sample type, and the floats for which ``compare`` with the one before holds."""
+        if isinstance(self._samples, MixedCells):
+            floats, is_float = self._samples.floats, self._samples.index < 0
+            is_marked[1:] = np.where(is_float[1:], compare(floats[1:], floats[:-1]), is_marked[1:])
+            is_marked[1:] |= is_float[1:] != is_float[:-1]
+        return is_marked
 
     def _count(self, is_marked: Bools, first: Ints) -> Ints:
         """Count the marked samples from ``first`` to the end of each window."""
@@ -143,8 +153,7 @@ class HistogramWindows:
 
     def _warn(self, text: Callable[[str], str], is_affected: Bools) -> None:
         if np.count_nonzero(is_affected):
-            labels, rows = self._windows.block.labels, np.unique(self._present.nonzero()[0][is_affected]).tolist()
-            for metric in dict.fromkeys(dict(labels[row]).get(NAME, "") for row in rows):
+            for metric in metric_names(self._windows.block, self._present.nonzero()[0][is_affected]):
                 self._notes.warn(text(metric), self._span)
 
     def _gauges(self, operation: np.ufunc, change: HistogramCells, factors: Floats) -> Frame:
@@ -161,6 +170,11 @@ class HistogramWindows:
         self._warn(mixed_schemas, results.index < 0)
         block, cells = self._windows.block, results.spread(self._present)
         return Frame(block.labels, np.zeros(self._present.shape), cells.index >= 0, cells, block.drops_name)
+
+
+def _differ(after: Floats, before: Floats) -> Bools:
+    is_different: Bools = (after != before) & ~(np.isnan(after) & np.isnan(before))
+    return is_different
 
 
 def _emptied(histograms: HistogramCells, mask: Bools) -> HistogramCells:

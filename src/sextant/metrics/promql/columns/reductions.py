@@ -49,7 +49,7 @@ def _samples_at(groups: Groups, values: Floats, present: Bools, group: int, step
 def unordered_sums(groups: Groups, values: Floats, present: Bools, *, is_mean: bool) -> Floats | None:
     """Return the same as ``sums`` or ``group_means`` if the order of the series cannot matter, and otherwise None."""
     if groups.is_distinct:
-        return groups.sorted(values) + 0.0
+        return groups.sorted(values + 0.0)  # a sum is never -0
     if values.shape[1] == 1 and len(values) <= _FEW_TERMS:
         return None
     terms = values if is_full(present) else np.where(present, values, 0.0)

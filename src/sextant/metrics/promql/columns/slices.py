@@ -86,8 +86,9 @@ def kahan_quotients(rows: Floats, divisors: NDArray[Any]) -> Floats:
     totals, rests = kahan_sums(rows)
     quotients: Floats = totals / divisors + rests / divisors
     counts = np.broadcast_to(divisors, totals.shape)
-    for row, *others in np.argwhere(~np.isfinite(totals) & (counts > 1)).tolist():
-        quotients[row, *others] = float_mean(rows[row, : int(counts[row, *others]), *others].tolist())
+    for cell in map(tuple, np.argwhere(~np.isfinite(totals) & (counts > 1)).tolist()):
+        terms = np.moveaxis(rows, 1, -1)[cell]
+        quotients[cell] = float_mean(terms[: int(counts[cell])].tolist())
     return quotients
 
 

@@ -10,6 +10,7 @@ from numpy.typing import NDArray
 from sextant.metrics.promql.columns.slices import Slices, in_batches
 from sextant.metrics.promql.values.frames import Bools, Floats, Ints
 from sextant.metrics.promql.values.samples import Block, rows_of
+from sextant.prometheus.model.labels import NAME
 
 
 @dataclass(slots=True)
@@ -59,6 +60,15 @@ class ColumnWindows:
         first, counts = (self.first, self.counts) if len(self.first) == 1 else (self.first[rows], self.counts[rows])
         return ColumnWindows(rows_of(self.block, rows), self.moments, self.length, self.times, first, counts)
 
+    def between(self, first: Ints, end: Ints) -> "ColumnWindows":
+        """Return windows at the same steps, with the samples from the indexes ``first`` up to ``end``."""
+        first, counts = np.broadcast_arrays(first, np.maximum(end - first, 0))
+        return ColumnWindows(self.block, self.moments, self.length, self.times, first, counts)
+
+    def only(self, wanted: Bools) -> "ColumnWindows":
+        """Empty the windows that are not ``wanted``."""
+        return self.between(self.first, self.first + self.counts * wanted)
+
     def slices(self, wanted: Bools | None = None) -> tuple[Ints, Ints]:
         """Return where each window starts in the flattened samples, and its length: 0 unless it is ``wanted``."""
         counts = np.empty(self.shape, np.int64)
@@ -94,3 +104,8 @@ def _row_starts(matrix: NDArray[Any]) -> Ints:
 
 ColumnFunction = Callable[[ColumnWindows, tuple[Floats, ...]], tuple[Floats, Bools]]
 """A vectorized range function. It returns a value per window and a mask of the valid ones."""
+
+
+def metric_names(block: Block, rows: Ints) -> list[str]:
+    """Return the distinct metric names of some series, for annotations."""
+    return list(dict.fromkeys(dict(block.labels[row]).get(NAME, "") for row in np.unique(rows).tolist()))

@@ -11,7 +11,7 @@ import numpy as np
 from sextant.metrics.promql.evaluation.selectors import Lookup
 from sextant.metrics.promql.evaluation.vector_matching import labels_text, metric_name
 from sextant.metrics.promql.syntax.errors import QueryError
-from sextant.metrics.promql.values.frames import Floats, Frame, Objects, drops_of, empty_frame, histograms_of
+from sextant.metrics.promql.values.frames import Floats, Frame, drops_of, empty_frame
 from sextant.metrics.promql.values.grouping import RESERVED
 from sextant.prometheus.model.labels import NAME, Labels, Matcher, MatchOp, labels_of
 
@@ -173,16 +173,14 @@ class _FrameBuilder:
         if not self._rows:
             return empty_frame(source.values.shape[1])
         shape = (len(self._rows), source.values.shape[1])
-        values, present = np.zeros(shape), np.zeros(shape, dtype=np.bool_)
-        histograms: Objects | None = None if source.histograms is None else np.full(shape, None, dtype=object)
-        source_histograms = None if source.histograms is None else histograms_of(source)
+        sources, present = np.zeros(shape, np.intp), np.zeros(shape, dtype=np.bool_)
         drops = np.zeros(len(self._rows), dtype=np.bool_)
         for target, row, columns in self._cells:
             if present[target, columns].any():
                 raise QueryError("vector cannot contain metrics with the same labelset")
             present[target, columns] = True
-            values[target, columns] = source.values[row, columns]
-            if histograms is not None and source_histograms is not None:
-                histograms[target, columns] = source_histograms[row, columns]
+            sources[target, columns] = row
             drops[target] |= drops_of(source)[row]
-        return Frame(list(self._rows), values, present, histograms, drops)
+        cells = sources, np.arange(shape[1])
+        histograms = None if source.histograms is None else source.histograms[cells]
+        return Frame(list(self._rows), source.values[cells], present, histograms, drops)

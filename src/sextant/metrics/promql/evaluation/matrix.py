@@ -6,17 +6,16 @@ from typing import NamedTuple
 import numpy as np
 
 from sextant.metrics.promql.evaluation.ranges import Range
-from sextant.metrics.promql.evaluation.selectors import window_of
+from sextant.metrics.promql.evaluation.selectors import frame_of, window_of
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.values.annotations import Annotations
-from sextant.metrics.promql.values.frames import Floats, Ints, Objects
+from sextant.metrics.promql.values.frames import Floats, Ints
+from sextant.metrics.promql.values.histogram_cells import Cells
 from sextant.metrics.promql.values.samples import Block, MixedSeries, Samples, series_of
 from sextant.metrics.promql.values.source import Guard
 from sextant.metrics.promql.values.sparse import SparseFrame, united
 from sextant.metrics.promql.windows.extended import left_edge, right_edge, used_points
-from sextant.metrics.promql.windows.overtime import points_of
-from sextant.metrics.promql.windows.window import Sample, Window
-from sextant.prometheus.model.histogram import Histogram
+from sextant.metrics.promql.windows.window import Window
 from sextant.prometheus.model.labels import Labels
 
 
@@ -27,7 +26,7 @@ class _RawSamples(NamedTuple):
     counts: Ints
     times: Ints
     values: Floats
-    histograms: Objects | None
+    histograms: Cells | None
 
 
 def sparse_samples_in(
@@ -41,14 +40,11 @@ def sparse_samples_in(
     """
     parts = [_of_series([], windows, notes)]
     for samples in batches:
-        per_sample_series = list(samples.mixed)
-        for block in samples.blocks:
-            if windows.extension or block.table is not None:
-                per_sample_series += series_of(block)
-            else:
-                parts.append(_of_block(block))
-        if per_sample_series:
-            parts.append(_of_series(per_sample_series, windows, notes))
+        if windows.extension:
+            all_series = [*samples.mixed, *(series for block in samples.blocks for series in series_of(block))]
+            parts.append(_of_series(all_series, windows, notes))
+        else:
+            parts += map(_of_block, samples.as_blocks())
         guard.expect(sum(len(part.times) for part in parts))
     times = np.unique(np.concatenate([part.times for part in parts]))
     frames = [
@@ -62,8 +58,10 @@ def sparse_samples_in(
 
 def _of_block(block: Block) -> _RawSamples:
     is_sample = block.is_sample
-    times = np.broadcast_to(block.times, is_sample.shape)[is_sample]
-    return _RawSamples(block.labels, is_sample.sum(axis=1), times, block.values[is_sample], None)
+    counts, times, _ = block.flattened(is_sample)
+    frame = frame_of(block, block.values, is_sample)
+    histograms = None if frame.histograms is None else frame.histograms[is_sample]
+    return _RawSamples(block.labels, counts, times, frame.values[is_sample], histograms)
 
 
 def _of_series(all_series: list[MixedSeries], windows: Range, notes: Annotations) -> _RawSamples:
@@ -73,7 +71,7 @@ def _of_series(all_series: list[MixedSeries], windows: Range, notes: Annotations
     start = end - windows.length
     labels: list[Labels] = []
     counts: list[int] = []
-    all_points: list[tuple[int, Sample]] = []
+    all_points: list[tuple[int, float]] = []
     for series in all_series:
         window = window_of(series, start - before, end + after, windows.span, notes)
         window.start, window.end = start, end
@@ -82,23 +80,12 @@ def _of_series(all_series: list[MixedSeries], windows: Range, notes: Annotations
             labels.append(series.labels)
             counts.append(len(points))
             all_points += points
-    histograms = [value if isinstance(value, Histogram) else None for _, value in all_points]
-    return _RawSamples(
-        labels,
-        np.array(counts, np.int64),
-        np.array([time for time, _ in all_points], np.int64),
-        np.array([0.0 if isinstance(value, Histogram) else value for _, value in all_points]),
-        np.array(histograms, object) if any(histograms) else None,
-    )
+    times = np.array([time for time, _ in all_points], np.int64)
+    return _RawSamples(labels, np.array(counts, np.int64), times, np.array([value for _, value in all_points]), None)
 
 
-def _points(window: Window, windows: Range) -> list[tuple[int, Sample]]:
-    """Return the samples of a range window.
-
-    An ``anchored`` or ``smoothed`` window also gets values at its boundaries.
-    """
-    if not windows.extension:
-        return [(time, value) for time, _, value in points_of(window)]
+def _points(window: Window, windows: Range) -> list[tuple[int, float]]:
+    """Return the samples of an ``anchored`` or ``smoothed`` window, with the values at its boundaries."""
     if window.histograms.values:
         raise QueryError(f"{windows.extension} modifier is not supported with histograms")
     used = used_points(window, window.floats) if window.floats.values else None

@@ -10,7 +10,7 @@ import numpy as np
 
 from sextant.foundation.go.quoting import quote
 from sextant.metrics.model.histogram_cells import HistogramCells
-from sextant.metrics.promql.columns.histogram_operators import of_tables
+from sextant.metrics.promql.columns.histogram_operators import of_tables, operator_sums
 from sextant.metrics.promql.histograms.arithmetic import (
     IncompatibleHistogramsError,
     added,
@@ -25,7 +25,7 @@ from sextant.metrics.promql.syntax.ast import COMPARISONS
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.values.annotations import reconciled_bounds, reset_conflict
 from sextant.metrics.promql.values.frames import Bools, Floats, Ints
-from sextant.metrics.promql.values.histogram_cells import Cells, as_objects, has_histogram
+from sextant.metrics.promql.values.histogram_cells import Cells, as_columns, as_objects, has_histogram
 from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 
 
@@ -133,25 +133,35 @@ def of_operands(op: str, left: "Operand", right: "Operand") -> Outcome:
 
 def _of_pairs(op: str, left: "Operand", right: "Operand", steps: Ints) -> tuple[HistogramCells, Bools, dict[int, Note]]:
     """Do as ``of_samples`` does for two vectors. Return the results, the failures, and each step's last annotation."""
-    histograms = of_tables(op, (left.values, left.histograms), (right.values, right.histograms))
-    has_failed, notes = np.zeros(len(steps), np.bool_), dict[int, Note]()
+    lefts, rights = (None if side.histograms is None else as_columns(side.histograms) for side in (left, right))
+    annotated: dict[Note, Bools] = {}
+    if op in ("+", "-") and lefts is not None and rights is not None:
+        histograms, *masks = operator_sums(op, lefts, rights)
+        annotated.update(zip(_notes_of_sums(op), masks, strict=True))
+    else:
+        histograms = of_tables(op, (left.values, lefts), (right.values, rights))
     types = 2 * left.is_histogram + right.is_histogram
     for number in np.bincount(types).nonzero()[0].tolist():
         # Whether an operator is defined depends only on the sample types, so an example stands for all such pairs.
         if note := of_samples(op, *_EXAMPLES[number])[1]:
-            pairs, lasts = (types == number).nonzero()[0], np.full(steps.max() + 1, -1)
-            np.maximum.at(lasts, steps[pairs], pairs)
-            has_failed[pairs] = True
-            notes |= dict.fromkeys(lasts[lasts >= 0].tolist(), note)
-    if len(pending := (is_pending := ~has_failed & (histograms.index < 0)).nonzero()[0]):
-        results: list[Histogram | None] = []
-        for pair, *samples in zip(pending.tolist(), left.samples(is_pending), right.samples(is_pending), strict=True):
-            result, note = of_samples(op, *samples)
-            results.append(result)
-            if note is not None:
-                notes[pair], has_failed[pair] = note, result is None
-        histograms = histograms.replaced(pending, HistogramCells.of(results))
-    return histograms, has_failed, {steps.item(pair): notes[pair] for pair in sorted(notes)}
+            annotated[note] = types == number
+    has_note, notes = np.zeros(len(steps), np.bool_), dict[int, Note]()
+    for note, is_affected in annotated.items():
+        pairs, lasts = is_affected.nonzero()[0], np.full(steps.max(initial=0) + 1, -1)
+        np.maximum.at(lasts, steps[pairs], pairs)
+        has_note |= is_affected
+        notes |= dict.fromkeys(lasts[lasts >= 0].tolist(), note)
+    return histograms, has_note & (histograms.index < 0), {steps.item(pair): notes[pair] for pair in sorted(notes)}
+
+
+def _notes_of_sums(op: str) -> tuple[Note, Note, Note]:
+    """Return the annotations of ``+`` or ``-`` for differing bounds, conflicting hints and incompatible buckets."""
+    operation = "addition" if op == "+" else "subtraction"
+    return (
+        Note(is_warning=False, text=reconciled_bounds(operation)),
+        Note(is_warning=True, text=reset_conflict(operation)),
+        Note(is_warning=True, text=f"incompatible bucket layout encountered for binary operator {op}"),
+    )
 
 
 @dataclass(slots=True)
@@ -208,16 +218,16 @@ def _of_histograms(op: str, left: Histogram, right: Histogram) -> tuple[Histogra
         return (left if is_same(left, right) == (op == "==") else None), None
     if op not in "+-":
         return None, incompatible(op, left, right)
-    operation = "addition" if op == "+" else "subtraction"
+    other_bounds, conflict, other_buckets = _notes_of_sums(op)
     try:
         result, has_conflict, is_reconciled = (added if op == "+" else subtracted)(left, right)
     except IncompatibleHistogramsError:
-        return None, Note(is_warning=True, text=f"incompatible bucket layout encountered for binary operator {op}")
+        return None, other_buckets
     if has_conflict:
-        return None, Note(is_warning=True, text=reset_conflict(operation))
+        return None, conflict
     if op == "-":
         result = replace(result, reset_hint=CounterResetHint.GAUGE)
-    return result, Note(is_warning=False, text=reconciled_bounds(operation)) if is_reconciled else None
+    return result, other_bounds if is_reconciled else None
 
 
 def incompatible(op: str, left: float | Histogram, right: float | Histogram) -> Note:

@@ -6,24 +6,26 @@ from typing import Final
 
 import numpy as np
 
-from sextant.metrics.promql.columns.extended import extended
+from sextant.metrics.model.histogram_cells import MixedCells
+from sextant.metrics.promql.columns.extended import ExtendedHistograms, extended, extended_windows
 from sextant.metrics.promql.columns.histogram_windows import HISTOGRAM_FUNCTIONS, HistogramWindows
 from sextant.metrics.promql.columns.overtime import COLUMN_FUNCTIONS
-from sextant.metrics.promql.columns.windows import ColumnWindows
+from sextant.metrics.promql.columns.windows import ColumnWindows, metric_names
 from sextant.metrics.promql.evaluation.histogram_quantile import check_quantile
-from sextant.metrics.promql.evaluation.selectors import frame_of, window_of
+from sextant.metrics.promql.evaluation.selectors import by_sample_type, frame_of, window_of
 from sextant.metrics.promql.syntax.ast import Span
 from sextant.metrics.promql.syntax.errors import QueryError
-from sextant.metrics.promql.values.annotations import Annotations
+from sextant.metrics.promql.values.annotations import Annotations, ignored_in_range
 from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints, Objects, empty_frame, stacked
 from sextant.metrics.promql.values.samples import (
     Block,
     MixedSeries,
     Samples,
+    as_floats,
+    filtered_blocks,
     histogram_blocks,
     joined_blocks,
     part_of,
-    series_of,
     with_own_table,
 )
 from sextant.metrics.promql.windows.extended import EXTENDED
@@ -46,6 +48,9 @@ _OF_TIMESTAMPS: Final = (
     *("ts_of_first_over_time", "ts_of_last_over_time"),
 )
 """The functions that do not look at the sample values."""
+_COUNTING: Final = ("changes", "resets")
+_OF_COUNTERS: Final = ("increase", "irate", "rate", "resets")
+"""The functions that use start timestamps."""
 _PICKING: Final = ("first_over_time", "last_over_time")
 
 _RECURRENCES: Final = ("double_exponential_smoothing", "stddev_over_time", "stdvar_over_time")
@@ -107,21 +112,18 @@ def check_extension(name: str, extension: str) -> None:
 def apply(name: str, samples: Samples, windows: Range, notes: Annotations) -> Frame:
     """Evaluate the range function ``name``, such as ``rate``, on each window that has samples.
 
-    Only series with start timestamps or with both floats and histograms, and histograms with a range modifier, need
-    the reference implementation, ``apply_per_window``. Annotations are added to ``notes``.
+    Blocks have no start timestamps. So the functions of counters give the series that came as objects, except for plain
+    histograms, to the reference implementation, ``apply_per_window``. Annotations are added to ``notes``.
     """
-    blocks, per_sample_series = histogram_blocks(samples.mixed)
-    frames: list[Frame] = []
-    blocks = samples.blocks + blocks
+    blocks, per_sample_series = samples.blocks, list[MixedSeries]()
+    if samples.mixed and name in _OF_COUNTERS:
+        natives, per_sample_series = histogram_blocks(samples.mixed)
+        blocks = blocks + natives
+    elif samples.mixed:
+        blocks = samples.as_blocks()
     if name in _RECURRENCES and len(windows.moments) <= _FEW_STEPS:
         blocks = joined_blocks(blocks)
-    for block in blocks:
-        if block.table is not None and windows.extension:
-            per_sample_series += series_of(block)
-        elif block.table is None:
-            frames.append(_of_floats(name, block, windows, notes))
-        else:
-            frames.append(_of_histograms(name, block, windows, notes))
+    frames = [(_of_floats if block.table is None else _of_histograms)(name, block, windows, notes) for block in blocks]
     if per_sample_series:
         frames.append(apply_per_window(name, per_sample_series, windows, notes))
     return stacked(frames, len(windows.moments)).without_empty_rows()
@@ -174,12 +176,49 @@ def _of_histograms(name: str, block: Block, windows: Range, notes: Annotations) 
     if name in _OF_TIMESTAMPS or name in _PICKING:
         frame = _of_floats(name, block, windows, notes)
         return frame_of(block, frame.values, frame.present) if name in _PICKING else frame
-    if name in HISTOGRAM_FUNCTIONS:
-        min_count, function = HISTOGRAM_FUNCTIONS[name]
-        return function(HistogramWindows(_columns(with_own_table(block), windows), min_count, notes, windows.span))
+    if name not in HISTOGRAM_FUNCTIONS:
+        return _ignoring_histograms(name, block, windows, notes)
+    block = with_own_table(block)
+    columns = _columns(block, windows)
+    if windows.extension:
+        columns = extended_windows(columns, windows.lookback, is_smoothed=windows.extension == "smoothed")
+    if name in _COUNTING or not isinstance(block.table, MixedCells):
+        return _of_histogram_windows(name, columns, windows, notes)
+    before, after = windows.reach
+    visible = ColumnWindows.of(block, windows.moments + after, before + after, windows.times)
+    if name in ("irate", "idelta"):
+        visible = visible.between(np.maximum(visible.first, visible.last - 1), visible.last + 1)
+    return by_sample_type(
+        visible,
+        lambda floats: _of_floats(name, floats, windows, notes),
+        lambda wanted: _of_histogram_windows(name, columns.only(wanted), windows, notes),
+        windows.span,
+        notes,
+    )
+
+
+def _of_histogram_windows(name: str, columns: ColumnWindows, windows: Range, notes: Annotations) -> Frame:
+    if windows.extension and name not in _COUNTING:
+        return ExtendedHistograms(columns, 1, notes, windows.span).change(
+            name, is_smoothed=windows.extension == "smoothed"
+        )
+    min_count, function = HISTOGRAM_FUNCTIONS[name]
+    return function(HistogramWindows(columns, min_count, notes, windows.span))
+
+
+def _ignoring_histograms(name: str, block: Block, windows: Range, notes: Annotations) -> Frame:
+    """Evaluate a function that takes only floats. A window that has both types of sample gets an annotation."""
+    columns = _columns(block, windows)
     if name == "double_exponential_smoothing":
-        _check_parameters(name, _columns(block, windows), windows, notes)
-    return empty_frame(len(windows.moments))
+        _check_parameters(name, columns, windows, notes)
+    if not isinstance(block.table, MixedCells):
+        return empty_frame(len(windows.moments))
+    floats, is_float = as_floats(block)
+    float_counts = columns.total(is_float)
+    for metric in metric_names(block, ((float_counts > 0) & (float_counts < columns.counts)).nonzero()[0]):
+        notes.info(ignored_in_range(metric), windows.span)
+    frames = [_of_floats(name, part, windows, notes) for part in filtered_blocks(floats, is_float)]
+    return stacked(frames, len(windows.moments))
 
 
 def apply_per_window(name: str, series: list[MixedSeries], windows: Range, notes: Annotations) -> Frame:

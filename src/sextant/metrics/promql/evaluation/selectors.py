@@ -1,26 +1,33 @@
 """Instant vector selectors: the latest sample within the lookback delta."""
 
-from bisect import bisect_left, bisect_right
-from dataclasses import dataclass
+from bisect import bisect_right
+from collections.abc import Callable
+from dataclasses import dataclass, replace
 from itertools import chain
 
 import numpy as np
 
-from sextant.metrics.model.histogram_cells import cells_of
-from sextant.metrics.model.samples import STALE, RaggedGroup, SeriesGroup, is_stale
+from sextant.metrics.model.histogram_cells import MixedCells, cells_of
+from sextant.metrics.model.samples import RaggedGroup, SeriesGroup, is_stale
 from sextant.metrics.model.storage import ColumnarResult
-from sextant.metrics.promql.histograms.buckets import is_custom
+from sextant.metrics.promql.columns.extended import ExtendedHistograms, interpolated, neighbours
+from sextant.metrics.promql.columns.windows import ColumnWindows, metric_names
 from sextant.metrics.promql.syntax.ast import Span
-from sextant.metrics.promql.values.annotations import Annotations, mixed_samples, mixed_schemas
-from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints, Objects, all_present, stacked
-from sextant.metrics.promql.values.histogram_cells import as_columns
-from sextant.metrics.promql.values.samples import Block, MixedSeries, Samples, series_of
+from sextant.metrics.promql.values.annotations import Annotations, mixed_samples
+from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints, all_present, empty_frame, stacked
+from sextant.metrics.promql.values.samples import (
+    Block,
+    MixedSeries,
+    Samples,
+    as_floats,
+    packed,
+    with_own_table,
+)
 from sextant.metrics.promql.values.source import Reader, Selected
-from sextant.metrics.promql.windows.extended import float_between, histogram_between
 from sextant.metrics.promql.windows.window import Floats as FloatPoints
 from sextant.metrics.promql.windows.window import Histograms as HistogramPoints
 from sextant.metrics.promql.windows.window import Window
-from sextant.prometheus.model.histogram import CounterResetHint, Histogram
+from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import NAME
 
 
@@ -39,16 +46,18 @@ def last_samples(samples: Samples, moments: Ints, lookback: int) -> Lookup:
     A sample counts only if it is within ``lookback`` milliseconds and is not a stale marker.
     """
     lookups = [_block_lookup(block, moments, lookback) for block in samples.blocks]
-    lookup = joined_lookups([*lookups, _mixed_lookup(samples.mixed, moments, lookback)])
+    for block, starts in zip(packed(samples.mixed), packed(list(map(_start_times, samples.mixed))), strict=True):
+        start_times = _block_frame(starts, moments, lookback)[0].values.astype(np.int64)
+        lookups.append(replace(_block_lookup(block, moments, lookback), start_times=start_times))
+    no_times = np.zeros((0, len(moments)), np.int64)
+    lookup = joined_lookups(lookups or [Lookup(empty_frame(len(moments)), no_times, no_times)])
     used = lookup.frame.is_used
     return lookup if used.all() else Lookup(lookup.frame.rows(used), lookup.times[used], lookup.start_times[used])
 
 
 def last_values(samples: Samples, moments: Ints, lookback: int) -> Frame:
     """Evaluate an instant selector like ``last_samples``, but without the samples' timestamps."""
-    frames = [_block_frame(block, moments, lookback)[0] for block in samples.blocks]
-    if samples.mixed:
-        frames.append(_mixed_lookup(samples.mixed, moments, lookback).frame)
+    frames = [_block_frame(block, moments, lookback)[0] for block in samples.as_blocks()]
     return stacked(frames, len(moments)).without_empty_rows()
 
 
@@ -110,35 +119,39 @@ def frame_of(block: Block, values: Floats, present: Bools) -> Frame:
     """Return a frame of samples that were picked from the ``values`` of a block, be they floats or histograms."""
     if block.table is None:
         return Frame(block.labels, values, present, None, block.drops_name)
-    cells = cells_of(block.table)[values[present].astype(np.intp)]
+    rows, floats = values[present].astype(np.intp), np.zeros(values.shape)
+    if isinstance(block.table, MixedCells):
+        floats[present] = block.table.floats[rows]
+    cells = cells_of(block.table)[rows]
     if 2 * len(cells) < len(block.table):  # do not keep the other samples in memory
         cells = cells.compacted()
-    return Frame(block.labels, np.zeros(values.shape), present, cells.spread(present), block.drops_name)
+    return Frame(block.labels, floats, present, cells.spread(present), block.drops_name)
 
 
-def _mixed_lookup(series: list[MixedSeries], moments: Ints, lookback: int) -> Lookup:
-    shape = (len(series), len(moments))
-    values, present = np.zeros(shape), np.zeros(shape, dtype=np.bool_)
-    histograms: Objects = np.full(shape, None, dtype=object)
-    times, starts = np.zeros(shape, dtype=np.int64), np.zeros(shape, dtype=np.int64)
-    stale_bits = np.float64(STALE).tobytes()
-    for row, timeseries in enumerate(series):
-        for column, moment in enumerate(moments.tolist()):
-            index = bisect_right(timeseries.times, moment) - 1
-            if index < 0 or timeseries.times[index] <= moment - lookback:
-                continue
-            value = timeseries.values[index]
-            if isinstance(value, Histogram):
-                histograms[row, column] = value
-            elif np.float64(value).tobytes() == stale_bits:
-                continue
-            else:
-                values[row, column] = value
-            present[row, column] = True
-            times[row, column] = timeseries.times[index]
-            starts[row, column] = timeseries.start_times[index] if timeseries.start_times else 0
-    cells = as_columns(histograms) if series else None
-    return Lookup(Frame([timeseries.labels for timeseries in series], values, present, cells), times, starts)
+def _start_times(series: MixedSeries) -> MixedSeries:
+    """Return a series whose values are the start timestamps of another."""
+    return MixedSeries(series.labels, series.times, list(map(float, series.start_times or [0] * len(series.times))))
+
+
+def by_sample_type(
+    windows: ColumnWindows,
+    of_floats: Callable[[Block], Frame],
+    of_histograms: Callable[[Bools], Frame],
+    span: Span,
+    notes: Annotations,
+) -> Frame:
+    """Evaluate the windows of a block of mixed samples. One with both types gives a warning and no result.
+
+    ``of_floats`` gets the whole block as floats, and ``of_histograms`` a mask of the windows that have only histograms.
+    """
+    block, is_float = as_floats(windows.block)
+    float_counts = windows.total(is_float)
+    has_floats, has_histograms = float_counts > 0, float_counts < windows.counts
+    for metric in metric_names(block, (has_floats & has_histograms).nonzero()[0]):
+        notes.warn(mixed_samples(metric), span)
+    floats, histograms = of_floats(block), of_histograms(~has_floats)
+    present = np.where(has_histograms, histograms.present, floats.present)
+    return Frame(block.labels, floats.values, present, histograms.histograms, block.drops_name)
 
 
 def smoothed_samples(samples: Samples, moments: Ints, lookback: int, span: Span, notes: Annotations) -> Frame:
@@ -147,58 +160,23 @@ def smoothed_samples(samples: Samples, moments: Ints, lookback: int, span: Span,
     The surrounding samples must be within ``lookback``. Annotations are added to ``notes``, at the query position
     ``span``.
     """
-    rows = [*samples.mixed, *(series for block in samples.blocks for series in series_of(block))]
-    shape = (len(rows), len(moments))
-    values, present = np.zeros(shape), np.zeros(shape, dtype=np.bool_)
-    histograms: Objects = np.full(shape, None, dtype=object)
-    for row, series in enumerate(rows):
-        for column, moment in enumerate(moments.tolist()):
-            window = window_of(series, moment - lookback, moment + lookback, span, notes)
-            value = _smoothed_at(window, moment)
-            if value is None:
-                continue
-            present[row, column] = True
-            if isinstance(value, Histogram):
-                histograms[row, column] = value
-            else:
-                values[row, column] = value
-    return Frame([series.labels for series in rows], values, present, histograms).without_empty_rows()
+    frames = [_smoothed(with_own_table(block), moments, lookback, span, notes) for block in samples.as_blocks()]
+    return stacked(frames, len(moments)).without_empty_rows()
 
 
-def _smoothed_at(window: Window, moment: int) -> float | Histogram | None:
-    if window.is_mixed:
-        window.warn(mixed_samples(window.metric))
-        return None
-    points = window.histograms if window.histograms.values else window.floats
-    index = bisect_left(points.times, moment)
-    if index < len(points.times) and points.times[index] == moment:
-        return points.values[index]
-    if index == 0:
-        return None
-    if index == len(points.times):
-        last = points.values[-1]
-        return _without_reset_hint(last) if isinstance(last, Histogram) else last
-    if not window.histograms.values:
-        return float_between(window.floats, index, moment)
-    neighbours = window.histograms.values[index - 1 : index + 1]
-    if is_custom(neighbours[0]) != is_custom(neighbours[1]):
-        window.warn(mixed_schemas(window.metric))
-        return None
-    is_counter = any(histogram.reset_hint is not CounterResetHint.GAUGE for histogram in neighbours)
-    return histogram_between(window, index, moment, is_counter=is_counter)
+def _smoothed(block: Block, moments: Ints, lookback: int, span: Span, notes: Annotations) -> Frame:
+    used = neighbours(block, moments, lookback)
 
+    def of_floats(floats: Block) -> Frame:
+        return Frame(block.labels, *interpolated(replace(used, block=floats)))
 
-def _without_reset_hint(histogram: Histogram) -> Histogram:
-    return Histogram(
-        histogram.schema,
-        histogram.count,
-        histogram.sum,
-        histogram.zero_threshold,
-        histogram.zero_count,
-        histogram.positive,
-        histogram.negative,
-        histogram.custom_values,
-    )
+    def of_histograms(wanted: Bools) -> Frame:
+        return ExtendedHistograms(used.only(wanted), 1, notes, span).interpolated()
+
+    if not isinstance(block.table, MixedCells):
+        return of_floats(block) if block.table is None else of_histograms(used.has(1))
+    visible = ColumnWindows.of(block, moments + lookback, 2 * lookback, moments)
+    return by_sample_type(visible, of_floats, of_histograms, span, notes)
 
 
 def window_of(series: MixedSeries, after: int, until: int, span: Span, notes: Annotations) -> Window:

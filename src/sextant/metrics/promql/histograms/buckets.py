@@ -113,19 +113,23 @@ def describe(histogram: Histogram) -> str:
 def _parts(histogram: Histogram) -> Iterator[str]:
     yield f"count:{format_general(histogram.count)}"
     yield f"sum:{format_general(histogram.sum)}"
-    is_bound_inside = is_custom(histogram)
-    width = histogram.zero_threshold
-    for bucket in negative_buckets(histogram):
-        yield _interval(bucket, lower="[", upper=")")
+    schema, bounds, width = histogram.schema, histogram.custom_values, histogram.zero_threshold
+    for index, count in sorted(histogram.negative.items(), reverse=True):
+        yield _interval(schema, bounds, index, is_negative=True) + format_general(count)
     if histogram.zero_count:
-        yield _interval(Bucket(-width, width, histogram.zero_count), lower="[", upper="]")
-    for position, bucket in zip(sorted(histogram.positive), positive_buckets(histogram), strict=True):
-        yield _interval(bucket, lower="[" if is_bound_inside and position == 0 else "(", upper="]")
+        yield f"[{format_general(-width)},{format_general(width)}]:{format_general(histogram.zero_count)}"
+    for index, count in sorted(histogram.positive.items()):
+        yield _interval(schema, bounds, index, is_negative=False) + format_general(count)
 
 
-def _interval(bucket: Bucket, *, lower: str, upper: str) -> str:
-    bounds = f"{format_general(bucket.lower)},{format_general(bucket.upper)}"
-    return f"{lower}{bounds}{upper}:{format_general(bucket.count)}"
+@lru_cache(maxsize=1024)
+def _interval(schema: int, custom_values: tuple[float, ...], index: int, *, is_negative: bool) -> str:
+    model = Histogram(schema, custom_values=custom_values)
+    lower, upper = bound(model, index - 1), bound(model, index)
+    if is_negative:
+        return f"[{format_general(-upper)},{format_general(-lower)}):"
+    opening = "[" if is_custom(model) and index == 0 else "("
+    return f"{opening}{format_general(lower)},{format_general(upper)}]:"
 
 
 def without_empty(histogram: Histogram) -> Histogram:

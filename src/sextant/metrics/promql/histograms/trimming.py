@@ -1,102 +1,104 @@
 """The histogram trim operators ``</`` and ``>/``, which remove the observations above or below a value."""
 
-import math
-from dataclasses import replace
+from typing import NamedTuple
 
-from sextant.metrics.promql.histograms.buckets import Bucket, bound, is_custom, without_empty
-from sextant.metrics.promql.histograms.quantiles import one_sided_zero
+import numpy as np
+
+from sextant.metrics.model.histogram_table import COUNT, FIRST_BUCKET, SUM, ZERO_COUNT, HistogramTable
+from sextant.metrics.promql._summation.kahan import ordered_sums
+from sextant.metrics.promql.histograms.buckets import bound
+from sextant.metrics.promql.values.frames import Floats
 from sextant.prometheus.model.histogram import Histogram
 
 
+@np.errstate(all="ignore")
 def trimmed(histogram: Histogram, limit: float, *, keeps_lower: bool) -> Histogram:
     """Trim a native histogram at ``limit``, and re-estimate its count and sum.
 
     The observations below ``limit`` are kept if ``keeps_lower``, and otherwise those above it.
     """
-    is_linear = is_custom(histogram)
-    kept: dict[str, dict[int, float]] = {"positive": {}, "negative": {}}
-    count = total = 0.0
-    for side, buckets in (("positive", histogram.positive), ("negative", histogram.negative)):
-        for index, number in sorted(buckets.items()):
-            bounds = (bound(histogram, index - 1), bound(histogram, index))
-            lower, upper = bounds if side == "positive" else (-bounds[1], -bounds[0])
-            part = _part(Bucket(lower, upper, number), limit, keeps_lower=keeps_lower, is_linear=is_linear)
-            kept[side][index] = part[0]
-            count += part[0]
-            total += part[0] * part[1]
-    zero_count, zero_middle = _zero_part(histogram, limit, keeps_lower=keeps_lower)
-    is_whole = zero_count == histogram.zero_count and kept["positive"] == dict(histogram.positive)
-    if is_whole and kept["negative"] == dict(histogram.negative):
-        return histogram
-    return without_empty(
-        replace(
-            histogram,
-            count=count + max(zero_count, 0.0),
-            sum=total + zero_count * zero_middle,
-            zero_count=zero_count,
-            positive=kept["positive"],
-            negative=kept["negative"],
-        )
-    )
+    return next(trimmed_table(HistogramTable.of([histogram]), np.array([limit]), keeps_lower=keeps_lower).histograms())
 
 
-def _part(bucket: Bucket, limit: float, *, keeps_lower: bool, is_linear: bool) -> tuple[float, float]:
-    """Return how many of a bucket's observations survive trimming at ``limit``, and their estimated midpoint.
+def trimmed_table(table: HistogramTable, limits: Floats, *, keeps_lower: bool) -> HistogramTable:
+    """Do as ``trimmed`` does, with a limit for each histogram. One that loses nothing keeps its count and sum."""
+    counts, limit = table.numbers[:, FIRST_BUCKET:], limits[:, np.newaxis]
+    lower, upper = _bounds(table)
+    kept = np.where(upper <= limit if keeps_lower else lower >= limit, counts, 0.0)
+    sums = np.where(kept == 0, 0.0, kept * _middles(lower, upper, is_linear=table.is_custom))
+    rows, columns = ((lower < limit) & (limit < upper) & (counts != 0)).nonzero()
+    cut = _Cut(counts[rows, columns], lower[columns], upper[columns], limits[rows])
+    is_open = np.isinf(cut.lower) | np.isinf(cut.upper)
+    closed_parts = _closed_parts(cut, keeps_lower=keeps_lower, is_linear=table.is_custom)
+    parts, middles = np.where(is_open, _open_parts(cut, keeps_lower=keeps_lower), closed_parts)
+    kept[rows, columns], sums[rows, columns] = parts, parts * middles
 
-    ``keeps_lower`` keeps those below the limit instead of above. ``is_linear`` selects linear instead of exponential
-    interpolation.
-    """
-    if (bucket.upper <= limit) if keeps_lower else (bucket.lower >= limit):
-        return bucket.count, _middle(bucket.lower, bucket.upper, is_linear=is_linear)
-    if not ((bucket.lower < limit) if keeps_lower else (bucket.upper > limit)):
-        return 0.0, 0.0
-    if math.isinf(bucket.lower) or math.isinf(bucket.upper):
-        return _open_part(bucket, limit, keeps_lower=keeps_lower)
-    below = bucket.count * bucket.part_below(limit, is_linear=is_linear)
-    if keeps_lower:
-        return below, _middle(bucket.lower, limit, is_linear=is_linear)
-    return bucket.count - below, _middle(limit, bucket.upper, is_linear=is_linear)
-
-
-def _open_part(bucket: Bucket, limit: float, *, keeps_lower: bool) -> tuple[float, float]:
-    """Trim a bucket with an infinite bound at ``limit``, and return the surviving count and its estimated midpoint.
-
-    The bucket is treated as starting at zero, kept whole, or dropped whole. ``keeps_lower`` keeps the observations
-    below the limit instead of above.
-    """
-    if bucket.upper == math.inf and bucket.lower != -math.inf:
-        return (0.0, 0.0) if keeps_lower else (bucket.count, limit)
-    if keeps_lower:
-        if limit > 0 and 0 < bucket.upper < math.inf:
-            return bucket.count * limit / bucket.upper, limit / 2
-        return (bucket.count, limit) if bucket.upper <= 0 else (0.0, 0.0)
-    if limit >= 0 and bucket.upper < math.inf:
-        return bucket.count * (1 - limit / bucket.upper), (limit + bucket.upper) / 2
-    return 0.0, 0.0
+    zero_counts, zero_middles = _zero_parts(table, limits, keeps_lower=keeps_lower)
+    numbers = np.empty(table.numbers.shape)
+    numbers[:, ZERO_COUNT], numbers[:, FIRST_BUCKET:] = zero_counts, kept
+    numbers[:, COUNT] = ordered_sums(np.column_stack((kept, np.maximum(zero_counts, 0.0))), axis=1)
+    numbers[:, SUM] = ordered_sums(np.column_stack((sums, zero_counts * zero_middles)), axis=1)
+    is_whole = (numbers[:, ZERO_COUNT:] == table.numbers[:, ZERO_COUNT:]).all(axis=1)
+    numbers[is_whole] = table.numbers[is_whole]
+    return table.holding(numbers, table.hints)
 
 
-def _middle(lower: float, upper: float, *, is_linear: bool) -> float:
-    if math.isinf(lower):
-        if math.isinf(upper):
-            return 0.0
-        return upper / 2 if upper > 0 else upper
-    if math.isinf(upper):
-        return lower
+def _bounds(table: HistogramTable) -> tuple[Floats, Floats]:
+    """Return the lower and the upper bound of each bucket column."""
+    model = Histogram(table.schema.schema, custom_values=table.schema.custom_values)
+    pairs = [(bound(model, index - 1), bound(model, index)) for index in table.positive]
+    pairs += [(-bound(model, index), -bound(model, index - 1)) for index in table.negative]
+    lower, upper = np.array(pairs).reshape(-1, 2).T
+    return lower, upper
+
+
+class _Cut(NamedTuple):
+    """Buckets that have a limit between their bounds."""
+
+    counts: Floats
+    lower: Floats
+    upper: Floats
+    limit: Floats
+
+
+def _closed_parts(cut: _Cut, *, keeps_lower: bool, is_linear: bool) -> tuple[Floats, Floats]:
+    """Return how many observations of buckets with finite bounds are kept, and their estimated midpoint."""
+    count, lower, upper, limit = cut
     if is_linear:
-        return (lower + upper) / 2
-    return math.copysign(math.sqrt(abs(lower * upper)), lower + upper)
-
-
-def _zero_part(histogram: Histogram, limit: float, *, keeps_lower: bool) -> tuple[float, float]:
-    if histogram.zero_count <= 0:
-        return histogram.zero_count, 0.0
-    width = histogram.zero_threshold
-    bucket = one_sided_zero(histogram, Bucket(-width, width, histogram.zero_count))
-    lower, upper, count = bucket.lower, bucket.upper, bucket.count
-    if math.isnan(limit):
-        return limit, limit
-    if not lower < limit < upper:
-        return (count, (lower + upper) / 2) if (limit > lower) == keeps_lower else (0.0, 0.0)
+        share = (limit - lower) / (upper - lower)
+    else:
+        low, high, at = np.log2(np.abs((lower, upper, limit)))
+        share = np.where(limit > 0, (at - low) / (high - low), 1 - (at - high) / (low - high))
     if keeps_lower:
-        return count * (limit - lower) / (upper - lower), (lower + limit) / 2
-    return count * (upper - limit) / (upper - lower), (limit + upper) / 2
+        return count * share, _middles(lower, limit, is_linear=is_linear)
+    return count - count * share, _middles(limit, upper, is_linear=is_linear)
+
+
+def _open_parts(cut: _Cut, *, keeps_lower: bool) -> tuple[Floats, Floats]:
+    """Do the same for buckets with an infinite bound. One is treated as starting at zero, kept whole, or dropped."""
+    count, lower, upper, limit = cut
+    if keeps_lower:
+        cases = [(limit > 0) & (upper < np.inf), upper <= 0]
+        return np.select(cases, [count * limit / upper, count]), np.select(cases, [limit / 2, limit])
+    cases = [(limit >= 0) & (upper < np.inf), lower > -np.inf]
+    return np.select(cases, [count * (1 - limit / upper), count]), np.select(cases, [(limit + upper) / 2, limit])
+
+
+def _middles(lower: Floats, upper: Floats, *, is_linear: bool) -> Floats:
+    closed = (lower + upper) / 2 if is_linear else np.copysign(np.sqrt(np.abs(lower * upper)), lower + upper)
+    without_lower = np.where(np.isinf(upper), 0.0, np.where(upper > 0, upper / 2, upper))
+    return np.where(np.isinf(lower), without_lower, np.where(np.isinf(upper), lower, closed))
+
+
+def _zero_parts(table: HistogramTable, limit: Floats, *, keeps_lower: bool) -> tuple[Floats, Floats]:
+    """Do the same for the zero buckets. Observations on only one side of 0 make 0 a bound."""
+    count, first_negative = table.numbers[:, ZERO_COUNT], FIRST_BUCKET + len(table.positive)
+    has_positive = table.numbers[:, FIRST_BUCKET:first_negative].any(axis=1)
+    has_negative = table.numbers[:, first_negative:].any(axis=1)
+    lower = np.where(has_positive & ~has_negative, 0.0, -table.schema.zero_threshold)
+    upper = np.where(has_negative & ~has_positive, 0.0, table.schema.zero_threshold)
+    start, end = (lower, limit) if keeps_lower else (limit, upper)
+    is_cut = ~((limit <= lower) | (limit >= upper))  # which a limit of NaN does, too
+    cases = [count <= 0, is_cut, (limit > lower) == keeps_lower]
+    parts = np.select(cases, [count, count * ((end - start) / (upper - lower)), count])
+    return parts, np.select(cases, [0.0, (start + end) / 2, (lower + upper) / 2])

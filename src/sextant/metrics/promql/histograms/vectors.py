@@ -92,12 +92,18 @@ def scaled(operation: np.ufunc, histograms: HistogramCells, factors: NDArray[np.
 
 def resets(histograms: HistogramCells, series_starts: NDArray[np.intp]) -> NDArray[np.bool_]:
     """Return a mask of the histograms that follow a counter reset. Those at ``series_starts`` follow nothing."""
-    hints = histograms.hints
-    hints[series_starts] = CounterResetHint.NO_RESET
+    previous = np.roll(histograms.index, 1)
+    previous[series_starts] = -1
+    return resets_since(histograms, HistogramCells(previous, histograms.tables))
+
+
+def resets_since(current: HistogramCells, previous: HistogramCells) -> NDArray[np.bool_]:
+    """Return where a counter was reset between two vectors. It is false where a cell is empty."""
+    hints = np.where(previous.index < 0, CounterResetHint.NO_RESET.value, current.hints)
     is_reset: NDArray[np.bool_] = hints == CounterResetHint.RESET.value
     if len(unsure := (~is_reset & (hints != CounterResetHint.NO_RESET.value)).nonzero()[0]):
-        for cells, current, previous in _pairs(histograms[unsure], histograms[unsure - 1]):
-            is_reset[unsure[cells]] = _is_reset(current, previous)
+        for cells, after, before in _pairs(current[unsure], previous[unsure]):
+            is_reset[unsure[cells]] = _is_reset(after, before)
     return is_reset
 
 

@@ -8,10 +8,11 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
-from sextant.metrics.model.histogram_cells import cells_of
+from sextant.metrics.model.histogram_cells import HistogramCells, HistogramRows, MixedCells, cells_of, with_floats
 from sextant.metrics.promql.histograms.arithmetic import is_reset
 from sextant.metrics.promql.histograms.vectors import only_totals
 from sextant.metrics.promql.syntax.ast import Aggregation, Binary, Call, Expr, Span, Subquery, VectorSelector, children
+from sextant.metrics.promql.values.frames import Ints
 from sextant.metrics.promql.values.samples import MixedSeries, Samples, with_own_table
 from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 
@@ -43,10 +44,19 @@ def without_buckets(samples: Samples) -> Samples:
         if block.table is None:
             blocks.append(block)
         else:
-            blocks.append(replace(block, table=only_totals(cells_of(block.table), block.table_starts)))
+            blocks.append(replace(block, table=_totals(block.table, block.table_starts)))
     for series in mixed:
         drop_buckets(series)
     return Samples(blocks, mixed, samples.count)
+
+
+def _totals(table: HistogramRows, series_starts: Ints) -> HistogramCells:
+    if not isinstance(table, MixedCells):
+        return only_totals(cells_of(table), series_starts)
+    is_histogram = table.index >= 0
+    histograms = table[is_histogram]
+    starts = is_histogram.nonzero()[0].searchsorted(series_starts)
+    return with_floats(only_totals(histograms, starts[starts < len(histograms)]).spread(is_histogram), table.floats)
 
 
 def drop_buckets(series: MixedSeries) -> None:

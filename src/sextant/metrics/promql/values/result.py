@@ -3,12 +3,14 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from itertools import repeat
+from itertools import pairwise, repeat
 from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
 
+from sextant.metrics.model.arrays import run_starts
+from sextant.metrics.model.histogram_cells import HistogramCells
 from sextant.metrics.promql.syntax.functions import ValueType
 from sextant.metrics.promql.values.frames import Frame, is_full
 from sextant.metrics.promql.values.sparse import SparseFrame
@@ -16,6 +18,46 @@ from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels
 
 NO_HISTOGRAMS: Final[Mapping[int, Mapping[int, Histogram]]] = {}
+
+
+class ResultHistograms(Mapping[int, Mapping[int, Histogram]]):
+    """A result's histograms by series and timestamp index. They stay in tables until one is looked up."""
+
+    def __init__(self, rows: NDArray[np.intp], columns: NDArray[np.intp], cells: HistogramCells) -> None:
+        """``rows`` and ``columns`` have the place of each of ``cells``, in ascending order."""
+        self.columns, self.cells = columns, cells
+        starts = run_starts(rows)
+        bounds = pairwise([*starts.tolist(), len(rows)])
+        self.slices = {row: slice(*pair) for row, pair in zip(rows[starts].tolist(), bounds, strict=True)}
+        """The part of ``columns`` and ``cells`` that each series has."""
+
+    @classmethod
+    def of(cls, histograms: Mapping[int, Mapping[int, Histogram]]) -> "ResultHistograms":
+        if isinstance(histograms, cls):
+            return histograms
+        places = sorted((row, column) for row, own in histograms.items() for column in own)
+        rows, columns = np.array(places, np.intp).reshape(-1, 2).T
+        return cls(rows, columns, HistogramCells.of([histograms[row][column] for row, column in places]))
+
+    @cached_property
+    def _objects(self) -> dict[int, dict[int, Histogram]]:
+        columns, objects = self.columns.tolist(), self.cells.objects()
+        return {row: dict(zip(columns[own], objects[own], strict=True)) for row, own in self.slices.items()}
+
+    def __getitem__(self, row: int) -> Mapping[int, Histogram]:
+        return self._objects[row]
+
+    def __contains__(self, row: object) -> bool:
+        return row in self.slices
+
+    def __iter__(self) -> Iterator[int]:
+        return iter(self.slices)
+
+    def __len__(self) -> int:
+        return len(self.slices)
+
+    def __repr__(self) -> str:
+        return repr(self._objects)
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,9 +102,14 @@ class Result:
     def _without_histograms(
         self, row: int, columns: NDArray[np.intp], values: NDArray[np.float64]
     ) -> tuple[NDArray[np.intp], NDArray[np.float64]]:
-        if row not in self.histograms:
+        histograms = self.histograms
+        if row not in histograms:
             return columns, values
-        is_float = np.isin(columns, list(self.histograms[row]), invert=True)
+        is_float = np.ones(len(columns), np.bool_)
+        if isinstance(histograms, ResultHistograms):
+            is_float[columns.searchsorted(histograms.columns[histograms.slices[row]])] = False
+        else:
+            is_float = np.isin(columns, list(histograms[row]), invert=True)
         return columns[is_float], values[is_float]
 
     def notes(self, limit: int = 10) -> tuple[list[str], list[str]]:

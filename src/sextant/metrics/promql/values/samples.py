@@ -8,8 +8,8 @@ from typing import Final
 import numpy as np
 
 from sextant.metrics.model.arrays import counts_without
-from sextant.metrics.model.histogram_cells import HistogramCells, HistogramRows, cells_of
-from sextant.metrics.model.samples import RaggedGroup, SeriesGroup, is_absent, is_stale
+from sextant.metrics.model.histogram_cells import HistogramCells, HistogramRows, MixedCells, cells_of, with_floats
+from sextant.metrics.model.samples import STALE, RaggedGroup, SeriesGroup, is_absent, is_stale
 from sextant.metrics.promql.values.frames import Bools, Floats, Frame, Ints, drops_of
 from sextant.metrics.promql.values.histogram_cells import as_columns
 from sextant.metrics.promql.values.sparse import SparseFrame
@@ -40,7 +40,10 @@ class Block:
     counts: Ints | None = None
     drops_name: Bools | None = None
     table: HistogramRows | None = None
-    """If given, the series are native histograms, and each value is a row number of this table or a stale marker."""
+    """If given, the series have native histograms, and each value is a row number of this table or a stale marker.
+
+    The table is ``MixedCells`` if the series also have floats.
+    """
 
     @property
     def is_shared(self) -> bool:
@@ -116,12 +119,27 @@ def with_own_table(block: Block) -> Block:
         return block
     values = block.values.copy()
     values[is_histogram] = np.arange(len(rows))
-    return replace(block, values=values, table=cells_of(block.table)[rows].compacted())
+    table = cells_of(block.table)[rows].compacted()
+    if isinstance(block.table, MixedCells):
+        table = with_floats(table, block.table.floats[rows])
+    return replace(block, values=values, table=table)
+
+
+def as_floats(block: Block) -> tuple[Block, Bools]:
+    """Return a block of mixed samples, without stale markers, as one of floats. A mask tells which really are."""
+    assert isinstance(block.table, MixedCells)
+    rows = block.values.astype(np.intp)
+    return replace(block, values=block.table.floats[rows], table=None), (block.table.index[rows] < 0) & block.is_sample
+
+
+def filtered_blocks(block: Block, is_kept: Bools) -> list[Block]:
+    """Repack some samples of a block of floats."""
+    return _by_length(block.labels, *block.flattened(is_kept), block.drops_name)
 
 
 @dataclass(slots=True)
 class MixedSeries:
-    """A series that needs per-sample evaluation, because it has native histograms or start timestamps."""
+    """A series that a storage gave sample by sample, with ``Histogram`` objects or start timestamps."""
 
     labels: Labels
     times: list[int]
@@ -134,7 +152,9 @@ class MixedSeries:
 def series_of(block: Block) -> list[MixedSeries]:
     """Split a sample matrix into individual series, for per-sample evaluation."""
     block = with_own_table(block)
-    histograms = [] if block.table is None else list(block.table.histograms())
+    histograms: list[float | Histogram] = [] if block.table is None else list(block.table.histograms())
+    if isinstance(block.table, MixedCells):
+        histograms = [found or value for found, value in zip(histograms, block.table.floats.tolist(), strict=True)]
     shared = block.times[0].tolist() if block.is_shared else None
     found: list[MixedSeries] = []
     for row, labels in enumerate(block.labels):
@@ -150,24 +170,37 @@ def series_of(block: Block) -> list[MixedSeries]:
 
 def histogram_blocks(all_series: Sequence[MixedSeries]) -> tuple[list[Block], list[MixedSeries]]:
     """Pack the series that have only histograms, and no start timestamps, into blocks. Also return the others."""
-    batches: dict[int, list[MixedSeries]] = {}
+    natives: list[MixedSeries] = []
     others: list[MixedSeries] = []
+    for series in all_series:
+        is_native = not any(series.start_times) and all(isinstance(value, Histogram) for value in series.values)
+        (natives if is_native else others).append(series)
+    return packed(natives), others
+
+
+def packed(all_series: Sequence[MixedSeries]) -> list[Block]:
+    """Pack series into blocks, without their start timestamps. The order depends only on the series' lengths."""
+    batches: dict[int, list[MixedSeries]] = {}
     count = 0
     for series in all_series:
-        if any(series.start_times) or not all(isinstance(value, Histogram) for value in series.values):
-            others.append(series)
-        else:
-            batches.setdefault(count // _HISTOGRAMS_AT_ONCE, []).append(series)
-            count += len(series.times)
-    return [block for batch in batches.values() for block in _histogram_batch(batch)], others
+        batches.setdefault(count // _HISTOGRAMS_AT_ONCE, []).append(series)
+        count += len(series.times)
+    return [block for batch in batches.values() for block in _packed_batch(batch)]
 
 
-def _histogram_batch(packed: list[MixedSeries]) -> list[Block]:
-    histograms = [value for series in packed for value in series.values if isinstance(value, Histogram)]
-    table, counts = HistogramCells.of(histograms), np.array([len(series.times) for series in packed])
-    times, rows = np.concatenate([series.times for series in packed]), np.arange(len(table), dtype=np.float64)
-    drops = np.array([series.drops_name for series in packed])
-    blocks = _by_length([series.labels for series in packed], counts, times, rows, drops)
+def _packed_batch(batch: list[MixedSeries]) -> list[Block]:
+    samples = [value for series in batch for value in series.values]
+    cells = HistogramCells.of([value if isinstance(value, Histogram) else None for value in samples])
+    values = np.array([0.0 if isinstance(value, Histogram) else value for value in samples], np.float64)
+    table = None
+    if cells.tables:
+        is_sample = ~is_stale(values)
+        table = with_floats(cells[is_sample], values[is_sample])
+        values = np.where(is_sample, is_sample.cumsum() - 1.0, STALE)
+    counts = np.array([len(series.times) for series in batch])
+    times = np.concatenate([series.times for series in batch])
+    drops = np.array([series.drops_name for series in batch])
+    blocks = _by_length([series.labels for series in batch], counts, times, values, drops)
     return [replace(block, table=table) for block in blocks]
 
 
@@ -178,6 +211,10 @@ class Samples:
     blocks: list[Block]
     mixed: list[MixedSeries]
     count: int
+
+    def as_blocks(self) -> list[Block]:
+        """Return all series as blocks, without their start timestamps."""
+        return self.blocks + packed(self.mixed) if self.mixed else self.blocks
 
     @property
     def series_count(self) -> int:
@@ -330,26 +367,17 @@ def from_frame(frame: Frame | SparseFrame, times: Ints) -> Samples:
             count = full.values.size
         frame = SparseFrame.of(frame.rows(~is_full))
     counts, own_times, values = frame.sample_counts, times[frame.columns], frame.values
-    mixed: list[MixedSeries] = []
     if frame.histograms is not None and len(counts):
-        starts, histograms = counts.cumsum() - counts, _with_open_hints(as_columns(frame.histograms))
-        histogram_counts = np.add.reduceat(histograms.index >= 0, starts, dtype=np.int64)
-        is_native, is_float = histogram_counts == counts, histogram_counts == 0
-        for row in (~is_native & ~is_float).nonzero()[0].tolist():
-            own = slice(starts[row], starts[row] + counts[row])
-            pairs = zip(histograms[own].objects(), values[own].tolist(), strict=True)
-            samples = [histogram or value for histogram, value in pairs]
-            mixed.append(
-                MixedSeries(frame.labels[row], own_times[own].tolist(), samples, [], bool(frame.drops_name[row]))
-            )
-        native, floats = is_native.repeat(counts), is_float.repeat(counts)
-        table = histograms[native].compacted()
+        histograms = _with_open_hints(as_columns(frame.histograms))
+        has_histograms = np.logical_or.reduceat(histograms.index >= 0, counts.cumsum() - counts)
+        in_table = has_histograms.repeat(counts)
+        table = with_floats(histograms[in_table].compacted(), values[in_table])
         rows = np.arange(len(table), dtype=np.float64)
-        packed = _by_length(frame.labels, counts * is_native, own_times[native], rows, frame.drops_name)
-        blocks += [replace(block, table=table) for block in packed]
-        counts, own_times, values = counts * is_float, own_times[floats], values[floats]
+        natives = _by_length(frame.labels, counts * has_histograms, own_times[in_table], rows, frame.drops_name)
+        blocks += [replace(block, table=table) for block in natives]
+        counts, own_times, values = counts * ~has_histograms, own_times[~in_table], values[~in_table]
     blocks += _by_length(frame.labels, counts, own_times, values, frame.drops_name)
-    return Samples(blocks, mixed, count + len(frame.values))
+    return Samples(blocks, [], count + len(frame.values))
 
 
 def _with_open_hints(cells: HistogramCells) -> HistogramCells:

@@ -6,7 +6,14 @@ from typing import TypeAlias
 import numpy as np
 
 from sextant.metrics.model.arrays import run_lengths, run_starts
-from sextant.metrics.model.histogram_cells import HistogramCells, HistogramRows, Part, have_similar_buckets
+from sextant.metrics.model.histogram_cells import (
+    HistogramCells,
+    HistogramRows,
+    Part,
+    cells_of,
+    have_similar_buckets,
+    with_floats,
+)
 from sextant.metrics.model.histogram_table import SUM, BucketSchema, concatenated
 from sextant.metrics.model.samples import STALE, is_stale
 from sextant.metrics.tsdb.core.ragged import Numbers, Ragged
@@ -18,13 +25,18 @@ Fragments: TypeAlias = dict[int, list[HistogramFragment]]
 
 
 def histogram_groups(histograms: Fragments, floats: Ragged, skipped: set[int]) -> tuple[list[Ragged], list[int]]:
-    """Build ragged groups of the series in ``histograms`` but not ``skipped``, with the stale markers in ``floats``.
+    """Build ragged groups of the series in ``histograms`` but not ``skipped``, with their samples in ``floats``.
 
-    Also return the IDs of the series left out for having other floats, or two samples for a timestamp.
+    Also return the IDs of the series left out for having two samples for a timestamp.
     """
     wanted = histograms.keys() - skipped
-    series_ids = sorted(wanted.difference(floats.numbers.repeat(floats.counts)[~is_stale(floats.values)].tolist()))
-    groups = [_group(part, histograms, floats) for part in _with_similar_buckets(series_ids, histograms) if part]
+    mixed = wanted.intersection(floats.numbers.repeat(floats.counts)[~is_stale(floats.values)].tolist())
+    groups = [
+        _group(part, histograms, floats)
+        for series_ids in (wanted - mixed, mixed)
+        if series_ids
+        for part in _with_similar_buckets(sorted(series_ids), histograms)
+    ]
     return groups, sorted(wanted.difference(*(group.numbers.tolist() for group in groups)))
 
 
@@ -39,7 +51,7 @@ def _with_similar_buckets(series_ids: list[int], histograms: Fragments) -> Itera
 
 
 def _group(series_ids: list[int], histograms: Fragments, floats: Ragged) -> Ragged:
-    """Merge the fragments and stale markers of each series, leaving out the series that repeat a timestamp."""
+    """Merge the fragments, floats and stale markers of each series, leaving out the series that repeat a timestamp."""
     by_schema: dict[BucketSchema, list[tuple[int, HistogramFragment]]] = {}
     for series_id in series_ids:
         for fragment in histograms[series_id]:
@@ -49,15 +61,20 @@ def _group(series_ids: list[int], histograms: Fragments, floats: Ragged) -> Ragg
     owners = np.array([series_id for alike in by_schema.values() for series_id, _ in alike])
     owners, times = owners.repeat(list(map(len, all_times))), np.concatenate(all_times)
     count = len(times)
+    float_values = np.zeros(count)
     if len(floats.numbers):
-        is_marker = np.isin(floats.numbers, series_ids).repeat(floats.counts)
-        owners = np.concatenate((owners, floats.numbers.repeat(floats.counts)[is_marker]))
-        times = np.concatenate((times, floats.times[is_marker]))
+        is_own = np.isin(floats.numbers, series_ids).repeat(floats.counts)
+        owners = np.concatenate((owners, floats.numbers.repeat(floats.counts)[is_own]))
+        times = np.concatenate((times, floats.times[is_own]))
+        float_values = np.concatenate((float_values, floats.values[is_own]))
     order = _in_order(owners, times)
-    owners, is_histogram = owners[order], order < count
-    rows, starts = order[is_histogram], run_starts(owners)
-    values = np.where(is_histogram, is_histogram.cumsum() - 1.0, STALE)
-    table = _rechecked(HistogramCells(rows, tuple(tables)), run_starts(owners[is_histogram]))
+    owners, is_sample = owners[order], ~is_stale(float_values)[order]
+    rows, starts = order[is_sample], run_starts(owners)
+    values = np.where(is_sample, is_sample.cumsum() - 1.0, STALE)
+    is_histogram = rows < count
+    table = _rechecked(HistogramCells(rows[is_histogram], tuple(tables)), run_starts(owners[order < count]))
+    if len(table) < len(rows):
+        table = with_floats(cells_of(table).spread(is_histogram), float_values[rows])
     return Ragged(owners[starts], run_lengths(starts, len(owners)), times[order], values, table)
 
 

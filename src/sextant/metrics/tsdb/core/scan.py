@@ -4,8 +4,8 @@ A narrow selection is read series by series. A few float series from each of man
 segments. Other selections go cohort by cohort. Series with histograms or tombstones are selections of their own.
 
 Large cohorts are read as matrices. Small ones, series with their own timestamps, and native histograms are gathered
-into ragged groups. The rare rest goes through ``MergedSeriesSet.read``: series with tombstones, with two samples for a
-timestamp, or with both floats and histograms.
+into ragged groups. The rare rest goes through ``MergedSeriesSet.read``: series with tombstones, or with two samples for
+a timestamp.
 """
 
 from collections.abc import Callable, Iterator, Sequence
