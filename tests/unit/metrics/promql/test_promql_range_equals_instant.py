@@ -96,3 +96,10 @@ def test_long_windows_equal_the_loop_over_their_samples(name, spread):
     loop = {"sum": overtime.float_sum, "avg": overtime.float_mean, "stdvar": overtime.float_variance}[name]
     result = ENGINE.range(f"{name}_over_time(m[10m])", memory, 10_000, 900_000, 10_000)
     assert result.values[0].tolist() == [loop(values[max(end - 600, 0) : end]) for end in range(10, 901, 10)]
+
+
+@pytest.mark.parametrize("outlier", [1e307, 4e307, 1.7e308])
+def test_an_outlier_does_not_reach_later_windows(outlier):
+    memory = MemoryStorage()
+    memory.append([Sample((("__name__", "m"),), at * 1000, value) for at, value in enumerate([outlier, 0.0, 0.1])])
+    assert ENGINE.range("sum_over_time(m[1s])", memory, 0, 2000, 1000).values.tolist() == [[outlier, 0.0, 0.1]]

@@ -103,7 +103,7 @@ def split(terms: Floats, bound: Floats | float, count: int) -> Split:
 
 def _on_grid(terms: Floats, bound: Floats | float) -> Floats:
     """Round terms to multiples of a power of two so large that all its multiples up to ``bound`` are floats."""
-    shift = 4 * bound
+    shift = 8 * bound / 2  # near the largest float this overflows, so that no term is split
     rounded = terms + shift
     rounded -= shift
     return rounded
