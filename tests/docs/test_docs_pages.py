@@ -105,14 +105,17 @@ def forbidden() -> list[str]:
 
 
 def test_nothing_private_is_in_the_texts():
-    pattern = re.compile("|".join(forbidden()))
+    # A search is many times quicker for a pattern that starts with its text, so each is first tried without its "\b".
+    patterns = {re.compile(word.removeprefix(r"\b")): re.compile(word) for word in forbidden()}
     found = []
     for path in tracked():
         try:
             text = path.read_text()
         except UnicodeDecodeError:
             continue
-        found += [f"{path.relative_to(ROOT)}: {match[0]}" for match in pattern.finditer(text)]
+        for loose, exact in patterns.items():
+            if loose.search(text):
+                found += [f"{path.relative_to(ROOT)}: {match[0]}" for match in exact.finditer(text)]
     assert found == []
 
 
