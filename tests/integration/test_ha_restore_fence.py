@@ -92,8 +92,11 @@ class Machine:
 
         return until(verdict, 120) == "accepted"
 
+    def try_lock(self):
+        return locked(self.layout, waits=False)
+
     def follow(self):
-        asyncio.run(_following.await_invitation(self.layout, SystemClock(), self.server.kill))
+        asyncio.run(_following.await_invitation(self.layout, SystemClock(), self.server.kill, self.try_lock))
         asyncio.run(_following.follow_invitation(self.layout))
         assert not has_data(self.layout)
 
@@ -188,9 +191,9 @@ def test_after_a_kill_the_fence_stays_exactly_if_the_data_was_replaced(
             restore_snapshot(first.layout, "earlier", print)
     start([first])
     with locked(first.layout):  # as by a restore that still runs
-        asyncio.run(_following.lift_abandoned_fence(first.layout))
+        asyncio.run(_following.lift_abandoned_fence(first.layout, first.try_lock))
     assert not second.accepts_writes()
-    asyncio.run(_following.lift_abandoned_fence(first.layout))
+    asyncio.run(_following.lift_abandoned_fence(first.layout, first.try_lock))
     assert second.accepts_writes() != is_committed
     assert bool(first.ask("get", MAPS + b"saved")) == is_committed
     assert asyncio.run(_following.is_following(second.layout)) == is_committed

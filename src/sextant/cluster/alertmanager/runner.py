@@ -11,14 +11,14 @@ from collections.abc import Callable, Coroutine, Sequence
 from pathlib import Path
 from typing import Final
 
-from sextant.cluster.alertmanager._last_valid import content_of as _content
-from sextant.cluster.alertmanager._last_valid import note_accepted, note_refused, read_if_possible
 from sextant.cluster.alertmanager.api import AlertmanagerClient, AlertmanagerError, logged_errors
 from sextant.cluster.confinement.configured import needs_of
 from sextant.cluster.confinement.sandbox import end_with_parent
 from sextant.cluster.defaults.alertmanager import LAST_VALID, URL, find_alertmanager
 from sextant.cluster.layout import Layout
 from sextant.cluster.sdnotify import Notifier
+from sextant.cluster.supervision._alertmanager_fallback import content_of as _content
+from sextant.cluster.supervision._alertmanager_fallback import note_accepted, note_refused, read_if_possible
 from sextant.cluster.systems import ALERTMANAGER
 from sextant.foundation.clock import Clock
 from sextant.foundation.programs import started_program

@@ -25,7 +25,6 @@ from sextant.cluster.ha.founding import retire_data
 from sextant.cluster.ha.member import Member, MemberError, data_directory, require_member, save_member
 from sextant.cluster.ha.membership import add_learner, connect_etcd, peers_in_new_cluster, status_of, voter_among
 from sextant.cluster.layout import Layout
-from sextant.cluster.supervision.snapshot_lock import locked
 from sextant.foundation._reporting import report_progress, report_warning
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.errors import SextantError
@@ -40,6 +39,9 @@ _REQUEST_SECONDS = 10.0
 _FENCE_ATTEMPTS = 3
 _ACTIVATE, _DEACTIVATE = 1, 2
 """Of etcd's ``AlarmRequest.AlarmAction``."""
+
+TryLock = Callable[[], contextlib.AbstractContextManager[None]]
+"""Takes the lock of snapshots, or raises ``BlockingIOError``."""
 
 logger = logging.getLogger("sextant.etcd")
 
@@ -72,8 +74,8 @@ async def fence_former_cluster(layout: Layout, former: Member) -> None:
                     report_warning(f"{name} could not be reached: it can take no writes, and follows when it is back")
             return
     report_warning(
-        f"{', '.join(former.peers)} could not be told of the restore: what they accept until they follow is set "
-        "aside, and 'sextant status' there then says where"
+        f"{', '.join(sorted(former.peers))} could not be told of the restore: what they accept until they follow is "
+        "set aside, and 'sextant status' there then says where"
     )
 
 
@@ -125,13 +127,13 @@ async def _lift_fence(layout: Layout, member: Member) -> bool:
     return is_lifted
 
 
-async def lift_abandoned_fence(layout: Layout) -> None:
+async def lift_abandoned_fence(layout: Layout, try_lock: TryLock) -> None:
     """Lift the fence of a restore that was killed before its commit. One that still runs holds the lock."""
     if not _fence_note(layout).exists():
         return
     if await peers_in_new_cluster(layout, require_member(layout)):  # a reset there has replaced this cluster
         return
-    with contextlib.suppress(BlockingIOError), locked(layout, waits=False):
+    with contextlib.suppress(BlockingIOError), try_lock():
         if _fence_note(layout).exists() and await _lift_fence(layout, require_member(layout)):
             logger.warning("a restore was interrupted: nothing is restored, and the cluster takes writes again")
 
@@ -156,11 +158,13 @@ async def is_following(layout: Layout) -> bool:
     return _mark(layout).exists()  # it is written before the invitation is deleted
 
 
-async def await_invitation(layout: Layout, clock: Clock, restart_systems: Callable[[], None]) -> None:
+async def await_invitation(
+    layout: Layout, clock: Clock, restart_systems: Callable[[], None], try_lock: TryLock
+) -> None:
     """Call ``restart_systems`` once this member is invited. Until then, clean up after interrupted restores."""
     while True:
         try:
-            await lift_abandoned_fence(layout)
+            await lift_abandoned_fence(layout, try_lock)
             if not _mark(layout).exists() and (cluster_id := await _inviting_cluster(layout)):
                 write_atomic(_mark(layout), b"%d\n" % cluster_id)
                 logger.warning("another control plane has restored a snapshot: this one restarts to follow it")

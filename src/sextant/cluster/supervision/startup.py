@@ -265,7 +265,7 @@ async def _run_parts(
         if settings.ha:
             chores.append(group.create_task(_look_after_etcd(layout, parts[0], supervisor)))
         if settings.runs_optional(ALERTMANAGER):
-            from sextant.cluster.alertmanager._last_valid import keep_last_valid
+            from sextant.cluster.supervision._alertmanager_fallback import keep_last_valid
 
             chores.append(group.create_task(keep_last_valid(layout, clock)))
             chores.append(group.create_task(alert_of_missing_metrics(layout, settings.effective_node_name, clock)))
@@ -368,6 +368,9 @@ async def _look_after_etcd(layout: Layout, etcd: ProcessSpec, supervisor: Superv
     """Renew the etcd member's certificates, and stop the supervisor once the cluster has removed the member."""
     from sextant.cluster.ha._following import await_invitation
     from sextant.cluster.ha.member_lifecycle import renew_certificates, watch_membership
+    from sextant.cluster.supervision.snapshot_lock import locked
+
+    try_lock = partial(locked, layout, waits=False)
 
     def restart() -> None:
         if etcd.process is not None and etcd.process.returncode is None:
@@ -375,7 +378,7 @@ async def _look_after_etcd(layout: Layout, etcd: ProcessSpec, supervisor: Superv
 
     async with asyncio.TaskGroup() as group:
         group.create_task(renew_certificates(layout, SystemClock(), restart))
-        group.create_task(await_invitation(layout, SystemClock(), supervisor.request_pause))
+        group.create_task(await_invitation(layout, SystemClock(), supervisor.request_pause, try_lock))
         group.create_task(watch_membership(layout, SystemClock(), supervisor.request_stop))
 
 
