@@ -5,6 +5,7 @@ import os
 import tarfile
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import IO
 
 import msgspec
@@ -15,6 +16,10 @@ from sextant.cluster._capture.manifest import MANIFEST, ORIGIN, Manifest
 
 _GZIP = 31
 _LEVEL = 1
+
+
+def is_compressed(archive: Path) -> bool:
+    return archive.suffix.lower() in (".gz", ".tgz")
 
 
 @contextmanager

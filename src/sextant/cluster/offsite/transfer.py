@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from sextant.cluster._capture import streams
+from sextant.cluster._capture.writing import is_compressed
 from sextant.cluster.layout import Layout
 from sextant.cluster.offsite import encryption
 from sextant.cluster.offsite._streaming import producing
@@ -27,7 +28,6 @@ from sextant.cluster.offsite.locations import (
     own_series,
     staging_directory,
 )
-from sextant.cluster.supervision.archives import is_compressed
 from sextant.foundation._reporting import report_status, report_transfer, report_warning
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import LockFile, make_dir

@@ -15,7 +15,7 @@ from sextant.cluster._capture.extracting import IMAGE_BLOBS, extract, require_in
 from sextant.cluster._capture.manifest import MANIFEST, ORIGIN, VERSION, Manifest, parse_manifest
 from sextant.cluster._capture.reading import reading
 from sextant.cluster._capture.tar_trees import IN_VOLUMES, VOLUMES, add_tree
-from sextant.cluster._capture.writing import writing
+from sextant.cluster._capture.writing import is_compressed, writing
 from sextant.foundation.files import fsync_dir
 
 __all__ = [
@@ -41,10 +41,6 @@ __all__ = [
 
 SETTINGS = "run/cluster.json"
 IMAGE_RECORDS = "runtime/images"
-
-
-def is_compressed(archive: Path) -> bool:
-    return archive.suffix.lower() in (".gz", ".tgz")
 
 
 @contextmanager
