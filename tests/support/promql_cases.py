@@ -75,6 +75,7 @@ METRICS = {
     "rescaled": (8, lambda rng, n: histograms(rng, EXPONENTIAL, hint=CounterResetHint(3 * (n == 7)))),
     "custom": (6, lambda rng, n: histograms(rng, CUSTOM + EXPONENTIAL[: n == 3])),
     "mixed": (6, mixed),
+    "same_bounds": (6, lambda rng, _: histograms(rng, CUSTOM[1:])),
 }
 """By name, the number of series and the source of each one's values."""
 
