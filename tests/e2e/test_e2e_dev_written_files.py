@@ -1,6 +1,7 @@
 """No file that a real container has written into its sources is lost with it, whichever release has deployed it."""
 
 import contextlib
+import signal
 import sqlite3
 from pathlib import Path
 
@@ -9,12 +10,24 @@ import pytest
 from tests.e2e.test_e2e_compose_data import NOTES
 from tests.e2e.test_e2e_compose_meaning import Folder
 from tests.support import written_files
-from tests.support.clusters import Cluster, needs_node, network_namespace, until
+from tests.support.clusters import Cluster, Lines, needs_node, network_namespace, until
 
 pytestmark = [*needs_node, pytest.mark.ci, pytest.mark.timeout(900)]
 
 FLAGS = ("--no-instrument", "--port", "5091:5091")
 URL = "http://localhost:5091"
+ELSEWHERE = """\
+{apiVersion: v1, kind: Namespace, metadata: {name: other}}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: notes, namespace: other}
+spec:
+  selector: {matchLabels: {app: notes}}
+  template:
+    metadata: {labels: {app: notes}}
+    spec: {containers: [{name: notes, image: notes}]}
+"""
 FILES = {
     "main.py": NOTES,
     "requirements.txt": "",
@@ -31,9 +44,9 @@ def cluster(tmp_path):
         cluster.stop()
 
 
-def run_unnoticed(project, *arguments):
+def run_unnoticed(project, *arguments, namespace="default"):
     """Run Python in the container. As with the application's own writes, nothing is copied when it ends."""
-    command = [*project.command[:3], "exec", "deploy/notes", "--", "python3", *arguments]
+    command = [*project.command[:3], "exec", "-n", namespace, "deploy/notes", "--", "python3", *arguments]
     done = project.cluster.run(command, env={"SEXTANT_COPY_BACK": "none"})
     assert done.code == 0, done.err
 
@@ -65,6 +78,20 @@ def test_any_file_outlasts_its_container_unless_the_user_gives_it_up(cluster):
     assert written_files.set_aside(project.folder) == [*archived, (".last", ("file", b"", 0o600))]
 
 
+@pytest.mark.long
+def test_a_container_in_another_namespace_keeps_its_files_too(cluster):
+    cluster.start("--only", "node")
+    project = Folder(cluster, "notes", FILES | {"k8s/notes.yaml": ELSEWHERE})
+    with cluster.running([*project.command, "--no-instrument", "--yes"]) as dev:
+        progress = Lines(dev, dev.stderr)
+        until(lambda: any("watching for" in line or line.startswith("error") for line in progress.seen), 240)
+        dev.send_signal(signal.SIGINT)
+        dev.wait(120)
+    run_unnoticed(project, "written_files.py", "3", "60", namespace="other")
+    deleted = project.dev("--delete")
+    assert (deleted.code, written_files.lost(project.folder, written_files.generate(3, 60))) == (0, []), deleted.err
+
+
 def deployed_by(release, cluster):
     """Return a project that a release has deployed before an upgrade. Of its rows, the image has only the first."""
     old = Cluster(cluster.root, [*cluster.prefix, "env", f"PYTHONPATH={release}/src"])
@@ -77,6 +104,8 @@ def deployed_by(release, cluster):
     upgraded = cluster.sextant("upgrade", "--force", timeout=400)
     assert upgraded.code == 0, upgraded.err
     project.cluster = cluster
+    keeps_files = "sextant.dev/keep-files" in project.get("pods")[0]["metadata"]["annotations"]
+    assert ("project notes: its containers lose their files" in upgraded.err) == (not keeps_files)
     return project
 
 

@@ -161,7 +161,7 @@ def test_synced_edits_are_built_in_on_exit_only_on_request(tmp_path, monkeypatch
 @pytest.mark.parametrize("scope", ["", "none"])
 async def test_a_silent_node_fails_a_removal_only_if_its_files_are_wanted(monkeypatch, capsys, scope):
     monkeypatch.setenv("SEXTANT_COPY_BACK", scope)
-    monkeypatch.setattr(application_data, "list_services", AsyncMock(return_value=[]))
+    monkeypatch.setattr(application_data, "services_everywhere", AsyncMock(return_value=[]))
     monkeypatch.setattr(application_data, "list_holders", AsyncMock(return_value=Listing(gaps=["far is not ready"])))
     for name in ("Remover", "Deployer"):
         monkeypatch.setattr(removing, name, Mock(return_value=AsyncMock()))

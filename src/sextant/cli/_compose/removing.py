@@ -61,6 +61,7 @@ async def _take_down(session: Session, flags: SimpleNamespace) -> bool:
     if left and not flags.services:
         session.output.warn(f"{', '.join(left)} not removed: that takes --remove-orphans, or a service's --profile")
     elif not flags.services:
+        await application_data(session).hand_over(lambda writer: not writer.leaves_files)  # in other namespaces
         await Deployer(session.client, *session.place).prune((), everywhere=True)
     if flags.volumes:
         await _remove_volumes(session, flags.services, anonymous_in_use(services))

@@ -9,9 +9,11 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from pathlib import Path
 
+from sextant.api._projects import PROJECT_LABEL
+from sextant.api.docker_annotations import KEEP_FILES
 from sextant.apimachinery import meta
-from sextant.client.resources import DEPLOYMENTS
-from sextant.client.rest import RestClient
+from sextant.client.resources import DEPLOYMENTS, PODS
+from sextant.client.rest import RestClient, Selection
 from sextant.cluster._old_defaults import is_of_old_release
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings
@@ -88,6 +90,19 @@ async def _dev_projects(client: RestClient) -> list[str]:
     return [f"projects {', '.join(sorted(projects))}: {change}"]
 
 
+async def _unkept_files(client: RestClient) -> list[str]:
+    projects = set()
+    for pod in (await client.list(PODS, "", selection=Selection(labels=PROJECT_LABEL)))["items"]:
+        annotations = meta.annotations(pod)
+        if KEEP_FILES not in annotations and any(key.startswith("sync.sextant.dev/") for key in annotations):
+            projects.add(meta.labels(pod)[PROJECT_LABEL])
+    risk = (
+        "its containers lose their files when they or the cluster stop. "
+        "If it has no Dockerfile, run 'sextant dev' after the upgrade, which copies them to its folder"
+    )
+    return [f"project {project}: {risk}" for project in sorted(projects)]
+
+
 async def _annotated_ingresses(client: RestClient, *, is_from_0_1: bool = True) -> list[str]:
     from sextant.mesh.model.ingress import is_nginx_class
     from sextant.mesh.model.ingress_annotations import PREFIX
@@ -104,7 +119,10 @@ async def _annotated_ingresses(client: RestClient, *, is_from_0_1: bool = True) 
 
 
 _FROM_0_1: dict[str, Check] = {"Ingresses": _annotated_ingresses, "projects of 'sextant dev'": _dev_projects}
-_FROM_LATER: dict[str, Check] = {"Ingresses": partial(_annotated_ingresses, is_from_0_1=False)}
+_FROM_LATER: dict[str, Check] = {
+    "Ingresses": partial(_annotated_ingresses, is_from_0_1=False),
+    "containers' files": _unkept_files,
+}
 
 
 def _main(layout: Layout, origin: str) -> int:

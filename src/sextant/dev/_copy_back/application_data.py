@@ -29,7 +29,14 @@ from sextant.dev._copy_back.left_files import Holder, discard_files, list_holder
 from sextant.dev._copy_back.names import listed
 from sextant.dev._copy_back.pods import execute, reader_of
 from sextant.dev._copy_back.sources import Sources, copy_scope
-from sextant.dev._copy_back.writers import Writer, adopt, copied_folders, ended_writers_of, writers_of
+from sextant.dev._copy_back.writers import (
+    Writer,
+    adopt,
+    copied_folders,
+    ended_writers_of,
+    services_everywhere,
+    writers_of,
+)
 from sextant.dev.errors import DevError
 from sextant.dev.records import read_record, run_lock
 from sextant.dev.watching import snapshot_of_files
@@ -197,7 +204,7 @@ class ApplicationData:
         stopped, self._stopped = self._stopped, set()
         frozen, self._frozen = self._frozen, set()
         try:
-            for service in await list_services(self._client, *self._place) if stopped else ():
+            for service in await services_everywhere(self._client, *self._place) if stopped else ():
                 for writer in writers_of(service):
                     if writer.key in frozen and writer.is_running:
                         await writer.files(self._client).signal("CONT")
@@ -210,7 +217,7 @@ class ApplicationData:
 
     async def _writers(self) -> list[Writer]:
         """Return the containers to copy from. Those whose files a stop of their service would delete come first."""
-        services = await list_services(self._client, *self._place) if self._build_cache else []
+        services = await services_everywhere(self._client, *self._place) if self._build_cache else []
         writers = [writer for service in services for writer in writers_of(service)]
         if not writers or copy_scope() == "none":
             return []
@@ -224,7 +231,7 @@ class ApplicationData:
         if not (writer.is_running or writer.keeps_files):
             self._tell_once(f"warning: what {writer.name} has written, if anything, was lost when its container ended")
             return False
-        if writer.is_running and writer.keeps_files:
+        if writer.is_running and writer.leaves_files:
             with contextlib.suppress(*_FAILURES):  # it may just have ended; what else is wrong shows once it is stopped
                 copier = await self._copy_from(writer, writer.pod, Occasion.BEFORE_END)
                 return copier is not None and (copier.has_data or bool(copier.left_behind))

@@ -7,12 +7,16 @@ its files end with its process. The project's folder and a second container of i
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
+from http import HTTPStatus
 from pathlib import Path, PurePosixPath
 
-from sextant.api._projects import SOURCES_ANNOTATION, ProjectService, State
-from sextant.api.docker_annotations import KEEP_FILES, annotation, listed_names
+from sextant.api._projects import HOME_LABEL, PROJECT_LABEL, SOURCES_ANNOTATION, ProjectService, State
+from sextant.api.docker_annotations import FILES_LINGER, KEEP_FILES, annotation, listed_names
 from sextant.apimachinery import meta
-from sextant.client.rest import RestClient
+from sextant.apimachinery.status import suppress_status
+from sextant.client._projects import list_services
+from sextant.client.resources import PODS
+from sextant.client.rest import RestClient, Selection
 from sextant.dev._copy_back.accounting import has_image_digest
 from sextant.dev._copy_back.container import ContainerFiles
 from sextant.dev._copy_back.pods import execute, image_reader_of
@@ -59,6 +63,11 @@ class Writer:
         return self.container["name"] in listed_names(self.pod, KEEP_FILES)
 
     @property
+    def leaves_files(self) -> bool:
+        """Whether its files can be read after its pod is deleted."""
+        return self.keeps_files and bool(annotation(self.pod, FILES_LINGER))
+
+    @property
     def is_read_only(self) -> bool:
         return bool((self.container.get("securityContext") or {}).get("readOnlyRootFilesystem"))
 
@@ -68,6 +77,17 @@ class Writer:
 
     def files(self, client: RestClient, path: str = "/") -> ContainerFiles:
         return ContainerFiles(partial(execute, client, self.pod, self.container["name"]), path)
+
+
+async def services_everywhere(client: RestClient, project: str, home: str) -> list[ProjectService]:
+    """Return the services of the project in the namespace ``home``, also those that its manifests put elsewhere."""
+    services = await list_services(client, project, home)
+    with suppress_status(HTTPStatus.FORBIDDEN):  # deploying takes no rights to other namespaces
+        pods = await client.list(PODS, "", selection=Selection(labels=f"{PROJECT_LABEL}={project}"))
+        for namespace in sorted(set(map(meta.namespace, pods["items"] or ())) - {home}):
+            others = await list_services(client, project, namespace)
+            services += [one for one in others if meta.labels(one.workload).get(HOME_LABEL) == home]
+    return services
 
 
 def writers_of(service: ProjectService) -> Iterator[Writer]:
