@@ -26,8 +26,9 @@ from sextant.runtime.plugins.graph import PluginError
 from sextant.runtime.server import RuntimeServer
 from sextant.runtime.system.mounts import unmount
 from sextant.testing import runtime_conformance as kit
+from sextant.wire.grpc import GrpcError
 from sextant.wire.grpc.stubs import Stub
-from tests.support.peers import find_peer
+from tests.support.peers import find_peer, peer
 from tests.support.runtimes import busybox_archive, config_for, needs_containers, runtime
 
 pytestmark = [pytest.mark.ci, *needs_containers]
@@ -116,6 +117,28 @@ async def test_a_failure_takes_down_only_what_requires_it(tmp_path: Path) -> Non
             await RuntimeServer(
                 replace(config, required_plugins=("io.containerd.audit.v1.log",)), SystemClock(), plugins
             ).start(host)
+
+
+async def test_containerds_api_is_served_without_the_cri_and_can_be_required(tmp_path: Path, caplog) -> None:
+    config = replace(
+        config_for(tmp_path),
+        cni_conf_dir=tmp_path,
+        disabled_plugins=("io.containerd.grpc.v1.cri", "io.containerd.grpc.v1.diff"),
+        required_plugins=("io.containerd.grpc.v1.tasks", "io.containerd.service.v1.images-service"),
+    )
+    async with running({"runtime": RuntimeServer(config, SystemClock())}):
+        command = [peer("ctr"), "--address", config.socket_path, "tasks", "ls"]
+        assert (await asyncio.to_thread(subprocess.check_output, command)).split() == [b"TASK", b"PID", b"STATUS"]
+        channel = channel_to(config.socket_path)
+        with pytest.raises(GrpcError, match="listed in disabled_plugins"):
+            await Stub(channel, SCHEMA, RUNTIME).call("Version", {})
+        await channel.close()
+    assert "disabling plugin io.containerd.grpc.v1.diff is without effect" in caplog.text
+    for name, reason in [("cri.v1.images", "disabled_plugins"), ("grpc.v1.sandboxes", "not installed")]:
+        server = RuntimeServer(replace(config, required_plugins=(f"io.containerd.{name}",)), SystemClock())
+        async with StandaloneHost("runtime") as host:
+            with pytest.raises(PluginError, match=reason):
+                await server.start(host)
 
 
 async def test_an_ordinary_end_is_told_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:

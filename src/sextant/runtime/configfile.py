@@ -1,4 +1,4 @@
-"""Loading containerd's ``config.toml``, versions 2 to 4, as a ``RuntimeConfig``.
+"""Loading containerd's ``config.toml`` as a ``RuntimeConfig``.
 
 Promises: an unsupported setting is logged, or rejected if it affects pod isolation or image sources.
 """
@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 
 from sextant.foundation.config import ConfigError
 from sextant.foundation.jsonio import JSONObject
+from sextant.runtime._config import version1
 from sextant.runtime._without_effect import explained
 from sextant.runtime.config import HandlerConfig, RuntimeConfig
 
@@ -66,13 +67,21 @@ def _with_import(document: JSONObject, imported: JSONObject) -> JSONObject:
 
 def configured(base: RuntimeConfig, document: JSONObject) -> RuntimeConfig:
     """Return ``base`` overridden by ``document``, removing the recognised keys from ``document``."""
+    if not version1.is_version_1(document):
+        return _configured(base, document)
+    try:
+        version1.migrate(document)
+        return _configured(base, document)
+    except ConfigError as error:
+        raise ConfigError(f"migrating from config version 1: {error}") from error
+
+
+def _configured(base: RuntimeConfig, document: JSONObject) -> RuntimeConfig:
     if (version := take(document, "version", 2)) not in (2, 3, 4):
-        raise ConfigError(f"config version {version} is not supported (valid values: 2, 3, 4)")
+        raise ConfigError(f"config version {version} is not supported (valid values: 2, 3, 4; 0 for the first format)")
     plugins = _table(document, "plugins")
     if "cri" in plugins:
-        raise ConfigError(
-            f'plugins.cri is of config version 1, which is not supported: write plugins."{CRI_SECTIONS[0]}"'
-        )
+        raise ConfigError(f'plugins.cri is of config version 1, not {version}: write plugins."{CRI_SECTIONS[0]}"')
     cri: JSONObject = {}
     for name in CRI_SECTIONS:
         cri = _merged(cri, _table(plugins, name))

@@ -1,18 +1,22 @@
 """The runtime component: detects host features, starts the plug-ins, and serves the CRI on a Unix socket."""
 
+from collections.abc import Callable
 from contextlib import AsyncExitStack
 
-from sextant.cri.server import cri_server
+from sextant.cri.server import Backend, cri_server
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host, Status
 from sextant.foundation.files import LockFile
+from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.registry import Registry
 from sextant.runtime._containerd.loader import LazyAPI
+from sextant.runtime._containerd.plugin_names import CRI
 from sextant.runtime.config import RuntimeConfig
 from sextant.runtime.plugins.builtin import loaders
 from sextant.runtime.plugins.graph import Context, Plugins, start_plugins
 from sextant.runtime.probe import HostFeatures, probe
+from sextant.wire import grpc
 
 
 class RuntimeServer:
@@ -42,7 +46,7 @@ class RuntimeServer:
             self.findings = await probe(config.runc, config.root, cgroups, with_apparmor=config.with_apparmor)
             context = Context(config, self._clock, host, self.findings, cgroups, self._cleanup)
             await start_plugins(loaders(config, self._registry), context)
-            cri = Plugins("grpc", context.plugins).single()
+            cri = _cri_backend(context)
             containerd = LazyAPI(context)
             await containerd.recover()
             server = cri_server(cri, config.socket_path, route=containerd.route, handle=getattr(cri, "handle", None))
@@ -53,3 +57,27 @@ class RuntimeServer:
 
     async def stop(self) -> None:
         await self._cleanup.aclose()
+
+
+def _cri_backend(context: Context) -> Backend:
+    plugins = Plugins("grpc", context.plugins)
+    if CRI in context.config.disabled_plugins and not plugins and not plugins.failures:
+        for needed in ("metadata", "transfer", "sandbox"):  # by containerd's API, which loads only at its first call
+            Plugins(needed, context.plugins).single()
+        return _DisabledCRI()
+    backend: Backend = plugins.single()
+    return backend
+
+
+class _DisabledCRI:
+    """Refuses every call of the CRI, on a socket that serves only containerd's API."""
+
+    _REASON = f"{CRI} is listed in disabled_plugins"
+
+    async def call(self, service: str, method: str, request: JSONObject) -> JSONObject:
+        del service, method, request
+        raise grpc.GrpcError(grpc.Status.UNIMPLEMENTED, self._REASON)
+
+    def subscribe(self, write: Callable[[JSONObject], None]) -> Callable[[], None]:
+        del write
+        raise grpc.GrpcError(grpc.Status.UNIMPLEMENTED, self._REASON)

@@ -61,6 +61,10 @@ def test_a_file_with_its_imports_under_the_flags(tmp_path: Path, capsys, caplog,
         ("root = 1", "root: 1 is not"),
         ("version = 1", "version 1"),
         ("plugins.cri.enable_selinux = true", "version 1"),
+        ('plugins.cri.containerd.untrusted_workload_runtime.runtime_type = "a"', "untrusted_workload_runtime is not"),
+        ("plugins.cri.containerd = 1", "containerd: 1 is not a table"),
+        ("version = 2\n[plugins.cri]", "plugins.cri is of config version 1, not 2"),
+        ('[plugins.cri]\n[plugins."io.containerd.grpc.v1.cri"]', "keep one"),
         ("root =", "failed to load TOML"),
         ('plugins."io.containerd.cri.v1.runtime".enable_selinux = true', "not supported: cri.enable_selinux"),
     ],
@@ -69,6 +73,34 @@ def test_what_cannot_be_obeyed_is_refused(tmp_path: Path, capsys, text: str, mes
     (tmp_path / "config.toml").write_text(text)
     assert served("-c", tmp_path / "config.toml") == 1
     assert message in capsys.readouterr().err
+
+
+def test_the_first_format_as_dockerd_writes_it(tmp_path: Path) -> None:
+    (tmp_path / "config.toml").write_text("""
+        version = 0
+        root = "/docker/daemon"
+        plugin_dir = ""
+        disabled_plugins = ["cri"]
+        grpc = { address = "/docker/containerd.sock", max_recv_message_size = 16777216 }
+        plugins.linux = { shim = "containerd-shim", runtime = "runc", runtime_root = "/docker/runc", no_shim = false }
+    """)
+    config = served("--config", tmp_path / "config.toml", "--log-level", "info")
+    assert (config.data_dir, config.socket) == (Path("/docker/daemon"), Path("/docker/containerd.sock"))
+    assert config.disabled_plugins == ("io.containerd.grpc.v1.cri",)
+
+
+def test_handlers_of_the_first_format_keep_their_programs(tmp_path: Path) -> None:
+    (tmp_path / "config.toml").write_text("""
+        [plugins.linux]
+        runtime = "crun"
+        [plugins.cri.containerd]
+        snapshotter = "native"
+        default_runtime = { runtime_type = "io.containerd.runtime.v1.linux", runtime_engine = "/opt/runsc" }
+        runtimes.plain.runtime_type = "io.containerd.runtime.v1.linux"
+    """)
+    config = served("-c", tmp_path / "config.toml")
+    assert (config.snapshotter, config.default_handler) == ("native", "default")
+    assert config.handlers == {"default": HandlerConfig("/opt/runsc"), "plain": HandlerConfig("crun")}
 
 
 def test_low_ports_can_be_kept_for_root(tmp_path: Path) -> None:

@@ -21,6 +21,7 @@ from sextant.foundation.config import is_configuration, with_values
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.registry import Factory
+from sextant.runtime._containerd.plugin_names import API_PARTS, CRI, CRI_PARTS
 from sextant.runtime.config import RuntimeConfig
 from sextant.runtime.probe import HostFeatures
 
@@ -118,13 +119,25 @@ async def start_plugins(loaders: Mapping[tuple[str, str], Loader], context: Cont
     for key in _order({key: plugin.requires for key, (plugin, _) in loaded.items()}):
         context.plugins.append(await _started(*loaded[key], context))
     reasons = {plugin.uri: plugin.reason for plugin in context.plugins}
-    for uri in context.config.required_plugins:
-        if reason := reasons.get(uri, "it is not installed"):
-            raise PluginError(f"load required plugin {uri}: {reason}")
+    _check_lists(context.config, reasons)
     for uri in context.config.plugins.keys() - reasons.keys():
         if ".image-verifier." in uri:
             raise PluginError(f"plugin {uri} is configured but not installed: images would go unverified")
         logger.warning("the settings of plugin %s are without effect: it is not installed", uri)
+
+
+def _check_lists(config: RuntimeConfig, reasons: Mapping[str, str]) -> None:
+    """Check the required and disabled plug-ins. ``reasons`` says why each plug-in does not run, or "" if it does."""
+    absent = "it is not installed"
+    parts = dict.fromkeys(API_PARTS, "") | dict.fromkeys(CRI_PARTS, reasons.get(CRI, absent))
+    for uri in config.required_plugins:
+        if reason := reasons.get(uri, parts.get(uri, absent)):
+            raise PluginError(f"load required plugin {uri}: {reason}")
+    for uri in config.disabled_plugins:
+        if parts.get(uri) == "":
+            logger.warning("disabling plugin %s is without effect: it is part of another", uri)
+        elif "." not in uri:
+            logger.warning("disabling plugin %s is without effect: write its URI, such as %s", uri, CRI)
 
 
 def _enabled(plugin: Plugin, load: Loader, config: RuntimeConfig) -> Factory[Any, Any]:

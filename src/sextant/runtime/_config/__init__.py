@@ -1,0 +1,1 @@
+"""Earlier formats of containerd's configuration file."""
