@@ -88,6 +88,18 @@ async def test_go_needs_no_upstream_the_second_time_and_obeys_the_rules(tmp_path
     assert records(served, "denied")
 
 
+@pytest.mark.slow
+async def test_gos_probes_of_an_allowed_modules_parents_are_no_denials(tmp_path, index):
+    with index.serving() as settings:
+        async with serving(tmp_path, **settings, allow_dependency=(f"go:{MODULE}",)) as served:
+            for version in ("v1.0.0", "latest"):
+                assert (await go_get(served, index, version))[0] == 0
+            for path in ("@v/list", "@v/v1.0.0.zip", "gre/@v/list"):
+                assert (await get(served, f"go/example.com/{path}"))[0] == 403
+    assert {one["package"] for one in records(served, "probe")} == {"example.com"}
+    assert [one["package"] for one in records(served, "denied")] == ["example.com", "example.com/gre"]
+
+
 @pytest.mark.ci
 async def test_pip_needs_no_upstream_the_second_time_and_obeys_the_rules(tmp_path, index):
     older = ["my_greet-1.0.0-py3-none-any.whl"]

@@ -47,7 +47,9 @@ class GoProxy:
         module, version, kind = _unescaped(found["module"]), _unescaped(found["version"] or ""), found["kind"]
         is_fixed = bool(_CANONICAL.fullmatch(version))
         # go reads the go.mod of every version in the module graph, also of those that it does not build
-        retrieval.require(module, version if is_fixed and kind != "mod" else "")
+        retrieval.require(
+            module, version if is_fixed and kind != "mod" else "", may_be_probe=kind not in ("mod", "zip")
+        )
         if kind in ("mod", "zip"):
             if not is_fixed:
                 raise MissingError(f"{version!r} is not a canonical version")

@@ -36,11 +36,16 @@ class Retrieval:
     def refusal(self, name: str, version: str) -> str:
         return self._rules.refusal(self._ecosystem, name, version)
 
-    def require(self, name: str, version: str = "") -> None:
-        """Raise ``DeniedError`` if the rules deny this version or, without one, the whole package."""
+    def require(self, name: str, version: str = "", *, may_be_probe: bool = False) -> None:
+        """Raise ``DeniedError`` if the rules deny this version or, without one, the whole package.
+
+        To find a package's module, ``go`` asks for the versions of each parent path. Such a request ``may_be_probe``,
+        and for a parent of an allowed module its refusal is recorded as a probe.
+        """
         self._details |= {"package": name} | ({"version": version} if version else {})
         if refusal := self.refusal(name, version):
-            self.record("denied", reason=refusal)
+            is_probe = may_be_probe and self._rules.is_only_parent(name)
+            self.record("probe" if is_probe else "denied", reason=refusal)
             raise DeniedError(refusal)
 
     def record(self, action: str, **details: str) -> None:

@@ -34,6 +34,11 @@ class _Rule:
             return matches_prefix(self.name.lower(), name.lower())
         return fnmatchcase(name, canonicalize_name(self.name))
 
+    def is_below(self, module: str) -> bool:
+        """Whether the rule is for Go modules whose paths continue that of ``module``."""
+        globs, parts = self.name.lower().split("/"), module.lower().split("/")
+        return self.ecosystem == GO and len(parts) < len(globs) and all(map(fnmatchcase, parts, globs))
+
     def covers(self, version: str) -> bool:
         if not self.versions:
             return True
@@ -69,3 +74,8 @@ class Rules:
         if any(rule.ecosystem == ecosystem for rule in self._allow) and not any(allowed):
             return f"{shown} is denied: none of the registry's allow rules covers it"
         return ""
+
+    def is_only_parent(self, module: str) -> bool:
+        """Whether a Go module's path leads to an allowed one, while no rule names the module itself."""
+        is_named = any(rule.names(GO, module) for rule in (*self._allow, *self._deny))
+        return not is_named and any(rule.is_below(module) for rule in self._allow)
