@@ -61,13 +61,17 @@ async def started_program(
         options.setdefault(stream, None)
 
     async def start() -> tuple[asyncio.subprocess.Process, asyncio.SubprocessTransport]:
-        transport, protocol = await loop.subprocess_exec(
-            lambda: asyncio.subprocess.SubprocessStreamProtocol(limit, loop),
-            program,
-            *arguments,
-            **(group.options if group else {}),
-            **options,
-        )
+        try:
+            transport, protocol = await loop.subprocess_exec(
+                lambda: asyncio.subprocess.SubprocessStreamProtocol(limit, loop),
+                program,
+                *arguments,
+                **(group.options if group else {}),
+                **options,
+            )
+        except OSError as error:
+            _name_file(error, program, options.get("cwd"))
+            raise
         if group:
             group.adopt(transport.get_pid())
         return asyncio.subprocess.Process(transport, protocol, loop), transport
@@ -83,6 +87,13 @@ async def started_program(
             await _end(*starting.result(), group)
         if group:
             group.close()
+
+
+def _name_file(error: OSError, program: str, directory: str | Path | None) -> None:
+    """Add to the error of a failed start the file that is at fault, which uvloop leaves out."""
+    if error.errno and error.filename is None:
+        is_directory_at_fault = directory is not None and not os.access(directory, os.X_OK)
+        error.filename = str(directory) if is_directory_at_fault else program
 
 
 async def _end(

@@ -121,3 +121,17 @@ if sys.platform != "win32":
         """
         done = subprocess.run([sys.executable, "-W", "ignore", "-c", script], capture_output=True, check=False)
         assert (done.returncode, done.stderr) == (137, b"")
+
+
+def test_a_failed_start_names_the_missing_file_on_uvloop_too(tmp_path):
+    uvloop = pytest.importorskip("uvloop", reason="uvloop is not installed")
+
+    async def start(program, **options):
+        async with started_program(program, **options):
+            pass
+
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        with pytest.raises(FileNotFoundError, match="'no-such-ffmpeg'"):
+            runner.run(start("no-such-ffmpeg"))
+        with pytest.raises(FileNotFoundError, match="no-such-folder"):
+            runner.run(start(sys.executable, cwd=tmp_path / "no-such-folder"))
