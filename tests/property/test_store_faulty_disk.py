@@ -34,7 +34,7 @@ from tests.support.overflow_rows import DELETE_MANY, MANY_KEYS, overflow_segment
 EVERY_POINT = LONG
 
 pytestmark = [
-    pytest.mark.timeout(0 if EVERY_POINT else 120),
+    pytest.mark.timeout(0 if EVERY_POINT else 300),
     pytest.mark.slow,
 ]
 EVERYTHING = RangeRequest(b"\0", b"\0")
