@@ -73,16 +73,18 @@ class Hops:
         self.stdout.close()
         self.container.exited.set()
 
-    async def reach(self, hop):
+    async def reach(self, hop, *, has_input=True):
         """Return a client of one hop, and the exec's path."""
         state = SimpleNamespace(container=lambda _: self.container)
         runtime = StreamingServer("127.0.0.1", state, None, self, self.clock)
         await self._stack.enter_async_context(running({"runtime": runtime}))
         self.servers.append(runtime._server)
-        url = runtime.url("exec", {"containerId": "c", "stdin": True, "stdout": True})
+        url = runtime.url("exec", {"containerId": "c", "stdin": has_input, "stdout": True})
 
         async def node(request):
-            return await (relay_websocket(url, V5, V5) if request.is_websocket else relay_spdy(request, url))
+            if request.is_websocket:
+                return await relay_websocket(url, V5, V5, has_input=has_input)
+            return await relay_spdy(request, url)
 
         if hop == "runtime":
             return self._client(f"http://{urlsplit(url).netloc}"), urlsplit(url).path
@@ -168,13 +170,47 @@ async def test_a_client_may_pause_for_minutes_while_every_buffer_is_full(hops):
 
 
 @HOPS
-async def test_a_server_stops_although_its_client_has_not_read_the_end(hops, hop):
+async def test_a_server_stops_although_its_client_has_not_read_the_end(hops, hop, caplog):
+    caplog.set_level("INFO")
     client, path = await hops.reach(hop)
     connection = await client.websocket(path, subprotocols=[V5])
     await hops.finish(b"hi")
     await settle()
-    await hops.servers[-1].stop()
+    stopping = asyncio.create_task(hops.servers[-1].stop())
+    (served,) = hops.servers[-1]._state.connections
+    transport = served._transport
+    await until(transport.is_closing)
     assert await outcome(connection) == (CODE, b"hi")
+    await stopping
+    assert "did not end in time" not in caplog.text
+
+
+@HOPS
+@pytest.mark.parametrize("answers", [True, False])
+async def test_a_client_may_wait_for_the_server_to_close(hops, hop, answers):
+    """RFC 6455 tells a client to wait. curl with upgrade headers does so without answering the close frame."""
+    client, path = await hops.reach(hop, has_input=answers)
+    connection = await client.websocket(path, subprotocols=[V5])
+    await hops.finish(LONG if answers else b"hi")
+    while answers and await connection.receive() is not None:
+        pass
+    reading = asyncio.create_task(read_all(connection._raw))
+    await until(reading.done)
+    assert answers or STATUS in reading.result()
+    await connection.close()
+    await until(lambda: not hops.connections())
+
+
+@HOPS
+@pytest.mark.parametrize(("has_input", "size"), [(True, 2), (False, 100_000)])
+async def test_a_silent_client_is_waited_for_while_a_reset_could_lose_output(hops, hop, has_input, size):
+    client, path = await hops.reach(hop, has_input=has_input)
+    connection = await client.websocket(path, subprotocols=[V5])
+    await hops.finish(LONG[:size])
+    await settle()
+    (served,) = hops.servers[-1]._state.connections
+    assert not served._transport.is_closing()
+    assert await outcome(connection) == (CODE, LONG[:size])
 
 
 async def read_streams(raw, count):
@@ -214,7 +250,8 @@ async def test_either_order_over_spdy(hops, hop, first):
     await until(lambda: not hops.connections())
 
 
-async def test_a_patient_close_outlasts_input_that_would_reset_the_connection():
+@pytest.mark.parametrize("closer", ["server", "proxy"])
+async def test_a_patient_close_outlasts_input_that_would_reset_the_connection(closer):
     loop, output = asyncio.get_running_loop(), LONG[:32768]
     with socket.create_server(("127.0.0.1", 0)) as listener, socket.socket() as client:
         client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
@@ -224,7 +261,8 @@ async def test_a_patient_close_outlasts_input_that_would_reset_the_connection():
         raw = RawConnection(transport, WriteBuffer(transport, loop), b"", lambda _: None)
         raw.patience_seconds = 3600
         await raw.write(output)
-        closing = asyncio.create_task(raw.close())
+        ending = raw.close() if closer == "server" else passthrough.join(raw, await closed_after(b""))
+        closing = asyncio.create_task(ending)
         await settle()
         client.send(b"late")
         await settle()

@@ -1,6 +1,5 @@
 """Reverse proxy: streams bodies and tunnels upgraded connections."""
 
-import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Sequence
 from typing import Protocol
@@ -10,7 +9,7 @@ from sextant.apimachinery.status import StatusError, bad_request, failure, inter
 from sextant.apiserver.proxy.link_rewriter import MAX_PAGE_BYTES, LinkRewriter, unzipped
 from sextant.apiserver.request.body import read_body
 from sextant.apiserver.request.context import RequestContext
-from sextant.foundation.errors import SextantError
+from sextant.foundation.tasks import first_of
 from sextant.wire.http.messages import (
     ClientStream,
     Headers,
@@ -100,18 +99,10 @@ async def join(near: RawStream, far: RawStream) -> None:
     When either side ends, both connections are closed. All that the server has sent before its end is passed on.
     """
     try:
-        async with asyncio.TaskGroup() as group:
-            group.create_task(_copy_input(near, far), name="to upstream")
-            group.create_task(_copy_output(far, near), name="from upstream")
-    except* _EndError:
-        pass
+        await first_of(_copy_input(near, far), _copy_output(far, near))
     finally:
         await far.close()
         await near.close()
-
-
-class _EndError(SextantError):
-    """One direction of a tunnel has ended, which cancels the other."""
 
 
 async def _copy_input(near: RawStream, far: RawStream) -> None:
@@ -119,14 +110,12 @@ async def _copy_input(near: RawStream, far: RawStream) -> None:
         while data := await near.read():
             with contextlib.suppress(TransportError, ConnectionError):  # the server's last output may still be unread
                 await far.write(data)
-    raise _EndError
 
 
 async def _copy_output(far: RawStream, near: RawStream) -> None:
     with contextlib.suppress(TransportError, ConnectionError):
         while data := await far.read():
             await near.write(data)
-    raise _EndError
 
 
 async def forward(

@@ -188,7 +188,10 @@ class KubeletServer:
             raise RequestError(400, f"no known subprotocol in {offered} (known: {', '.join(CHANNEL_PROTOCOLS)})")
         dialect = Subprotocol(protocol)
         url = await self._cri.streaming_url(verb.title(), body)
-        return await relay_websocket(url, protocol, dialect.runtime_protocol, dialect.to_runtime, dialect.to_client)
+        has_input = body["stdin"] or body["tty"]
+        return await relay_websocket(
+            url, protocol, dialect.runtime_protocol, dialect.to_runtime, dialect.to_client, has_input=has_input
+        )
 
     # ----------------------------------------------------------------------------------------------------- port-forward
     async def _port_forward(self, request: Request, pod: JSONObject) -> Reply:

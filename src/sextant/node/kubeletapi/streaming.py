@@ -64,7 +64,9 @@ async def _closing(client: HttpClient, relay: Awaitable[None]) -> None:
         await client.close()
 
 
-async def relay_websocket(url: str, protocol: str, far_protocol: str, *translations: Translation) -> Reply:
+async def relay_websocket(
+    url: str, protocol: str, far_protocol: str, *translations: Translation, has_input: bool = True
+) -> Reply:
     """Proxy a client's WebSocket to the runtime's streaming ``url``.
 
     ``protocol`` is the client's subprotocol and ``far_protocol`` the runtime's. ``translations`` are two optional
@@ -76,6 +78,7 @@ async def relay_websocket(url: str, protocol: str, far_protocol: str, *translati
         lambda near: _closing(client, pump(near, far, *translations)),
         protocol,
         patience_seconds=SESSION_PATIENCE_SECONDS,
+        has_input=has_input,
     )
 
 

@@ -130,7 +130,7 @@ async def serve_websocket(
     passed to ``failed`` for logging. ``message_limit`` is the maximum size of a received message, in bytes.
     """
     core = ws.WebSocketCore(is_client=False, message_limit=message_limit)
-    socket = WebSocketStream(raw, core, reply.subprotocol, reply.patience_seconds)
+    socket = WebSocketStream(raw, core, reply.subprotocol, reply.patience_seconds, has_input=reply.has_input)
     try:
         await reply.serve(socket)
     except asyncio.CancelledError:

@@ -179,6 +179,8 @@ class WebSocketResponse:
     headers: list[tuple[str, str]] = field(default_factory=list)
     patience_seconds: float = 0.0
     """As in ``UpgradeResponse``. The peer also has this long to answer the close frame."""
+    has_input: bool = True
+    """Whether the peer may send messages. If not, a short output needs no patience."""
 
 
 @dataclass(slots=True)

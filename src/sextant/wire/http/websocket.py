@@ -8,6 +8,7 @@ from sextant.wire.http.messages import RawStream
 from sextant.wire.http.raw import is_being_cancelled
 from sextant.wire.http.ws import Closed, WebSocketCore
 
+_ONE_READ_BYTES = 64 * 1024
 CLOSE_SECONDS = 2.0
 GOODBYE_SECONDS = 0.2
 
@@ -19,8 +20,18 @@ class WebSocketStream:
     and ``send`` raises ConnectionResetError.
     """
 
-    def __init__(self, raw: RawStream, core: WebSocketCore, subprotocol: str, patience_seconds: float = 0.0) -> None:
+    def __init__(
+        self,
+        raw: RawStream,
+        core: WebSocketCore,
+        subprotocol: str,
+        patience_seconds: float = 0.0,
+        *,
+        has_input: bool = True,
+    ) -> None:
         self._patience_seconds = patience_seconds
+        self._may_peer_write = has_input
+        self._sent_bytes = 0
         self._raw = raw
         self._core = core
         self._subprotocol = subprotocol
@@ -48,24 +59,36 @@ class WebSocketStream:
     async def send(self, message: bytes | str) -> None:
         if self._closed is not None or not self._core.may_send:
             raise ConnectionResetError("the WebSocket is closed")
-        await self._raw.write(self._core.send(message))
+        frame = self._core.send(message)
+        self._sent_bytes += len(frame)
+        await self._raw.write(frame)
 
     async def close(self, code: int = 1000, reason: str = "") -> None:
         """Send a close frame, wait for the peer's, and close the connection. Idempotent.
 
         The peer's frame proves that it has read everything. Without ``patience_seconds``, the wait is brief.
         """
-        seconds = CLOSE_SECONDS if is_being_cancelled() else max(CLOSE_SECONDS, self._patience_seconds)
         try:
             frame = self._core.close(code, reason)
             if frame:
                 await self._raw.write(frame)
-            async with asyncio.timeout(seconds):
+            async with asyncio.timeout(self._seconds_to_answer()):
                 await self._await_close()
         except (ConnectionError, TimeoutError):
             pass  # a peer that is gone or mute cannot say goodbye
         finally:
             await self._raw.close()
+
+    def _seconds_to_answer(self) -> float:
+        """Return how long the peer has for its close frame.
+
+        A peer that only reads may never answer, and wait for the connection's end, as curl does. It is not
+        kept waiting if one read gives it all the output: a reset could then take nothing away.
+        """
+        is_safe = not self._may_peer_write and self._sent_bytes <= _ONE_READ_BYTES
+        if is_safe or is_being_cancelled():
+            return CLOSE_SECONDS
+        return max(CLOSE_SECONDS, self._patience_seconds)
 
     async def say_close(self, code: int, reason: str) -> None:
         """Send a close frame without waiting for the peer's."""
@@ -91,6 +114,7 @@ class WebSocketStream:
         if not data:
             self._closed = Closed(1006, "")
             return
+        self._may_peer_write = True
         events, reply = self._core.receive(data)
         for event in events:
             if isinstance(event, Closed):
