@@ -33,10 +33,13 @@ class Essential(NamedTuple):
     applies: Callable[[ClusterSettings], bool] = lambda settings: not settings.joined
     is_required: bool = True
     """Whether the loss is an error. If not, defaults take the files' place, with a warning."""
-    journal: str = _ROTATION_JOURNAL
-    """While this file exists, the files are being written, and the next start completes them."""
+    journals: tuple[str, ...] = (_ROTATION_JOURNAL,)
+    """While one of these exists, the files are being written, and the next start completes them."""
     folder_witness: str = ""
     """Proves that the files existed, if their whole folder has gone with the other witnesses."""
+
+    def is_being_written(self, layout: Layout) -> bool:
+        return any((layout.root / name).exists() for name in self.journals)
 
     def has_existed(self, layout: Layout) -> bool:
         if self.folder_witness and not (layout.root / self.files[0]).parent.exists():
@@ -64,7 +67,7 @@ ESSENTIALS = (
         applies=lambda settings: settings.ha,
         folder_witness="etcd/data/member/wal",
     ),
-    Essential("the mesh's CA", _MESH_CA, _MESH_CA, system="", journal="mesh/.ca-cert.pending"),
+    Essential("the mesh's CA", _MESH_CA, _MESH_CA, system="", journals=(_ROTATION_JOURNAL, "mesh/.ca-cert.pending")),
     Essential(
         "the worker's credentials",
         ("pki/ca.crt", "node/kubeconfig"),
@@ -75,7 +78,9 @@ ESSENTIALS = (
     Essential("the record of revoked keys", ("pki/rotation.json",), ("pki/ca-cross.pem",), is_required=False),
     Essential("the saved flags of 'up'", ("run/cluster.json",), ("outbound.json",), is_required=False),
 )
-CONSULTED = frozenset({ENCRYPTION, *(name for one in ESSENTIALS for name in (*one.files, *one.witnesses, one.journal))})
+CONSULTED = frozenset(
+    {ENCRYPTION, *(name for one in ESSENTIALS for name in (*one.files, *one.witnesses, *one.journals))}
+)
 """All files that the checks look at."""
 
 
@@ -95,7 +100,7 @@ def expected(layout: Layout) -> list[Essential]:
         return []
     settings = load_settings(layout) or ClusterSettings()
     witnessed = (one for one in ESSENTIALS if one.has_existed(layout))
-    return [one for one in witnessed if one.applies(settings) and not (layout.root / one.journal).exists()]
+    return [one for one in witnessed if one.applies(settings) and not one.is_being_written(layout)]
 
 
 def losses(layout: Layout) -> list[Loss]:
