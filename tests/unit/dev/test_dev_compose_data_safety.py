@@ -1,14 +1,19 @@
 """A Compose service gets every writable mount that it names or does not start, and has time to stop."""
 
+import os
+import stat
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
+from sextant.cli._compose.docker import containers
 from sextant.dev.boundary import Boundary
 from sextant.dev.compose._required_mounts import require_mounts, require_mounts_of_existing
 from sextant.dev.composefile.loading import load_model
 from sextant.dev.errors import DevError
 from sextant.dev.filesync import supervisor
+from sextant.dev.records import Record
 from tests.unit.dev import test_dev_compose_keys, test_dev_supervisor
 
 project, sandbox = test_dev_compose_keys.project, test_dev_supervisor.sandbox
@@ -34,7 +39,8 @@ def check(project, keys, **options):
         ("volumes: ['../outside:/data:rw']", "--allow-path .*/outside$"),
         ("volumes: ['./link:/data:rw']", "--allow-path .*/outside$"),
         ("volumes: ['bound:/data:rw']", "--allow-path /srv/outside$"),
-        ("volumes: ['./.git:/data:rw']", "--allow-path .*/.git$"),
+        ("volumes: ['/sys/../srv/outside:/data:rw']", "--allow-path /srv/outside$"),
+        ("volumes: ['../outside:/etc/timezone:rw']", "--allow-path .*/outside$"),
         ("volumes: ['share:/data:rw']", "driver_opts"),
         ("volumes: ['plugin:/data:rw']", "driver"),
         ("volumes: ['plain:data:rw']", "absolute path"),
@@ -70,6 +76,20 @@ def test_mounts_that_hold_no_data_only_warn(project):
     assert "Docker's socket" in project.warnings[0]
 
 
+@pytest.mark.parametrize("source", ["/etc/localtime", "/etc/timezone", "/sys/fs/cgroup", "/dev/null", "../agent"])
+def test_a_part_of_the_system_is_left_out_with_a_warning(project, source):
+    os.mknod(project.root.parent / "agent", stat.S_IFSOCK)
+    check(project, f"volumes: ['{source}:/mounted']")
+    assert "ignoring the bind mount at /mounted" in project.warnings[0]
+    assert "volumeMounts" not in project.container()
+
+
+def test_git_is_mounted_read_only(project):
+    check(project, "volumes: ['./.git:/app/.git']")
+    assert project.mounts()["/app/.git"]["readOnly"]
+    assert "--allow-path" in project.warnings[0]
+
+
 def test_no_implied_mount_replaces_one_that_is_named(project):
     (project.root / ".git").mkdir()
     check(project, "volumes: ['plain:/app/.git', '.:/app', 'plain:/dev/shm'], shm_size: 1m")
@@ -87,6 +107,32 @@ def test_an_existing_service_starts_without_the_flag_only_if_it_has_its_mount(pr
     start(allowed=[project.root.parent / "outside"])
     with pytest.raises(DevError, match="a was created without its mount at /data"):
         start()
+
+
+async def test_docker_restart_checks_the_projects_files_from_any_folder(project, monkeypatch):
+    project.read("a: {image: x, volumes: ['../outside:/data']}")
+    file, warnings = project.root / "compose.yaml", []
+    session = SimpleNamespace(
+        record=Record("shop", "default", str(project.root), compose_name="shop", compose_files=(str(file),)),
+        services=AsyncMock(return_value=[SimpleNamespace(name="a", workload=project["deployment/a"])]),
+        output=SimpleNamespace(warn=warnings.append),
+    )
+    monkeypatch.setattr(containers, "_open", AsyncMock(return_value=SimpleNamespace(service="a", is_one_off=False)))
+    with pytest.raises(DevError, match="a was created without its mount at /data"):
+        await containers._start(session, "shop-a-1", stops_first=True)
+    file.unlink()
+    await containers._require_mounts(session, "a")
+    assert "the mounts of a are not checked" in warnings[0]
+
+
+async def test_docker_stop_first_saves_the_files_that_a_stop_would_delete(monkeypatch):
+    steps = AsyncMock()
+    for name in ("_alone", "save_unkept_files", "stop_service"):
+        monkeypatch.setattr(containers, name, getattr(steps, name))
+    steps.save_unkept_files.side_effect = DevError("the disk is full")
+    with pytest.raises(DevError, match="full"):
+        await containers._stop(SimpleNamespace(client=None), SimpleNamespace(is_one_off=False), None)
+    steps.stop_service.assert_not_called()
 
 
 @pytest.mark.parametrize(("keys", "to_stop", "to_restart"), [("", 10, "10"), ("stop_grace_period: 1m", 60, "20")])

@@ -24,6 +24,13 @@ MAX_FILE_BYTES = 1 << 20
 _READABLE, _EXECUTABLE = 0o444, 0o111
 _SHARED_MEMORY = "/dev/shm"  # noqa: S108 - in the container
 _ENGINE_SOCKETS = {"docker.sock", "docker.sock.raw", "podman.sock"}
+_SYSTEM_PATHS = (
+    *("/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo", "/etc/machine-id", "/etc/ssl/certs"),
+    *("/etc/hosts", "/etc/resolv.conf", "/etc/passwd", "/etc/group"),
+    *("/proc", "/sys", "/lib/modules", "/run/dbus", "/var/run/dbus", "/run/udev"),
+    *("/dev/shm", "/dev/dri", "/dev/snd", "/dev/bus/usb", "/tmp/.X11-unix"),  # noqa: S108 - only compared
+)
+"""Parts of the operating system that projects often mount without ``:ro``, although they keep no data there."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,10 +184,12 @@ class Mounter:
         try:
             self._boundary.check(source, "the path")
         except OutsideProjectError as error:
-            if _ENGINE_SOCKETS.isdisjoint((source.name, posixpath.basename(target))):
-                self._leave_out(service, target, f"the bind mount at {target}: {error}", read_only=read_only)
-            else:  # it holds no data
+            if _ENGINE_SOCKETS & {source.name, posixpath.basename(target)}:
                 service.warn(f"ignoring Docker's socket at {target}, so calls to Docker's API will fail: {error}")
+            elif _holds_no_data(source):
+                service.warn(f"ignoring the bind mount at {target}: {error}")
+            else:
+                self._leave_out(service, target, f"the bind mount at {target}: {error}", read_only=read_only)
             return
         source = source.resolve()
         if not may_create and not os.path.lexists(source):
@@ -214,9 +223,7 @@ class Mounter:
         if ".git" in source.relative_to(root).parts and not self._may_write_git(source):
             volumes.add_mount(service.template, volume, target, sub_path=sub_path, read_only=True)
             problem = f"{target} is read-only, as Git runs commands that are named in {source}"
-            service.warn(problem)
-            remedy = f"mount it with ':ro', or add --allow-path {shlex.quote(str(source))}"
-            self._note_missing(service, target, f"{problem}: {remedy}")
+            service.warn(f"{problem}: to write there, add --allow-path {shlex.quote(str(source))}")
         elif git.exists() and not (git.is_symlink() or self._may_write_git(git) or _is_mounted(service, git_target)):
             inner = posixpath.join(sub_path, ".git")
             volumes.add_mount(service.template, volume, git_target, sub_path=inner, read_only=True)
@@ -293,6 +300,16 @@ def _mounts(service: Service) -> list[JSONObject]:
 
 def _is_mounted(service: Service, target: str) -> bool:
     return any(mount["mountPath"] == target for mount in _mounts(service))
+
+
+def _holds_no_data(source: Path) -> bool:
+    """Whether a service loses nothing that it saves if a bind mount of ``source`` is left out."""
+    if any(map(Path(os.path.normpath(source)).is_relative_to, _SYSTEM_PATHS)):
+        return True
+    try:
+        return source.is_socket() or source.is_char_device()
+    except OSError:  # the user may not look, so it could be a folder
+        return False
 
 
 def _is_stored_elsewhere(volume: JSONObject) -> bool:

@@ -12,14 +12,17 @@ from sextant.cli._compose.copying import copied_name, copy_with
 from sextant.cli._compose.docker.selecting import Filters, choose_owner, for_each
 from sextant.cli._compose.errors import RefusalError
 from sextant.cli._compose.executing import execute_in
+from sextant.cli._compose.lifecycle import save_unkept_files
 from sextant.cli._compose.listing import ACTIVE, format_rows, row_of
 from sextant.cli._compose.logs import Printer, history_query, period_of, separate_streams
 from sextant.cli._compose.parsing import wants_terminal
 from sextant.cli._compose.session import Container, Session, containers_of
 from sextant.cli.output import show
 from sextant.client._projects import CREATION_SECONDS, start_service, stop_pods, stop_service
+from sextant.dev._services.definition import Choice, load_definition
 from sextant.dev.records import Record, list_records
 from sextant.foundation.clock import timeout
+from sextant.foundation.errors import SextantError
 
 _SHORTEST_ID = 3  # or "db" could reach any container
 _TABLE = "table {{.ID}}\t{{.Image}}\t{{.Command}}\t{{.RunningFor}}\t{{.Status}}\t{{.Ports}}\t{{.Names}}"
@@ -122,6 +125,7 @@ async def _start(session: Session, name: str, *, stops_first: bool = False, grac
     container = await _open(session, name)
     if container.is_one_off:
         raise RefusalError(f"{name} is a container of 'compose run', which runs only once")
+    await _require_mounts(session, container.service)
     if stops_first:
         await _stop(session, container, grace_seconds)
     service = await _alone(session, container)
@@ -133,13 +137,31 @@ async def _start(session: Session, name: str, *, stops_first: bool = False, grac
         raise RefusalError(f"{name} has not started in time: see 'sextant why'") from error
 
 
+async def _require_mounts(session: Session, service: str) -> None:
+    """Compare a service's mounts with its Compose files. As in Docker, it also starts when those are gone."""
+    from sextant.dev.compose._required_mounts import require_mounts_of_existing
+
+    record = session.record
+    if not (record and record.compose_files):
+        return
+    try:
+        definition = load_definition(Choice(record.compose_files, record.compose_name, record.folder, profiles=["*"]))
+    except (SextantError, OSError) as error:
+        session.output.warn(f"the mounts of {service} are not checked: {error}")
+        return
+    assert definition is not None, "its files are named"
+    require_mounts_of_existing(definition.model, definition.boundary, await session.services([service]))
+
+
 async def _stop(session: Session, container: Container, grace_seconds: int | None) -> None:
     if container.is_one_off:
         pod = container.replica.pod
         seconds = pod["spec"]["terminationGracePeriodSeconds"] if grace_seconds is None else grace_seconds
         await stop_pods(session.client, container.name, [pod], seconds)
     else:
-        await stop_service(session.client, await _alone(session, container), grace_seconds)
+        service = await _alone(session, container)
+        await save_unkept_files(session, [service])
+        await stop_service(session.client, service, grace_seconds)
 
 
 async def _alone(session: Session, container: Container) -> ProjectService:
