@@ -1,14 +1,15 @@
 """The histogram trim operators ``</`` and ``>/``, which remove the observations above or below a value."""
 
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 import numpy as np
+from numpy.typing import NDArray
 
 from sextant.metrics.model.histogram_table import COUNT, FIRST_BUCKET, SUM, ZERO_COUNT, HistogramTable
-from sextant.metrics.promql._summation.kahan import ordered_sums
 from sextant.metrics.promql.histograms.buckets import bound
-from sextant.metrics.promql.values.frames import Floats
 from sextant.prometheus.model.histogram import Histogram
+
+_Floats: TypeAlias = NDArray[np.float64]
 
 
 @np.errstate(all="ignore")
@@ -20,7 +21,7 @@ def trimmed(histogram: Histogram, limit: float, *, keeps_lower: bool) -> Histogr
     return next(trimmed_table(HistogramTable.of([histogram]), np.array([limit]), keeps_lower=keeps_lower).histograms())
 
 
-def trimmed_table(table: HistogramTable, limits: Floats, *, keeps_lower: bool) -> HistogramTable:
+def trimmed_table(table: HistogramTable, limits: _Floats, *, keeps_lower: bool) -> HistogramTable:
     """Do as ``trimmed`` does, with a limit for each histogram. One that loses nothing keeps its count and sum."""
     counts, limit = table.numbers[:, FIRST_BUCKET:], limits[:, np.newaxis]
     lower, upper = _bounds(table)
@@ -36,14 +37,15 @@ def trimmed_table(table: HistogramTable, limits: Floats, *, keeps_lower: bool) -
     zero_counts, zero_middles = _zero_parts(table, limits, keeps_lower=keeps_lower)
     numbers = np.empty(table.numbers.shape)
     numbers[:, ZERO_COUNT], numbers[:, FIRST_BUCKET:] = zero_counts, kept
-    numbers[:, COUNT] = ordered_sums(np.column_stack((kept, np.maximum(zero_counts, 0.0))), axis=1)
-    numbers[:, SUM] = ordered_sums(np.column_stack((sums, zero_counts * zero_middles)), axis=1)
+    # Unlike sum, cumsum adds in order. As in Prometheus, the result is never -0.
+    numbers[:, COUNT] = np.column_stack((kept, np.maximum(zero_counts, 0.0))).cumsum(axis=1)[:, -1] + 0.0
+    numbers[:, SUM] = np.column_stack((sums, zero_counts * zero_middles)).cumsum(axis=1)[:, -1] + 0.0
     is_whole = (numbers[:, ZERO_COUNT:] == table.numbers[:, ZERO_COUNT:]).all(axis=1)
     numbers[is_whole] = table.numbers[is_whole]
     return table.holding(numbers, table.hints)
 
 
-def _bounds(table: HistogramTable) -> tuple[Floats, Floats]:
+def _bounds(table: HistogramTable) -> tuple[_Floats, _Floats]:
     """Return the lower and the upper bound of each bucket column."""
     model = Histogram(table.schema.schema, custom_values=table.schema.custom_values)
     pairs = [(bound(model, index - 1), bound(model, index)) for index in table.positive]
@@ -55,13 +57,13 @@ def _bounds(table: HistogramTable) -> tuple[Floats, Floats]:
 class _Cut(NamedTuple):
     """Buckets that have a limit between their bounds."""
 
-    counts: Floats
-    lower: Floats
-    upper: Floats
-    limit: Floats
+    counts: _Floats
+    lower: _Floats
+    upper: _Floats
+    limit: _Floats
 
 
-def _closed_parts(cut: _Cut, *, keeps_lower: bool, is_linear: bool) -> tuple[Floats, Floats]:
+def _closed_parts(cut: _Cut, *, keeps_lower: bool, is_linear: bool) -> tuple[_Floats, _Floats]:
     """Return how many observations of buckets with finite bounds are kept, and their estimated midpoint."""
     count, lower, upper, limit = cut
     if is_linear:
@@ -74,7 +76,7 @@ def _closed_parts(cut: _Cut, *, keeps_lower: bool, is_linear: bool) -> tuple[Flo
     return count - count * share, _middles(limit, upper, is_linear=is_linear)
 
 
-def _open_parts(cut: _Cut, *, keeps_lower: bool) -> tuple[Floats, Floats]:
+def _open_parts(cut: _Cut, *, keeps_lower: bool) -> tuple[_Floats, _Floats]:
     """Do the same for buckets with an infinite bound. One is treated as starting at zero, kept whole, or dropped."""
     count, lower, upper, limit = cut
     if keeps_lower:
@@ -84,13 +86,13 @@ def _open_parts(cut: _Cut, *, keeps_lower: bool) -> tuple[Floats, Floats]:
     return np.select(cases, [count * (1 - limit / upper), count]), np.select(cases, [(limit + upper) / 2, limit])
 
 
-def _middles(lower: Floats, upper: Floats, *, is_linear: bool) -> Floats:
+def _middles(lower: _Floats, upper: _Floats, *, is_linear: bool) -> _Floats:
     closed = (lower + upper) / 2 if is_linear else np.copysign(np.sqrt(np.abs(lower * upper)), lower + upper)
     without_lower = np.where(np.isinf(upper), 0.0, np.where(upper > 0, upper / 2, upper))
     return np.where(np.isinf(lower), without_lower, np.where(np.isinf(upper), lower, closed))
 
 
-def _zero_parts(table: HistogramTable, limit: Floats, *, keeps_lower: bool) -> tuple[Floats, Floats]:
+def _zero_parts(table: HistogramTable, limit: _Floats, *, keeps_lower: bool) -> tuple[_Floats, _Floats]:
     """Do the same for the zero buckets. Observations on only one side of 0 make 0 a bound."""
     count, first_negative = table.numbers[:, ZERO_COUNT], FIRST_BUCKET + len(table.positive)
     has_positive = table.numbers[:, FIRST_BUCKET:first_negative].any(axis=1)
