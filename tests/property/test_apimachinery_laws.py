@@ -19,6 +19,8 @@ from sextant.apimachinery.quantity import Quantity, QuantityError
 from sextant.apimachinery.schema import check_structural, compile_schema
 from sextant.apimachinery.status import StatusError
 
+pytestmark = pytest.mark.slow
+
 KEYS = st.sampled_from(["a", "b", "name", "spec", "items", "x-y"])
 TEXT = st.text(max_size=4)
 SCALARS = (

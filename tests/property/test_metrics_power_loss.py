@@ -22,6 +22,8 @@ from sextant.testing.faulty_disk import FaultyDisk
 from sextant.testing.power_loss import PowerLoss, Survival
 from tests.support.effort import scaled
 
+pytestmark = pytest.mark.slow
+
 LOSSES = scaled(30)
 START = 1_700_000_000_000
 

@@ -6,6 +6,7 @@ import tempfile
 from pathlib import Path
 
 import numpy as np
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -20,6 +21,8 @@ from sextant.prometheus.model.batch import Batch
 from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.model.labels import Matcher, MatchOp, labels_of
 from tests.support.effort import scaled
+
+pytestmark = pytest.mark.slow
 
 EXAMPLES = scaled(30)
 MEMORY = "/dev/shm"

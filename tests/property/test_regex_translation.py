@@ -31,6 +31,7 @@ def some_pattern(chance, names, depth=0):
     return "|".join("".join(piece() + chance.choice(QUANTIFIERS) for _ in range(chance.randrange(4))) for _ in branches)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(scaled(2)))
 def test_matches_are_those_of_re2s_own_wrapper(seed):
     chance, translated = random.Random(seed), 0
@@ -52,6 +53,7 @@ def test_matches_are_those_of_re2s_own_wrapper(seed):
     assert translated > 200
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(scaled(2)))
 def test_a_replacer_equals_replace_all_which_uses_re2_alone(seed):
     chance, translated = random.Random(seed), 0

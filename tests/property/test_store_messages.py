@@ -23,6 +23,8 @@ from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.wire.proto.codec import MAX_DEPTH, Kind, ProtoError, Schema, encode_varint, length_delimited
 from sextant.wire.proto.jsonform import from_json, to_json
 
+pytestmark = pytest.mark.slow
+
 MESSAGES = sorted(SCHEMA, key=lambda message: message.name)
 int64 = st.integers(-(2**63), 2**63 - 1)
 SCALARS = {

@@ -45,6 +45,8 @@ from tests.support.effort import scaled
 from tests.support.etcd_servers import etcd_server, etcd_version
 from tests.support.peers import needs_peer
 
+pytestmark = pytest.mark.slow
+
 
 class Model:
     """What etcd's documents say, in the plainest form: the whole state once per revision."""
@@ -467,7 +469,6 @@ class TestOverTheWire(WireMachine.TestCase):
     settings = examples(15, QUICK)
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(1800)
 @needs_peer("etcd")
 class TestEtcd(EtcdMachine.TestCase):

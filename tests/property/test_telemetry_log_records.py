@@ -90,6 +90,7 @@ def outcome(read, text, now):
         return str(error)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("layout", "sample"), LAYOUTS)
 @pytest.mark.parametrize("zone", [UTC, ZoneInfo("Europe/Berlin"), ZoneInfo("Africa/Monrovia")], ids=str)
 def test_a_reader_that_remembers_answers_as_a_new_one(layout, sample, zone):

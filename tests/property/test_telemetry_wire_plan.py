@@ -93,6 +93,7 @@ def accepted(signal, data):
         return None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("signal", SIGNALS)
 async def test_a_plan_equals_the_processors_on_decoded_messages(signal):
     planned = total = 0
@@ -153,6 +154,7 @@ def open_all(view):
         open_all(child)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("signal", SIGNALS)
 def test_views_keep_what_protobuf_accepts_and_raise_only_its_error_on_the_rest(signal):
     kind, refused = MESSAGE_TYPES[signal], 0
@@ -185,6 +187,7 @@ def test_cached_keys_are_never_mistaken_for_each_other():
         assert read_key(b"<" + bytes(key), 1, len(key) + 1).text == key.decode()
 
 
+@pytest.mark.slow
 def test_traces_are_split_alike():
     for seed in range(scaled(15)):
         data = Requests(Random(seed), seed % 2 * 0.1).message(MESSAGE_TYPES[Signal.TRACES].DESCRIPTOR)
@@ -204,6 +207,7 @@ def test_traces_are_split_alike():
             assert read[0] == read[1], seed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("signal", SIGNALS)
 def test_the_checker_accepts_only_what_protobuf_accepts_and_counts_alike(signal):
     kind, verdicts = MESSAGE_TYPES[signal], 0
@@ -252,6 +256,7 @@ def test_wrong_ids_are_noticed(signal):
         assert accepted(signal, wrong.SerializeToString()) is None
 
 
+@pytest.mark.slow
 async def test_span_metrics_are_counted_alike():
     for seed in range(scaled(15)):
         rng = Random(seed)
@@ -367,6 +372,7 @@ def test_the_debug_log_says_which_statements_fall_back_and_why():
     assert (usual.steps is not None) == prefers_encoded()
 
 
+@pytest.mark.slow
 async def test_nested_maps_are_edited_alike():
     nested = {"a": {"a": {"b": 1}, "b": None}, "b": {"a": "x", "b": [1]}}
     parts = [payload(Signal.LOGS, [{"body": nested, "attributes": nested}, {"body": {}}, {"body": "x"}, {}]).data]
@@ -445,6 +451,7 @@ async def test_a_plan_goes_on_with_the_view_of_any_other(signal, type_, config):
         assert await plan.outcome(parts) == await reference.outcome(parts), (seed, configs)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("initial_value", ["auto", "keep", "drop"])
 async def test_deltas_are_computed_alike(initial_value):
     edit = ("transform", {"metric_statements": ['set(datapoint.flags, 1) where datapoint.attributes["a"] == 2']})

@@ -16,6 +16,8 @@ from sextant.cluster.wiring import nodeconfig
 from sextant.node.volumes import hostpaths
 from sextant.testing.cluster import Cluster, ClusterOptions
 
+pytestmark = pytest.mark.slow
+
 SAVE = """
 import pathlib, sys
 from sextant.cluster.layout import Layout

@@ -13,6 +13,8 @@ import pytest
 from tests.released.released_names import missing_arguments, missing_protocol, module_name, public_modules
 from tests.support.releases import RELEASES
 
+pytestmark = pytest.mark.slow
+
 HERE = Path(__file__).parent
 REQUIRED = " required"
 

@@ -93,6 +93,7 @@ def test_an_old_package_has_its_data_files():
     assert resources.files("sextant.pipelines").joinpath("catalogue.yaml").is_file()
 
 
+@pytest.mark.slow
 def test_a_program_is_told_the_new_place_at_its_own_line():
     _, warned = run("import sextant.store.crc32c\nfrom sextant.store.hashing import BLOCK_BYTES")
     assert [line for line in warned.splitlines() if line.startswith("<")] == [
@@ -104,6 +105,7 @@ def test_a_program_is_told_the_new_place_at_its_own_line():
     ]
 
 
+@pytest.mark.slow
 def test_the_tables_are_not_loaded_until_an_old_name_is_asked_for():
     program = """
 import sys, sextant.cli.main, sextant.wire.http.server
@@ -114,6 +116,7 @@ print(*sorted(name for name in sys.modules if name.startswith("sextant.compat.")
     assert run(program) == ("sextant.compat.aliases sextant.compat.members\n", "")
 
 
+@pytest.mark.slow
 def test_a_module_that_a_compiled_module_imported_has_its_old_names():
     program = "import sextant.wire.http.h2.connection, sextant.wire.http.h2.frames as f; print(f.MOST_WINDOW)"
     assert run(program)[0] == f"{2**31 - 1}\n"

@@ -12,6 +12,8 @@ from sextant.apimachinery.field import FieldError
 from sextant.apimachinery.gvk import GroupVersionKind
 from sextant.apimachinery.schema import compile_schema
 
+pytestmark = pytest.mark.slow
+
 WORDS = ["", "a", "x", "Always", "TCP", "Exists", "None", "10.0.0.1", "10.0.0.0/8", "1/2", "a.b.c", "80%", "*"]
 NUMBERS = [-1, 0, 1, 80, 70000]
 # Deep enough for a probe's port inside a cron job's pod template.

@@ -68,6 +68,7 @@ def condition(rng, depth):
     return rng.choice([*forms, f"{over}.map({name}, {x}, {y}).size() > 1"])
 
 
+@pytest.mark.slow
 def test_a_budget_that_just_suffices_is_never_cut_short(monkeypatch):
     monkeypatch.setattr("sextant.apimachinery.cel.SLICE", 0)
     monkeypatch.setattr("sextant.apimachinery.cel.evaluation.SLICE", 0)

@@ -11,6 +11,7 @@ from sextant.apimachinery.schema import compile_schema
 from sextant.apimachinery.schema.regex import PatternError, Regex, SearchLimitError
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("pattern", "matching", "failing"),
     [
@@ -104,6 +105,7 @@ def _larger(inner: st.SearchStrategy[str]) -> st.SearchStrategy[str]:
     return repeated | st.tuples(inner, inner).map("".join) | st.tuples(inner, inner).map(lambda p: f"({p[0]}|{p[1]})")
 
 
+@pytest.mark.slow
 @given(st.recursive(_ATOMS, _larger, max_leaves=8), st.text("abx\n ", max_size=8))
 def test_it_finds_what_pythons_own_engine_finds(pattern: str, text: str):
     # Python's "$" also holds before a final newline, RE2's does not.
@@ -130,6 +132,7 @@ def test_a_search_that_asks_for_too_much_says_so():
     assert "should match" in str(schema.validate(text)[0])
 
 
+@pytest.mark.slow
 def test_a_long_value_is_searched_where_that_is_quick():
     regex, lines = Regex(r"^(.{0,200}\n)*$"), "a line of a file\n" * 10_000
     assert regex.search(lines) is True

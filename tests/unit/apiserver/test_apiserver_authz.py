@@ -169,6 +169,7 @@ RULES = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(st.lists(RULES, max_size=4), st.lists(RULES, max_size=3))
 def test_what_is_covered_allows_nothing_more(owned: list[Rule], wanted: list[Rule]):
     if uncovered(owned, wanted):
@@ -182,6 +183,7 @@ def test_what_is_covered_allows_nothing_more(owned: list[Rule], wanted: list[Rul
                         assert any(rule.allows(asked) for rule in owned)
 
 
+@pytest.mark.slow
 @given(st.lists(RULES, max_size=4))
 def test_everybody_covers_what_they_have(rules: list[Rule]):
     assert uncovered(rules, rules) == []

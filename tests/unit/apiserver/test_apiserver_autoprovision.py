@@ -9,6 +9,8 @@ from sextant.client.resources import CONFIGMAPS, NAMESPACES
 from sextant.client.rest import WriteOptions
 from tests.support.apiservers import bare_cluster
 
+pytestmark = pytest.mark.slow
+
 
 async def test_a_missing_namespace_is_created_but_not_by_a_dry_run():
     async with bare_cluster(admission_settings={"NamespaceAutoProvision": {}}) as cluster:

@@ -55,6 +55,7 @@ async def test_ingresses_get_the_default_class(api):
     assert "ingressClassName" not in kept.json["spec"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("phase", "expands", "code"), [("Pending", True, 422), ("Bound", False, 403), ("Bound", True, 200)]
 )

@@ -62,6 +62,7 @@ async def test_an_absent_account(api):
 
 
 # ------------------------------------------------------------------------------------------------------ pods in general
+@pytest.mark.slow
 async def test_tolerations_and_priority_by_default(api):
     spec = (await api.post(PODS, pod())).json["spec"]
     assert [(t["key"], t["tolerationSeconds"]) for t in spec["tolerations"]] == [
@@ -209,6 +210,7 @@ async def test_the_protocols_of_a_new_port_share_a_node_port(api, asked):
     assert web not in (tcp, udp)
 
 
+@pytest.mark.slow
 async def test_node_ports(api):
     created = (await api.post(SERVICES, service(type="NodePort"))).json
     number = created["spec"]["ports"][0]["nodePort"]
@@ -297,6 +299,7 @@ async def test_a_resize_stays_within_the_bounds_of_its_namespace(api, plural, sp
         assert resized.status == code, resized.body
 
 
+@pytest.mark.slow
 async def test_a_burst_of_pods_is_limited_without_a_status_write_for_each(api):
     quotas = "/api/v1/namespaces/default/resourcequotas"
     assert (await api.post(quotas, {"metadata": {"name": "q"}, "spec": {"hard": {"pods": "30"}}})).status == 201

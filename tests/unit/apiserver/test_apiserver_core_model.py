@@ -4,10 +4,13 @@ import asyncio
 import tempfile
 from pathlib import Path
 
+import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from .conftest import running_api
+
+pytestmark = pytest.mark.slow
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 

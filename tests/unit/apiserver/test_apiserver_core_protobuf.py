@@ -62,6 +62,7 @@ def test_keeps_the_zero_of_a_pointer():
     assert decode_message("k8s.io.api.apps.v1.Deployment", deployment) == {"spec": {"replicas": 0}}
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=300))
 def test_any_bytes_are_a_document_or_an_error(body):
     for prefix in (b"", bytes.fromhex("0a090a0276311203506f6412") + bytes([len(body) & 0x7F])):

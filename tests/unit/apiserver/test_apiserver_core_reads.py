@@ -28,6 +28,7 @@ async def test_lists_one_namespace_or_all(api):
     assert int(everything["metadata"]["resourceVersion"]) >= newest
 
 
+@pytest.mark.slow
 async def test_a_list_sees_what_was_just_written(api):
     for n in range(30):
         await api.config_map(f"c{n}")
@@ -141,6 +142,7 @@ async def test_exact_and_future_revisions(api):
     assert future.headers.get("retry-after") == "1"
 
 
+@pytest.mark.slow
 async def test_a_list_of_the_future_times_out(api):
     revision = int((await api.config_map("a"))["metadata"]["resourceVersion"]) + 1000
     reply = await api.get(f"{CONFIG_MAPS}?resourceVersion={revision}")
@@ -179,6 +181,7 @@ def test_accept_headers():
     )
 
 
+@pytest.mark.slow
 async def test_pretty_and_compressed(api):
     await api.config_map("a")
     assert b'\n  "kind"' in (await api.get(f"{CONFIG_MAPS}/a?pretty=true")).body

@@ -1,6 +1,10 @@
 """A server that starts on what another one left."""
 
+import pytest
+
 from .conftest import running_api
+
+pytestmark = pytest.mark.slow
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 SERVICES = "/api/v1/namespaces/default/services"

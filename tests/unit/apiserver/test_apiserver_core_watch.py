@@ -80,6 +80,7 @@ async def test_streaming_list_ends_with_its_bookmark(api):
     assert await events.take(1) == [("ADDED", "b")]
 
 
+@pytest.mark.slow
 async def test_a_large_initial_state_arrives_whole_and_in_order(api):
     for n in range(40):
         await api.post(CONFIG_MAPS, {"metadata": {"name": f"c{n:02}"}, "data": {"k": "x" * 20_000}})
@@ -144,6 +145,7 @@ async def test_metadata_only(api):
     assert "data" not in event["object"]
 
 
+@pytest.mark.slow
 async def test_bookmarks_and_the_end_of_the_time(tmp_path):
     clock = VirtualClock()
     async with running_api(tmp_path, clock) as api:
@@ -175,6 +177,7 @@ async def test_watchers_of_one_selection_share_frames(api):
     assert hub.watcher_count == 0
 
 
+@pytest.mark.slow
 @ignoring_stalls
 async def test_replaying_any_revision_gives_the_list(api):
     revisions = []
@@ -199,6 +202,7 @@ async def test_replaying_any_revision_gives_the_list(api):
         assert state == wanted
 
 
+@pytest.mark.slow
 async def test_a_quiet_ring_lets_go_of_large_objects(tmp_path):
     clock = VirtualClock()
     async with running_api(tmp_path, clock) as api:
@@ -215,6 +219,7 @@ async def test_a_quiet_ring_lets_go_of_large_objects(tmp_path):
             cache.changes_after(first)
 
 
+@pytest.mark.slow
 async def test_the_ring_forgets_by_age_and_by_number(tmp_path):
     clock = VirtualClock()
     async with running_api(tmp_path, clock) as api:
@@ -256,6 +261,7 @@ async def test_both_forms_of_events_are_the_same_objects(api):
     assert converted["regarding"]["name"] == "p"
 
 
+@pytest.mark.slow
 async def test_history_is_compacted_but_not_at_once(tmp_path):
     clock = VirtualClock()
     async with running_api(tmp_path, clock) as api:

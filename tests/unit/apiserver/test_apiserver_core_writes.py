@@ -119,6 +119,7 @@ async def test_bodies_in_yaml_and_unknown_media_types(api):
     assert (await api.get(f"{CONFIG_MAPS}/yam", accept="image/png")).status == 406
 
 
+@pytest.mark.slow
 async def test_a_body_beyond_three_mebibytes(api):
     reply = await api.post(CONFIG_MAPS, {"metadata": {"name": "a"}, "data": {"k": "x" * (3 << 20)}})
     assert (reply.status, reply.json["reason"]) == (413, "RequestEntityTooLarge")
@@ -349,6 +350,7 @@ async def test_apply_asks_for_a_manager(api):
     assert (await api.apply(f"{CONFIG_MAPS}/a", managed, "m")).message == "metadata.managedFields must be nil"
 
 
+@pytest.mark.slow
 async def test_concurrent_patches_all_count(api):
     await api.config_map("a")
     replies = await asyncio.gather(*[api.patch(f"{CONFIG_MAPS}/a", {"data": {f"k{n}": "v"}}) for n in range(20)])

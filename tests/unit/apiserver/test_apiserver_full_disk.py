@@ -13,6 +13,8 @@ from sextant.foundation.lifecycle import running
 from sextant.store.disk.appender import Appender
 from sextant.store.local import local_engine
 
+pytestmark = pytest.mark.slow
+
 
 async def test_reads_go_on_after_a_write_has_failed_on_a_full_disk(tmp_path, monkeypatch):
     def full(*_, **__):

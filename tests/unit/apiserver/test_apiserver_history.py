@@ -44,6 +44,8 @@ from sextant.store.local import local_engine
 from tests.support.apiservers import CLOCK, eventually
 from tests.support.applications import workload
 
+pytestmark = pytest.mark.slow
+
 MERGE = "application/merge-patch+json"
 HIDDEN = base64.b64encode(b"hunter2-hunter2").decode()
 

@@ -78,6 +78,7 @@ def test_the_lines_under_a_secret_name_are_concealed(head):
         assert "user: ann" in text
 
 
+@pytest.mark.slow
 def test_a_large_object_gives_a_small_record():
     many = obj(data={f"key{number}": "x" for number in range(5000)})
     fields, is_truncated = diff(None, many)
@@ -93,6 +94,7 @@ VALUES = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(VALUES, VALUES)
 def test_any_difference_is_found_and_can_be_concealed(old, new):
     assert bool(lines(obj(spec=old), obj(spec=new))) == (old != new)

@@ -25,7 +25,7 @@ from tests.support.waits import becomes
 
 IPADDRESSES = ResourceType("networking.k8s.io", "v1", "ipaddresses", "IPAddress", namespaced=False)
 DUAL = "10.0.0.0/24,fd00::/126"
-pytestmark = ignoring_stalls
+pytestmark = [pytest.mark.slow, ignoring_stalls]
 
 
 @pytest.fixture

@@ -29,6 +29,7 @@ def test_rs256_is_verified():
     assert jws.verify(rs256(CLAIMS, key), {"k": key.public_key()}) == CLAIMS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("salt_length", [padding.PSS.DIGEST_LENGTH, padding.PSS.MAX_LENGTH], ids=["digest", "longest"])
 def test_a_pss_salt_may_have_any_length(salt_length):
     key, digest = rsa.generate_private_key(65537, 2048), hashes.SHA384()
@@ -40,6 +41,7 @@ def test_a_pss_salt_may_have_any_length(salt_length):
         jws.verify(f"{head}.{other}.{signature}", {"k": key.public_key()}, jws.ALGORITHMS)
 
 
+@pytest.mark.slow
 @given(st.integers(min_value=0), st.integers(min_value=1, max_value=255))
 def test_no_changed_byte_verifies(position: int, flip: int):
     token = jws.sign(CLAIMS, KEY)

@@ -8,6 +8,8 @@ from sextant.client.resources import DEPLOYMENTS, PODS
 from tests.support.version_cases import pod, workload
 from tests.unit.apiserver.test_apiserver_profiles import serving
 
+pytestmark = pytest.mark.slow
+
 LABELLED = {"metadata": {"labels": {"a": "b"}}}
 
 

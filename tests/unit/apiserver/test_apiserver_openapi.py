@@ -201,6 +201,7 @@ async def test_custom_resources_appear_and_disappear(openapi: OpenAPI, registry:
     assert caught.value.code == 404
 
 
+@pytest.mark.slow
 async def test_version_2(openapi: OpenAPI, registry: ResourceRegistry):
     register(registry, widget())
     found = await document(openapi, "/openapi/v2")
@@ -216,6 +217,7 @@ async def test_version_2(openapi: OpenAPI, registry: ResourceRegistry):
     assert len(found["paths"]) > 200
 
 
+@pytest.mark.slow
 async def test_version_2_forbids_nothing_that_the_schema_allows(openapi: OpenAPI, registry: ResourceRegistry):
     """kubectl checks the items of a List by it."""
     register(registry, widget())
@@ -273,6 +275,7 @@ def one(message: bytes, number: int) -> bytes:
     return next(value for key, value in fields(message) if key == number)
 
 
+@pytest.mark.slow
 async def test_version_2_as_protobuf(openapi: OpenAPI):
     reply = await ask(openapi, "/openapi/v2", accept=PROTOBUF_V2)
     assert dict(reply.headers)["Content-Type"] == PROTOBUF_V2_ANSWERED

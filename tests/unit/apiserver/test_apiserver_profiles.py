@@ -40,6 +40,7 @@ async def code_of(client, path):
     return (await client.transport.request("GET", path)).status
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", VERSIONS)
 async def test_fields_defaults_and_validation_follow_the_version(tmp_path, version):
     async with serving(tmp_path, f"--emulated-version=kube={version}") as client:
@@ -47,6 +48,7 @@ async def test_fields_defaults_and_validation_follow_the_version(tmp_path, versi
         assert not await disagreements(client, version)
 
 
+@pytest.mark.slow
 async def test_discovery_openapi_and_watches_follow_the_version(tmp_path):
     async with serving(tmp_path, "--emulated-version=1.31") as client:
         await client.create(PODS, {"metadata": {"name": "a"}, "spec": pod()}, "default")
@@ -69,6 +71,7 @@ async def test_the_most_specific_entry_of_the_runtime_config_counts(tmp_path):
         assert [group["name"] for group in (await client.call("GET", "/apis"))["groups"]] == ["batch"]
 
 
+@pytest.mark.slow
 async def test_an_object_keeps_what_it_got_while_a_gate_was_on(tmp_path):
     spec = workload(
         pod({"env": [{"name": "a:b"}]}, hostUsers=False, volumes=[{"name": "v", "image": {"reference": "a"}}])
@@ -144,6 +147,7 @@ def test_the_table_names_real_gates_and_fields():
         assert {*row.checks, *row.mixins} <= set(structs.values())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("version", "shown", "owns_labels"), [("1.34", '"integer"', True), ("1.35", "0", True), ("1.36", "0", False)]
 )
@@ -162,6 +166,7 @@ async def test_custom_resources_follow_the_version(tmp_path, version, shown, own
         assert ("f:labels" in str(await client.update_status(widgets, widget))) == owns_labels
 
 
+@pytest.mark.slow
 async def test_errors_of_jobs_and_of_missing_scales_in_the_oldest_version(tmp_path):
     controllers = ResourceType("", "v1", "replicationcontrollers", "ReplicationController", namespaced=True)
     scale = {
@@ -190,6 +195,7 @@ async def test_the_creator_of_a_dropped_image_volume_owns_what_it_sent_and_no_de
     assert volumes['k:{"name":"v"}']["f:image"].keys() == {".", *(f"f:{name}" for name in image)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", ["1.31", "1.37"])
 async def test_the_server_owns_the_status_of_a_definition(tmp_path, version):
     served = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}

@@ -67,6 +67,7 @@ def outcome(decode, message, data):
         return ProtobufError
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 10))])
 def test_every_message_is_coded_as_by_the_reference(seed):
     rng = random.Random(seed)
@@ -81,6 +82,7 @@ def test_every_message_is_coded_as_by_the_reference(seed):
             assert outcome(decode_message, message, sent) == wanted, message
 
 
+@pytest.mark.slow
 def test_the_text_of_every_kind_is_encoded_as_by_the_reference():
     rng = random.Random(0)
     entries = [generated(rng, f"{META}ManagedFieldsEntry", 0), {"fieldsV1": None}, {}]

@@ -7,6 +7,8 @@ from sextant.client import resources as r
 from sextant.client.rest import WriteOptions
 from tests.support.apiservers import bare_cluster
 
+pytestmark = pytest.mark.slow
+
 METADATA = {"name": "web", "namespace": "default"}
 TEMPLATE = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}}
 SPEC = {"replicas": 2, "selector": {"matchLabels": {"a": "b"}}, "template": TEMPLATE}

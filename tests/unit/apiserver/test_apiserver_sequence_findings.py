@@ -53,6 +53,7 @@ async def test_watchers_learn_that_a_pod_has_no_grace_period(api):
     assert await events.next() == {"type": "DELETED", "object": reply.json}
 
 
+@pytest.mark.slow
 async def test_a_full_store_lets_a_pod_go(api, monkeypatch):
     async def refuse(*_):
         raise RefusedError(Reason.NO_SPACE)
@@ -136,6 +137,7 @@ def test_a_null_is_no_replica_count():
     assert error.body == "Invalid value: 0: .spec.n accessor error: <nil> is of the type <nil>, expected int64"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("count", "place"), [(-1, "spec.minAvailable"), (1, "metadata.labels")])
 async def test_a_new_budgets_metadata_is_checked_after_its_spec(api, count, place):
     budget = {"metadata": {"name": "a", "labels": {"not valid": "x"}}, "spec": {"minAvailable": count}}

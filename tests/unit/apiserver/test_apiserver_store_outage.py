@@ -19,7 +19,7 @@ from tests.support.waits import becomes
 from tests.unit.apiserver.test_apiserver_shared_store import admin, engine, limit, server_on, started_together
 
 __all__ = ["engine"]
-pytestmark = ignoring_stalls
+pytestmark = [pytest.mark.slow, ignoring_stalls]
 NO_LEADER = UnavailableError(Code.UNAVAILABLE, "etcdserver: no leader")
 
 

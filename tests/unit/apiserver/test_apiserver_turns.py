@@ -1,5 +1,7 @@
 """One request does not keep the others waiting."""
 
+import pytest
+
 from sextant.compat._cooperative import TURN_SECONDS, TimeSlice
 
 
@@ -28,6 +30,7 @@ async def test_long_work_gives_others_a_turn():
     assert 15 <= clock.sleeps <= 25
 
 
+@pytest.mark.slow
 async def test_a_table_of_many_rows_is_whole(api):
     for number in range(230):
         await api.config_map(f"c{number:03}")

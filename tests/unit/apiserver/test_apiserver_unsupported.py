@@ -7,6 +7,8 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.resources import CONFIGMAPS, JOBS, ResourceType
 from tests.support.apiservers import bare_cluster
 
+pytestmark = pytest.mark.slow
+
 TAINT_RULES = ResourceType("resource.k8s.io", "v1", "devicetaintrules", "DeviceTaintRule", namespaced=False)
 
 

@@ -15,6 +15,8 @@ from tests.support.apiservers import bare_cluster, eventually
 from tests.support.validation import changed, resource_of, valid
 from tests.support.validation_cases import BALANCER, DEPLOYMENT, GATED, JOB, OWNER, POD, STATEFUL_SET
 
+pytestmark = pytest.mark.slow
+
 WIDGETS = ResourceType("example.com", "v1", "widgets", "Widget")
 TEXT = {"type": "string"}
 JUNK = base64.b64encode(b"junk").decode()

@@ -200,6 +200,7 @@ def test_all_reasons_against_recording_are_given_at_once(checkout):
     assert [words for words in expected if words not in str(raised.value)] == []
 
 
+@pytest.mark.slow
 @needs_peer("git")
 def test_the_command_refuses_before_it_measures():
     command, variables = (
@@ -211,6 +212,7 @@ def test_the_command_refuses_before_it_measures():
     assert done.stderr.startswith("error: cannot record: ")
 
 
+@pytest.mark.slow
 @needs_peer("make")
 def test_a_build_without_optimization_is_not_the_one_that_is_measured():
     def stamp(*words):

@@ -47,6 +47,7 @@ def copy(tmp_path):
     return Layout(tmp_path / "copy")
 
 
+@pytest.mark.slow
 def test_a_changed_byte_fails_the_verification_and_restores_nothing(cli, layout, archive, copy):
     backups.save(layout, archive)
     verify = ("backup", "--verify", archive, "--data-dir", copy.root)
@@ -58,6 +59,7 @@ def test_a_changed_byte_fails_the_verification_and_restores_nothing(cli, layout,
     assert not copy.root.exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["backup.tar", "backup.tgz"])
 def test_any_damage_before_the_index_is_found(layout, tmp_path, name):
     for file in layout.store.iterdir():
@@ -139,6 +141,7 @@ def test_what_is_too_deep_is_refused_with_its_cause(layout, archive, copy, name,
         import_snapshot(layout, "deep", archive)
 
 
+@pytest.mark.slow
 def test_a_deep_path_that_fits_is_restored(layout, archive, copy):
     append(write_earlier_archive(layout.root, archive), name := "node/volumes/" + "d/" * 1100 + "f", b"deep")
     try:
@@ -186,6 +189,7 @@ def on_day(cli, monkeypatch):
     return run
 
 
+@pytest.mark.slow
 async def test_an_archive_that_its_disk_garbles_does_not_replace_a_good_one(layout, on_day, monkeypatch):
     await on_day(layout, 1, "keep: 1")
     good = list(layout.root.glob("backups/*"))
@@ -224,6 +228,7 @@ async def test_backups_fail_once_their_archives_have_vanished(cli, layout, on_da
     assert len(list(disk.iterdir())) == 1
 
 
+@pytest.mark.slow
 async def test_a_moved_cluster_is_offered_its_earlier_archives(layout, on_day, copy, caplog):
     for day in (1, 2):
         await on_day(layout, day, "keep: 3")
@@ -246,6 +251,7 @@ def numbers_in(layout):
     return sorted(int(path.name.split("-")[2]) for path in layout.root.glob("backups/*"))
 
 
+@pytest.mark.slow
 async def test_the_last_consistent_archive_stays_until_there_is_another(layout, on_day, monkeypatch):
     def capture(*arguments):
         outcome = really_capture(*arguments)
@@ -263,6 +269,7 @@ async def test_the_last_consistent_archive_stays_until_there_is_another(layout, 
     assert numbers_in(layout) == [4]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["store", "pki", "node/volumes/pvc-1"])
 async def test_the_archives_that_hold_lost_data_outlast_a_fresh_start(cli, layout, on_day, name):
     layout.pki.mkdir()
@@ -360,6 +367,7 @@ def test_a_data_directory_behind_a_broken_link_is_refused(cli, layout, archive, 
     assert not (tmp_path / "disk").exists()
 
 
+@pytest.mark.slow
 def test_a_linked_data_directory_can_be_used_again_after_forget(cli, layout, archive, tmp_path):
     layout.cluster_file.write_text("{}")
     backups.save(layout, archive)

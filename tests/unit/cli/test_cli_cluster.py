@@ -63,6 +63,7 @@ def test_a_taken_port_is_named_with_its_holder():
     require_free("127.0.0.1", port, "--port")
 
 
+@pytest.mark.slow
 def test_up_says_at_once_that_a_port_is_taken(cli, tmp_path):
     with listening() as port:
         result = cli("up", "--no-node", "--detach", "--data-dir", str(tmp_path), "--port", str(port))
@@ -152,6 +153,7 @@ def test_what_cannot_start_is_shown_with_its_log(cli, tmp_path):
         cli("down", "--data-dir", str(tmp_path))
 
 
+@pytest.mark.slow
 async def test_the_supervisor_tells_why_a_part_ended(tmp_path):
     async def never(_since):
         await SystemClock().sleep(3600)
@@ -190,6 +192,7 @@ def test_last_lines_of_one_run_only(tmp_path):
     assert last_lines(log, 9, offset) == ["new 1", "new 2"]
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root to give a directory to another user")
 def test_another_users_data_directory_is_refused(cli, tmp_path):
     os.chown(tmp_path, 65534, 65534)

@@ -14,6 +14,7 @@ from sextant.cli.main import COMMANDS, wants_traceback
 from sextant.cli.options import ResourceCommand
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", list(COMMANDS) if is_linux() else sorted(PORTABLE_VERBS))
 def test_every_command_helps_with_examples(cli, name):
     result = cli(name, "--help")
@@ -130,6 +131,7 @@ def test_completion_scripts(cli, shell):
     assert "_SEXTANT_COMPLETE" in cli("completion", shell).out
 
 
+@pytest.mark.slow
 def test_completion_answers(tmp_path):
     environment = {"PATH": "/bin", "_SEXTANT_COMPLETE": "bash_complete", "COMP_WORDS": "sextant ge", "COMP_CWORD": "1"}
     result = subprocess.run(

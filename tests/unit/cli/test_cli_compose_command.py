@@ -53,6 +53,7 @@ def compose(line):
     return CliRunner().invoke(cli, ["compose", *line.split()])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "message"),
     [

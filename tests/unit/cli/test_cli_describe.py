@@ -7,6 +7,8 @@ import pytest
 from sextant.cli.kubectl.describe.generic import title
 from sextant.cli.kubectl.describe.text import align
 
+pytestmark = pytest.mark.slow
+
 APP = textwrap.dedent("""
     apiVersion: apps/v1
     kind: Deployment

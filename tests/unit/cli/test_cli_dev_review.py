@@ -11,6 +11,8 @@ import pytest
 from sextant.client.kubeconfig import load
 from sextant.dev.scaffold import create_operator_project
 
+pytestmark = pytest.mark.slow
+
 RBAC = "rbac.authorization.k8s.io"
 
 

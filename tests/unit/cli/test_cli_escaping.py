@@ -16,6 +16,8 @@ from sextant.foundation import yamlio
 from sextant.foundation.errors import SextantError
 from sextant.wire.http.messages import Headers
 
+pytestmark = pytest.mark.slow
+
 TEXT, ESCAPED = "a\x1b]0;title\x07\r\x9b\u202eü", r"a^[]0;title\x07\r\x9b\u202eü"
 
 

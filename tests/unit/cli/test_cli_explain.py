@@ -2,6 +2,10 @@
 
 import json
 
+import pytest
+
+pytestmark = pytest.mark.slow
+
 PICKY = """
 apiVersion: apps/v1
 kind: Deployment

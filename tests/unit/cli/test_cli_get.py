@@ -6,6 +6,8 @@ import pytest
 from sextant.cli.kubectl.printing.sorting import sort_key
 from sextant.foundation import yamlio
 
+pytestmark = pytest.mark.slow
+
 NAMESPACES = ["default", "kube-node-lease", "kube-public", "kube-system"]
 
 

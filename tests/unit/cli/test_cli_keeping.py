@@ -96,6 +96,7 @@ def test_what_is_no_backup_is_refused(cli, tmp_path):
     assert (result.code, "README.md is no backup of a cluster" in result.err) == (1, True)
 
 
+@pytest.mark.slow
 def test_merged_clusters_keep_names_of_their_own(cli, tmp_path, monkeypatch):
     monkeypatch.setenv("HOME", str(tmp_path))
     merged = []
@@ -188,6 +189,7 @@ def test_half_a_restore_is_neither_started_nor_saved(cli, half, tmp_path, monkey
     assert (result.code, f"a restore into {half.root} has not finished" in result.err) == (1, True)
 
 
+@pytest.mark.slow
 def test_a_second_restore_removes_what_the_first_wrote_and_nothing_else(cli, layout, half, tmp_path):
     (layout.store / "first").rename(layout.store / "second")
     (layout.node / "volumes/pvc-1").rename(layout.node / "volumes/pvc-2")

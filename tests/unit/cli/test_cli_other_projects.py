@@ -2,6 +2,10 @@
 
 import json
 
+import pytest
+
+pytestmark = pytest.mark.slow
+
 
 def test_delete_and_logs_name_the_other_project(kube, manifest, tmp_path, monkeypatch):
     objects = []

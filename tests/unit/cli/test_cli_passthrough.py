@@ -4,6 +4,10 @@ import os
 import subprocess
 import sys
 
+import pytest
+
+pytestmark = pytest.mark.slow
+
 
 def sextant(tmp_path, *arguments):
     environment = {**os.environ, "PATH": str(tmp_path), "KUBECONFIG": ""}

@@ -10,6 +10,8 @@ import pytest
 from sextant.cli.registered import system_command
 from sextant.foundation.registry import Factory
 
+pytestmark = pytest.mark.slow
+
 PACKAGE = '''
 """A third party's package: a program and a system."""
 import sys

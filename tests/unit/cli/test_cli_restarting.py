@@ -13,6 +13,8 @@ from sextant.cluster.supervision.running_code import declare_code
 from sextant.cluster.upgrade import _restart, standby_dns
 from tests.support.cli_runner import CliRunner
 
+pytestmark = pytest.mark.slow
+
 RUNNING = ClusterSettings(node=False, without=("node",))
 
 

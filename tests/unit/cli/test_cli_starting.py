@@ -216,6 +216,7 @@ def test_a_slow_start_is_given_up_only_when_it_stalls(tmp_path, monkeypatch):
         watch.note_wait("metrics is starting")
 
 
+@pytest.mark.slow
 async def test_files_in_the_working_directory_are_not_imported(tmp_path, monkeypatch):
     (tmp_path / "click.py").write_text("raise SystemExit(9)")
     monkeypatch.chdir(tmp_path)
@@ -225,6 +226,7 @@ async def test_files_in_the_working_directory_are_not_imported(tmp_path, monkeyp
     assert code == 0
 
 
+@pytest.mark.slow
 async def test_a_process_that_also_notifies_is_not_ready_by_its_check_alone(tmp_path):
     part = ProcessSpec("version", ["--version"], tmp_path / "log", AsyncMock(), also_notifies=True)
     await (await part.spawn()).wait()

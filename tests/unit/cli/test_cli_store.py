@@ -38,6 +38,8 @@ from sextant.store.etcd_client.errors import UnavailableError
 from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.store.factory import StoreServerConfig, create_server
 
+pytestmark = pytest.mark.slow
+
 
 @asynccontextmanager
 async def serving(directory):

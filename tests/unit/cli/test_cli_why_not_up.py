@@ -3,6 +3,8 @@
 import json
 from unittest.mock import AsyncMock
 
+import pytest
+
 from sextant.api._project_updates import Update, update_entry
 from sextant.api._projects import RECORD_PREFIX
 from sextant.cli.kubectl import why
@@ -16,6 +18,8 @@ from sextant.dev.records import Record, write_record
 from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.cli_runner import CliRunner
 from tests.unit.cli.test_cli_compose_command import folder  # noqa: F401 - a fixture
+
+pytestmark = pytest.mark.slow
 
 INVALID = "services: {web: {imagee: x}}"
 

@@ -11,6 +11,8 @@ import pytest
 from sextant.cli.kubectl import wait
 from sextant.cli.kubectl.delete import DeletionRequest
 
+pytestmark = pytest.mark.slow
+
 CONFIG_MAP = "{apiVersion: v1, kind: ConfigMap, metadata: {name: %s}, data: {greeting: %s}}\n"
 
 

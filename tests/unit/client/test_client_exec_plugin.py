@@ -106,6 +106,7 @@ async def test_requests_share_a_token_until_it_expires(setup):
     assert (await client.call("GET", "/api"))["token"] == "second"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("verb", ["request", "stream", "websocket"])
 async def test_a_refused_token_is_renewed_once(setup, verb):
     setup.prints(token="old")
@@ -121,6 +122,7 @@ async def test_a_refused_token_is_renewed_once(setup, verb):
     assert len(setup.runs()) == 3
 
 
+@pytest.mark.slow
 async def test_a_new_client_certificate_gets_new_connections(setup):
     async with Cluster(ClusterOptions((), scheduler=False, listen=True)) as cluster:
         own = kubeconfig.load_file(cluster.kubeconfig)
@@ -145,6 +147,7 @@ async def test_v1beta1_on_the_path_with_cluster_info(setup, monkeypatch):
     assert spec["cluster"] == {"server": config.server, "tls-server-name": "kubernetes", "config": {"audience": "a"}}
 
 
+@pytest.mark.slow
 async def test_failures_name_their_cause_but_no_credential(setup, monkeypatch):
     monkeypatch.setattr(exec_plugin, "is_terminal", lambda _: False)
     monkeypatch.chdir(setup.folder)
@@ -171,6 +174,7 @@ async def test_failures_name_their_cause_but_no_credential(setup, monkeypatch):
             setup.config(**overrides)
 
 
+@pytest.mark.slow
 async def test_closing_ends_a_plugin_that_waits(setup):
     client = setup.client(setup.config(**python(WAITING)))
     request = asyncio.create_task(client.call("GET", "/"))

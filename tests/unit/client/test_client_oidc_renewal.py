@@ -17,6 +17,8 @@ from sextant.wire.http.basic_auth import basic_header
 from sextant.wire.http.messages import Response
 from tests.unit.client.test_client_exec_plugin import Setup, setup  # noqa: F401 - a fixture
 
+pytestmark = pytest.mark.slow
+
 
 def token(expiry):
     return f"e30.{base64.urlsafe_b64encode(json.dumps({'exp': expiry}).encode()).decode().rstrip('=')}.e30"

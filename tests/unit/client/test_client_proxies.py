@@ -12,6 +12,8 @@ from sextant.client.resources import NAMESPACES
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.wire.http.messages import TransportError
 
+pytestmark = pytest.mark.slow
+
 CONNECT = b"CONNECT api.invalid:443 HTTP/1.1\r\nhost: api.invalid:443\r\nproxy-authorization: Basic dTpw\r\n\r\n"
 SOCKS_LOGIN = [(b"\5\2\0\2", b"\5\2"), (b"\1\1u\1p", b"\1\0")]
 SOCKS_CONNECT = b"\5\1\0\3\x0bapi.invalid\1\xbb"

@@ -4,11 +4,15 @@ import asyncio
 import copy
 import random
 
+import pytest
+
 from sextant.client import resources as r
 from sextant.client.cache.informer import SharedInformer
 from sextant.client.cache.sharing import share_equal_values
 from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.waits import becomes
+
+pytestmark = pytest.mark.slow
 
 
 def document(rng, depth=3):

@@ -40,6 +40,7 @@ def alertmanagers(config: Config) -> int:
     return len(config.alerting.alertmanagers)
 
 
+@pytest.mark.slow
 def test_the_metrics_server_sends_to_alertmanager_only_if_that_runs(layout):
     for settings, count in (({}, 0), ({"added": ADDED}, 1), ({"added": ADDED, "displaced": ADDED}, 0)):
         found = loaded(layout, **settings)
@@ -76,6 +77,7 @@ def test_the_rules_of_an_earlier_release_are_replaced_unless_they_were_edited(la
         assert rules.read_text() == after
 
 
+@pytest.mark.slow
 def test_the_sandbox_has_the_program_and_the_files_that_the_configuration_names(layout, tmp_path, monkeypatch):
     program = tmp_path / "bin/alertmanager"
     program.parent.mkdir()

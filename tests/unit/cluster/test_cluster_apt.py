@@ -73,6 +73,7 @@ def test_an_unreachable_mirror_is_named_though_the_update_succeeds(tmp_path, mon
     assert "apt-get install failed: exit code 100\n" in said
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_writing", [True, False])
 def test_a_step_is_stopped_only_for_a_lack_of_progress(tmp_path, monkeypatch, is_writing):
     """The stand-in prints nothing, and writes to a file when it is told to, between two looks."""

@@ -65,6 +65,7 @@ def test_a_rebuilt_worker_has_the_credentials_that_it_cannot_issue(tmp_path, joi
     assert node_kubeconfig(rebuilt).exists() == bool(joined)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_backup", [False, True])
 def test_a_snapshot_carries_seccomp_profiles_and_no_logins(tmp_path, is_backup):
     theirs, ours, archive = cluster(tmp_path / "theirs"), cluster(tmp_path / "ours"), tmp_path / "archive.tar"
@@ -116,6 +117,7 @@ def test_a_workers_failed_restore_can_be_repeated(tmp_path, monkeypatch):
     assert load_settings(rebuilt) == settings
 
 
+@pytest.mark.slow
 def test_other_files_on_the_stores_disk_outlast_the_restore_of_a_snapshot(tmp_path):
     layout, disk = cluster(tmp_path / "data"), tmp_path / "disk"
     layout.store.rename(disk)

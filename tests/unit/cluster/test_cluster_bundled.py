@@ -16,6 +16,8 @@ from sextant.foundation.lifecycle import StandaloneHost, running
 from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.waits import becomes
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def client():
@@ -166,7 +168,6 @@ async def test_an_ingress_that_is_not_served_says_why(client):
     assert await find(client, r.INGRESSCLASSES, "istio") is None
 
 
-@pytest.mark.slow
 async def test_an_ingress_of_an_unknown_class_says_so(client):
     async with with_ingress(client, has_mesh=True, ingressClassName="kong") as events:
         await becomes(events, ["there is no IngressClass 'kong'; the bundled gateway serves the class 'istio'"])

@@ -28,6 +28,8 @@ from tests.support.archives import picture
 from tests.support.clusters import until
 from tests.support.effort import scaled
 
+pytestmark = pytest.mark.slow
+
 SETTLED = 0.03
 
 

@@ -6,7 +6,11 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 import sextant
+
+pytestmark = pytest.mark.slow
 
 PROGRAM = """
 import pathlib, subprocess, sys

@@ -69,6 +69,7 @@ def confined(name, layout):
         yield ask
 
 
+@pytest.mark.slow
 @pytest.mark.root
 def test_a_system_has_no_capabilities_and_sees_only_its_own(layout, tmp_path):
     put(tmp_path / "private")
@@ -101,6 +102,7 @@ def test_a_system_has_no_capabilities_and_sees_only_its_own(layout, tmp_path):
         assert {expression: ask(expression) for expression in expected} == expected
 
 
+@pytest.mark.slow
 @pytest.mark.root
 @pytest.mark.skipif(sys.platform != "linux" or sandbox.landlock_abi() < 2, reason="the kernel has no Landlock")
 def test_one_system_does_not_see_another_through_proc(layout):
@@ -108,6 +110,7 @@ def test_one_system_does_not_see_another_through_proc(layout):
         assert registry(f"os.listdir('/proc/{metrics.pid}/root')") in (MISSING, "Permission denied")
 
 
+@pytest.mark.slow
 @pytest.mark.root
 def test_replaced_new_and_deleted_files_are_followed_without_a_restart(layout, tmp_path):
     file, follower = put(layout.root / "metrics.yaml", "{}"), Follower(BY_NAME["metrics"], layout, SystemClock())
@@ -131,6 +134,7 @@ def test_replaced_new_and_deleted_files_are_followed_without_a_restart(layout, t
     assert Path("/proc/self/mountinfo").read_text().count(str(tmp_path)) == mounts
 
 
+@pytest.mark.slow
 @pytest.mark.root
 def test_an_output_that_cannot_be_created_is_reported_and_holds_up_nothing_else(layout, tmp_path):
     file = put(layout.root / "metrics.yaml", "{}")
@@ -141,6 +145,7 @@ def test_an_output_that_cannot_be_created_is_reported_and_holds_up_nothing_else(
         assert "query_log_file" in ask("open('data/metrics.yaml').read()")
 
 
+@pytest.mark.slow
 @pytest.mark.root
 def test_a_capability_that_the_configuration_needs_is_kept_with_a_warning(layout, tmp_path, capfd):
     os.chown(put(tmp_path / "logs/app.log"), 1234, 1234)
@@ -161,6 +166,7 @@ def test_where_namespaces_are_refused_the_system_runs_with_a_warning(layout, mon
     assert not sandbox.update_namespace(os.getpid(), [], [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "text", "readable", "writable"),
     [
@@ -245,6 +251,7 @@ def test_the_outputs_of_built_in_components_are_declared(layout, tmp_path, monke
     assert (any(grant.is_writable for grant in profile.grants - always), profile.warnings) == (True, ())
 
 
+@pytest.mark.slow
 def test_another_packages_component_keeps_its_output_and_can_declare_its_paths(layout, tmp_path, monkeypatch):
     def access():
         declarations._entry_points.cache_clear()
@@ -286,6 +293,7 @@ def test_users_own_code_keeps_its_paths_with_a_warning(layout, tmp_path, name, t
     assert profile_of(BY_NAME[name], layout).warnings == ()
 
 
+@pytest.mark.slow
 def test_computing_a_profile_imports_no_component(layout):
     put(layout.root / "telemetry.yaml", "receivers: {filelog: {include: [a]}, prometheus: {config: {}}}")
     script = f"""

@@ -52,6 +52,7 @@ def test_the_default_collector_is_not_given_the_users_kubeconfig(layout, monkeyp
     assert list(map(str, needs_of(file, layout.root, system="telemetry").read)) == ["/admin.conf"]
 
 
+@pytest.mark.slow
 def test_the_defaults_of_the_second_release_are_replaced(layout, second_release):
     (layout.root / "cluster.json").write_text("{}")
     environment = os.environ | {"PYTHONPATH": str(second_release / "src")}
@@ -61,6 +62,7 @@ def test_the_defaults_of_the_second_release_are_replaced(layout, second_release)
     assert "promote_resource_attributes" in config_files.metrics_configuration(layout).read_text()
 
 
+@pytest.mark.slow
 def test_a_released_collector_verifies_senders_unless_it_was_edited(layout, third_release):
     environment = os.environ | {"PYTHONPATH": str(third_release / "src")}
     script = WRITE.replace("cli.layout", "cluster.layout")

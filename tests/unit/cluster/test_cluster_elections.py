@@ -18,6 +18,8 @@ from sextant.mesh.server.pilot import Pilot
 from sextant.store.local import local_engine
 from tests.support.waits import becomes
 
+pytestmark = pytest.mark.slow
+
 NO_PORTS = dict.fromkeys(("grpc_address", "secure_grpc_address", "monitoring_address", "https_address"), "")
 CANDIDATES = {
     "mesh": lambda client, directory: Pilot(MeshConfig(directory=directory, leader_elect=True, **NO_PORTS), client),

@@ -11,6 +11,8 @@ from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.cli_runner import CliRunner
 from tests.support.etcd_servers import etcd_server, needs_etcd
 
+pytestmark = pytest.mark.slow
+
 RANGES = ["--cluster-cidr", "10.42.0.0/16", "--service-cidr", "10.43.0.0/20"]
 
 

@@ -158,6 +158,7 @@ async def etcd(tmp_path):
             yield client
 
 
+@pytest.mark.slow
 @needs_etcd
 async def test_an_interrupted_join_expires_once_its_learner_is_down(layout, etcd, monkeypatch):
     port = free_port()
@@ -180,6 +181,7 @@ async def test_an_interrupted_join_expires_once_its_learner_is_down(layout, etcd
     assert {peer.address for peer in await membership.list_peers(etcd)} == {"127.0.0.1", "127.0.0.3"}
 
 
+@pytest.mark.slow
 @needs_etcd
 async def test_files_that_differ_between_control_planes_are_named(layout, etcd, tmp_path):
     (layout.root / "encryption.yaml").write_text("one key")

@@ -26,7 +26,7 @@ from sextant.store.etcd_client import EtcdClient
 from sextant.store.local import local_engine
 from tests.support.etcd_servers import etcd_server, needs_etcd, needs_etcdctl, patience
 
-pytestmark = [needs_etcd, needs_etcdctl]
+pytestmark = [pytest.mark.slow, needs_etcd, needs_etcdctl]
 REMOVED = b"/registry/configmaps/kube-system/sextant-removed-nodes.v1"
 RESTORED = {b"object": b"then", REMOVED: b"now", INVITATIONS + b"192.0.2.2": b"cp2"}
 ONE_OF_THREE = Member(1, "cp1", "192.0.2.1", "member", {"cp2": "192.0.2.2", "cp3": "192.0.2.3"})

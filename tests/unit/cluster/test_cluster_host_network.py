@@ -102,6 +102,7 @@ def test_a_cluster_keeps_its_kubernetes_version(layout):
     assert api["apiserver"].core.profile.version == "1.33"
 
 
+@pytest.mark.slow
 @on_own_host
 def test_the_flags_reach_every_part(layout):
     flags = ["--cluster-cidr", "10.42.0.0/16", "--service-cidr", "10.43.0.0/20", "--mtu", "9000"]
@@ -137,6 +138,7 @@ def test_unusable_values_are_refused(layout, flags, message):
     assert load_settings(layout) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("route", ["10.96.0.0/16", "10.96.0.0/12"])
 @on_own_host
 async def test_a_vpns_route_into_the_service_range_stays_in_use(layout, route):
@@ -169,6 +171,7 @@ def test_pods_get_the_mtu_of_the_uplink(layout, tmp_path, uplink_mtu, change, ad
     assert runtime_config(layout).network.mtu == mtu
 
 
+@pytest.mark.slow
 @on_own_host
 async def test_segments_fit_a_link_that_shrinks_under_a_running_pod(layout, tmp_path):
     router, pod = uplink(tmp_path), new_netns(tmp_path / "pod")
@@ -182,6 +185,7 @@ async def test_segments_fit_a_link_that_shrinks_under_a_running_pod(layout, tmp_
                 assert far_side.getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG) <= 1380 - 40
 
 
+@pytest.mark.slow
 @on_own_host
 async def test_a_missing_advertised_address_is_reported_and_served_once_it_is_back(layout):
     said = run_up(layout, "--advertise-address", "192.0.2.7").output

@@ -17,7 +17,7 @@ from tests.support.ingresses import ingress, ingress_class
 from tests.support.meshes import needs_envoy, world_of
 from tests.support.waits import becomes
 
-pytestmark = needs_envoy
+pytestmark = [pytest.mark.slow, *needs_envoy]
 ROOT = "istio-system"
 GATEWAY = "istio-ingressgateway"
 

@@ -16,6 +16,8 @@ from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.testing.ports import free_port
 from tests.support.waits import becomes
 
+pytestmark = pytest.mark.slow
+
 
 def balancer(name, *ports, annotation=None, **spec):
     metadata = {"name": name, "annotations": {} if annotation is None else {PORTS_ANNOTATION: annotation}}

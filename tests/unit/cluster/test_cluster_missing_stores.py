@@ -159,6 +159,7 @@ async def test_manifests_that_the_last_release_ignored_stay_ignored(
     assert ("manifests-held to use it" in "".join(problems)) == (not expected)
 
 
+@pytest.mark.slow
 async def test_deep_folders_are_named_and_the_rest_is_applied(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
     write(layout, "manifests/a.yaml")
     for depth in range(1, 1100):

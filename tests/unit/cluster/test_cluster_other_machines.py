@@ -26,6 +26,8 @@ from sextant.wire.http.server import TCPListener
 from sextant.wire.tls import ServerTLS
 from tests.support.waits import becomes
 
+pytestmark = pytest.mark.slow
+
 WEBHOOKS = resources.ResourceType(
     "admissionregistration.k8s.io", "v1", "mutatingwebhookconfigurations", "MutatingWebhookConfiguration", False
 )

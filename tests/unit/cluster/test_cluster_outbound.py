@@ -149,6 +149,7 @@ async def test_a_pull_that_cannot_connect_says_whose_settings_count(refusing_pro
     assert (refusing_proxy[0], "sesame" in str(failure.value)) == ("CONNECT registry.test:443", False)
 
 
+@pytest.mark.slow
 async def test_a_pull_succeeds_through_a_proxy_with_a_login_and_a_companys_ca(tmp_path):
     authority = Authority(tmp_path)
     pair = authority.issue("registry", names=(x509.DNSName("registry.test"),))
@@ -200,6 +201,7 @@ def test_the_doctor_connects_to_the_saved_proxy(install, tmp_path):
     assert row().startswith(f"saved HTTPS_PROXY warning http://***@{address} cannot be reached: Connection refused")
 
 
+@pytest.mark.slow
 async def test_pipeline_steps_get_the_proxy_of_their_controller():
     os.environ["HTTPS_PROXY"] = "http://proxy.test:3128"
     async with InProcessCluster(ClusterOptions((), scheduler=False)) as cluster:

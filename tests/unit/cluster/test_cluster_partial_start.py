@@ -91,6 +91,7 @@ def keep_busy(monkeypatch):
     monkeypatch.setattr("sextant.cluster.supervision.supervisor.cpu_seconds", partial(next, itertools.count(0, 0.1)))
 
 
+@pytest.mark.slow
 async def test_the_cluster_becomes_ready_without_a_system_that_keeps_crashing(layout, monkeypatch):
     never = dict.fromkeys(("start_seconds", "watchdog_seconds", "stall_seconds"), 1e9)
     async with supervised(layout, monkeypatch, "kill -ILL $$", **never) as (_, clock, started):
@@ -110,6 +111,7 @@ async def test_a_system_that_hangs_at_its_start_is_missing_until_it_is_ready(lay
         assert load_states(layout.parts_file)[-1].restarts == 0
 
 
+@pytest.mark.slow
 async def test_a_system_that_is_only_slow_is_awaited(layout, monkeypatch):
     keep_busy(monkeypatch)
     async with supervised(layout, monkeypatch, ":") as (metrics, clock, started):

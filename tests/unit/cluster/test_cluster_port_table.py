@@ -48,6 +48,8 @@ from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.clusters import CHECKOUT
 from tests.support.waits import becomes
 
+pytestmark = pytest.mark.slow
+
 SETTINGS = ClusterSettings(port=30443, kubelet_port=7250)
 NODE_ADDRESS, OTHER_NODE = "192.0.2.1", "192.0.2.2"
 PODS, SERVICES = SETTINGS.pod_cidr, "198.18.0.0/16"

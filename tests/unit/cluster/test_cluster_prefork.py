@@ -5,6 +5,8 @@ import subprocess
 import sys
 from importlib.util import find_spec
 
+import pytest
+
 from sextant.cluster.supervision import forking, prefork
 
 SUPERVISOR = """
@@ -42,6 +44,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.slow
 def test_a_spare_is_a_child_with_its_own_command_line_environment_and_log(tmp_path):
     output = subprocess.check_output([sys.executable, "-c", SUPERVISOR, "up"], cwd=tmp_path, timeout=100)
     privileged, sandboxed, killed = json.loads(output)

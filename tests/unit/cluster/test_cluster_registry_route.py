@@ -41,6 +41,8 @@ from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.tls import ClientTLS, ServerTLS
 from tests.support.registries import serving
 
+pytestmark = pytest.mark.slow
+
 DIGEST = "sha256:" + "0" * 64
 
 

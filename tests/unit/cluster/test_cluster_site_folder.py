@@ -18,6 +18,8 @@ from sextant.node.cri import CRIError
 from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.waits import until
 
+pytestmark = pytest.mark.slow
+
 WIDGETS = ResourceType("site.example", "v1", "widgets", "Widget")
 WIDGET = "{apiVersion: site.example/v1, kind: Widget, metadata: {name: w, namespace: shop}, spec: {size: 1}}"
 NAMESPACE = "{apiVersion: v1, kind: Namespace, metadata: {name: shop}}"

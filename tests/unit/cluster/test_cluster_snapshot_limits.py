@@ -23,6 +23,8 @@ from sextant.store.engine import PutRequest
 from sextant.store.local import local_engine
 from tests.unit.cluster.test_cluster_snapshots import cluster, fill, no_containers, without_syncfs  # noqa: F401 - a fixture
 
+pytestmark = pytest.mark.slow
+
 
 def put(layout, key, value):
     async def write():

@@ -98,6 +98,7 @@ def damaged(root):
     return layout, saved, state(layout)
 
 
+@pytest.mark.slow
 def test_everything_comes_back_and_what_is_new_goes(tmp_path):
     layout, saved, _ = damaged(tmp_path)
     restore_snapshot(layout, "good", no_containers)
@@ -120,6 +121,7 @@ def test_the_newer_blobs_of_containerds_clients_stay(tmp_path, had_images):
     assert content.read(digest) == b"layer"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fate", ["intact", "deleted", "garbled"])
 def test_no_revision_is_used_twice(tmp_path, fate):
     layout, _, _ = damaged(tmp_path)
@@ -135,6 +137,7 @@ def test_no_revision_is_used_twice(tmp_path, fate):
         assert restored.compact_revision == restored.revision > seen + 1
 
 
+@pytest.mark.slow
 def test_the_history_names_the_period_that_a_restore_undid(tmp_path):
     layout, _, _ = damaged(tmp_path)
     (tmp_path / "history").mkdir()
@@ -148,6 +151,7 @@ def test_the_history_names_the_period_that_a_restore_undid(tmp_path):
     assert "a snapshot was restored" in gap.reason
 
 
+@pytest.mark.slow
 def test_an_unwritable_history_does_not_hold_up_a_restore(tmp_path, capsys):
     layout, saved, _ = damaged(tmp_path)
     (tmp_path / "history/history.db").mkdir(parents=True)
@@ -156,12 +160,14 @@ def test_an_unwritable_history_does_not_hold_up_a_restore(tmp_path, capsys):
     assert "warning: the history of changes will not show this restore" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_the_state_alone_leaves_volumes_and_images(tmp_path):
     save_snapshot(layout := cluster(tmp_path), "state", contents=Contents.STATE)
     restore_snapshot(fill(layout, "later"), "state", no_containers)
     assert [(tmp_path / name).read_text() for name in FILES] == ["saved", "saved", "later", "later"]
 
 
+@pytest.mark.slow
 def test_volumes_on_another_disk_stay_there(tmp_path):
     layout, saved, _ = damaged(tmp_path / "data")
     (layout.node / "volumes").rename(tmp_path / "disk")
@@ -171,6 +177,7 @@ def test_volumes_on_another_disk_stay_there(tmp_path):
     assert sorted(path.name for path in (tmp_path / "disk").iterdir()) == ["pvc-1", "pvc-saved"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["manifests", "images", "certs.d"])
 @pytest.mark.parametrize("was_saved", [True, False])
 def test_a_users_linked_folder_is_left_alone(tmp_path, capsys, name, was_saved):
@@ -185,6 +192,7 @@ def test_a_users_linked_folder_is_left_alone(tmp_path, capsys, name, was_saved):
     assert f"{name} is a link or a mount point" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_what_fsck_has_found_on_a_disk_of_volumes_stays(tmp_path):
     layout = cluster(tmp_path / "data")
     (layout.node / "volumes").rename(tmp_path / "disk")
@@ -197,6 +205,7 @@ def test_what_fsck_has_found_on_a_disk_of_volumes_stays(tmp_path):
     assert (tmp_path / "disk/lost+found/#12").exists()
 
 
+@pytest.mark.slow
 def test_a_directory_that_overlayfs_cannot_rename_is_replaced(tmp_path, monkeypatch):
     def rename(path, target):
         if path in (layout.store, layout.pki):
@@ -209,6 +218,7 @@ def test_a_directory_that_overlayfs_cannot_rename_is_replaced(tmp_path, monkeypa
     assert state(layout) == saved
 
 
+@pytest.mark.slow
 def test_a_restore_and_a_backup_exclude_each_other(tmp_path):
     layout, _, now = damaged(tmp_path / "data")
     with LockFile(layout.run / "backup.lock"), pytest.raises(SnapshotError, match="a backup is being written"):
@@ -236,6 +246,7 @@ def test_a_paused_supervisor_pings_the_watchdog(tmp_path):
     assert supervisor.result() == "resumed"
 
 
+@pytest.mark.slow
 def test_clients_of_a_rebuilt_machine_must_list_again(tmp_path):
     layout = cluster(tmp_path / "data", advertise_address="192.0.2.1")
     backups.save(layout, archive := tmp_path / "backup.tar")
@@ -288,6 +299,7 @@ def test_no_member_is_written_through_a_link_of_its_own_name(tmp_path):
     assert outside.read_text() == "kept"
 
 
+@pytest.mark.slow
 def test_another_clusters_snapshot_brings_its_identity_and_not_its_machines_settings(tmp_path):
     theirs = cluster(tmp_path / "theirs", node_name="theirs", port=1111, service_cidr="10.7.0.0/16")
     (theirs.root / "backup.yaml").write_text("directory: /theirs")
@@ -304,6 +316,7 @@ def test_another_clusters_snapshot_brings_its_identity_and_not_its_machines_sett
     )
 
 
+@pytest.mark.slow
 def test_backups_and_exported_snapshots_are_one_format(tmp_path):
     layout, saved, now = damaged(tmp_path / "data")
     export_snapshot(layout, "good", tmp_path / "exported.tar")
@@ -316,6 +329,7 @@ def test_backups_and_exported_snapshots_are_one_format(tmp_path):
     assert state(layout) == now
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "new", "cause"),
     [(b'{"version":1', b'{"version":7', "has format 7"), (b"a layer", b"a liar!", "does not have its checksum")],
@@ -330,6 +344,7 @@ def test_a_later_or_damaged_archive_is_refused(tmp_path, old, new, cause):
     assert [path.name for path in layout.snapshots.iterdir()] == ["good"]
 
 
+@pytest.mark.slow
 def test_an_image_that_was_damaged_before_its_export_is_refused(tmp_path):
     snapshot = save_snapshot(layout := cluster(tmp_path / "data"), "good")
     (blob,) = (snapshot / "runtime/content/blobs/sha256").iterdir()
@@ -362,6 +377,7 @@ def test_snapshots_are_listed_never_overwritten_and_deleted(tmp_path):
         restore_snapshot(layout, "all", no_containers)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("settings", "for_saving", "for_restoring"),
     [
@@ -388,6 +404,7 @@ def test_the_supervisor_of_an_earlier_release_is_not_waited_for(tmp_path, monkey
     assert state(layout) == now
 
 
+@pytest.mark.slow
 def test_a_full_disk_leaves_everything_as_it_was(tmp_path, monkeypatch):
     layout, _, now = damaged(tmp_path)
     monkeypatch.setattr(copying, "SPARE_BYTES", 1 << 60)
@@ -400,6 +417,7 @@ def test_a_full_disk_leaves_everything_as_it_was(tmp_path, monkeypatch):
     assert not [*tmp_path.rglob(".restoring"), *tmp_path.rglob(".scratch*")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("large", ["store/large", "node/volumes/pvc-1/large"])
 def test_a_snapshot_stays_above_the_eviction_threshold(tmp_path, monkeypatch, large):
     layout = cluster(tmp_path / "data", node=True)
@@ -428,6 +446,7 @@ def with_room(monkeypatch, layout, mib):
     (layout.root / "kubelet.yaml").write_text("evictionHard: {nodefs.available: 1024Mi}")
 
 
+@pytest.mark.slow
 def test_an_import_counts_the_unpacked_data_but_not_its_holes(tmp_path, monkeypatch):
     with ((layout := cluster(tmp_path / "data")).node / "volumes/pvc-1/large").open("wb") as file:
         file.write(b"x" * (8 << 20))
@@ -440,6 +459,7 @@ def test_an_import_counts_the_unpacked_data_but_not_its_holes(tmp_path, monkeypa
         import_snapshot(layout, "more", archive)
 
 
+@pytest.mark.slow
 def test_only_a_stopped_cluster_is_restored_past_the_eviction_threshold(tmp_path, monkeypatch):
     ((layout := cluster(tmp_path)).node / "volumes/pvc-1/large").write_bytes(b"x" * (8 << 20))
     saved = state(layout)
@@ -475,6 +495,7 @@ def test_further_nodes_are_not_restored_into_a_rootless_cluster(tmp_path, monkey
         restore_snapshot(layout, "good", no_containers)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("contents", Contents)
 def test_a_restore_does_not_remove_a_node_with_host_path_data(tmp_path, contents):
     save_snapshot(layout := cluster(tmp_path), "good", contents=contents)
@@ -557,6 +578,7 @@ def test_a_kill_at_any_step_of_saving_leaves_no_snapshot_or_a_whole_one(copies):
     assert state(layout) == now == state(Layout(layout.snapshots / "new"))
 
 
+@pytest.mark.slow
 def test_a_copy_keeps_holes_links_owners_and_any_depth(tmp_path):
     (volume := tmp_path / "volume").mkdir()
     with (volume / "sparse").open("wb") as file:
@@ -590,6 +612,7 @@ def assert_sparse(path: Path) -> None:
         assert file.read(8) == b"\0middle\0"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["plain", "long-" * 40, os.fsdecode(b"\xff")], ids=["plain", "long", "bytes"])
 def test_holes_take_no_room_in_a_backup(tmp_path, name):
     layout, member = cluster(tmp_path / "data"), Path("node/volumes/pvc-1", name)

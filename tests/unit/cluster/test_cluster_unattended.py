@@ -112,6 +112,7 @@ async def test_a_rootless_nodes_pings_reach_the_supervisor():
         await until(lambda: supervisor.pings == 1)
 
 
+@pytest.mark.slow
 def test_the_watchdog_is_armed_only_after_the_start(tmp_path):
     words = ["run", "store", "--listen", f"127.0.0.1:{free_port()}", "--data-dir", str(tmp_path)]
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
@@ -168,6 +169,7 @@ def test_a_clock_that_is_behind_overwrites_nothing(tmp_path):
     assert not validity_problem(layout, NOW + DAY)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("remedy", ["time service", "rotate-ca"])
 def test_a_cluster_created_while_the_clock_was_ahead_can_start(tmp_path, monkeypatch, remedy):
     layout, settings, now = Layout(tmp_path).create(), ClusterSettings(node=False), SystemClock().now()
@@ -185,6 +187,7 @@ def test_a_cluster_created_while_the_clock_was_ahead_can_start(tmp_path, monkeyp
     assert not is_confirmed(now - DAY)
 
 
+@pytest.mark.slow
 async def test_a_running_cluster_dates_its_authority_anew_once_ntp_has_set_the_clock_back(tmp_path, monkeypatch):
     layout, settings, now = Layout(tmp_path).create(), ClusterSettings(node=False), SystemClock().now()
     steps = [(now + 30 * DAY, False), (now, False), (now, True)]
@@ -217,6 +220,7 @@ def test_a_clock_that_was_far_ahead_cuts_no_client_off(tmp_path):
     assert leaf.not_valid_before_utc < datetime.fromtimestamp(NOW, UTC)
 
 
+@pytest.mark.slow
 async def test_running_clients_and_servers_follow_a_rotated_authority(tmp_path):
     async def answer(_request):
         return Response(200, [("connection", "close")], b"{}")
@@ -238,6 +242,7 @@ async def test_running_clients_and_servers_follow_a_rotated_authority(tmp_path):
     assert "apiserver.crt" in sextant("certs", "check-expiration", "--data-dir", tmp_path).stdout
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_user", [False, True])
 def test_the_unit_quotes_paths_and_systemd_accepts_it(tmp_path, is_user):
     text = systemd.unit_text(Layout(tmp_path / '50% "my" $data'), is_user=is_user)
@@ -332,6 +337,7 @@ async def test_scheduled_backups_keep_each_clusters_newest_whatever_the_clock_do
     assert kept == [("copy", 3), ("copy", 4), ("original", 1)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_from_earlier_release", [False, True])
 async def test_cloned_disks_each_keep_their_own_backups(tmp_path, monkeypatch, caplog, is_from_earlier_release):
     async def back_up(layout, archive, _floor):
@@ -422,6 +428,7 @@ def test_the_default_alerts_fire_when_they_should():
     assert all(f'alertname="{name}"' in cases for name in re.findall(r"alert: (\w+)", ALERTS_FILE.read_text()))
 
 
+@pytest.mark.slow
 def test_with_an_external_store_the_authority_is_revoked_by_a_second_rotation(tmp_path):
     layout, settings = Layout(tmp_path).create(), ClusterSettings(node=False, store="etcd://127.0.0.1:1")
     save_settings(layout, settings)

@@ -68,6 +68,7 @@ async def test_a_ready_system_that_never_pings_is_left_alone(silent):
     assert not silent.has_hung
 
 
+@pytest.mark.slow
 def test_a_process_that_hangs_in_an_import_logs_its_stack(tmp_path):
     (tmp_path / "click.py").write_text("import time\nprint('hangs', flush=True)\ntime.sleep(600)")
     environment = os.environ | {"WATCHDOG_USEC": "60000000", "PYTHONPATH": str(tmp_path)}
@@ -175,6 +176,7 @@ def test_a_backup_restores_although_the_first_name_of_a_hard_link_vanished(tmp_p
         assert tar.getmember("volume/a").linkname == "volume/b"
 
 
+@pytest.mark.slow
 async def test_lowering_keep_makes_room_on_a_full_backup_disk(tmp_path, monkeypatch):
     async def back_up(_layout, archive, _floor):
         if len(list(archive.parent.glob("*.gz"))) == 3:
@@ -199,6 +201,7 @@ async def test_lowering_keep_makes_room_on_a_full_backup_disk(tmp_path, monkeypa
     assert await on_day(4, keep=2) == [3, 4]
 
 
+@pytest.mark.slow
 def test_a_volume_of_any_depth_is_archived(tmp_path):
     deepest = volume = tmp_path / "volumes/pvc-1"
     volume.mkdir(parents=True)

@@ -48,6 +48,7 @@ def test_a_wheel_is_identified_by_its_content_wherever_it_is_installed(tmp_path)
     assert installed("here", "old") == installed("there", "old") != installed("elsewhere", "new")
 
 
+@pytest.mark.slow
 def test_the_injected_image_follows_envoy(tmp_path, monkeypatch):
     monkeypatch.setenv("SEXTANT_ENVOY", str(tmp_path / "envoy"))
 
@@ -82,6 +83,7 @@ def test_the_first_member_waits_while_etcd_cannot_spare_it(members, must_wait):
     assert endangers_quorum(report, "0") == must_wait
 
 
+@pytest.mark.slow
 def test_the_copy_is_what_is_imported_and_counts_after_a_reboot_only_if_synced(tmp_path, monkeypatch):
     layout = Layout(tmp_path).create()
     program = f"""

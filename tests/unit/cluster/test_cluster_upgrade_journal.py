@@ -97,6 +97,7 @@ def upgrade(root, faults, working):
     return machine
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("working", [(OLD, NEW), (OLD,)], ids=["good", "broken"])
 @pytest.mark.parametrize("fault", ["kill", "full", "absent"])
 def test_one_build_runs_after_a_fault_at_any_step(tmp_path, fault, working):

@@ -10,6 +10,8 @@ from sextant.console.web.manifests import MAX_OBJECTS, create
 from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.applications import ingress, obj, service
 
+pytestmark = pytest.mark.slow
+
 NOTES = "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: notes\n"
 WEB = """\
 apiVersion: apps/v1

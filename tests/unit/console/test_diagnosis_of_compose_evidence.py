@@ -166,6 +166,7 @@ HEALTHY = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("expected", BROKEN)
 def test_the_cause_is_named(tmp_path, expected):
     [cause] = causes(analyzed(tmp_path, **BROKEN[expected]))

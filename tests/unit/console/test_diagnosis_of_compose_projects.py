@@ -285,6 +285,7 @@ HEALTHY = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("expected", BROKEN)
 def test_the_one_cause_is_named_in_composes_words(tmp_path, expected):
     findings = diagnose(project(tmp_path, **BROKEN[expected]))

@@ -211,6 +211,7 @@ def test_a_stack_trace_is_one_record(trace):
     assert [(record.has_trace, record.is_failure) for record in records] == [(True, True)] * 2
 
 
+@pytest.mark.slow
 @given(st.lists(st.sampled_from(f"{PYTHON}\n{GO}\n{DOTNET}\n{access('/', 500)}".split("\n")) | st.text('{}":1a \t')))
 def test_any_log_can_be_analyzed(lines):
     analysis = analyze(parse_records(enumerate(lines)), Run(0, 100, (5, 10)))

@@ -425,6 +425,7 @@ def test_hosts_in_scripts(script, hosts):
     assert list(fetched_hosts(script)) == hosts
 
 
+@pytest.mark.slow
 def test_an_overlapping_route_is_mentioned_on_request_and_blamed_for_nothing():
     message = "the pod range overlaps the route to 10.208.0.0/12 on vpn0; remedy: move that network"
     (condition, *_) = _own_conditions(Health(network_problem="", route_overlap=message))

@@ -127,6 +127,7 @@ CPU = {
 }
 
 
+@pytest.mark.slow
 async def test_each_kind_of_metric_scales_a_deployment(monkeypatch):
     monkeypatch.setattr(controller, "PERIOD_SECONDS", 0.05)
     served = {

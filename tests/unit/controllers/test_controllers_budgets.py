@@ -6,6 +6,8 @@ from sextant.apimachinery.status import StatusError
 from sextant.client import resources as r
 from sextant.controllers import disruption
 
+pytestmark = pytest.mark.slow
+
 
 def pod(name, *, ready=True, **metadata):
     return {

@@ -15,6 +15,8 @@ from sextant.controllers.certificates import SIGNERS
 from sextant.foundation.clock import SystemClock
 from sextant.testing.cluster import Cluster
 
+pytestmark = pytest.mark.slow
+
 NODE = ("system:node:n", ("system:nodes",))
 PLAIN = {"digital signature", "key encipherment"}
 

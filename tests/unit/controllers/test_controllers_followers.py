@@ -14,6 +14,8 @@ from sextant.controllers import cleaners, resourceclaims, servicecidrs
 from sextant.controllers.endpoints.topology import assign_hints
 from sextant.controllers.volumes import provisioner
 
+pytestmark = pytest.mark.slow
+
 CONTAINERS = [{"name": "app", "image": "app:1"}]
 CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
 

@@ -8,6 +8,8 @@ from sextant.client import resources as r
 from sextant.controllers.job import indexes, perindex, planning, success
 from sextant.controllers.job.accounting import PodCounters
 
+pytestmark = pytest.mark.slow
+
 NOW = 1_800_000_000.0
 
 

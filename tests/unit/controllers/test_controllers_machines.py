@@ -10,6 +10,8 @@ from sextant.client.rest import DeleteOptions
 from sextant.controllers.nodes.ipam import is_own_gateway
 from sextant.node.machine.tls_bootstrap import BootstrapError, certificate_request, claim_range
 
+pytestmark = pytest.mark.slow
+
 LONG_AGO = "2020-01-01T00:00:00Z"
 
 

@@ -7,6 +7,8 @@ import pytest
 from sextant.client import resources as r
 from sextant.controllers.nodes import lifecycle
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def judged(monkeypatch):

@@ -18,6 +18,8 @@ from sextant.client.discovery import Discovery
 from sextant.client.events import EventRecorder
 from sextant.client.resources import ResourceType
 
+pytestmark = pytest.mark.slow
+
 EXAMPLE = Path(__file__).parents[3] / "examples" / "02-operator" / "guestbook_operator.py"
 
 

@@ -17,6 +17,8 @@ from sextant.controllers.history import HASH_LABEL
 from sextant.controllers.selectors import SelectorIndex, selector_of
 from sextant.foundation.clock import SystemClock
 
+pytestmark = pytest.mark.slow
+
 SPEC = {"containers": [{"name": "c", "image": "app:1"}]}
 
 

@@ -143,6 +143,7 @@ async def managed(directory, *flags):
         yield client_for(api, "admin", ("system:masters",)), workers
 
 
+@pytest.mark.slow
 async def test_nodes_get_the_free_cidrs_of_each_family(tmp_path):
     ranges = "--cluster-cidr=fd00::/56,10.0.0.0/22", "--service-cluster-ip-range=10.0.0.16/28"
     async with managed(tmp_path, "--controllers=nodeipam", "--allocate-node-cidrs", *ranges) as (client, workers):
@@ -157,6 +158,7 @@ async def test_nodes_get_the_free_cidrs_of_each_family(tmp_path):
         assert {event["reason"] for event in (await client.list(EVENTS))["items"]} == {"CIDRNotAvailable"}
 
 
+@pytest.mark.slow
 async def test_aggregated_roles_follow_the_roles_that_they_select(tmp_path):
     rule = {"apiGroups": ["example.com"], "resources": ["widgets"], "verbs": ["get"]}
     metadata = {"name": "widgets", "labels": {"rbac.authorization.k8s.io/aggregate-to-view": "true"}}

@@ -181,6 +181,7 @@ def test_garbage_verdicts(states, finalizers, has_dependents, drop, propagation)
     assert (verdict.drop, verdict.propagation) == (drop, propagation)
 
 
+@pytest.mark.slow
 @given(st.sets(st.integers(0, 60)))
 def test_completion_indexes_round_trip(found):
     assert indexes.parse(indexes.render(found)) == found

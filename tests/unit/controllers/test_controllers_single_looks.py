@@ -22,6 +22,8 @@ from sextant.foundation.lifecycle import StandaloneHost
 from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.waits import becomes
 
+pytestmark = pytest.mark.slow
+
 TAINT = {"key": "k", "effect": "NoExecute"}
 
 

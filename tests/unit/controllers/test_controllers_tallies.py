@@ -12,6 +12,8 @@ from sextant.controllers import quotas
 from sextant.controllers.daemonset import controller, planning
 from tests.support.effort import scaled
 
+pytestmark = pytest.mark.slow
+
 SEEDS = range(scaled(2))
 NAMESPACE = "default"
 

@@ -7,6 +7,8 @@ from sextant.client.resources import DEPLOYMENTS, PODS, REPLICASETS, RESOURCEQUO
 from sextant.client.rest import DeleteOptions
 from tests.support.apiservers import bare_cluster
 
+pytestmark = pytest.mark.slow
+
 SPEC = {"nodeName": "lost", "containers": [{"name": "app", "image": "app:1"}]}
 
 

@@ -14,6 +14,8 @@ from sextant.controllers.volumes.provisioner import DIRECTORY, NAME, PROVISIONED
 from sextant.foundation.tasks import first_of
 from sextant.node.volumes.reclaim import VolumeReclaimer
 
+pytestmark = pytest.mark.slow
+
 ONCE = ["ReadWriteOnce"]
 
 

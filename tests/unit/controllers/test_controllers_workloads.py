@@ -131,6 +131,7 @@ def template(version="1"):
     }
 
 
+@pytest.mark.slow
 async def test_a_daemon_set_whose_pods_are_refused_still_counts_its_nodes(world):
     namespace = await world.namespace()
     await world.client.create(r.NODES, {"metadata": {"name": "node-1"}})
@@ -145,6 +146,7 @@ async def test_a_daemon_set_whose_pods_are_refused_still_counts_its_nodes(world)
     assert not await world.items(r.PODS, namespace)
 
 
+@pytest.mark.slow
 async def test_a_daemon_set_covers_the_nodes_and_follows_its_template(world):
     namespace = await world.namespace()
     for name in ("node-1", "node-2"):
@@ -184,6 +186,7 @@ async def test_a_daemon_set_covers_the_nodes_and_follows_its_template(world):
     await world.until(lambda: settled(2))
 
 
+@pytest.mark.slow
 async def test_a_stateful_set_keeps_its_order(world):
     namespace = await world.namespace()
     seen = []
@@ -241,6 +244,7 @@ async def test_a_stateful_set_keeps_its_order(world):
     assert [one["metadata"]["name"] for one in await world.items(r.PODS, namespace)] == ["s-0"]
 
 
+@pytest.mark.slow
 async def test_below_the_partition_a_stateful_set_stays_what_it_was(world):
     namespace = await world.namespace()
     spec = {
@@ -271,6 +275,7 @@ async def test_below_the_partition_a_stateful_set_stays_what_it_was(world):
     await world.until(lambda: images("app:2", "app:2"))
 
 
+@pytest.mark.slow
 async def test_a_schedule_that_never_comes_is_told(world):
     namespace = await world.namespace()
     job = {"spec": {"template": {**template(), "spec": {**template()["spec"], "restartPolicy": "Never"}}}}
@@ -283,6 +288,7 @@ async def test_a_schedule_that_never_comes_is_told(world):
     await world.until(told)
 
 
+@pytest.mark.slow
 async def test_a_cron_job_starts_what_it_missed(world):
     namespace = await world.namespace()
     world.kubelet.phase_of = lambda _pod: "Succeeded"

@@ -13,6 +13,8 @@ from sextant.dev.project import BuildKind, Source
 from tests.support.cli_runner import CliRunner
 from tests.support.git_servers import git
 
+pytestmark = pytest.mark.slow
+
 CONFIG_MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: marker}\n"
 PRIVATE = {
     "marker": "A=marker\n",

@@ -26,6 +26,8 @@ from sextant.images.remote.access import Access
 from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.peers import needs_peer
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def site(tmp_path, monkeypatch):

@@ -183,6 +183,7 @@ def test_env_files(tmp_path, line, value):
     assert read_env_file(tmp_path / ".env", {}, set()).get("VAR") == value
 
 
+@pytest.mark.slow
 def test_any_text_is_interpolated_or_refused_and_escaping_keeps_it(tmp_path):
     generator = random.Random(1)
     for _ in range(1000):

@@ -76,6 +76,7 @@ def test_ports_move_while_they_are_taken_and_then_return(tmp_path, monkeypatch):
     assert [port.published for port in deploy("blog", second)[1]] == [5000, 5000]
 
 
+@pytest.mark.slow
 async def test_only_a_new_project_that_shares_no_volume_gets_a_namespace_of_its_own(tmp_path):
     async with Cluster(ClusterOptions(controllers=(), scheduler=False)) as cluster:
         client = cluster.client()
@@ -116,6 +117,7 @@ def test_a_name_crosses_namespaces_only_on_a_network_that_both_are_on(home, aske
     assert bool(build_zone("local", 1, [service], [], labels, labels)._find("db.b.svc.local")) == is_found
 
 
+@pytest.mark.slow
 async def test_only_a_service_that_is_to_have_no_pods_gives_up_its_port(tmp_path):
     objects = objects_of(options_of(tmp_path / "shop", "a: {image: x, ports: [5000]}, b: {image: x, ports: [5000]}"))
     async with Cluster(ClusterOptions(controllers=(), scheduler=False)) as cluster:

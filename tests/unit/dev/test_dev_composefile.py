@@ -142,6 +142,7 @@ def test_a_project_past_a_limit_is_refused(tmp_path, monkeypatch, files, message
         our_model(write_project(tmp_path, files))
 
 
+@pytest.mark.slow
 def test_any_value_of_any_attribute_is_read_or_refused(tmp_path):
     generator = random.Random(1)
     values = [value for choices in ATTRIBUTES.values() for value in choices]

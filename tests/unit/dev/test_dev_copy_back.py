@@ -67,6 +67,7 @@ async def test_new_and_changed_files_are_copied_but_no_hidden_ones_or_logs(proje
     assert await project.command_writes({}) == ([], [])
 
 
+@pytest.mark.slow
 async def test_a_database_that_the_application_also_writes_is_copied_and_not_synced_back(project):
     database = project.copy / "db.sqlite3"
     for version in ("migrated", "seeded"):
@@ -173,6 +174,7 @@ def started(project):
     return project
 
 
+@pytest.mark.slow
 async def test_an_applications_data_is_collected_once_and_its_build_output_never(started):
     write(started.copy, dict.fromkeys(("db.sqlite3", "media/a.PDF", "dist/logo.png", "a.js", "volume/a.csv"), "new"))
     started.apply({started.copy / "page.html": SyncedFile(b"synced, then deleted in the folder")})
@@ -182,6 +184,7 @@ async def test_an_applications_data_is_collected_once_and_its_build_output_never
     assert await started.collect(started.copy / "volume") == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("edit", [lambda file: file.write_text("mine"), lambda file: file.unlink()])
 async def test_collecting_does_not_undo_an_edit(started, edit):
     edit(started.folder / "db.sqlite3")
@@ -210,6 +213,7 @@ async def test_a_half_written_transaction_does_not_arrive(started):
         assert copy.execute("select sum(n) from t").fetchall() == [(50,)]
 
 
+@pytest.mark.slow
 async def test_a_file_that_changes_while_it_is_read_waits_for_the_next_time(started):
     async def execute(arguments, data):
         with (started.copy / "db.sqlite3").open("a") as file:

@@ -24,6 +24,8 @@ from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.wire.http.messages import TransportError
 from tests.support.waits import becomes
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def client():

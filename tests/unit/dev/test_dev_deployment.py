@@ -57,6 +57,7 @@ def test_a_changed_config_map_restarts_only_the_pods_that_name_it():
     assert revision("other", "1") == revision("other", "2")
 
 
+@pytest.mark.slow
 def test_a_taken_port_is_avoided_unless_it_was_asked_for():
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
@@ -132,6 +133,7 @@ def test_a_moved_port_comes_with_its_reason():
         assert re.fullmatch(r"port \d+ on \S+ cannot be used: address already in use[^;]*", reason(generated(port)))
 
 
+@pytest.mark.slow
 async def test_the_port_policy_is_read_by_those_who_may(tmp_path):
     async with Cluster(ClusterOptions(controllers=(), scheduler=False)) as cluster:
         policy = {"metadata": {"name": "sextant-ports"}, "data": {"namespaces": "shop"}}

@@ -33,6 +33,8 @@ from sextant.images.building.cache import BuildCache
 from sextant.images.remote.access import Access
 from sextant.testing.cluster import Cluster, ClusterOptions
 
+pytestmark = pytest.mark.slow
+
 FILE = """\
 services: {db: {image: db, volumes: ["own:/a", "shared:/b"]}}
 volumes: {own: {}, shared: {external: true}}

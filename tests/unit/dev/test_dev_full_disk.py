@@ -36,6 +36,7 @@ def test_other_build_errors_pass_unchanged(tmp_path):
         raise BuildError("exit status 3")
 
 
+@pytest.mark.slow
 async def test_an_unscheduled_pod_is_explained_by_node_pressure():
     async with Cluster(ClusterOptions(controllers=(), scheduler=False)) as cluster:
         client = cluster.client()

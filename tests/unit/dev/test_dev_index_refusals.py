@@ -10,6 +10,8 @@ import pytest
 from sextant.dev.delivery.dependencies import _refusal_of, install_dependencies
 from sextant.dev.errors import DevError
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     ("body", "said"),

@@ -248,6 +248,7 @@ def test_secrets_stay_out_and_committed_defaults_go_in(tmp_path):
     assert DockerIgnore(tmp_path, generated.ignored).excludes(tmp_path / ".env"), "the project's own rule wins"
 
 
+@pytest.mark.slow
 def test_no_text_of_a_repository_becomes_an_instruction(tmp_path):
     chance = random.Random(1)
     for number in range(60):

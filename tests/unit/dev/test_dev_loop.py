@@ -23,6 +23,8 @@ from sextant.foundation.clock import SystemClock
 from sextant.wire.http.messages import ClientResponse, Headers, UpgradeRefusedError
 from tests.support.cli_runner import CliRunner
 
+pytestmark = pytest.mark.slow
+
 COPIED = "services: {web: {build: .}}"
 MOUNTED = "services: {web: {build: ., volumes: ['.:/app']}}"
 

@@ -130,6 +130,7 @@ async def test_only_a_crash_under_a_python_reloader_fails_before_the_timeout(mon
     assert (client.time < 60) == has_crashed
 
 
+@pytest.mark.slow
 async def test_a_database_is_not_the_main_service(tmp_path, monkeypatch):
     monkeypatch.setattr("sextant.dev.pipeline.is_forwarded", AsyncMock(return_value=True))
     monkeypatch.setattr("sextant.dev.listening.open_stream", AsyncMock(side_effect=OSError))

@@ -26,6 +26,8 @@ from sextant.images.building.dockerfile_builders import clear_cache
 from sextant.images.remote.access import Access
 from sextant.testing.cluster import Cluster, ClusterOptions
 
+pytestmark = pytest.mark.slow
+
 SERVICE = "apiVersion: v1\nkind: Service\nmetadata: {name: web%s}\nspec: {ports: [{port: 80}]}\n"
 
 

@@ -15,6 +15,8 @@ from sextant.images.building.cache import BuildCache
 from sextant.images.errors import UnavailableError
 from sextant.images.remote.access import Access
 
+pytestmark = pytest.mark.slow
+
 NO_REGISTRY = UnavailableError("no registry answers")
 EXCLUDING = '[project]\nname = "shop"\nrequires-python = "<3.10"'
 

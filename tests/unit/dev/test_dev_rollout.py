@@ -10,6 +10,8 @@ from sextant.dev.rollout import Rollout
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.wire.http.messages import TransportError
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     ("cause", "seconds", "outcome"),

@@ -14,6 +14,8 @@ from sextant.dev._networks import join_networks, leave_other_networks
 from sextant.foundation.clock import SystemClock
 from sextant.testing.cluster import Cluster, ClusterOptions
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     ("volume", "phase", "is_kept"), [("pv.blog", "Bound", True), ("pv.blog", "Pending", False), ("own", "Bound", False)]

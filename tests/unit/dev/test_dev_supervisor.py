@@ -93,6 +93,7 @@ def test_a_port_of_localhost_is_relayed_for_each_connection(sandbox):
                         os.kill(int(file.parent.name), signal.SIGKILL)
 
 
+@pytest.mark.slow
 def test_a_program_on_the_loopback_is_reached_at_the_pods_address_also_after_a_sync(sandbox):
     port = free_port()
     serve = f"exec {sandbox.root}/busybox nc -ll -p {port} 127.0.0.1 -e {sandbox.root}/busybox echo"
@@ -156,6 +157,7 @@ def test_orphans_are_reaped(sandbox):
     assert sandbox.run("sh", "-c", script, prefix=namespace) == ("", "", 4)
 
 
+@pytest.mark.slow
 def test_a_sync_restarts_the_whole_process_group(sandbox):
     process = sandbox.start_app("(trap '' TERM; sh -c 'echo $PPID'; exec sleep 600) & wait")
     stubborn = Path("/proc", process.stdout.readline().strip(), "cmdline")
@@ -168,6 +170,7 @@ def test_a_sync_restarts_the_whole_process_group(sandbox):
     assert (*process.communicate(timeout=60), process.returncode) == ("", "", 143)
 
 
+@pytest.mark.slow
 def test_a_version_that_exits_at_once_is_rolled_back(sandbox):
     process, added = sandbox.start_app(f"echo one; {IDLE}"), sandbox.root / "new/file"
     assert process.stdout.readline() == "one\n"

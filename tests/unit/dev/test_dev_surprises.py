@@ -30,6 +30,7 @@ def folder(root, files):
     return DevOptions(root, root.name)
 
 
+@pytest.mark.slow
 async def test_a_project_that_names_its_service_with_the_namespace_does_not_move(client, tmp_path):
     async def place(name, host):
         files = {"compose.yaml": f"services: {{db: {{image: db, environment: {{URL: 'pg://{host}:1'}}}}}}"}
@@ -41,6 +42,7 @@ async def test_a_project_that_names_its_service_with_the_namespace_does_not_move
         await place("blog", "db.default.svc.cluster.local")
 
 
+@pytest.mark.slow
 async def test_the_debugger_extends_a_variable_from_a_config_map(client):
     await client.create(CONFIGMAPS, {"metadata": {"name": "env"}, "data": {"PATH": "/lib"}}, "default")
     container = {"envFrom": [{"prefix": "PYTHON", "configMapRef": {"name": "env"}}, {"secretRef": {"name": "new"}}]}
@@ -50,6 +52,7 @@ async def test_the_debugger_extends_a_variable_from_a_config_map(client):
     assert (inherited, container["env"][0]["value"]) == ({"PYTHONPATH", "A"}, "/.sextant-debug:$(PYTHONPATH)")
 
 
+@pytest.mark.slow
 async def test_the_claim_of_a_removed_stateful_set_in_another_namespace_stays_the_projects(client):
     (obj,) = workloads.generate_workload("db", None)
     obj |= {"kind": "StatefulSet", "metadata": {"name": "db", "namespace": "data"}}

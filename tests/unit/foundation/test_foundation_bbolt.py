@@ -19,6 +19,7 @@ def write(path, buckets):
     return path
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.binary(min_size=1, max_size=20), ITEMS, max_size=4), st.integers(0, 12_000))
 def test_what_was_written_is_read(tmp_path_factory, buckets, size):
     buckets[b"large"] = {b"a": b"x" * size, b"b": b""}

@@ -38,6 +38,7 @@ json_values = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(json_values)
 def test_every_document_comes_back_without_duplicates(value):
     assert loads_strict(orjson.dumps(value)) == (value, [])

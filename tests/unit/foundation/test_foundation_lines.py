@@ -9,6 +9,8 @@ from hypothesis import strategies as st
 
 from sextant.foundation.lines import LineSplitter, LineTooLongError, read_lines
 
+pytestmark = pytest.mark.slow
+
 
 @given(st.lists(st.text("a\r\n", max_size=4).map(str.encode), max_size=6))
 def test_pieces_give_the_lines_of_the_whole(pieces):

@@ -10,6 +10,8 @@ import pytest
 from sextant.foundation.clock import VirtualClock
 from sextant.foundation.memory import LOOK_SECONDS, give_back_when_quiet
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(("load", "is_collected"), [(0.01, True), (0.9, False)])
 async def test_cycles_go_in_quiet_times(load, is_collected):

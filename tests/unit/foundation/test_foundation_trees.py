@@ -9,6 +9,8 @@ from sextant.node.volumes.manager import VolumeManager
 from sextant.node.volumes.ownership import give_to_group
 from sextant.runtime.image.snapshots import Snapshotter
 
+pytestmark = pytest.mark.slow
+
 DEPTH = 2100
 """Beyond both the recursion limit and PATH_MAX."""
 

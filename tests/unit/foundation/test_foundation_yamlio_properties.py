@@ -1,7 +1,10 @@
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from sextant.foundation import yamlio
+
+pytestmark = pytest.mark.slow
 
 TRAPS = [
     "yes",

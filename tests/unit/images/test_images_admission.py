@@ -20,6 +20,8 @@ from sextant.wire.egress import EgressPolicy
 from tests.support.egress import allow
 from tests.support.registries import BY_KEY, KEY, OTHER_KEY, policy, serving
 
+pytestmark = pytest.mark.slow
+
 
 @contextlib.asynccontextmanager
 async def guarded(*policies, rules=(), allowed=()):

@@ -47,6 +47,7 @@ def opened(archive):
         return json.loads(image.content.read(manifest.config.digest))["config"], {one.name: one for one in layer}
 
 
+@pytest.mark.slow
 async def test_files_on_a_base_give_the_same_digest_every_time(served):
     recipe = {
         "base": str(await served.push()),
@@ -116,6 +117,7 @@ async def test_a_bill_of_a_source_tree(tmp_path):
     ]
 
 
+@pytest.mark.slow
 @given(st.sampled_from(sorted(LOCKS)), st.integers(0, 120), st.binary(max_size=4))
 def test_damaged_lists_are_read_or_refused(name, at, new):
     data = LOCKS[name].encode()

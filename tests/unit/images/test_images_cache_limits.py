@@ -23,6 +23,7 @@ from tests.support.registries import Served, serving
 from tests.support.waits import becomes
 
 
+@pytest.mark.slow
 async def test_the_registry_keeps_an_image_for_as_long_as_a_workload_names_it(tmp_path, monkeypatch):
     monkeypatch.setattr(registry, "COLLECT_SECONDS", 0.01)
     monkeypatch.setattr(registry, "_ANSWER_POLL_SECONDS", 0.05)
@@ -46,6 +47,7 @@ async def test_the_registry_keeps_an_image_for_as_long_as_a_workload_names_it(tm
         assert await kept() == [False, False, True, True]
 
 
+@pytest.mark.slow
 async def test_without_an_answer_as_on_a_full_disk_only_unused_blobs_go(tmp_path, monkeypatch):
     monkeypatch.setattr(registry, "COLLECT_SECONDS", 0.05)
     monkeypatch.setattr(registry, "_ANSWER_SECONDS", 0.05)

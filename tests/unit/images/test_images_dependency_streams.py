@@ -164,6 +164,7 @@ async def test_the_form_of_a_page_is_negotiated(proxy, accept, content_type):
     assert reply.headers.get("content-type").partition(";")[0] == content_type
 
 
+@pytest.mark.slow
 @given(st.lists(st.sampled_from([JSON, "text/html", ",", ";", "q=", "0.5", "nan", " ", "é"])).map("".join))
 def test_any_accept_header_gets_a_form(accept):
     from sextant.images.registry.dependencies.simple_pages import negotiate
@@ -196,6 +197,7 @@ async def test_pip_reads_the_metadata_first(upstream, proxy):
     assert upstream.downloads == ([f"{OLD}.metadata", OLD] if knows_pep_714 else [OLD])
 
 
+@pytest.mark.slow
 async def test_uv_resolves_by_upload_time_without_a_wheel(upstream, proxy):
     options = ["--no-config", "--no-cache", "--no-python-downloads", f"--python={sys.executable}", "--no-header"]
     options += [f"--default-index=http://{proxy.address}/pypi/simple", "--exclude-newer=2022-01-01"]

@@ -139,6 +139,7 @@ def test_a_file_is_not_synced_over_another_that_the_image_has_in_its_place(tmp_p
     assert parse(tmp_path, "FROM a\n" + steps.replace("|", "\n")).destinations(name, "/app", tmp_path) == paths
 
 
+@pytest.mark.slow
 @given(at=st.integers(0, len(STAGES)), new=st.text(" \n\\\"'<$={}[]-#`aF", max_size=6))
 def test_a_damaged_dockerfile_is_read_or_refused(tmp_path_factory, at, new):
     with contextlib.suppress(InvalidArgumentError):
@@ -156,6 +157,7 @@ def test_a_recipe_comes_before_a_dockerfile_and_that_before_a_plain_project(tmp_
     assert dockerfile_of(tmp_path) is None
 
 
+@pytest.mark.slow
 async def test_docker_gets_the_flags_and_its_image_is_taken_over(tmp_path, monkeypatch):
     write_archive(tmp_path / "built.tar", [write_layer({"a": FileEntry(b"a")})], name="a", config={})
     (tmp_path / "docker").write_text(

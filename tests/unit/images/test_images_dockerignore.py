@@ -87,6 +87,7 @@ def test_a_bad_pattern_is_refused_with_its_line(line):
         DockerIgnore(Path("/context"), ["fine", line])
 
 
+@pytest.mark.slow
 def test_skipping_excluded_directories_loses_no_file(tmp_path):
     names = [f"{top}/{middle}/{leaf}" for top in ("a", "ab") for middle in "ab" for leaf in "ab"]
     write_files(tmp_path, *names)

@@ -20,6 +20,8 @@ from sextant.images.signing.keys import PrivateKey
 from sextant.images.signing.lookup import BUNDLE, SIGNATURE_ANNOTATION, SIMPLE_SIGNING, SIMPLE_SIGNING_TYPE
 from tests.support.registries import OTHER_KEY, policy, sextant
 
+pytestmark = pytest.mark.slow
+
 pytest.importorskip("sigstore")
 CA, CT, LOG, SIGNER = (PrivateKey.generate() for _ in range(4))
 THEN = datetime(2025, 1, 1, tzinfo=UTC)

@@ -71,6 +71,7 @@ def helper(directory, name, answer, code=0):
     return program.with_name(f"{program.name}.calls")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["pull", "sbom"])
 @pytest.mark.parametrize("place", ["auths", "credsStore", "credHelpers", "identity token"])
 async def test_commands_use_the_users_login(registry, node, tmp_path, command, place):
@@ -154,6 +155,7 @@ async def test_the_node_pulls_through_nested_indexes(registry, node, tmp_path):
     assert node.all()[0].manifest == image["digest"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["pull", "sbom", "push"])
 @pytest.mark.parametrize("refuser", ["token server", "registry"])
 async def test_a_refusal_says_that_a_login_was_sent_and_from_where(registry, node, tmp_path, command, refuser):

@@ -12,6 +12,8 @@ from sextant.images.oci.layout import FileEntry, write_archive, write_layer
 from sextant.images.oci.manifest import OCI_INDEX, Descriptor, write_index
 from tests.support.registries import sextant
 
+pytestmark = pytest.mark.slow
+
 
 def archive(path, *layers):
     written = [write_layer({name: FileEntry(text.encode()) for name, text in files.items()}) for files in layers]

@@ -35,6 +35,7 @@ def test_the_signed_bytes_count_bytes():
     assert pre_authentication_encoding("ü", b"") == "DSSEv1 2 ü 0 ".encode()
 
 
+@pytest.mark.slow
 @given(st.integers(0, len(ENVELOPE) - 1), st.binary(max_size=2))
 def test_a_changed_envelope_is_refused_or_says_the_same(at, new):
     layer = Descriptor.of(lookup.ENVELOPE, b"")
@@ -43,6 +44,7 @@ def test_a_changed_envelope_is_refused_or_says_the_same(at, new):
         assert not changed.is_signed_by(KEY.public) or changed == lookup.read_evidence(layer, ENVELOPE)
 
 
+@pytest.mark.slow
 @FORMS
 async def test_each_kind_of_key_passes_only_for_itself(served, form):
     for made in (
@@ -57,6 +59,7 @@ async def test_each_kind_of_key_passes_only_for_itself(served, form):
         await served.verify(image, policy(BY_KEY))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "suffix", "reason"),
     [
@@ -78,6 +81,7 @@ async def test_a_payload_must_be_unchanged_and_speak_of_this_image(served, chang
         await served.verify(image, policy(BY_KEY))
 
 
+@pytest.mark.slow
 @FORMS
 async def test_attestations_are_judged_by_subject_type_and_content(served, form):
     def asking(**more):
@@ -114,6 +118,7 @@ async def test_all_policies_and_any_authority(served):
                 await served.verify(named, policy(PASS, name="open"), refusing)
 
 
+@pytest.mark.slow
 @FORMS
 async def test_an_image_that_is_attested_again_and_again_still_passes(served, form, monkeypatch):
     monkeypatch.setattr(lookup, "MAX_ATTACHMENTS", 2)
@@ -126,6 +131,7 @@ async def test_an_image_that_is_attested_again_and_again_still_passes(served, fo
     assert (await served.verify(image, policy(BY_KEY), latest)).passed == ["p", "q"]
 
 
+@pytest.mark.slow
 async def test_a_broken_attachment_does_not_hide_a_good_one(served):
     image = await served.push(key=OTHER_KEY)
     async with served.open(image) as repository:
@@ -144,6 +150,7 @@ async def test_too_much_evidence_and_an_outage_refuse(tmp_path, monkeypatch):
         await served.verify(image, policy(BY_KEY))
 
 
+@pytest.mark.slow
 async def test_an_artifact_is_verified_and_a_lie_in_any_part_is_noticed(served):
     (served.root / "m.wasm").write_bytes(b"\0asm 256")
     name = await sextant("image", "push", "--artifact-type=application/wasm", "m.wasm", f"{served.address}/m:1")

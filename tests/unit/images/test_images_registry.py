@@ -73,6 +73,7 @@ async def test_refusals_leave_nothing_behind(served):
         RegistryServer(RegistryConfig("unused", host="192.0.2.1"))
 
 
+@pytest.mark.slow
 async def test_logins_are_demanded_and_recorded(tmp_path, monkeypatch):
     (tmp_path / "users").write_bytes(b"# users\r\nci:" + bcrypt.hashpw(b"secret", bcrypt.gensalt(4)) + b"\r\n")
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
@@ -115,6 +116,7 @@ async def test_the_chain_survives_a_torn_record_and_shows_tampering(tmp_path):
             verify_log(log, head)
 
 
+@pytest.mark.slow
 async def test_garbage_is_what_no_manifest_names(tmp_path):
     async with serving(tmp_path, allow_delete=True) as served:
         await served.push(key=KEY)

@@ -111,6 +111,7 @@ async def test_a_mirror_gets_its_own_login(registry, tmp_path):
     assert (registry.requests, basic("me:secret") in mirror.authorizations) == ([], False)
 
 
+@pytest.mark.slow
 async def test_a_login_in_hosts_toml_goes_to_the_token_server_and_yields_to_the_token(registry, tmp_path):
     registry.add_image()
     (tmp_path / "_default").mkdir()
@@ -154,6 +155,7 @@ async def test_a_default_port_that_is_spelled_out_is_the_same_host(registry, pro
     assert (registry.blobs[BLOB.digest], registry.methods.count("PUT")) == (DATA, 1)
 
 
+@pytest.mark.slow
 async def test_a_loopback_registry_may_speak_tls_and_is_verified_if_it_has_an_authority(tmp_path):
     own, other = (ClusterPKI(tmp_path / name, SystemClock()) for name in ("own", "other"))
     for pki in (own, other):
@@ -307,6 +309,7 @@ def breaking(step, data=DATA, *, takes_ranges=True):
     return answer
 
 
+@pytest.mark.slow
 async def test_only_attempts_without_progress_count(registry, clock, tmp_path):
     registry.guarded = breaking(100_000)
     async with opened(registry, clock) as repository:
@@ -314,6 +317,7 @@ async def test_only_attempts_without_progress_count(registry, clock, tmp_path):
     assert (content.read(BLOB.digest), clock.pauses) == (DATA, [])
 
 
+@pytest.mark.slow
 async def test_the_same_bytes_again_are_no_progress(registry, clock, tmp_path):
     registry.guarded = breaking(1000, takes_ranges=False)
     async with opened(registry, clock) as repository:
@@ -389,6 +393,7 @@ _JSON = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=20) | _JSON.map(lambda document: json.dumps(document).encode()))
 def test_any_error_page_gives_one_printable_line(body):
     from sextant.images.remote.retries import reason_in

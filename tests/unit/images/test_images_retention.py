@@ -16,6 +16,8 @@ from sextant.images.registry.storage import Storage
 from sextant.images.registry.uploads import IDLE_SECONDS
 from tests.support.registries import KEY, Served, serving, sextant
 
+pytestmark = pytest.mark.slow
+
 INDEX = "application/vnd.oci.image.index.v1+json"
 
 

@@ -15,6 +15,8 @@ from sextant.images.sbom.gobinary import go_packages
 from tests.support.peers import peer
 from tests.support.registries import sextant
 
+pytestmark = pytest.mark.slow
+
 MODULES = (
     b"path\tm/cmd\nmod\texample.com/m\t(devel)\t\ndep\tgithub.com/a/b\tv1.0.0\th1:x\n"
     b"dep\texample.com/old\tv1.0.0\n=>\texample.com/new\tv2.0.0\th1:y\nbuild\tGOOS=linux\n"

@@ -64,6 +64,7 @@ def test_a_login_with_the_separators_of_a_list_is_withheld(tmp_path):
     assert settings.variables["GOPROXY"] == "https://a.example,https://b.example|direct"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("yarnrc", "ignored", "is_overridden"),
     [

@@ -83,6 +83,7 @@ def ask(catalogue, name, values, dtype=np.float32, **options):
     return asyncio.ensure_future(catalogue.infer(catalogue.find(name), {"x": np.array(values, dtype)}, **options))
 
 
+@pytest.mark.slow
 async def test_a_small_model_does_not_wait_behind_a_large_ones_full_queue(catalogue):
     catalogue.add("large", slow())
     catalogue.add("small", times(2))

@@ -16,6 +16,7 @@ VALUES = st.lists(
 )
 
 
+@pytest.mark.slow
 @settings(derandomize=True, max_examples=300, deadline=None)
 @given(TYPES, VALUES | st.binary(max_size=12))
 def test_any_input_is_refused_or_survives_both_forms(declared, data):

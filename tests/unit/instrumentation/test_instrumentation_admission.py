@@ -14,6 +14,8 @@ from sextant.runtime.spec.oci_spec import environment
 from sextant.testing.cluster import Cluster, ClusterOptions
 from tests.support.waits import becomes
 
+pytestmark = pytest.mark.slow
+
 STARTUP = "/otel-auto-instrumentation-python/startup"
 REQUIRE = "--require /otel-auto-instrumentation-nodejs/autoinstrumentation.js"
 AGENT = "-javaagent:/otel-auto-instrumentation-java-web/javaagent.jar"

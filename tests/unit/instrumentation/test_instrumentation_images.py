@@ -29,6 +29,8 @@ from tests.support.certificates import Authority
 from tests.support.package_indexes import PackageIndex, b64
 from tests.support.registry_mocks import mock_registry
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def registry(tmp_path, monkeypatch):

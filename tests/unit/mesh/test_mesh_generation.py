@@ -25,6 +25,8 @@ from sextant.mesh.xds.resources import CLUSTER, ENDPOINTS, LISTENER, ROUTES, SEC
 from tests.support.effort import scaled
 from tests.support.meshes import ENVOY, needs_envoy, obj, settings, world_of
 
+pytestmark = pytest.mark.slow
+
 WEB = "web.default.svc.cluster.local"
 PAIR = Authority.create("tests", 1.7e9).issue(["a.test"], 1.7e9)
 SIDECAR = Workload(label_items=frozenset({("app", "web")}), reports_metrics=True)

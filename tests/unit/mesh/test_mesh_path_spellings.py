@@ -3,8 +3,12 @@
 import random
 from urllib.parse import quote
 
+import pytest
+
 from sextant.foundation.regex import PatternError, Regex
 from sextant.mesh.model._path_spellings import narrowed, widened
+
+pytestmark = pytest.mark.slow
 
 PIECES = [*"a@:/.*+?|{}", "[^/]", "[^@-]", "[]@]", r"\x40", r"\W", r"\Q@+\E", "(a|:)", "(?P<n>@)", "{1,2}", r"\pP"]
 

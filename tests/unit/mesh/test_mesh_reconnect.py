@@ -34,6 +34,7 @@ def versions(step):
     return sorted(repr(resource) for collection in snapshot.values() for resource in collection.resources.values())
 
 
+@pytest.mark.slow
 def test_versions_depend_on_neither_the_process_nor_the_order_of_the_objects():
     code = f"import runpy; print(*runpy.run_path({__file__!r})['versions'](-1), sep='\\n')"
     environment = os.environ | {"PYTHONHASHSEED": "1"}

@@ -344,6 +344,7 @@ async def test_a_connection_ends_with_age() -> None:
             [one async for one in call]
 
 
+@pytest.mark.slow
 def test_whatever_happens_a_client_that_answers_ends_with_what_is_served() -> None:
     """Random worlds, subscriptions, refusals and reconnections; the client applies what it is sent, no more."""
     for seed in range(150):
@@ -422,6 +423,7 @@ class LaggingProxy:
         self.unread += self.exchange.changed(self.group.served, 0)
 
 
+@pytest.mark.slow
 def test_a_proxy_that_lags_and_refuses_ends_with_all_that_is_good_and_nothing_that_is_gone() -> None:
     for seed in range(100):
         rng, world = random.Random(seed), {}

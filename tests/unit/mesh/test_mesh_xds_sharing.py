@@ -121,6 +121,7 @@ async def test_proxies_in_equal_states_share_them_however_they_got_there():
     assert len({(id(one.known), id(one.interest.names)) for one in subscriptions}) == 1
 
 
+@pytest.mark.slow
 def test_cached_responses_go_with_their_collection():
     planner = Planner()
     for turn in range(20):
@@ -133,6 +134,7 @@ def test_cached_responses_go_with_their_collection():
     assert len(planner._plans) == 1
 
 
+@pytest.mark.slow
 async def test_a_push_overtakes_a_reconnect_storm():
     discovery = Discovery()
     discovery.set([listener("a", "1")])

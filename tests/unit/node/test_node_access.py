@@ -2,12 +2,16 @@
 
 from types import SimpleNamespace
 
+import pytest
+
 from sextant.client.resources import CLUSTERROLEBINDINGS, CLUSTERROLES, SERVICEACCOUNTS
 from sextant.client.reviews import ReviewClient
 from sextant.node.kubeletapi.access import authorize
 from sextant.node.kubeletapi.requesterror import RequestError
 from sextant.wire.http.messages import Peer
 from tests.support.apiservers import bare_cluster, eventually
+
+pytestmark = pytest.mark.slow
 
 
 async def test_a_token_opens_what_its_roles_name_and_no_streams():

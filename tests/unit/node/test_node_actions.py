@@ -192,6 +192,7 @@ def apply(plan: PodActions, observed: RuntimePodStatus, now: float, outcome: dic
     return RuntimePodStatus(sandboxes, containers)
 
 
+@pytest.mark.slow
 @settings(max_examples=150)
 @given(
     st.sampled_from(["Always", "OnFailure", "Never"]),

@@ -23,7 +23,7 @@ from sextant.node.services.model import Endpoint, ServicePort
 from sextant.node.services.nftables_proxier import Table, table_of, transaction
 from tests.support.clusters import network_namespace, why_no_node
 
-pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(why_no_node()), reason=why_no_node())]
+pytestmark = [pytest.mark.slow, pytest.mark.root, pytest.mark.skipif(bool(why_no_node()), reason=why_no_node())]
 
 GATEWAY, RANGES = "172.20.0.1", [IPv4Network("172.20.0.0/16"), IPv4Network("172.21.0.0/16")]
 

@@ -14,6 +14,8 @@ from cryptography.x509.oid import NameOID
 from sextant.apimachinery.meta import rfc3339
 from sextant.node.volumes.certificates import REQUESTS
 
+pytestmark = pytest.mark.slow
+
 World = Any
 
 SIGNER = "signer.example/test"

@@ -3,8 +3,12 @@
 import socket
 from pathlib import Path
 
+import pytest
+
 from sextant.client import resources as r
 from sextant.testing.ports import free_port
+
+pytestmark = pytest.mark.slow
 
 
 def is_free(port):

@@ -12,6 +12,8 @@ from sextant.client import resources as r
 from sextant.wire.grpc import GrpcError, Status
 from tests.support.node_plugins import plugin
 
+pytestmark = pytest.mark.slow
+
 DRIVER, GIB = "disks.example.com", 1 << 30
 PENDING = {
     "allocatedResources": {"storage": "2Gi"},

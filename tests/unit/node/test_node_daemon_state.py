@@ -6,6 +6,8 @@ import pytest
 
 from sextant.node.volumes.daemon_state import DaemonState
 
+pytestmark = pytest.mark.slow
+
 DAEMON_SET = {"apiVersion": "apps/v1", "kind": "DaemonSet", "name": "shipper", "uid": "1", "controller": True}
 
 

@@ -178,6 +178,7 @@ def test_edns_size_is_bounded(offered: int, used: int) -> None:
     assert dns.parse_query(ask("a.b", dns.A, edns=offered)).udp_size == used
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=300))
 def test_garbage_is_refused_not_crashed_on(data: bytes) -> None:
     try:
@@ -333,6 +334,7 @@ async def test_an_external_name_comes_with_its_addresses() -> None:
             await server.stop()
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=300))
 def test_a_damaged_reply_is_refused_not_crashed_on(data: bytes) -> None:
     try:
@@ -369,6 +371,7 @@ async def over_tcp(zone, name: str, count: int) -> list[bytes]:
     return replies
 
 
+@pytest.mark.slow
 async def test_an_answer_too_long_for_tcp_keeps_the_records_that_fit() -> None:
     pods = [{"addresses": [f"10.88.{n >> 8}.{n & 255}"]} for n in range(5000)]
     large = build_zone("cluster.local", 1, [service("db", "None", [])], [endpoint_slice("db", pods)])

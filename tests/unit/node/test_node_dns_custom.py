@@ -34,6 +34,7 @@ async def resolve(data, name, kind=dns.A, sockets=host_socket):
     return dns.parse_reply(reply if isinstance(reply, bytes) else await reply())
 
 
+@pytest.mark.slow
 async def test_changes_take_effect_and_events_name_what_is_left_out(monkeypatch):
     async with (
         Cluster(ClusterOptions(controllers=(), scheduler=False)) as cluster,
@@ -199,6 +200,7 @@ async def test_a_silent_server_is_not_waited_for_until_it_is_back(monkeypatch):
         await tasks.cancel()
 
 
+@pytest.mark.slow
 async def test_nodes_have_names_and_kubeadms_corefile_is_read(monkeypatch):
     async with (
         Cluster(ClusterOptions(controllers=(), scheduler=False)) as cluster,
@@ -283,6 +285,7 @@ WORDS = st.sampled_from(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=300)
 @given(st.lists(WORDS, max_size=12), st.sampled_from(["", "forward", "rewrite", "rewrite name", "hosts {\n", "cache"]))
 def test_no_text_breaks_the_configuration(words, start):

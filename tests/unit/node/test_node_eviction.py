@@ -162,6 +162,7 @@ async def until_condition(world, kind, wanted):
     await world.until(is_so)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("signal", "kind", "resource", "stats"),
     [
@@ -228,6 +229,7 @@ async def test_a_nearly_full_disk_is_under_pressure_whoever_filled_it(world, sig
     await until_condition(world, "DiskPressure", "True")
 
 
+@pytest.mark.slow
 async def test_finished_pods_are_reclaimed_before_any_is_evicted(world, monkeypatch):
     def observe(*_):
         return {"nodefs.available": Observation(0 if is_full and world.runtime.named("job") else GI, GI)}
@@ -251,6 +253,7 @@ async def test_finished_pods_are_reclaimed_before_any_is_evicted(world, monkeypa
     assert world.running("main")
 
 
+@pytest.mark.slow
 async def test_pods_that_the_runtime_cannot_start_show_on_the_node(world):
     world.runtime.failures["RunPodSandbox"] = [CallError("INTERNAL", "pod monitor: it died at once")] * 100
     await world.start()
@@ -260,12 +263,14 @@ async def test_pods_that_the_runtime_cannot_start_show_on_the_node(world):
     await until_condition(world, "PodsStuck", "False")
 
 
+@pytest.mark.slow
 async def test_ignored_fields_are_warned_about(world):
     await world.start()
     await world.create(world.pod_of("web", securityContext={"seLinuxOptions": {"level": "s0"}}))
     await world.until_told("web", "UnsupportedField", "This node ignores spec.securityContext.seLinuxOptions")
 
 
+@pytest.mark.slow
 async def test_a_run_stopped_for_a_new_image_is_followed_across_a_restart_of_the_node(world):
     await world.start()
     await world.create(world.pod_of("web", restartPolicy="Never"))

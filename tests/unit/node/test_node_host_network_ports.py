@@ -102,6 +102,7 @@ async def node(tmp_path):
         await publisher.stop()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["declared", "undeclared", "hostPort"])
 async def test_a_port_on_loopback_gives_way_for_as_long_as_the_pod_exists(node, way):
     if way == "undeclared":

@@ -3,9 +3,11 @@
 import subprocess
 import sys
 
+import pytest
+
 from tests.support.clusters import needs_node
 
-pytestmark = needs_node
+pytestmark = [pytest.mark.slow, *needs_node]
 
 NESTED = """
 from sextant.node.volumes.atomic_writer import PayloadFile, make_mount_point, write_payload

@@ -26,6 +26,8 @@ from sextant.store.log import LogBatch, Row
 from sextant.store.mvcc import HistoryLimits
 from sextant.testing.faulty_disk import Fault, FaultKind, FaultyDisk
 
+pytestmark = pytest.mark.slow
+
 EVERYTHING = RangeRequest(b"\0", b"\0")
 
 
@@ -266,7 +268,6 @@ async def read_old(engine, told, rng, writing):
     return reads
 
 
-@pytest.mark.slow
 async def test_readers_see_every_write_of_either_way_at_once(tmp_path):
     """What the system writes passes its cache by, through which the log is read."""
     rng = random.Random(3)

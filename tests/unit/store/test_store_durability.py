@@ -157,6 +157,7 @@ async def test_a_restart_restores_everything(open_store):
         assert (await store.put(PutRequest(b"n"))).revision == before.revision + 1
 
 
+@pytest.mark.slow
 async def test_a_cancelled_start_holds_nothing(open_store, tmp_path):
     async with open_store() as store:
         await asyncio.gather(*(store.put(PutRequest(b"%d" % number, b"x" * 500)) for number in range(5000)))
@@ -280,6 +281,7 @@ def exchange(frames):
     frames[5][0], frames[6][0] = frames[6][0], frames[5][0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "message"),
     [
@@ -322,6 +324,7 @@ async def test_a_changed_file_is_told_by_its_name(open_store, tmp_path, place, c
     assert str(tmp_path / "store/00000001.log") in str(refusal.value)
 
 
+@pytest.mark.slow
 async def test_flipped_bits_are_never_served(open_store, tmp_path):
     """Whatever single bit of the file flips: the store refuses, or shows exactly what was written."""
     await fill_and_close(open_store)
@@ -465,6 +468,7 @@ FULL_DISK = textwrap.dedent(
 )
 
 
+@pytest.mark.slow
 async def test_a_file_that_cannot_grow_keeps_what_was_acknowledged(open_store, tmp_path):
     run = await asyncio.to_thread(
         subprocess.run,
@@ -497,6 +501,7 @@ def test_one_batch_is_one_transaction(tmp_path):
     log.close()
 
 
+@pytest.mark.slow
 async def test_boot_of_many_keys(open_store):
     async with open_store() as store:
         for start in range(0, 5000, 100):

@@ -126,6 +126,7 @@ def test_what_is_dropped_while_a_file_is_rewritten_goes_next(log, monkeypatch):
     assert log.size().in_use == in_use
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_files")
 def test_deletions_alone_do_not_fill_the_disk(log):
     """A key that stays, and many that come and go: each deletion waits for the files before it, not for ever."""
@@ -142,6 +143,7 @@ def test_deletions_alone_do_not_fill_the_disk(log):
     assert ids(row for row in log.scan() if row.key != b"come") == list(range(2 + (2 not in ids(log.scan())), 20))
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_files")
 @pytest.mark.parametrize("lifetime", [0, 30], ids=["within a file", "across files"])
 def test_tombstones_go_beside_keys_that_never_change(log, tmp_path, lifetime):
@@ -160,6 +162,7 @@ def test_tombstones_go_beside_keys_that_never_change(log, tmp_path, lifetime):
     assert lifetime or (tmp_path / "log/00000001.log").read_bytes() == unchanging
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_files")
 @pytest.mark.parametrize("seed", range(3))
 def test_no_merge_brings_a_deleted_key_back(log, seed):
@@ -222,6 +225,7 @@ def test_values_may_hold_frames_of_this_very_file(log, tmp_path):
     assert ids(reopened(log)) == list(range(2, 12))
 
 
+@pytest.mark.slow
 def test_a_full_disk_has_room_for_small_writes(tmp_path):
     """Deletions, above all: the newest file was made larger than it had to be."""
     log = FileLog(tmp_path / "log")
@@ -336,6 +340,7 @@ def test_replaced_files_that_a_crash_left_are_removed(log, tmp_path):
     assert set((tmp_path / "log").glob("*.log")) == names
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [0, 3000, 9_000_000])
 def test_batches_of_any_size(log, size):
     """Nothing, thousands of rows, rows larger than a block."""
@@ -371,6 +376,7 @@ def test_many_leases_do_not_begin_a_file_with_each_write(log, tmp_path):
     assert len(log.leases()) == 3000
 
 
+@pytest.mark.slow
 def test_hundreds_of_files(log, tmp_path, monkeypatch):
     monkeypatch.setattr(wal, "SEGMENT_BYTES", 300)
     monkeypatch.setattr(appender, "ROOM_BYTES", 300)
@@ -405,6 +411,7 @@ def test_no_descriptor_is_left(tmp_path, monkeypatch):
     assert held() == []
 
 
+@pytest.mark.slow
 def test_the_mark_is_opened_once(tmp_path):
     """Both who write it may come first: the loop, and the thread."""
     before = len(list(Path("/proc/self/fd").iterdir()))
@@ -517,6 +524,7 @@ async def test_snapshots_and_old_reads_while_files_are_replaced(tmp_path):
     assert reads > 50
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_files")
 def test_readers_beside_the_writer(log):
     """Files are replaced and read by other threads, as fast as can be, while rows come and go."""

@@ -11,6 +11,8 @@ from cryptography.x509.oid import NameOID
 
 from tests.support.validation_differential import credentials
 
+pytestmark = pytest.mark.slow
+
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
 GROUP = "rbac.authorization.k8s.io"
 SECRETS = {"apiGroups": [""], "resources": ["secrets"], "verbs": ["list", "watch"]}

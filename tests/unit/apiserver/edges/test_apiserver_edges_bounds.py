@@ -4,6 +4,8 @@ import pytest
 
 from sextant.apimachinery.schema import compile_schema
 
+pytestmark = pytest.mark.slow
+
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 PODS = "/api/v1/namespaces/default/pods"
 

@@ -20,7 +20,11 @@ from sextant.wire.tls import ServerTLS
 from tests.support.peers import find_peer
 
 KUBECTL = find_peer("kubectl")
-pytestmark = [pytest.mark.kubectl, pytest.mark.skipif(KUBECTL is None, reason="kubectl is not installed")]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.kubectl,
+    pytest.mark.skipif(KUBECTL is None, reason="kubectl is not installed"),
+]
 
 CRD = """
 apiVersion: apiextensions.k8s.io/v1

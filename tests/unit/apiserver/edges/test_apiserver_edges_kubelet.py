@@ -28,6 +28,8 @@ from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.tls import ClientTLS, ServerTLS
 from tests.support.waits import becomes
 
+pytestmark = pytest.mark.slow
+
 POD = "/api/v1/namespaces/default/pods/p"
 PAGE = b"""<html><!-- <a href="/a"> --><a class=x href="/a?b=1">A</a> <img src='/i.png'><a href="rel">R</a>
 <a href="https://example.com/x">E</a><script>if (1 < 2) "<a href='/s'>"</script><form action=/f></form>"""

@@ -5,6 +5,8 @@ from typing import Any
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 Json = dict[str, Any]
 MAPS = "/api/v1/namespaces/default/configmaps"
 PATH = "/apis/admissionregistration.k8s.io/v1"

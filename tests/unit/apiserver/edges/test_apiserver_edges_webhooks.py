@@ -15,6 +15,8 @@ from sextant.wire.http.messages import Response
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.tls import ServerTLS
 
+pytestmark = pytest.mark.slow
+
 Json = dict[str, Any]
 MAPS = "/api/v1/namespaces/default/configmaps"
 CONFIGURATIONS = "/apis/admissionregistration.k8s.io/v1"

@@ -32,6 +32,8 @@ from sextant.prometheus.model.batch import Batch
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, CounterResetHint, Histogram
 from sextant.prometheus.model.labels import labels_of
 
+pytestmark = pytest.mark.slow
+
 SCRAPES, INTERVAL = 120, 15_000
 START = DAY - 60 * INTERVAL
 END = START + SCRAPES * INTERVAL

@@ -38,6 +38,7 @@ def test_a_many_to_many_match_is_refused_before_series_are_paired():
         Engine().instant("a * on (job) group_left (pod) a", storage_of([FLOATS]), 0)
 
 
+@pytest.mark.slow
 def test_a_join_with_changing_partners_keeps_to_the_sample_limit():
     times = np.arange(1000) * 1000
     versions = [labels_of({"__name__": "b", "job": "j", "version": f"{number:02}"}) for number in range(20)]
@@ -55,6 +56,7 @@ def test_a_join_with_changing_partners_keeps_to_the_sample_limit():
         Engine().range(query, storage, 0, 100_000, 50_000, Limits(max_samples=400))
 
 
+@pytest.mark.slow
 def test_histograms_with_unlike_buckets_are_summed_without_one_wide_table():
     buckets = [dict.fromkeys(range(3 * row, 3 * row + 3), 1.0) for row in range(len(PODS))]
     histograms = {row: {0: Histogram(8, 3.0, 1.0, positive=own, negative={})} for row, own in enumerate(buckets)}

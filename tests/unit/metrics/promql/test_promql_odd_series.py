@@ -25,6 +25,8 @@ from tests.unit.metrics.promql.test_promql_vectorized import (
     messy,
 )
 
+pytestmark = pytest.mark.slow
+
 SERIES = [labels_of({"__name__": "m", "n": str(number)}) for number in range(30)]
 
 

@@ -14,6 +14,8 @@ from sextant.metrics.tsdb.core.options import DAY
 from sextant.testing.promqltest import run_script, runner
 from tests.support.peers import shared_files
 
+pytestmark = pytest.mark.slow
+
 SCRIPTS = [path for path in shared_files("promqltest", "*.test") if path.stem != "start_timestamps"]
 """The TSDB does not store start timestamps."""
 OPTIONS = Options(retention_time=0, min_block_duration=30 * DAY, out_of_order_window=1000 * DAY)

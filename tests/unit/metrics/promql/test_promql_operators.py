@@ -73,6 +73,7 @@ def column_of(result, column):
     return {result.labels[row]: result.values[row, column] for row in result.present[:, column].nonzero()[0]}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", [aggregation, join, set_operation, relabeling])
 @pytest.mark.long(but_every=4)
 def test_operators_equal_the_plain_interpreter(form, monkeypatch):

@@ -15,6 +15,8 @@ from sextant.metrics.model.storage import Sample
 from sextant.metrics.promql import Engine, QueryError
 from sextant.prometheus.model.labels import labels_of
 
+pytestmark = pytest.mark.slow
+
 spec = importlib.util.spec_from_file_location("promql_reference", Path(__file__).with_name("reference.py"))
 reference = importlib.util.module_from_spec(spec)
 sys.modules[spec.name] = reference

@@ -15,6 +15,7 @@ def scripts():
     return shared_files("promqltest", "*.test")
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not scripts(), reason="test scripts absent: set SEXTANT_SHARED_DATA")
 @pytest.mark.parametrize("path", scripts(), ids=lambda path: path.stem)
 def test_every_evaluation_of_upstreams_scripts_passes(path):
@@ -68,6 +69,7 @@ def test_what_is_no_test_is_refused_with_its_place(script, reason):
     assert str(caught.value) == reason
 
 
+@pytest.mark.slow
 def test_the_command_prints_failures_and_a_summary(tmp_path):
     good, bad = tmp_path / "good.test", tmp_path / "bad.test"
     good.write_text("eval instant at 0 1 + 1\n  2\n")
@@ -83,6 +85,7 @@ def test_a_huge_value_before_a_reset_leaves_later_windows_exact():
     assert run_script(script).failures == []
 
 
+@pytest.mark.slow
 def test_corners_of_the_language():
     outcome = run_script(Path(__file__).with_name("corners.test").read_text())
     assert (outcome.failures, outcome.passed) == ([], 27)

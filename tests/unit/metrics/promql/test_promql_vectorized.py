@@ -24,6 +24,8 @@ from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, CounterResetHint,
 from sextant.prometheus.model.labels import labels_of
 from tests.unit.metrics.promql.test_promql_fast_paths import Plain, numbers_of, outcome, storage  # noqa: F401
 
+pytestmark = pytest.mark.slow
+
 SEEDS = range(60 if os.environ.get("SEXTANT_LONG") else 2)
 ENGINE = Engine(Options(lookback=40_000), EVERYTHING)
 SCRAPES, INTERVAL = 40, 10_000

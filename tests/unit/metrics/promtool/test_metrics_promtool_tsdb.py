@@ -81,6 +81,7 @@ def test_list(blocks):
     assert "KiB" in readable
 
 
+@pytest.mark.slow
 def test_dumps(blocks):
     lines = run(tsdb.dump, blocks).splitlines()
     assert len(lines) == 800
@@ -112,6 +113,7 @@ def test_faults_are_told_and_end_with_1(tmp_path, capsys):
     assert "none is no directory with samples" in errors
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("offset", [3.0, 29.5], ids=["early", "in a block's last second"])
 def test_rules_are_backfilled(tmp_path, monkeypatch, offset):
     # a group's place in its interval comes from the path of its file

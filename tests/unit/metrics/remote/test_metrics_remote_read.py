@@ -227,6 +227,7 @@ def without_hints(found):
     }
 
 
+@pytest.mark.slow
 @settings(max_examples=30)
 @given(st.lists(rows, min_size=1, max_size=3))
 def test_both_forms_keep_every_sample(all_rows: list[dict[int, float | Histogram]]) -> None:
@@ -238,6 +239,7 @@ def test_both_forms_keep_every_sample(all_rows: list[dict[int, float | Histogram
     assert without_hints(content(read_stream(streamed, 10**6, -(10**14), 10**14))) == expected
 
 
+@pytest.mark.slow
 def test_a_stream_is_sorted_and_its_frames_are_bounded() -> None:
     times = NOW + np.arange(300_000, dtype=np.int64) * 17
     noise = np.random.default_rng(7).random((2, len(times)))

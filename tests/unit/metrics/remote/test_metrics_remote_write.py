@@ -188,6 +188,7 @@ async def test_the_credentials_of_a_url_are_sent() -> None:
         assert receiver.requests[0].headers.get("authorization") == "Basic YW5uOnBAdw=="
 
 
+@pytest.mark.slow
 async def test_samples_that_grow_too_old_between_retries_are_dropped() -> None:
     async with writing(QUICK.replace("}", ", sample_age_limit: 1s}")) as (storage, receiver, writers, _):
         receiver.refusals = [Response(503)] * 100_000
@@ -238,6 +239,7 @@ async def test_the_date_of_a_retry_after_header_is_waited_for(monkeypatch) -> No
     assert arrivals[1] > date - 0.1  # timers may be a little early
 
 
+@pytest.mark.slow
 async def test_more_senders_work_while_there_is_much_to_send() -> None:
     text = "queue_config: {max_samples_per_send: 10, max_shards: 8, batch_send_deadline: 10ms}"
     async with writing(text) as (storage, receiver, writers, _):
@@ -254,6 +256,7 @@ async def test_more_senders_work_while_there_is_much_to_send() -> None:
         assert all(values == [0, 1, 2, 3] for values in by_series.values())
 
 
+@pytest.mark.slow
 async def test_what_a_receiver_missed_is_read_from_the_storage() -> None:
     now = int(SystemClock().now() * 1000) - 200_000
     text = "queue_config: {capacity: 50, max_shards: 1, batch_send_deadline: 10ms, min_backoff: 5ms, max_backoff: 5ms}"
@@ -313,6 +316,7 @@ async def test_catching_up_sends_samples_of_any_time(late: int) -> None:
     assert late > 50 or len(sent) == len(stored)
 
 
+@pytest.mark.slow
 async def test_one_target_is_sent_over_several_shards_in_order_while_it_grows(monkeypatch) -> None:
     receive, delays = Receiver.__call__, random.Random(1)
     in_flight = peak = 0
@@ -339,6 +343,7 @@ async def test_one_target_is_sent_over_several_shards_in_order_while_it_grows(mo
     assert peak > 4
 
 
+@pytest.mark.slow
 async def test_a_small_target_that_falls_behind_is_resharded_and_the_senders_end_afterwards(monkeypatch) -> None:
     receive, opened, held = Receiver.__call__, asyncio.Event(), []
 
@@ -373,6 +378,7 @@ def test_a_request_for_a_shard_with_a_backlog_blocks_no_other_shard() -> None:
     assert [len(shards.take(40) or ()) for _ in range(5)] == [30, 35, 33, 35, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("replaced", ["scrape loop", "queue"])
 async def test_samples_after_a_reload_do_not_overtake_those_before_it(monkeypatch, replaced: str) -> None:
     receive = Receiver.__call__
@@ -400,6 +406,7 @@ async def test_samples_after_a_reload_do_not_overtake_those_before_it(monkeypatc
     assert [one.time for one in receiver.storage.samples if layout[0][0] in one.labels] == [*range(NOW, NOW + 31)]
 
 
+@pytest.mark.slow
 async def test_no_senders_are_added_while_the_endpoint_fails() -> None:
     async with writing(QUICK.replace("}", ", max_samples_per_send: 1}")) as (storage, receiver, writers, _):
         receiver.refusals, (writer,) = [Response(503)] * 100_000, writers.writers

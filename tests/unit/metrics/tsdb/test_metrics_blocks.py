@@ -17,6 +17,8 @@ from tests.support.waits import until
 
 from .samples import START, layout, named, samples
 
+pytestmark = pytest.mark.slow
+
 
 def fill(storage, series, times, offset=0.0):
     target = storage.target(())

@@ -58,6 +58,7 @@ async def test_the_files_of_prometheus(open_storage, tmp_path):
         Database(tmp_path / "none")
 
 
+@pytest.mark.slow
 async def test_a_native_histogram_has_no_float_value(open_storage):
     async with open_storage() as storage:
         batch = Batch(START, layout("a", "b"), np.array([5.0, 0.0]), histograms={1: Histogram(count=3.0)})

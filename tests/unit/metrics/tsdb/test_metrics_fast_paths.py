@@ -20,6 +20,8 @@ from sextant.prometheus.model.labels import labels_of
 from sextant.prometheus.prompb import V1
 from sextant.wire.http.messages import Headers, Peer, Request
 
+pytestmark = pytest.mark.slow
+
 NOW = 1_700_000_000_000
 LOOKS_LIKE_ZERO = struct.unpack("<d", b"abcdef\x12\x07")[0]
 """A value whose last bytes are those that begin a sample without a value."""

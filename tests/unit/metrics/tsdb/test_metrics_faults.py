@@ -118,6 +118,7 @@ async def test_damage_within_a_log_is_named_and_the_rest_served(open_storage, ch
         assert path.with_suffix(".damaged").exists()
 
 
+@pytest.mark.slow
 async def test_a_damaged_block_is_named_and_the_rest_served(open_storage):
     series = layout(*map(str, range(400)))
     async with open_storage() as storage:
@@ -217,6 +218,7 @@ async def test_the_storage_starts_on_a_full_disk_and_serves_what_it_has(open_sto
         assert not storage.damages
 
 
+@pytest.mark.slow
 @pytest.mark.root
 async def test_a_disk_that_is_really_full(open_storage, small_disk):
     """What was stored stays, blocks that do not fit wait, and all goes on when there is room."""
@@ -254,6 +256,7 @@ async def test_a_disk_that_is_really_full(open_storage, small_disk):
         assert all(found[labels][:-1] == values for labels, values in before.items())
 
 
+@pytest.mark.slow
 async def test_a_head_with_many_ended_series_is_written(open_storage, monkeypatch):
     monkeypatch.setattr(compaction, "CHURN_SERIES", 100)
     clock = VirtualClock(START / 1000)

@@ -8,6 +8,7 @@ import time
 from pathlib import Path
 
 import numpy as np
+import pytest
 
 from sextant.metrics.tsdb.core.errors import Corruption
 from sextant.metrics.tsdb.wal.log import TORN
@@ -15,6 +16,8 @@ from tests.support.effort import scaled
 
 from .ingesting import OPTIONS, SERIES
 from .samples import named
+
+pytestmark = pytest.mark.slow
 
 ROUNDS = scaled(4)
 

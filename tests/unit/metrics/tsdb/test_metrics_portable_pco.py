@@ -14,6 +14,8 @@ if native.missing_instructions():
 
 from pcodec import ChunkConfig, DeltaSpec, ModeSpec, PagingSpec, standalone
 
+pytestmark = pytest.mark.slow
+
 SIZES = (1, 2, 3, 5, 255, 256, 257, 258, 513, 1500)
 SPECIAL = np.array([np.nan, -np.nan, np.inf, -np.inf, -0.0, 5e-324, 1e300, -1e18])
 

@@ -147,6 +147,7 @@ class Heads:
         return answer(self.heads, matchers, start, end)
 
 
+@pytest.mark.slow
 async def test_a_block_is_written_and_taken_over(open_storage, tmp_path):
     async with open_storage() as storage:
         fill(storage)
@@ -189,6 +190,7 @@ def write_wal(directory, *records):
     (directory / "00000000").write_bytes(data)
 
 
+@pytest.mark.slow
 async def test_a_log_is_taken_over(open_storage, tmp_path):
     series = layout("a", "b")
     labels = [
@@ -260,6 +262,7 @@ def seconds_of(storage):
     return {labels: [(time - START) // 1000 for time, _ in found] for labels, found in samples(storage).items()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("hint", "checkpoint", "first"), [("", 0, 6), ("from-out-of-order", 0, 0), ("from-stale-series", 4, 4), ("", 8, 8)]
 )
@@ -314,6 +317,7 @@ async def test_a_log_is_imported_in_parts_that_obey_later_tombstones(open_storag
         assert storage.replay_progress == (1, 1)
 
 
+@pytest.mark.slow
 async def test_the_memory_of_an_import_does_not_follow_the_length_of_the_log(open_storage, tmp_path, monkeypatch):
     monkeypatch.setattr(walrecords, "PART_SAMPLES", 10_000)
     monkeypatch.setattr(walrecords, "MAX_WAITING_BYTES", 32 << 10)
@@ -334,6 +338,7 @@ async def test_the_memory_of_an_import_does_not_follow_the_length_of_the_log(ope
     assert peaks[1] < 1.5 * peaks[0]
 
 
+@pytest.mark.slow
 async def test_an_import_that_was_killed_is_repeated_without_duplicates(open_storage, tmp_path, long_log):
     async with open_storage():
         pass
@@ -353,6 +358,7 @@ async def test_an_import_is_logged_with_a_warning_about_a_thanos_sidecar(open_st
         assert caplog.text.count(words) == 1
 
 
+@pytest.mark.slow
 async def test_the_storage_is_not_ready_until_the_import_is_complete(tmp_path, long_log, monkeypatch, caplog):
     monkeypatch.setattr(storage_module, "START_SECONDS", 0.01)
     monkeypatch.setattr(storage_module, "MAINTENANCE_SECONDS", 0.01)
@@ -423,6 +429,7 @@ async def test_a_block_without_an_index_is_named(open_storage, tmp_path):
         assert block.name in str(storage.damages)
 
 
+@pytest.mark.slow
 def test_no_damaged_byte_of_a_block_changes_its_samples_unnoticed(tmp_path):
     series = layout("a", "b", "c")
     block = write_block(tmp_path, series)

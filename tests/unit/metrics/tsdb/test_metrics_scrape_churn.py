@@ -14,6 +14,8 @@ from sextant.prometheus.textparse.dialects import OPENMETRICS, TEXT
 from sextant.prometheus.textparse.text import TextReader
 from tests.unit.metrics.tsdb.samples import START, samples
 
+pytestmark = pytest.mark.slow
+
 UP = (("__name__", "up"),)
 FORMS = ["mN V", "mN V T", 'mN{a=""} V', 'mN{a="} 1"} V', 'mN{a="x y"} V T', 'drop{n="N"} V', "# HELP mN } V"]
 TEXT_FORMS = [*FORMS, 'mN {a="b"} V T', 'mN{a=""}  V', "mN\tV", ' mN{a="b"}V', ""]

@@ -4,8 +4,11 @@ import subprocess
 import sys
 
 import numpy as np
+import pytest
 
 from sextant.metrics.tsdb.disk.pages import encode_times
+
+pytestmark = pytest.mark.slow
 
 PROGRAM = """
 import pathlib, platform, sys

@@ -198,6 +198,7 @@ async def test_no_query_and_no_rule_runs_until_prometheus_data_is_imported(tmp_p
             await server.stop()
 
 
+@pytest.mark.slow
 async def test_reloads_free_the_scrape_caches_without_the_garbage_collector(serving, tmp_path):
     page = "".join(f'm{{n="{number}"}} 1\n' for number in range(1000)).encode()
 

@@ -47,6 +47,7 @@ def test_the_child_has_a_lower_priority_and_none_of_the_servers_files(tmp_path):
     assert run(os.getpid, may_fork=False) == os.getpid()
 
 
+@pytest.mark.slow
 def test_failures_of_the_child_are_reported():
     with pytest.raises(RuntimeError, match="ZeroDivisionError"):
         run(lambda: 1 / 0)
@@ -79,6 +80,7 @@ def test_a_query_goes_on_if_the_fork_fails(monkeypatch):
     assert run(os.getpid) == os.getpid()
 
 
+@pytest.mark.slow
 async def test_results_annotations_and_errors_come_back_from_the_child(client):
     status, answer = await client.get("/api/v1/query", query='rate(up{job="a"}[20m]) > bool 0', stats="all")
     assert (status, answer["data"]["result"][0]["value"][1]) == (200, "1")
@@ -88,6 +90,7 @@ async def test_results_annotations_and_errors_come_back_from_the_child(client):
     assert (status, answer["errorType"]) == (422, "execution")
 
 
+@pytest.mark.slow
 async def test_the_server_works_while_a_query_never_yields_its_interpreter(client, monkeypatch, tmp_path):
     def hold_the_interpreter(*_):
         (tmp_path / "new").write_text(str(os.getpid()))

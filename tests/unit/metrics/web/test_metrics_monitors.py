@@ -42,6 +42,8 @@ from tests.support.egress import allow
 from tests.support.peers import find_peer, needs_peer
 from tests.support.waits import becomes
 
+pytestmark = pytest.mark.slow
+
 USER = "system:sextant:metrics"
 CONFIG = "global: {scrape_interval: 2s, evaluation_interval: 200ms}"
 META = "__meta_kubernetes_"

@@ -6,6 +6,8 @@ from sextant.metrics.model.storage import Sample
 from sextant.prometheus.model.batch import Exemplar
 from sextant.prometheus.model.labels import labels_of
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("label", ["namespace", "k8s_namespace_name"])
 async def test_nothing_before_a_namespaces_creation_is_read(client, label):

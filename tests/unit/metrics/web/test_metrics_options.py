@@ -35,6 +35,7 @@ def misbehave(labels, values, how):
 """
 
 
+@pytest.mark.slow
 async def test_a_function_that_misbehaves_fails_its_query_alone(serving, tmp_path):
     (tmp_path / "own.py").write_text(FUNCTIONS)
     async with serving(f"--query.functions={tmp_path}/own.py") as client:
@@ -96,6 +97,7 @@ async def test_every_path_needs_the_password(serving, tmp_path):
         assert await status("/metrics", b"admin:secret") == 500
 
 
+@pytest.mark.slow
 async def test_search_the_query_log_and_the_description_of_the_api(serving, tmp_path):
     async with serving("--enable-feature=search-api", config=f"global: {{query_log_file: {tmp_path}/log}}") as client:
         _, lines = await client.get("/api/v1/search/metric_names", **{"search[]": "u"})
@@ -105,6 +107,7 @@ async def test_search_the_query_log_and_the_description_of_the_api(serving, tmp_
     assert orjson.loads((tmp_path / "log").read_text())["params"]["query"] == "up"
 
 
+@pytest.mark.slow
 async def test_a_cluster_tells_of_its_objects_and_of_itself(serving):
     container = {"name": "c", "image": "i", "resources": {"requests": {"cpu": "250m"}}}
     template = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [container]}}

@@ -11,6 +11,8 @@ from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import Response, TransportError
 from tests.support.certificates import Authority
 
+pytestmark = pytest.mark.slow
+
 SERVER = {"cert_file": "server.pem", "key_file": "server.key"}
 OPTIONAL = SERVER | {"client_ca_file": "ca.pem", "client_auth_type": "VerifyClientCertIfGiven"}
 REQUIRED = OPTIONAL | {"client_auth_type": "RequireAndVerifyClientCert"}
