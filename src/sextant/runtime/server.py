@@ -10,8 +10,8 @@ from sextant.foundation.component import Host, Status
 from sextant.foundation.files import LockFile
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.registry import Registry
+from sextant.runtime._config.plugin_names import CRI
 from sextant.runtime._containerd.loader import LazyAPI
-from sextant.runtime._containerd.plugin_names import CRI
 from sextant.runtime.config import RuntimeConfig
 from sextant.runtime.plugins.builtin import loaders
 from sextant.runtime.plugins.graph import Context, Plugins, start_plugins

@@ -2,5 +2,5 @@
 
 As in containerd, blobs and snapshots are stored once, and a namespace sees those for which it has a record. Each
 service is a module with a class whose methods bear the names of the RPCs; ``server`` lists them, and ``daemon`` holds
-what they share. Only ``loader`` and ``plugin_names`` are imported until the API is used.
+what they share. Only ``loader`` is imported until the API is used.
 """

@@ -21,7 +21,7 @@ from sextant.foundation.config import is_configuration, with_values
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.registry import Factory
-from sextant.runtime._containerd.plugin_names import API_PARTS, CRI, CRI_PARTS
+from sextant.runtime._config.plugin_names import API_PARTS, CRI, CRI_PARTS
 from sextant.runtime.config import RuntimeConfig
 from sextant.runtime.probe import HostFeatures
 
