@@ -1,7 +1,7 @@
 """Configuration of the ``file_log`` receiver."""
 
 import logging
-from typing import Any, Literal
+from typing import Literal
 
 import msgspec
 
@@ -10,6 +10,7 @@ from sextant.foundation.regex import PatternError, Regex
 from sextant.telemetry.component import Config, Duration
 from sextant.telemetry.exporterhelper.config import RetryConfig
 from sextant.telemetry.receivers.file_log.matcher import Criteria, Ordering
+from sextant.telemetry.receivers.stanza._outputs.config import Operators
 from sextant.telemetry.receivers.stanza.operators.base import template
 from sextant.telemetry.receivers.stanza.pipeline import LogPipeline
 from sextant.telemetry.receivers.stanza.sizes import ByteSize
@@ -22,7 +23,7 @@ class Header(Config, frozen=True):
     """``header``: lines at the start of a file that operators parse into attributes for its records."""
 
     pattern: str = ""
-    metadata_operators: list[dict[str, Any]] = msgspec.field(default_factory=list)
+    metadata_operators: Operators = msgspec.field(default_factory=list)
 
     def __post_init__(self) -> None:
         if not self.metadata_operators:
@@ -73,7 +74,7 @@ class FileLogConfig(Config, frozen=True):
     skip_unmodified_files: bool = False
     attributes: dict[str, str] = msgspec.field(default_factory=dict)
     resource: dict[str, str] = msgspec.field(default_factory=dict)
-    operators: list[dict[str, Any]] = msgspec.field(default_factory=list)
+    operators: Operators = msgspec.field(default_factory=list)
     storage: str | None = None
     retry_on_failure: RetryConfig = RetryConfig(
         enabled=False, initial_interval=Duration(1), max_interval=Duration(30), max_elapsed_time=Duration(300)

@@ -2,13 +2,14 @@
 
 import logging
 import re
-from typing import Any, Final, Literal
+from typing import Final, Literal
 
 import msgspec
 
 from sextant.foundation.path_access import ReadPath
 from sextant.telemetry.component import Config, Duration
 from sextant.telemetry.exporterhelper.config import RetryConfig
+from sextant.telemetry.receivers.stanza._outputs.config import Operators
 from sextant.telemetry.receivers.stanza.operators.base import template
 from sextant.telemetry.receivers.stanza.pipeline import LogPipeline
 
@@ -37,7 +38,7 @@ class JournaldConfig(Config, frozen=True):
     journalctl_path: ReadPath[str] = "journalctl"
     attributes: dict[str, str] = msgspec.field(default_factory=dict)
     resource: dict[str, str] = msgspec.field(default_factory=dict)
-    operators: list[dict[str, Any]] = msgspec.field(default_factory=list)
+    operators: Operators = msgspec.field(default_factory=list)
     storage: str | None = None
     retry_on_failure: RetryConfig = RetryConfig(enabled=False, initial_interval=Duration(1))
 

@@ -28,6 +28,7 @@ from sextant.telemetry.ottl.values import Map, to_text
 from sextant.telemetry.receivers.receiver_creator.config import CreatorConfig
 from sextant.telemetry.receivers.receiver_creator.expansion import expanded
 from sextant.telemetry.receivers.receiver_creator.hints import hinted, is_scraper
+from sextant.telemetry.receivers.stanza._outputs.config import from_annotations
 from sextant.telemetry.receivers.stanza.entry import MAY_READ_ENVIRONMENT
 
 _OF_POD: Final = {"k8s.pod.name": "`pod.name`", "k8s.pod.uid": "`pod.uid`", "k8s.namespace.name": "`pod.namespace`"}
@@ -141,7 +142,9 @@ class ReceiverCreator:
             type_, raw = found
             if endpoint["type"] == "port" and not is_scraper(self._factory(type_).config.__struct_fields__):
                 raise ValueError(f"{type_} is no scraper that an annotation may ask for")
-            yield replace(self._described(type_, raw, {}, endpoint), is_from_annotations=True)
+            with from_annotations():
+                wanted = self._described(type_, raw, {}, endpoint)
+            yield replace(wanted, is_from_annotations=True)
 
     def _described(self, name: str, raw: dict[str, Any], attributes: dict[str, str], endpoint: Endpoint) -> _Wanted:
         factory, kind = self._factory(name), endpoint["type"]

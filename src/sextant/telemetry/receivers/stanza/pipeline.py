@@ -6,6 +6,7 @@ from graphlib import CycleError, TopologicalSorter
 from typing import Any, Final
 
 from sextant.telemetry.confmap.decoding import DecodingError, InvalidError, decode
+from sextant.telemetry.receivers.stanza._outputs.operators import OUTPUTS
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.operators.base import Operator, OperatorConfig
 from sextant.telemetry.receivers.stanza.operators.config import SelfLogConfig
@@ -35,6 +36,7 @@ _TYPES: Final[dict[str, tuple[Any, Any]]] = {
     **PARSERS,
     **CHANGES,
     **ROUTING,
+    **OUTPUTS,
     "time_parser": (TimeParserConfig, TimeParser),
     "severity_parser": (SeverityParserConfig, SeverityParser),
     "trace_parser": (TraceParserConfig, TraceParser),

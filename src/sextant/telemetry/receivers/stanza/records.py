@@ -57,7 +57,7 @@ def encode_logs(entries: list[Entry], scope: str = "") -> bytes:
         try:
             request.add(entry)
         except (ValueError, TypeError):
-            request.add(_sanitized(entry))
+            request.add(sanitized(entry))
     return request.encoded()
 
 
@@ -155,7 +155,8 @@ def _write_time(out: BytesWriter, tag: i64, time: int) -> None:
         write_fixed64(out, tag, time - (time >> 63 << 64))
 
 
-def _sanitized(entry: Entry) -> Entry:
+def sanitized(entry: Entry) -> Entry:
+    """Return a copy of an entry with only such values as OTLP can hold."""
     return Entry(
         _plain(sanitize_value(entry.body)),
         _plain(sanitize_value(entry.attributes)),

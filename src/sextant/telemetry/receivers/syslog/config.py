@@ -10,6 +10,7 @@ from sextant.telemetry.component import Config, Duration, Section
 from sextant.telemetry.exporterhelper.config import RetryConfig
 from sextant.telemetry.net.config import ServerTLSConfig
 from sextant.telemetry.net.listeners import host_and_port
+from sextant.telemetry.receivers.stanza._outputs.config import Operators
 from sextant.telemetry.receivers.stanza.operators.base import template
 from sextant.telemetry.receivers.stanza.operators.parser_config import SyslogSettings
 from sextant.telemetry.receivers.stanza.pipeline import LogPipeline
@@ -85,7 +86,7 @@ class SyslogConfig(SyslogSettings, frozen=True):
     on_error: str = "send"
     attributes: dict[str, str] = msgspec.field(default_factory=dict)
     resource: dict[str, str] = msgspec.field(default_factory=dict)
-    operators: list[dict[str, Any]] = msgspec.field(default_factory=list)
+    operators: Operators = msgspec.field(default_factory=list)
     storage: str | None = None
     retry_on_failure: RetryConfig = RetryConfig(
         enabled=False, initial_interval=Duration(1), max_interval=Duration(30), max_elapsed_time=Duration(300)

@@ -1,0 +1,1 @@
+"""The operators ``file_output`` and ``stdout``, which write entries as lines of JSON."""
