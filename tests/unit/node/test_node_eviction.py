@@ -4,6 +4,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from sextant.api.docker_annotations import KEEP_FILES
 from sextant.client import resources as r
 from sextant.cluster.layout import Layout
 from sextant.cluster.wiring.nodeconfig import kubelet_configuration
@@ -227,6 +228,33 @@ async def test_a_nearly_full_disk_is_under_pressure_whoever_filled_it(world, sig
     signals["nodefs.available"] = Observation(400 * MI, 500 * GI)
     await world.start()
     await until_condition(world, "DiskPressure", "True")
+
+
+@pytest.mark.slow
+async def test_a_pod_whose_files_are_kept_is_evicted_only_for_growing(world, signals):
+    world.runtime.stats["main"] = {"writableLayer": {"usedBytes": {"value": 4 * GI}}}
+    pod = world.pod_of("web")
+    pod["metadata"]["annotations"] = {KEEP_FILES: "main"}
+    await world.start()
+    await world.create(pod)
+    await world.until_ready("web")
+    signals["imagefs.available"] = Observation(3 * GI, 500 * GI)
+    await world.pass_time(10)
+    assert world.running("main")
+
+    world.runtime.stats["main"] = {"writableLayer": {"usedBytes": {"value": 6 * GI}}}
+    signals["imagefs.available"] = Observation(GI, 500 * GI)
+    assert (await world.until_phase("web", "Failed"))["reason"] == "Evicted"
+
+
+@pytest.mark.slow
+async def test_images_are_reclaimed_though_pods_cannot_be_measured(world, signals, monkeypatch):
+    remove_unused = AsyncMock()
+    monkeypatch.setattr("sextant.node.cleanup.imagegc.ImageGCManager.remove_unused", remove_unused)
+    monkeypatch.setattr("sextant.node.eviction.manager.pod_usage", AsyncMock(side_effect=OSError("damaged")))
+    signals["imagefs.available"] = Observation(0, 500 * GI)
+    await world.start()
+    await world.until(lambda: remove_unused.await_count, 10)
 
 
 @pytest.mark.slow

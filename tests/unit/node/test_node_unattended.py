@@ -69,7 +69,7 @@ async def test_a_pod_is_evicted_though_images_cannot_be_removed(world, monkeypat
     await world.create(world.pod_of("web"))
     await world.until_ready("web")
     monkeypatch.setattr(ImageGCManager, "remove_unused", AsyncMock(side_effect=CRIError("INTERNAL", "damaged")))
-    monkeypatch.setattr(NodeCapacity, "observe", lambda *_: {"nodefs.available": Observation(0, 1 << 30)})
+    monkeypatch.setattr(NodeCapacity, "observe", lambda *_: {"imagefs.available": Observation(0, 1 << 30)})
     assert (await world.until_phase("web", "Failed"))["reason"] == "Evicted"
 
 

@@ -4,11 +4,17 @@ The kubelet owns its machine, so below a threshold it evicts one pod after anoth
 and frees nothing. Here, a pod is a *culprit* only if it holds more than is still free. A pod that keeps writing becomes
 one before the disk is full, and a modest pod never does. Without a culprit, the node reports pressure only when the
 disk is nearly full. Thresholds from ``kubelet.yaml`` work as in the kubelet.
+
+The files of ``dev``'s and Compose's pods outlast an eviction, which only stops their writing. Such a pod answers just
+for what it has added since the disk became low. A pod of unknown size is a culprit once the disk is nearly full.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
+from sextant.api.docker_annotations import KEEP_FILES, annotation
+from sextant.apimachinery import meta
+from sextant.foundation.jsonio import JSONObject
 from sextant.node.eviction.ranking import PodUsage
 from sextant.node.thresholds import Observation, Threshold
 
@@ -37,7 +43,18 @@ def is_nearly_full(threshold: Threshold, seen: Observation) -> bool:
     return seen.available < threshold.value.of(seen.capacity) * _NEARLY_FULL
 
 
-def culprits(threshold: Threshold, seen: Observation, usage: Mapping[str, PodUsage]) -> set[str]:
-    """Return the UIDs of the pods whose eviction would help."""
+def kept_sizes(pods: Iterable[JSONObject], usage: Mapping[str, PodUsage], earlier: Mapping[str, int]) -> dict[str, int]:
+    """Return, by UID, the first measured size of each pod whose files outlast it."""
+    uids = (meta.uid(pod) for pod in pods if annotation(pod, KEEP_FILES))
+    return {uid: earlier.get(uid, usage[uid].total) for uid in uids if uid in usage}
+
+
+def culprits(
+    threshold: Threshold, seen: Observation, usage: Mapping[str, PodUsage], kept: Mapping[str, int]
+) -> set[str]:
+    """Return the UIDs of the pods whose eviction would help. ``kept`` is from ``kept_sizes``."""
     least = max(seen.available, threshold.value.of(seen.capacity) * _NEGLIGIBLE)
-    return {uid for uid, used in usage.items() if used.total > least}
+    found = {uid for uid, used in usage.items() if used.total - kept.get(uid, 0) > least}
+    if is_nearly_full(threshold, seen):
+        found |= {uid for uid, used in usage.items() if not used.is_complete}
+    return found

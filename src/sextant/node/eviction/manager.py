@@ -13,7 +13,7 @@ from sextant.foundation.clock import timeout
 from sextant.foundation.errors import one_sentence
 from sextant.node.cleanup.imagegc import ImageGCManager
 from sextant.node.cri import CRIError
-from sextant.node.eviction._shared_disk import Survey, culprits, is_nearly_full
+from sextant.node.eviction._shared_disk import Survey, culprits, is_nearly_full, kept_sizes
 from sextant.node.eviction.ranking import PodUsage, eviction_message, rank
 from sextant.node.eviction.usage import pod_usage
 from sextant.node.lifecycle.shared import PodServices
@@ -59,6 +59,7 @@ class EvictionManager:
         self._image_dir: Path | None = None
         self._has_image_disk = False
         self._surveys: dict[Threshold, Survey] = {}
+        self._kept_sizes: dict[Threshold, dict[str, int]] = {}
 
     @property
     def conditions(self) -> frozenset[str]:
@@ -110,7 +111,10 @@ class EvictionManager:
             await self._find_images()
         due, observations = await self.observe()
         if not any(threshold.resource == MEMORY for threshold in due):  # memory cannot wait for a walk of the disk
-            await self._survey(observations)
+            try:
+                await self._survey(observations)
+            except (CRIError, OSError) as error:  # reclaiming, and the other thresholds, do not depend on it
+                logger.warning("the pods' disk usage was not measured: %s", one_sentence(error))
         if self._surveys:
             due, _ = await self.observe()
         if not due:
@@ -134,6 +138,7 @@ class EvictionManager:
         """Find out, for each shared disk that is low, whether a pod fills it."""
         low = self._low_shared_disks(observations)
         self._surveys = {threshold: survey for threshold, survey in self._surveys.items() if threshold in low}
+        self._kept_sizes = {threshold: sizes for threshold, sizes in self._kept_sizes.items() if threshold in low}
         now = self._services.clock.monotonic()
         for threshold in low:
             seen = observations[threshold.signal]
@@ -188,7 +193,10 @@ class EvictionManager:
             files=not (is_imagefs and self._has_image_disk),
         )
         uids = [pod["metadata"]["uid"] for pod in rank(pods, threshold.resource, usage)]
-        eligible = culprits(threshold, seen, usage) if threshold.shares_disk else set(uids)
+        eligible = set(uids)
+        if threshold.shares_disk:
+            self._kept_sizes[threshold] = kept_sizes(pods, usage, self._kept_sizes.get(threshold, {}))
+            eligible = culprits(threshold, seen, usage, self._kept_sizes[threshold])
         return [(active[uid], usage.get(uid, PodUsage())) for uid in uids if uid in eligible]
 
     async def _evict_one(self, threshold: Threshold, seen: Observation) -> None:

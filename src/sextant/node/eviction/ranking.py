@@ -21,6 +21,8 @@ class PodUsage:
 
     total: int = 0
     containers: dict[str, int] = field(default_factory=dict)
+    is_complete: bool = True
+    """False if the runtime has not measured a writable layer."""
 
 
 def is_critical(pod: JSONMapping) -> bool:

@@ -67,6 +67,8 @@ async def _layer_usage(cri: CRIClient, resource: str) -> dict[str, PodUsage]:
         labels = container.get("labels") or {}
         usage, name = found.setdefault(labels.get(POD_UID, ""), PodUsage()), labels.get(CONTAINER_NAME, "")
         usage.total += used
+        if not stats.get("writableLayer"):
+            usage.is_complete = False
         usage.containers[name] = usage.containers.get(name, 0) + used
     return found
 
