@@ -69,10 +69,11 @@ def pip_command() -> list[str]:
     sys.exit(f"{sys.executable} has no pip: install the package python3-pip")
 
 
-def pip_settings() -> dict[str, str]:
-    """Return what pip's files and variables set for an installation."""
+def pip_settings(python: Path) -> dict[str, str]:
+    """Return what pip's files and variables set for an installation. That Python's environment may have a pip.conf."""
     variables = os.environ | {"PIP_QUIET": "0", "PIP_VERBOSE": "0"}  # the listing is a log message
-    listing = subprocess.check_output([*pip_command(), "config", "list"], env=variables, text=True)
+    command = [*pip_command(), "--python", str(python), "config", "list"]
+    listing = subprocess.check_output(command, env=variables, text=True)
     settings = {}
     for section in PIP_SECTIONS:
         for line in listing.splitlines():
@@ -84,8 +85,10 @@ def pip_settings() -> dict[str, str]:
 
 def uv_variables(settings: Mapping[str, str], inherited: Mapping[str, str]) -> dict[str, str]:
     """Return the environment in which uv uses pip's indexes and certificates. The user's variables for uv win."""
-    # pip trusts the system's certificates, and looks for a version in every index.
-    translated = {"UV_SYSTEM_CERTS": "1", "UV_INDEX_STRATEGY": "unsafe-best-match"}
+    translated = {"UV_SYSTEM_CERTS": "1"}  # pip trusts the system's certificates
+    # pip looks for a version in all its indexes. If only uv has several, its guard against dependency confusion stays.
+    if "extra-index-url" in settings:
+        translated["UV_INDEX_STRATEGY"] = "unsafe-best-match"
     if bundle := inherited.get("REQUESTS_CA_BUNDLE") or inherited.get("CURL_CA_BUNDLE"):
         translated["SSL_CERT_FILE"] = bundle
     for name, value in settings.items():
@@ -122,7 +125,7 @@ def find_uv(python: Path) -> str:
 
 
 def run_uv(python: Path, *arguments: str) -> None:
-    variables = uv_variables(pip_settings(), os.environ)
+    variables = uv_variables(pip_settings(python), os.environ)
     command = [find_uv(python), "pip", "install", "--python", str(python), "-c", LOCK, "-b", LOCK]
     if subprocess.call([*command, *arguments], env=variables):
         raise UvUnusableError("uv has failed")

@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+import venv
 from pathlib import Path
 
 import pytest
@@ -34,11 +35,25 @@ def test_uv_gets_the_indexes_and_certificates_that_pip_would_use(tmp_path, monke
     monkeypatch.setenv("PIP_CONFIG_FILE", str(tmp_path / "pip.conf"))
     monkeypatch.setenv("PIP_TIMEOUT", "9")
     monkeypatch.setenv("PIP_QUIET", "1")
-    variables = uv_variables(pip_settings(), {"SSL_CERT_FILE": "/other.pem"})
+    variables = uv_variables(pip_settings(Path(sys.executable)), {"SSL_CERT_FILE": "/other.pem"})
     assert variables["UV_INDEX_URL"] == "https://install.test/simple"
     assert variables["UV_EXTRA_INDEX_URL"] == "https://me:a%20b@one.test/simple https://two.test/simple"
     assert variables["UV_FIND_LINKS"] == "https://links.test,/"
     assert (variables["SSL_CERT_FILE"], variables["UV_HTTP_TIMEOUT"]) == ("/company.pem", "9")
+
+
+@pytest.mark.slow
+def test_the_environments_own_pip_conf_counts(tmp_path, monkeypatch):
+    for name in ("PIP_INDEX_URL", "PIP_CONFIG_FILE"):
+        monkeypatch.delenv(name, raising=False)
+    venv.create(tmp_path, symlinks=True)
+    (tmp_path / "pip.conf").write_text(PIP_CONF)
+    assert pip_settings(tmp_path / "bin/python")["index-url"] == "https://install.test/simple"
+
+
+def test_uv_mixes_indexes_only_where_pip_does():
+    assert "UV_INDEX_STRATEGY" not in uv_variables({}, {"UV_INDEX": "private"})
+    assert uv_variables({"extra-index-url": "private"}, {})["UV_INDEX_STRATEGY"] == "unsafe-best-match"
 
 
 def test_the_users_own_variables_for_uv_win():
@@ -52,7 +67,7 @@ def test_the_users_own_variables_for_uv_win():
 def test_pip_installs_only_where_uv_cannot(monkeypatch, capsys, settings, uv, cause):
     by_pip = []
     monkeypatch.delenv("SEXTANT_INSTALLER", raising=False)
-    monkeypatch.setattr(install_environment, "pip_settings", lambda: settings)
+    monkeypatch.setattr(install_environment, "pip_settings", lambda _python: settings)
     monkeypatch.setattr(install_environment, "find_uv", lambda _python: uv)
     monkeypatch.setattr(install_environment, "run_pip", lambda _python, *words: by_pip.extend(words))
     install(Path(sys.executable), ["a"])
@@ -78,7 +93,7 @@ def test_the_lock_resolves_to_wheels(platform, macos, extra, python):
     target = [f"--python-platform={platform}", f"--python-version={python}", f"--python={sys.executable}"]
     wanted = ["pyproject.toml", f"--extra={extra}", f"--constraints={LOCK}", "--only-binary=:all:"]
     command = [find_peer("uv"), "pip", "compile", "--no-annotate", "--no-header", *target, *wanted]
-    variables = uv_variables(pip_settings(), os.environ) | {"MACOSX_DEPLOYMENT_TARGET": macos}
+    variables = uv_variables(pip_settings(Path(sys.executable)), os.environ) | {"MACOSX_DEPLOYMENT_TARGET": macos}
     done = subprocess.run(command, cwd=ROOT, env=variables, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     assert "google-re2==" in done.stdout
