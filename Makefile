@@ -54,7 +54,7 @@ coverage: $(TEST_TOOLS) $(if $(filter all,$(TIER)),$(VENV)/.site) ## branch cove
 
 check: $(VENV)/.stamp node_modules/.stamp ## format, lint, types, layers, budgets, docs
 	node_modules/.bin/biome ci . && node_modules/.bin/tsc
-	$(BIN)/ruff format --check . && $(BIN)/ruff check . && $(BIN)/mypy && $(BIN)/lint-imports && $(BIN)/python -m pytest -q -m "not slow" tests/architecture tests/docs
+	$(BIN)/ruff format --check . && $(BIN)/ruff check . && $(BIN)/mypy && $(BIN)/lint-imports && $(BIN)/python -m pytest -q -m "not slow" $(PYTEST_FLAGS) tests/architecture tests/docs
 	printf '%s\n' win32 darwin | xargs -P2 -I{} $(BIN)/mypy --config-file scripts/mypy-portable.toml --platform {} --cache-dir "$${MYPY_CACHE_DIR:-.mypy_cache}/{}"
 
 native: $(NATIVE) ## the hot modules compiled, as in releases: PYTHONPATH=build/native uses them

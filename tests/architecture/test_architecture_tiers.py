@@ -146,9 +146,11 @@ def test_known_to_be(): burn()
     assert [(float(cpu) > 0.1, tier) for cpu, _, tier, _, _ in times] == [(True, "quick"), (True, "long")]
 
 
-def pytest_arguments(target):
+def pytest_arguments(target, *variables):
     """Return what a target of the Makefile gives to pytest."""
-    recipe = subprocess.run(["make", "-n", target], cwd=ROOT, env={}, capture_output=True, text=True, check=True)
+    recipe = subprocess.run(
+        ["make", "-n", target, *variables], cwd=ROOT, env={}, capture_output=True, text=True, check=True
+    )
     (arguments,) = re.findall(r"-m pytest (.*)", recipe.stdout)
     return " ".join(arguments.split())
 
@@ -156,6 +158,7 @@ def pytest_arguments(target):
 @needs_peer("make")
 def test_make_check_runs_the_folders_of_its_tier():
     assert pytest_arguments("check").endswith(" ".join(folder.rstrip("/") for folder in FOLDERS["check"]))
+    assert "--strict-skips" in pytest_arguments("check", "PYTEST_FLAGS=--strict-skips")
 
 
 @needs_peer("make")

@@ -68,7 +68,7 @@ def steps() -> dict[str, str]:
     peers = " ".join(group for groups in PEERS.values() for group in groups)
     other_pythons = [version for version in PYTHONS if not sys.version.startswith(f"{version}.")]
     return {
-        "static": "prepare; SEXTANT_LONG=0 make check",
+        "static": "prepare; SEXTANT_LONG=0 make check PYTEST_FLAGS=--strict-skips",
         "site": "make site",
         "quick": "prepare; use_compiled_form; resume_tests --tier quick --ignore tests/released",
         "ci": "prepare; use_compiled_form; resume_tests --tier ci --ignore tests/released",
