@@ -26,8 +26,9 @@ from sextant.store.etcd_directory import export_member
 from sextant.store.local import FileLog
 from sextant.store.log import TOMBSTONE
 
-_TRANSIENT = (f"{ROOT}events/", f"{ROOT}leases/", f"{ROOT}health")
+_TRANSIENT = (f"{ROOT}events/", f"{ROOT}leases/")
 """The prefixes of what a cluster writes all the time, and nobody would want back."""
+_HEALTH_PROBE = f"{ROOT}health"
 
 logger = logging.getLogger("sextant.etcd")
 
@@ -79,7 +80,7 @@ def _writes_in(store: Path, after: int) -> SetAside:
         compacted = log.meta().get("compact_revision", 0)
     writes = SetAside(1, has_all_deletions=compacted <= after)
     for key, row in sorted(latest.items()):
-        if not key.startswith(ROOT) or key.startswith(_TRANSIENT):
+        if not key.startswith(ROOT) or key.startswith(_TRANSIENT) or key == _HEALTH_PROBE:
             continue
         if row.kind == TOMBSTONE:
             writes.deleted.append(key)
