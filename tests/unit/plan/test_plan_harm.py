@@ -230,3 +230,9 @@ def test_a_key_without_a_certificate_is_a_credential(beside, is_named):
     reader = app(envFrom=[{"secretRef": {"name": "login"}}])
     before, after = ([reader, secret(**{"master.key": value, beside: "YWFh"})] for value in ("YWFh", "YmJi"))
     assert ("master.key gets a new value" in str(judge(before, after))) == is_named
+
+
+@pytest.mark.parametrize(("name", "is_host"), [("TOKEN_CACHE_HOST", True), ("DB_PASSWORD_USER_SERVICE", False)])
+def test_a_host_may_be_named_like_a_secret(name, is_host):
+    client = app(f"--{name.lower().replace('_', '-')}=db")
+    assert ("it connects to db" in str(judge([client, *DB], [client]))) == is_host

@@ -19,6 +19,7 @@ from sextant.plan.consequences._harm.comparison import Comparison, Harm, harm, n
 from sextant.plan.consequences._harm.settings import settings_of
 
 _HOST_SETTING = re.compile(r"(?i)(host(name)?|addr(ess(es)?)?|server|endpoint|service(.?name)?|peer|seed|member)s?$")
+_SURELY_A_HOST = re.compile(r"(?i)(host(name)?|addr(ess(es)?)?|endpoint)s?$")
 _ADDRESS = re.compile(r"(?:([a-z][a-z\d-]*+)/)?([a-z][a-z\d.-]*+)(?::(\d{2,5}))?")
 _Calls = dict[tuple[ObjectRef, ObjectRef, int | None], Call]
 """Calls by client, Service and port."""
@@ -88,7 +89,8 @@ def _bare_hosts(state: State, client: ObjectRef) -> Iterator[Call]:
         for setting, value in settings_of(state, container).items():
             is_host = _HOST_SETTING.search(setting.name)
             words = re.split(r"[\s,]+", value)
-            if is_secret_name(setting.name):  # a bare word may be a password, which must not be quoted
+            if is_secret_name(setting.name) and not _SURELY_A_HOST.search(setting.name):
+                # A bare word may be a password, which must not be quoted.
                 words = [word for word in words if ".svc" in word or ":" in word]
             for address in filter(None, (_ADDRESS.fullmatch(word) for word in words if is_host or ".svc" in word)):
                 service, member = resolver.resolve(address[2], address[1] or client.namespace)
