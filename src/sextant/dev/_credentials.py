@@ -8,13 +8,16 @@ from functools import lru_cache
 from pathlib import Path
 
 from sextant.dev.python_metadata import text_of
+from sextant.dev.watching import CONFLICT_SUFFIX
 from sextant.images.building.dockerignore import FILE_NAME, DockerIgnore
 
 _CREDENTIALS = re.compile(
     r"\.env(\.(?!example$|sample$|template$).+)?|\.(env|net|pypi)rc|id_(rsa|ecdsa|ed25519)|.+\.key|credentials\.json"
-    r"|(?!(example|sample|template)\.).+\.(env|p12|pfx|ppk|tfstate)|\.git-credentials|\.pgpass",
+    r"|(?!(example|sample|template)\.).+\.(p12|pfx|ppk|tfstate)|\.git-credentials|\.pgpass",
     re.IGNORECASE,
 )
+_ENV_FILE = re.compile(r"(?!(example|sample|template)\.).+\.env", re.IGNORECASE)
+_COPY_SUFFIX = re.compile(rf"(\.\d+)?{re.escape(CONFLICT_SUFFIX)}$")
 _CREDENTIAL_FOLDERS = frozenset({".aws", ".ssh"})
 PEM_SUFFIXES = (".pem", ".crt", ".cer")
 _SECRET_CONTENT = re.compile(
@@ -37,16 +40,21 @@ def holds_credentials(file: Path, directory: Path | None = None) -> bool:
     """
     if directory is not None and _is_in_credential_folder(directory, file):
         return True
+    name = _COPY_SUFFIX.sub("", file.name)
     is_pem = file.suffix in PEM_SUFFIXES and not file.is_symlink() and os.access(file, os.R_OK)
-    if is_credential_file(file.name) or (is_pem and "PRIVATE KEY-----" in text_of(file)):
+    if is_credential_file(name) or (is_pem and "PRIVATE KEY-----" in text_of(file)):
         return True
     is_own_npmrc = file.name == ".npmrc" and file.parent == directory  # a generated Dockerfile has a rule for it
     if is_own_npmrc or _SOURCE_SUFFIX.fullmatch(file.suffix):
         return False
     try:
         status = file.lstat()
-        is_small_file = stat.S_ISREG(status.st_mode) and status.st_size <= _LARGEST_KEY_FILE
-        return is_small_file and _has_secret_content(file, (status.st_mtime_ns, status.st_ctime_ns, status.st_size))
+        if not stat.S_ISREG(status.st_mode):
+            return False
+        version = (status.st_mtime_ns, status.st_ctime_ns, status.st_size)
+        if _ENV_FILE.fullmatch(name):
+            return _is_text(file, version)  # Babylon.js has textures of this name
+        return status.st_size <= _LARGEST_KEY_FILE and _has_secret_content(file, version)
     except (FileNotFoundError, NotADirectoryError, PermissionError):  # a build cannot read it either
         return False
 
@@ -55,6 +63,11 @@ def holds_credentials(file: Path, directory: Path | None = None) -> bool:
 def _has_secret_content(file: Path, _version: tuple[int, ...]) -> bool:
     """Read a file once for each version of it, since a watched folder is scanned again and again."""
     return _SECRET_CONTENT.search(text_of(file)) is not None
+
+
+@lru_cache(maxsize=1 << 10)
+def _is_text(file: Path, _version: tuple[int, ...]) -> bool:
+    return "\0" not in text_of(file)
 
 
 def is_credential_file(name: str) -> bool:
@@ -79,13 +92,27 @@ def withheld_files(directory: Path, files: Iterable[Path], *, is_served: bool = 
     return sorted(name for name in names if is_served or not is_published(directory, name))
 
 
+def files_to_mount(directory: Path, files: Iterable[Path]) -> list[str]:
+    """Return the withheld files, except copies from a container.
+
+    Mounting a key that a program has made at its start would replace its pod, which would then make the next one.
+    """
+    return [name for name in withheld_files(directory, files) if not name.endswith(CONFLICT_SUFFIX)]
+
+
 def is_published(directory: Path, name: str) -> bool:
     """Whether a file is in the Git repository, and so holds defaults and not the user's secrets.
 
     Git is not run, as a repository's configuration can make it run programs. Its index lists paths in plain text.
     """
     for root in (directory, *directory.parents):
-        if (index := root / ".git/index").is_file():
+        if (index := _git_directory(root) / "index").is_file():
             path = os.fsencode((directory / name).relative_to(root))
             return len(path).to_bytes(2, "big") + path + b"\0" in index.read_bytes()
     return False
+
+
+def _git_directory(root: Path) -> Path:
+    """In a submodule or a linked work tree, ``.git`` is a file that names the directory."""
+    link = re.match(r"gitdir: ([^\r\n]+)", text_of(root / ".git"))
+    return root / (link[1] if link else ".git")

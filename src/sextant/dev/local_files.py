@@ -7,7 +7,7 @@ from pathlib import PurePosixPath
 
 from sextant.api._workloads.templates import pod_template
 from sextant.dev import workloads
-from sextant.dev._credentials import withheld_files
+from sextant.dev._credentials import files_to_mount
 from sextant.dev.boundary import Boundary
 from sextant.dev.errors import DevError
 from sextant.dev.languages.detection import find_local_files
@@ -23,7 +23,7 @@ _MAX_SECRET_BYTES = 1 << 20
 def local_file_names(source: Source) -> list[str]:
     """Return the files that a source's containers get at run time. A project's own Dockerfile gets none."""
     if source.kind is BuildKind.PYTHON:
-        return withheld_files(source.directory, take_snapshot(source.directory, DockerIgnore.load(source.directory)))
+        return files_to_mount(source.directory, take_snapshot(source.directory, DockerIgnore.load(source.directory)))
     return find_local_files(source.directory) if source.kind is BuildKind.GENERATED else []
 
 

@@ -18,6 +18,8 @@ Snapshot = Mapping[Path, tuple[int, ...]]
 
 SET_ASIDE_FOLDER = ".sextant-set-aside"
 """In a source folder: the archives of files that containers have written. They are no sources."""
+CONFLICT_SUFFIX = ".from-container"
+"""Ends the name of a container's file that could not have its own name in the folder."""
 
 _TOOL_FOLDERS = (".git", ".hg", ".idea", ".vscode", ".tox", ".nox", ".venv", "node_modules", "__pycache__", ".*_cache")
 _BUNDLER_FOLDERS = (".next", ".nuxt", ".svelte-kit", ".angular", ".turbo", ".parcel-cache", ".pnpm-store", ".gradle")

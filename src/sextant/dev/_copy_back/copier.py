@@ -20,10 +20,11 @@ from sextant.dev._copy_back.accounting import UNREADABLE, Accountant, Item, Outc
 from sextant.dev._copy_back.archives import Archives
 from sextant.dev._copy_back.container import ContainerFiles, Digests, Execute, File, Listing
 from sextant.dev._copy_back.declarations import FILE_NAME, Declarations
-from sextant.dev._copy_back.folder import CONFLICT_SUFFIX, Folder, Present
+from sextant.dev._copy_back.folder import Folder, Present
 from sextant.dev._copy_back.names import is_data, is_migration, listed
 from sextant.dev._copy_back.sources import Sources
 from sextant.dev.errors import DevError
+from sextant.dev.watching import CONFLICT_SUFFIX
 
 MAX_FILE_BYTES = 256 << 20
 _BATCH_BYTES = 64 << 20

@@ -12,11 +12,11 @@ from typing import NamedTuple
 from sextant.dev._copy_back import databases
 from sextant.dev._copy_back.names import is_protected, is_relative
 from sextant.dev.errors import DevError
+from sextant.dev.watching import CONFLICT_SUFFIX
 from sextant.foundation._waiting import Patience
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.files import write_atomic
 
-CONFLICT_SUFFIX = ".from-container"
 _TURN_SECONDS = 120
 
 

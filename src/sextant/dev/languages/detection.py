@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from sextant.dev._credentials import is_published, withheld_files
+from sextant.dev._credentials import files_to_mount, is_published, withheld_files
 from sextant.dev.languages import go, java, node, python, static_site
 from sextant.dev.languages.folder import Folder
 from sextant.dev.languages.node_package import Package
@@ -172,7 +172,7 @@ def find_local_files(directory: Path) -> list[str]:
     """
     files = list(Folder(directory).files(""))
     names = list(filter(_READ_AT_RUN_TIME.fullmatch, files))
-    withheld = withheld_files(directory, (directory / name for name in files))
+    withheld = files_to_mount(directory, (directory / name for name in files))
     if not (names or withheld) or detect_language(directory) is STATIC_SITE:
         return []
     rules = DockerIgnore(directory, ignore_rules(directory))
