@@ -1,12 +1,12 @@
 """The handler of ``/api/v1/otlp/v1/metrics``."""
 
 import asyncio
-import base64
 import json
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, Final
 
-from google.protobuf import json_format
+import orjson
 from google.protobuf.message import DecodeError
 from opentelemetry.proto.collector.metrics.v1.metrics_service_pb2 import ExportMetricsServiceRequest
 
@@ -19,12 +19,12 @@ from sextant.metrics.remote.write_handler import DecodedRequest, WriteReceiver
 from sextant.prometheus.httpclient.compression import unpacked
 from sextant.prometheus.httpclient.errors import BodyTooLargeError as UnpackedTooLargeError
 from sextant.prometheus.httpclient.errors import RequestError
+from sextant.wire._otlp_json.transcoder import transcode
 from sextant.wire.http.messages import BodyTooLargeError, Request, Response
 
 PROTOBUF: Final = "application/x-protobuf"
 JSON: Final = "application/json"
-_DEEPEST: Final = 100
-_IDS: Final = ("traceId", "spanId", "trace_id", "span_id")
+_JSON_BYTES_AT_ONCE: Final = 1 << 20
 
 
 class OtlpReceiver:
@@ -70,23 +70,18 @@ def from_json(body: bytes) -> Any:
         ValueError: the request is invalid.
 
     """
-    document = json.loads(body, object_hook=_with_usual_ids)
+    document = _document(body)
     if not isinstance(document, dict):
         raise ValueError("the request is not a JSON object")  # noqa: TRY004 - the input is at fault
-    try:
-        return json_format.ParseDict(
-            document, ExportMetricsServiceRequest(), ignore_unknown_fields=True, max_recursion_depth=_DEEPEST
-        )
-    except json_format.ParseError as error:
-        raise ValueError(str(error)) from error
+    return ExportMetricsServiceRequest.FromString(transcode(ExportMetricsServiceRequest.DESCRIPTOR, document))
 
 
-def _with_usual_ids(value: dict[str, Any]) -> dict[str, Any]:
-    """Convert OTLP's hexadecimal IDs to the base64 that protobuf JSON expects."""
-    for name in _IDS:
-        if isinstance(value.get(name), str):
-            value[name] = base64.b64encode(bytes.fromhex(value[name])).decode()
-    return value
+def _document(body: bytes) -> Any:
+    """Parse JSON without holding the interpreter's lock for long, which the event loop's thread needs."""
+    if len(body) <= _JSON_BYTES_AT_ONCE:
+        with suppress(orjson.JSONDecodeError):  # the parser below knows more encodings, or reports the error
+            return orjson.loads(body)
+    return json.loads(body, object_hook=lambda members: members)  # threads can switch at each call of the hook
 
 
 def _refusal(status: int, text: str) -> Response:
