@@ -11,6 +11,7 @@ from sextant.api._workloads.rollout import is_awaited, is_rolled_out
 from sextant.apimachinery.status import StatusError
 from sextant.cluster.images import NodeImageStore
 from sextant.dev import workloads
+from sextant.dev._copy_back.declarations import may_be_declared_data
 from sextant.dev._copy_back.names import is_data
 from sextant.dev.building import Artifact, input_snapshot
 from sextant.dev.contents import Contents
@@ -258,7 +259,9 @@ class WatchLoop:
                 return
 
     def _may_be_data(self, file: Path) -> bool:
-        return self._may_have_data() and (is_data(file.name) or file in self._pipeline.data.copied)
+        if not self._may_have_data():
+            return False
+        return is_data(file.name) or file in self._pipeline.data.copied or may_be_declared_data(file)
 
     def _may_have_data(self) -> bool:
         return self._release is not None and any(one.sources_path for one in self._release.artifacts.values())

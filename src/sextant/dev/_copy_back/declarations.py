@@ -85,3 +85,12 @@ class Declarations:
                 manifest = _Package()
             self._dependencies[package] = {*manifest.dependencies, *manifest.dev_dependencies}
         return self._dependencies[package]
+
+
+def may_be_declared_data(file: Path) -> bool:
+    """Whether a folder above a file of this machine declares it as data, or has declarations that cannot be read."""
+    try:
+        folders = [folder for folder in file.parents if (folder / FILE_NAME).exists()]
+        return any(Declarations(folder).is_data(file.relative_to(folder).as_posix()) for folder in folders)
+    except (OSError, DevError):  # the copy that follows reports it
+        return True
