@@ -21,7 +21,8 @@ URL_LOGIN: Final = re.compile(
 # Names are matched in lower case, with a space before each capital that begins a word: "admin password".
 _WORD_START: Final = re.compile(r"(?<=[a-z\d])(?=[A-Z])")
 _PASSWORD: Final = r"pass ?(?:w(?:or)?d|phrase)|(?<!by)(?<!com)(?<!proxy_)pass|pwd|(?<![a-z])pw"  # noqa: S105
-_KEY: Final = r"(?:[_.-]|(?:api|access|private|secret|encryption|signing|master|license|account) ?)key"
+_KEY_KIND: Final = r"api|access|private|secret|encryption|signing|master|license|account|jwt|auth|hmac|ssh"
+_KEY: Final = rf"(?:[_.-]|(?:{_KEY_KIND}) ?)key"
 # These count inside a longer word too: PASSWORDPROD, but not TOKENIZER or MAX_TOKENS
 _UNMISTAKABLE: Final = (
     r"pass ?w(?!ordless)(?:or)?d?s?|secret(?!ar[iy]|s ?manager)s?|credentials?|api[_ -]?keys?"
@@ -30,7 +31,7 @@ _UNMISTAKABLE: Final = (
 # DB_PASS_PROD, apiKey, tls.key, REDIS_AUTH
 _SECRET_WORD: Final = re.compile(
     rf"{_UNMISTAKABLE}|(?:{_PASSWORD}|{_KEY})s?(?:key|base|value|data|hash){{0,3}}(?![a-z])"
-    r"|authorization(?:[_ -]?(?:key|base|value|data|hash|header)){0,3}$|[_-]auth$|cookie$"
+    r"|authorization(?:[_ -]?(?:key|base|value|data|hash|header)){0,3}$|[_-]auth$|cookie$|[_ ](?:salt|pepper)$"
 )
 _MEASURE: Final = r"ttl|seconds|minutes|timeout|expiry|length|size|enabled|required|error|exception"
 _PROPERTY: Final = r"name(?:space)?|ref|file|path|dir|endpoint|host|port|addr|type|mode|method|policy|class|prefix"
@@ -45,7 +46,7 @@ _ABOUT_SECRET: Final = re.compile(
       | (?:.*[^a-z])?(?:{_MEASURE})                                                 # PASSWORD_MIN_LENGTH
     )"""
 )
-_STEMS: Final = ("pass", "pw", "secret", "credential", "token", "key", "auth", "cookie")
+_STEMS: Final = ("pass", "pw", "secret", "credential", "token", "key", "auth", "cookie", "salt", "pepper")
 _LONGEST_CACHED_NAME: Final = 80
 _ENDS_WITH_PASSWORD: Final = re.compile(rf"(?i)(?:{_PASSWORD})$")
 _ENDS_WITH_SECRET: Final = re.compile(r"(?i)(?:secret|token|credentials?|key|authorization)$")
