@@ -93,7 +93,7 @@ def test_the_control_plane_and_the_node_are_killed_last(tmp_path):
     scores = {part.name: part.oom_score_adj for part in parts_of(layout, settings)}
     assert [scores.pop(name) for name in ("control-plane", "node", "node-listeners")] == [-999] * 3
     assert [scores.pop(name) for name in ("metrics", "telemetry")] == [900] * 2
-    assert set(scores.values()) == {0}
+    assert set(scores.values()) == {-900}
 
 
 @pytest.mark.parametrize(

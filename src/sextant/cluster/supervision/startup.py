@@ -80,8 +80,8 @@ _SERVICE_NAMES = {
 A rootless node forwards those requests to a loopback port of the system.
 """
 
-CORE_OOM_SCORE_ADJ, OTHER_OOM_SCORE_ADJ = -999, 0
-"""``oom_score_adj``: the supervisor, control plane and node are killed last, and other systems like any program."""
+CORE_OOM_SCORE_ADJ, OTHER_OOM_SCORE_ADJ = -999, -900
+"""``oom_score_adj``: the supervisor, control plane and node are killed last, after the other systems."""
 _KILLED_FIRST = {"metrics": 900, "telemetry": 900}
 """The systems that go before the machine's other programs. A forked query, at 1000, goes before its server."""
 _ALERTING_WAIT_SECONDS = 30.0
