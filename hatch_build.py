@@ -28,6 +28,7 @@ from pathlib import Path
 from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
+from hatchling.metadata.plugin.interface import MetadataHookInterface
 
 MYPY_FLAGS = ["--config-file=", "--follow-imports=silent", "--ignore-missing-imports"]
 """Users build with the newest mypy and dependencies. What those find in uncompiled modules must not stop a build."""
@@ -43,6 +44,17 @@ UNOPTIMIZED = rb'__attribute__((optimize("O0"))) \g<0>'
 WORK = Path("build/mypyc")
 LIBRARY = "sextant"
 """What the compiled modules share is in the extension module ``sextant__mypyc``."""
+
+
+class ReadmeHook(MetadataHookInterface):
+    """Describes the package by its README, without the relative links and pictures, which an index cannot follow."""
+
+    def update(self, metadata: dict[str, Any]) -> None:
+        text = Path(self.root, "README.md").read_text(encoding="utf-8")
+        relative_link = r"\[([^\]]*)\]\((?!https?:)[^)]*\)"
+        text = re.sub(f"!{relative_link}", "", text)
+        text = re.sub(relative_link, r"\1", text)
+        metadata["readme"] = {"content-type": "text/markdown", "text": text}
 
 
 class NativeBuildHook(BuildHookInterface[Any]):

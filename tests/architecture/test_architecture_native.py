@@ -11,6 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 from hatchling.metadata.core import ProjectMetadata
+from hatchling.plugin.manager import PluginManager
 
 ROOT = Path(__file__).resolve().parents[2]
 HOOKS = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["hatch"]["build"]["targets"]["wheel"]["hooks"]
@@ -92,7 +93,7 @@ def test_a_compiled_module_has_nothing_that_is_compiled_wrong(module: str) -> No
 
 def test_an_isolated_build_has_every_stub_that_the_checkout_has(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SEXTANT_NATIVE", "1")
-    metadata = ProjectMetadata(str(ROOT), None)
+    metadata = ProjectMetadata(str(ROOT), PluginManager())
     hook = runpy.run_path(str(ROOT / "hatch_build.py"))["NativeBuildHook"](str(ROOT), {}, None, metadata, "", "wheel")
     stubs = {text for text in metadata.core.optional_dependencies["dev"] if text.startswith("types-")}
     assert stubs
@@ -103,7 +104,7 @@ def test_an_isolated_build_has_every_stub_that_the_checkout_has(monkeypatch: pyt
 def test_other_systems_compile_only_on_request(system: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("SEXTANT_NATIVE", raising=False)
     monkeypatch.setenv("SEXTANT_WEB_LIBRARIES", "0")
-    metadata = ProjectMetadata(str(ROOT), None)
+    metadata = ProjectMetadata(str(ROOT), PluginManager())
     hook = runpy.run_path(str(ROOT / "hatch_build.py"))["NativeBuildHook"](str(ROOT), {}, None, metadata, "", "wheel")
     hook.dependencies.__globals__.update(sys=SimpleNamespace(platform=system), _missing_tool=lambda: "")
     assert hook.dependencies() == []
@@ -113,6 +114,12 @@ def test_other_systems_compile_only_on_request(system: str, monkeypatch: pytest.
 
     monkeypatch.setenv("SEXTANT_NATIVE", "1")
     assert any(text.startswith("mypy>") for text in hook.dependencies())
+
+
+def test_the_description_for_an_index_has_no_relative_links() -> None:
+    description = ProjectMetadata(str(ROOT), PluginManager()).core.readme
+    assert "The web console leads" in description
+    assert "](" not in description.replace("](https:", "")
 
 
 def test_the_list_is_in_order() -> None:
