@@ -2,8 +2,12 @@
 
 import itertools
 
+import pytest
+
 from sextant.mesh.inject.prometheus import merge_metrics
 from sextant.testing import ports
+
+pytestmark = pytest.mark.slow
 
 
 def test_the_mesh_accepts_each_as_an_applications_port():

@@ -28,6 +28,7 @@ index-url = https://download.test/simple
 """
 
 
+@pytest.mark.slow
 def test_uv_gets_the_indexes_and_certificates_that_pip_would_use(tmp_path, monkeypatch):
     for name in [name for name in os.environ if name.startswith("PIP_")]:
         monkeypatch.delenv(name)

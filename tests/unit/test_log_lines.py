@@ -75,6 +75,7 @@ def test_all_agree_on_a_request(line):
     assert fields_of(line)[1] == 502
 
 
+@pytest.mark.slow
 @given(st.sampled_from(LINES), st.integers(1, 60), st.text())
 def test_a_damaged_line_is_still_one_record(row, length, rest):
     line = row[1][:length] + rest

@@ -200,6 +200,7 @@ def test_other_lines_do_not_uncover_a_secret(before, text, after):
     assert HIDDEN not in mask_secrets("\n".join([*before, text % HIDDEN, after.replace(HIDDEN, "")]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "unit",
     ["a", "-", " ", "://a:", "@", "pwd=", 'pwd="\\', "pwd:no,", "mysql ", "eyJ", "://a:@/", "('pwd',", "pwd:\n "],

@@ -27,6 +27,8 @@ from sextant.store.engine import PutRequest, TxnRequest
 from sextant.store.local import local_engine
 from tests.support.archives import ENCRYPTION, write_earlier_archive
 
+pytestmark = pytest.mark.slow
+
 VOLUME = "node/volumes/pvc-1"
 ROWS = random.Random(1).randbytes(200_000)
 

@@ -21,7 +21,7 @@ from tests.support.clusters import until
 from tests.support.written_files import DECLARATIONS, generate, lost, set_aside, write_all
 from tests.unit.dev.test_dev_copy_back import Project, write
 
-pytestmark = pytest.mark.skipif(not find_program("busybox"), reason="busybox is not installed")
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(not find_program("busybox"), reason="busybox is not installed")]
 
 
 class Application(Project):

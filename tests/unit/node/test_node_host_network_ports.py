@@ -20,6 +20,8 @@ from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.testing.ports import free_port
 from tests.support.waits import becomes
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     ("log", "ports"),
@@ -102,7 +104,6 @@ async def node(tmp_path):
         await publisher.stop()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("way", ["declared", "undeclared", "hostPort"])
 async def test_a_port_on_loopback_gives_way_for_as_long_as_the_pod_exists(node, way):
     if way == "undeclared":

@@ -3,6 +3,8 @@
 import asyncio
 from unittest.mock import AsyncMock, Mock
 
+import pytest
+
 from sextant.foundation.clock import VirtualClock
 from sextant.node.cleanup import localstorage
 from sextant.node.config import NodeConfig
@@ -70,6 +72,7 @@ async def test_layers_are_measured_again_when_free_space_has_changed_or_after_so
     evict.assert_called_once()
 
 
+@pytest.mark.slow
 async def test_a_settled_pods_status_is_read_again_only_at_the_relist(world, monkeypatch):
     await world.start()
     await world.create(world.pod_of("web"))
@@ -82,6 +85,7 @@ async def test_a_settled_pods_status_is_read_again_only_at_the_relist(world, mon
     await world.until(lambda: asked, RELIST_SECONDS)
 
 
+@pytest.mark.slow
 async def test_an_exit_whose_event_is_lost_is_noticed_within_seconds(world):
     await world.start()
     await world.create(world.pod_of("job", restartPolicy="Never"))

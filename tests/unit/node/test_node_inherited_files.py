@@ -10,6 +10,8 @@ from sextant.node.lifecycle._kept_files import UNWANTED_SWEEPS
 from sextant.node.lifecycle.worker import PodWorker
 from sextant.node.volumes.layout import EMPTY_DIR
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 async def node(world, monkeypatch):

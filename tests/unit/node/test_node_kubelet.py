@@ -42,6 +42,7 @@ def write(world: World, pod: dict[str, Any], container: str, attempt: int, text:
     (path / f"{attempt}.log").write_text(f"2026-01-01T00:00:00.000000000Z stdout F {text}\n")
 
 
+@pytest.mark.slow
 async def test_logs_of_this_run_and_the_one_before(world: World) -> None:
     world.runtime.outcomes = {"main": [1]}
     await world.start()
@@ -56,6 +57,7 @@ async def test_logs_of_this_run_and_the_one_before(world: World) -> None:
     assert await read(world, pod, "main", follow="true", timestamps="true") == "2026-01-01T00:00:00.000000000Z run 1\n"
 
 
+@pytest.mark.slow
 async def test_the_previous_log_of_a_container_in_back_off_is_that_of_its_last_crash(world: World) -> None:
     world.runtime.outcomes = {"main": [1] * 20}
     await world.start()
@@ -68,6 +70,7 @@ async def test_the_previous_log_of_a_container_in_back_off_is_that_of_its_last_c
     assert await read(world, pod, "main", previous="true") == f"run {last}\n"
 
 
+@pytest.mark.slow
 async def test_logs_that_are_not_there(world: World) -> None:
     world.runtime.pullable = lambda _name: False
     await world.start()

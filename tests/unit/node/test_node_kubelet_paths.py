@@ -8,6 +8,8 @@ import pytest
 from sextant.client import resources as r
 from sextant.node.volumes.hostpaths import HostPaths
 
+pytestmark = pytest.mark.slow
+
 
 async def start_pod(world, *mounts, name="app", **spec):
     """Start a pod with pairs of a volumeMount and a source; return its directory and CRI mounts by container path."""

@@ -72,6 +72,7 @@ def test_strange_log_directories_go(tmp_path: Path) -> None:
     remove_strange_logs(tmp_path / "missing", {"known"})
 
 
+@pytest.mark.slow
 async def test_orphans_are_found_in_the_runtime_and_on_disk(world: World) -> None:
     await world.start()
     await world.create(world.pod_of("web"))
@@ -87,6 +88,7 @@ async def test_orphans_are_found_in_the_runtime_and_on_disk(world: World) -> Non
     assert world.running("main")
 
 
+@pytest.mark.slow
 async def test_an_old_pod_has_its_logs_rotated(world: World) -> None:
     await world.start()
     await world.create(world.pod_of("web"))
@@ -123,6 +125,7 @@ async def test_a_node_without_a_pod_network_says_so_and_goes_on(monkeypatch: pyt
         await network.stop()
 
 
+@pytest.mark.slow
 async def test_a_pod_that_comes_during_the_search_is_no_orphan(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     async def overtaken(*arguments: Any) -> Any:
         monkeypatch.undo()

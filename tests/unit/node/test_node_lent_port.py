@@ -155,6 +155,7 @@ async def test_a_pull_says_why_it_is_refused():
         await registry.close()
 
 
+@pytest.mark.slow
 async def test_the_node_guards_the_port_until_the_administrator_allows_it(client, monkeypatch):  # noqa: F811
     port = free_port()
     table = [ReservedPort(port, "the registry's", is_lendable=True)]

@@ -5,6 +5,8 @@ import subprocess
 import sys
 from functools import partial
 
+import pytest
+
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.node.dns.component import ClusterDNS
 from sextant.node.listeners import ListenersConfig, NodeListeners
@@ -12,6 +14,8 @@ from sextant.node.net.network import NodeNetworkConfig
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.testing.ports import free_port
 from tests.support.cluster_dns import customize, short
+
+pytestmark = pytest.mark.slow
 
 
 def test_the_listeners_load_neither_the_agent_nor_the_cri():

@@ -85,6 +85,7 @@ async def test_what_is_not_a_log_line_is_left_out(tmp_path: Path) -> None:
     assert await shown(tmp_path, since=1.0) == "good\n"
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.text("ab ", max_size=9), st.sampled_from("PF")), max_size=30), st.integers(0, 12))
 def test_a_tail_is_the_end_of_the_whole(
     tmp_path_factory: pytest.TempPathFactory, parts: list[tuple[str, str]], wanted: int

@@ -35,6 +35,7 @@ async def read(prefix, port):
     return output
 
 
+@pytest.mark.slow
 @pytest.mark.root
 @pytest.mark.skipif(bool(why_no_node()), reason=why_no_node())
 async def test_only_an_allowed_pod_reaches_the_port_and_only_while_it_is_allowed_and_runs():

@@ -23,6 +23,8 @@ from sextant.node.volumes.reclaim import VolumeReclaimer
 from sextant.node.volumes.sources import Context, VolumeSourceError
 from tests.unit.node.test_node_claims import CLAIMED, NODE, Objects, bound, persistent
 
+pytestmark = pytest.mark.slow
+
 
 class Node:
     def __init__(self, world: Any, root: Path) -> None:

@@ -20,6 +20,8 @@ from sextant.wire.http.client import HttpClient
 from sextant.wire.tls import ClientTLS
 from tests.unit.node.test_node_plugins import WIDGET, plugin
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def get(world, tmp_path):

@@ -3,10 +3,14 @@
 import hashlib
 from functools import partial
 
+import pytest
+
 from sextant.client import resources as r
 from sextant.node.plugins import protocols
 from sextant.wire.grpc import GrpcError, Status
 from tests.support.node_plugins import plugin
+
+pytestmark = pytest.mark.slow
 
 WIDGET, DRIVER = "example.com/widget", "disks.example.com"
 

@@ -69,6 +69,7 @@ def test_a_relative_mount_path_begins_at_the_root() -> None:
     assert mount("/v", "data")["containerPath"] == "/data"
 
 
+@pytest.mark.slow
 async def test_a_rejected_pod_shows_nothing_but_the_reason(world) -> None:
     await world.start()
     await world.create(world.pod_of("p", securityContext={"sysctls": [{"name": "kernel.msgmax", "value": "1"}]}))
@@ -80,6 +81,7 @@ async def test_a_rejected_pod_shows_nothing_but_the_reason(world) -> None:
     await world.until_gone("p")
 
 
+@pytest.mark.slow
 async def test_a_probe_has_its_variables_and_outlasts_an_absent_runtime(world) -> None:
     asked = []
 

@@ -60,6 +60,7 @@ def test_verdicts(results: str, successes: int, failures: int, verdicts: list[bo
     assert found == verdicts
 
 
+@pytest.mark.slow
 async def test_readiness_gates_the_pod_and_kills_nothing(world: World) -> None:
     commands = world.runtime.commands = Commands(ready=1)
     await world.start()
@@ -80,6 +81,7 @@ async def test_readiness_gates_the_pod_and_kills_nothing(world: World) -> None:
     await world.until_told("web", "Unhealthy", "Readiness probe failed: ready says 1")
 
 
+@pytest.mark.slow
 async def test_liveness_restarts_and_counts_anew(world: World) -> None:
     commands = world.runtime.commands = Commands(live=1)
     await world.start()
@@ -95,6 +97,7 @@ async def test_liveness_restarts_and_counts_anew(world: World) -> None:
     await world.until_told("web", "Unhealthy", "Liveness probe failed: live says 1")
 
 
+@pytest.mark.slow
 async def test_a_probe_may_shorten_the_grace_period(world: World) -> None:
     world.runtime.commands = Commands(live=1)
     world.runtime.stop_seconds = {"main": 1000.0}
@@ -107,6 +110,7 @@ async def test_a_probe_may_shorten_the_grace_period(world: World) -> None:
     assert world.clock.monotonic() - before < 60
 
 
+@pytest.mark.slow
 async def test_a_startup_probe_holds_back_the_others(world: World) -> None:
     commands = world.runtime.commands = Commands(start=1)
     await world.start()
@@ -130,6 +134,7 @@ async def test_a_startup_probe_holds_back_the_others(world: World) -> None:
     assert commands.count("live") > 3
 
 
+@pytest.mark.slow
 async def test_a_startup_probe_that_never_passes_kills(world: World) -> None:
     world.runtime.commands = Commands(start=1)
     await world.start()
@@ -138,6 +143,7 @@ async def test_a_startup_probe_that_never_passes_kills(world: World) -> None:
     await world.until_told("web", "Killing", "Container main failed startup probe, will be restarted")
 
 
+@pytest.mark.slow
 async def test_the_main_container_waits_for_the_sidecars_startup(world: World) -> None:
     commands = world.runtime.commands = Commands(start=1)
     side = world.container("side", restartPolicy="Always", startupProbe=probe("start", failureThreshold=50))
@@ -155,6 +161,7 @@ def hooks(**handlers: str) -> dict[str, Any]:
     return {name: {"exec": {"command": [word]}} for name, word in handlers.items()}
 
 
+@pytest.mark.slow
 async def test_post_start_holds_back_the_next_container(world: World) -> None:
     gate = asyncio.Event()
 
@@ -175,6 +182,7 @@ async def test_post_start_holds_back_the_next_container(world: World) -> None:
     await world.until_ready("web")
 
 
+@pytest.mark.slow
 async def test_probes_wait_for_post_start(world: World) -> None:
     commands = world.runtime.commands = Commands(live=1)
     await world.start()
@@ -186,6 +194,7 @@ async def test_probes_wait_for_post_start(world: World) -> None:
     assert not commands.count("live")
 
 
+@pytest.mark.slow
 async def test_a_failing_post_start_kills_the_container(world: World) -> None:
     commands = world.runtime.commands = Commands(hook=4)
     await world.start()
@@ -197,6 +206,7 @@ async def test_a_failing_post_start_kills_the_container(world: World) -> None:
     await world.until_told("web", "FailedPostStartHook", text)
 
 
+@pytest.mark.slow
 async def test_post_start_runs_once_per_run_over_restarts_of_the_agent(world: World) -> None:
     commands = world.runtime.commands = Commands()
     await world.start()
@@ -210,6 +220,7 @@ async def test_post_start_runs_once_per_run_over_restarts_of_the_agent(world: Wo
     await world.until(lambda: commands.count("hook") == 2)
 
 
+@pytest.mark.slow
 async def test_a_deletion_does_not_wait_for_post_start(world: World) -> None:
     async def command(_container: str, _words: list[str]) -> tuple[str, int]:
         await asyncio.Event().wait()
@@ -225,6 +236,7 @@ async def test_a_deletion_does_not_wait_for_post_start(world: World) -> None:
     assert world.clock.monotonic() - before < 10
 
 
+@pytest.mark.slow
 async def test_pre_stop_counts_inside_the_grace_period(world: World) -> None:
     world.runtime.stop_seconds = {"main": 1000.0}
     await world.start()
@@ -238,6 +250,7 @@ async def test_pre_stop_counts_inside_the_grace_period(world: World) -> None:
     assert 79 <= world.clock.monotonic() - before < 60 + 79
 
 
+@pytest.mark.slow
 async def test_a_failing_pre_stop_is_told_and_keeps_nothing(world: World) -> None:
     commands = world.runtime.commands = Commands(bye=1)
     await world.start()
@@ -445,6 +458,7 @@ async def test_a_redirect_that_cannot_be_followed_fails(location: bytes) -> None
             await attempt({"httpGet": {"port": port}}, {"name": "c"}, "127.0.0.1", never)
 
 
+@pytest.mark.slow
 async def test_a_redirect_to_another_host_passes_with_a_warning(world: World) -> None:
     async with answering(b"HTTP/1.1 302 Found\r\nLocation: http://127.0.0.2/\r\n\r\nmoved") as (port, _):
         await world.start()
@@ -459,6 +473,7 @@ async def test_a_redirect_to_another_host_passes_with_a_warning(world: World) ->
 ERRORED = "Liveness probe errored and resulted in unknown state"
 
 
+@pytest.mark.slow
 async def test_a_liveness_probe_of_an_unknown_port_name_kills_nothing(world: World) -> None:
     await world.start()
     live = {"httpGet": {"port": "http"}, "periodSeconds": 1, "failureThreshold": 1}
@@ -469,6 +484,7 @@ async def test_a_liveness_probe_of_an_unknown_port_name_kills_nothing(world: Wor
     await world.until_told("web", "Unhealthy", f"{ERRORED}: couldn't find port: 'http' in container main")
 
 
+@pytest.mark.slow
 async def test_a_liveness_command_that_the_runtime_cannot_run_kills_nothing(world: World) -> None:
     async def missing(_container: str, _words: list[str]) -> tuple[str, int]:
         raise GrpcError(Status.UNKNOWN, "executable file not found")
@@ -482,6 +498,7 @@ async def test_a_liveness_command_that_the_runtime_cannot_run_kills_nothing(worl
     await world.until_told("web", "Unhealthy", f"{ERRORED}: executable file not found")
 
 
+@pytest.mark.slow
 async def test_a_probe_that_errs_is_tried_three_times_at_once(world: World) -> None:
     attempts = []
 

@@ -278,6 +278,7 @@ def node(name, address, *, ready="True", no_local_endpoints=False, **grants):
     return {"metadata": metadata, "status": {"conditions": [{"type": "Ready", "status": ready}]}}
 
 
+@pytest.mark.slow
 async def test_the_status_has_the_addresses_of_the_nodes_that_serve():
     async def report(name, address, **options):
         wanted = node(name, address, **options)
@@ -326,6 +327,7 @@ async def test_the_status_has_the_addresses_of_the_nodes_that_serve():
         assert await addresses() == ["203.0.113.1"]
 
 
+@pytest.mark.slow
 @settings(max_examples=100, derandomize=True, deadline=None)
 @given(st.text('{}":,[]addres/192.0', max_size=30) | st.text("19.2/; ", max_size=12).map('{{"address":"{}"}}'.format))
 def test_a_report_has_an_address_or_is_ignored(text):

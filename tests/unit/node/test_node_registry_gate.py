@@ -13,6 +13,8 @@ from sextant.node.net.forwarder import local_socket
 from tests.support.certificates import Authority
 from tests.support.registries import KEY, serving
 
+pytestmark = pytest.mark.slow
+
 UPLOAD = b"POST /v2/ci/app/blobs/uploads/ HTTP/1.1\r\nHost: localhost\r\n"
 DELETE = b"DELETE /v2/base/manifests/1 HTTP/1.1\r\nHost: localhost\r\n\r\n"
 

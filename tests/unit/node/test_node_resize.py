@@ -1,7 +1,11 @@
 """Resizing a pod in place: waiting for room, and restarts."""
 
+import pytest
+
 from sextant.client import resources as r
 from sextant.client.rest import STRATEGIC_PATCH
+
+pytestmark = pytest.mark.slow
 
 
 async def test_it_waits_for_room_through_a_restart(world):

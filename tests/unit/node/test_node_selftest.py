@@ -22,7 +22,7 @@ from tests.support.hosts import (
     unload_bridge_netfilter,
 )
 
-pytestmark = needs_own_host
+pytestmark = [pytest.mark.slow, *needs_own_host]
 
 
 @pytest.fixture

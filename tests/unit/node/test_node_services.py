@@ -19,6 +19,8 @@ from sextant.node.services.conntrack import ServedFlows
 from sextant.node.services.model import Endpoint, ServicePort, service_ports
 from sextant.node.services.nftables_proxier import Table, removal, table_from_listing, table_of, transaction
 
+pytestmark = pytest.mark.slow
+
 CIDR = "10.96.0.0/16"
 
 

@@ -10,6 +10,8 @@ from sextant.node.lifecycle.shutdown import end_pods
 from sextant.testing.fake_cri import CallError
 from sextant.wire.http.client import HttpClient
 
+pytestmark = pytest.mark.slow
+
 World = Any
 
 

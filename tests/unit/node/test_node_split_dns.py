@@ -12,7 +12,7 @@ from sextant.node.dns import message as dns
 from sextant.node.dns.forward import Forwarder
 from tests.support.hosts import needs_own_host, node_network, on_own_host, sh
 
-pytestmark = needs_own_host
+pytestmark = [pytest.mark.slow, *needs_own_host]
 STUB, PUBLIC = "127.0.0.53", "127.0.0.99"
 
 

@@ -63,6 +63,7 @@ def test_files_with_several_names_and_links_out_count_once(tmp_path: Path) -> No
     assert disk_usage(tmp_path / "none") == 0
 
 
+@pytest.mark.slow
 async def test_a_full_volume_evicts_its_pod(world: World) -> None:
     volume = {"name": "scratch", "emptyDir": {"sizeLimit": "10Mi"}}
     later = await world.create(world.pod_of("a-later-release", world.container("later"), volumes=[volume]))

@@ -82,6 +82,7 @@ async def test_services(machine: Machine, is_busy: bool) -> None:
     services._forget_flows.assert_awaited_once()
 
 
+@pytest.mark.slow
 async def test_the_proxy_is_unhealthy_only_when_its_rules_are_a_minute_late(machine: Machine) -> None:
     services: Any = network.NodeNetwork(network.NodeNetworkConfig(), informer(), informer(), "n")
     services._listen, services._apply = AsyncMock(), AsyncMock()
@@ -185,6 +186,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.slow
 @pytest.mark.root
 @pytest.mark.skipif(bool(why_no_node()), reason=why_no_node())
 def test_the_kernel_reports_a_flush() -> None:
@@ -242,6 +244,7 @@ with tempfile.TemporaryDirectory() as directory:
 """
 
 
+@pytest.mark.slow
 @pytest.mark.root
 @pytest.mark.skipif(bool(why_no_node()), reason=why_no_node())
 def test_a_table_that_is_emptied_or_edited_is_repaired() -> None:

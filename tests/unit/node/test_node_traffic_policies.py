@@ -11,7 +11,7 @@ from sextant.node.services.model import service_ports
 from sextant.node.services.nftables_proxier import MASQUERADE_MARK, table_of, transaction
 from tests.support.hosts import needs_own_host, new_netns, on_own_host, sh, uplink
 
-pytestmark = needs_own_host
+pytestmark = [pytest.mark.slow, *needs_own_host]
 CLUSTER_IP, NODE_PORT, BALANCER = ("10.96.0.5", 53), ("192.0.2.2", 30053), ("192.0.2.9", 53)
 LOCAL, REMOTE = "10.89.0.2", "10.89.0.3"
 TERMINATING = {"ready": False, "serving": True, "terminating": True}

@@ -32,6 +32,7 @@ def pod_with(*containers, qos="Burstable", **spec):
     return {"metadata": metadata, "spec": {"containers": list(containers), **spec}, "status": {"qosClass": qos}}
 
 
+@pytest.mark.slow
 async def test_an_object_is_dropped_with_the_last_pod_that_has_read_it(world):
     await world.start()
     for name in ("shared", "a", "b"):
@@ -57,6 +58,7 @@ async def test_a_pre_stop_hook_runs_once_for_each_run_and_only_the_last_is_remem
     assert (services.cri.exec_sync.await_count, len(terminator._pre_stopped)) == (3, 1)
 
 
+@pytest.mark.slow
 async def test_a_container_with_a_post_start_hook_gets_ready_on_a_full_disk(world, monkeypatch):
     monkeypatch.setattr(PostStartHooks, "_set_mark", Mock(side_effect=OSError(errno.ENOSPC, "No space left")))
     await world.start()
@@ -64,6 +66,7 @@ async def test_a_container_with_a_post_start_hook_gets_ready_on_a_full_disk(worl
     await world.until_ready("web")
 
 
+@pytest.mark.slow
 async def test_a_pod_is_evicted_though_images_cannot_be_removed(world, monkeypatch):
     await world.start()
     await world.create(world.pod_of("web"))

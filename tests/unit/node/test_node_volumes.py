@@ -72,6 +72,7 @@ def read_set(place: Path) -> tuple[bytes, bytes]:
     return found[0], found[1]
 
 
+@pytest.mark.slow
 def test_a_reader_never_sees_half_a_set(tmp_path: Path) -> None:
     """A thread reads both files through ``..data`` while they change together; it must see them equal, always."""
     target = tmp_path / "v"
@@ -327,6 +328,7 @@ def test_links_that_lead_out_are_refused(tmp_path: Path, target: str) -> None:
         open_beneath(tmp_path / "v", "evil")
 
 
+@pytest.mark.slow
 def test_a_link_swapped_in_meanwhile_gains_nothing(tmp_path: Path) -> None:
     """A writer swaps a directory for a link out of the volume, again and again; what is opened is always inside."""
     volume, outside = tmp_path / "v", tmp_path / "outside"
@@ -399,6 +401,7 @@ def test_the_termination_message_has_a_file_of_its_own_for_each_run(tmp_path: Pa
     assert all(Path(place).stat().st_mode & 0o777 == 0o666 for place in places)
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.sampled_from(["a", "b", "c/d", "c/e"]), st.binary(max_size=5), max_size=4).map(dict))
 def test_a_volume_holds_exactly_what_it_was_given(
     tmp_path_factory: pytest.TempPathFactory, files: dict[str, bytes]

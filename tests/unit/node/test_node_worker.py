@@ -11,6 +11,8 @@ from sextant.node.cri import CRIClient, CRIError
 from sextant.node.lifecycle.faults import is_node_fault
 from sextant.testing.fake_cri import CallError
 
+pytestmark = pytest.mark.slow
+
 World = Any
 
 

@@ -23,6 +23,8 @@ from sextant.store.gateway import _PATHS
 from sextant.wire.http.client import HttpClient
 from tests.support.etcd_servers import patience
 
+pytestmark = pytest.mark.slow
+
 SECRET = b"secret"
 LEASE = 7
 

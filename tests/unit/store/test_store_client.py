@@ -94,6 +94,7 @@ async def test_errors_are_the_stores_own(client):
         await client.lease_keep_alive(77)
 
 
+@pytest.mark.slow
 @ignoring_stalls
 async def test_a_dead_endpoint_costs_one_dial(client, server):
     targets = [f"127.0.0.1:{free_port()}", address(server)]
@@ -200,6 +201,7 @@ async def test_a_watch_goes_on_after_the_server_was_away(tmp_path):
         assert seen == [b"0", b"1", b"2", b"3", b"4", b"5"]
 
 
+@pytest.mark.slow
 async def test_a_slow_reader_holds_nobody_up_and_misses_nothing(client):
     slow = await client.watch(WatchRequest(b"big/", b"big0"))
     quick = await client.watch(WatchRequest(b"small"))
@@ -215,6 +217,7 @@ async def test_a_slow_reader_holds_nobody_up_and_misses_nothing(client):
     assert seen == list(range(12))
 
 
+@pytest.mark.slow
 async def test_a_large_transaction_comes_in_fragments_and_whole(client):
     names = [b"big/%d" % number for number in range(5)]
     for name in names:
@@ -225,6 +228,7 @@ async def test_a_large_transaction_comes_in_fragments_and_whole(client):
     assert [(event.kv.key, event.prev_kv.value) for event in batch.events] == [(name, name * 200_000) for name in names]
 
 
+@pytest.mark.slow
 @ignoring_stalls
 async def test_a_lease_is_kept_alive_and_ends_with_its_block(client):
     async with client.lease(ttl=2) as lease:
@@ -308,6 +312,7 @@ def as_user(server, name, password):
     return EtcdClient([address(server)], patience(Credentials(name, password)))
 
 
+@pytest.mark.slow
 async def test_tokens_permissions_and_their_renewal(client, server):
     await client.put(PutRequest(b"a", b"1"))
     await enable_auth(client)
@@ -341,6 +346,7 @@ async def test_tokens_permissions_and_their_renewal(client, server):
     assert (await client.range(RangeRequest(b"a"))).count == 1
 
 
+@pytest.mark.slow
 async def test_users_roles_and_what_they_permit(client):
     for name in ("root", "reader"):
         await client.user_add(name, "secret")

@@ -30,6 +30,7 @@ async def client(target):
         yield client
 
 
+@pytest.mark.slow
 async def test_keys_by_name(client):
     assert await client.get(b"a") is None
     assert await client.create(b"a", b"1")
@@ -64,6 +65,7 @@ async def test_text_where_bytes_are_wanted_is_named(client):
         await client.put(b"a", "1")
 
 
+@pytest.mark.slow
 async def test_ten_tasks_count_to_fifty(client):
     async def add():
         while True:
@@ -117,6 +119,7 @@ async def test_a_mirror_that_was_passed_by_compaction_reads_anew(client):
         assert [change.kv.value for change in await anext(config)] == [b"1"]
 
 
+@pytest.mark.slow
 async def test_a_lock_brings_its_lease_and_tasks_exclude_each_other_under_one(client):
     inside = 0
 
@@ -136,6 +139,7 @@ async def test_a_lock_brings_its_lease_and_tasks_exclude_each_other_under_one(cl
     assert await client.leases() == []
 
 
+@pytest.mark.slow
 async def test_a_leadership_that_is_lost_cancels_its_block(client):
     ended = []
 

@@ -80,6 +80,7 @@ async def defragment(store):
     await store.defragment()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "work", [pytest.param(load, id="13766"), pytest.param(defragment, id="14685"), pytest.param(compact, id="17780")]
 )
@@ -104,6 +105,7 @@ async def test_a_crash_moves_the_revision_neither_back_nor_on(tmp_path, work):
             assert (await store.put(PutRequest(b"b"))).revision == found + 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["ours", pytest.param("etcd", marks=needs_etcd)])
 @pytest.mark.long(but_every=2)
 async def test_15220_progress_is_never_ahead_of_events(tmp_path, kind):
@@ -272,6 +274,7 @@ async def test_what_a_watch_missed_comes_with_the_stores_revision(tmp_path):
     assert {reply["header"]["revision"] for reply in told} == {6}
 
 
+@pytest.mark.slow
 async def test_14571_a_restored_store_knows_its_users(tmp_path):
     permission = {"permType": 0, "key": b"a"}
     async with connected(tmp_path / "store") as client:

@@ -236,6 +236,7 @@ async def test_an_observer_hears_of_every_leader(call):
     await stream.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["/v3/maintenance/snapshot", "/v3/election/observe"])
 async def test_streams_refuse_with_a_status(call, path):
     await call.ok("/v3/auth/user/add", {"name": "root", "password": "r"})
@@ -413,6 +414,7 @@ async def test_a_port_in_use_leaves_nothing_locked(tmp_path):
             pass
 
 
+@pytest.mark.slow
 def test_the_store_brings_no_other_system_with_it():
     program = "import sys, sextant.store.factory; print([m for m in sys.modules if m.startswith('sextant.')])"
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
@@ -435,6 +437,7 @@ async def test_the_only_member_may_be_made_leader(call):
     assert (status, reply["message"]) == (400, "etcdserver: bad leader transferee")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["grpc", "json"])
 async def test_a_raised_limit_on_requests_holds(tmp_path, protocol):
     limits = RequestLimits(max_request_bytes=4 << 20)

@@ -53,6 +53,7 @@ async def ask(socket, document):
     return orjson.loads(await socket.receive())
 
 
+@pytest.mark.slow
 async def test_watches_come_and_go_on_a_websocket(client, store):
     socket = await client.websocket("/v3/watch")
     assert (await ask(socket, WATCH))["result"]["created"]
@@ -75,6 +76,7 @@ async def test_a_bad_message_is_told_and_ends_the_stream(client):
     await socket.close()
 
 
+@pytest.mark.slow
 async def test_a_websocket_needs_a_token_and_an_allowed_origin(client):
     await post(client, "/v3/auth/user/add", name="root", password="secret")
     await post(client, "/v3/auth/user/grant", user="root", role="root")

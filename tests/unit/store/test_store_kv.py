@@ -170,6 +170,7 @@ async def test_future_and_compacted_revisions(store):
     assert (await store.range(RangeRequest(b"x"))).kvs == []
 
 
+@pytest.mark.slow
 async def test_compaction_frees_the_rows_nobody_can_read(open_store, tmp_path, monkeypatch):
     monkeypatch.setattr(wal, "SEGMENT_BYTES", 10_000)
 
@@ -244,6 +245,7 @@ edges = st.sampled_from([b"a", b"b", b"c", b"d", b"e"])
 spans = st.tuples(edges, edges | st.sampled_from([b"", b"\0"]))
 
 
+@pytest.mark.slow
 @given(st.lists(spans, max_size=5), spans)
 def test_a_union_of_ranges_holds_what_any_of_them_holds(ranges, asked):
     keys = [key + rest for key in (b"a", b"b", b"c", b"d", b"e", b"f") for rest in (b"", b"\0", b"x")]

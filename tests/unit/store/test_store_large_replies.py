@@ -113,6 +113,7 @@ async def test_keys_that_are_attached_during_the_check_of_a_lease_are_checked_to
     assert len(check.unchecked_keys(LEASE)) == KEYS + 2
 
 
+@pytest.mark.slow
 async def test_large_replies_arrive_whole(tmp_path):
     server = create_server(StoreServerConfig(directory=tmp_path / "store", listen=("http://127.0.0.1:0",)), {})
     async with running({"store": server}):
@@ -157,6 +158,7 @@ ALL, LAST = RangeRequest(b"k", b"l"), RangeRequest(b"k2099")
 UNCHANGED = Compare(key=b"k", range_end=b"l", target=CompareTarget.VERSION, result=CompareResult.EQUAL, operand=1)
 
 
+@pytest.mark.slow
 async def test_sorting_in_slices_gives_the_order_of_sorting_at_once(engine, at_checkpoints):
     await engine.put(PutRequest(b"k0007", b"w"))
     for target, order, limit in itertools.product(SortTarget, SortOrder, (0, 2050)):
@@ -173,6 +175,7 @@ async def test_the_keys_of_a_lease_are_those_of_one_moment(engine, at_checkpoint
     assert (await engine.lease_time_to_live(LEASE, keys=True)).keys == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_compacted", [False, True])
 async def test_a_long_transaction_reads_one_revision_while_others_write(engine, at_checkpoints, is_compacted):
     expected = [await engine.range(ALL), await engine.range(LAST)]

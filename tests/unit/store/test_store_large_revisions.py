@@ -33,6 +33,8 @@ from tests.support.etcd_servers import patience
 from tests.support.releases import extract
 from tests.support.waits import until
 
+pytestmark = pytest.mark.slow
+
 KEYS = [b"j/%04d" % number for number in range(4200)]
 JOBS = (b"j/", b"j0")
 DELETE = DeleteRangeRequest(*JOBS)

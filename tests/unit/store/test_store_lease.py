@@ -80,6 +80,7 @@ async def test_revoke_deletes_the_keys_in_one_revision(store):
             await call
 
 
+@pytest.mark.slow
 async def test_thousands_of_keys_of_a_lease_go_in_one_revision(open_store):
     async with open_store() as store:
         await store.lease_grant(60, 7)

@@ -53,6 +53,7 @@ async def fill(store, count=200, size=2000):
         await store.put(PutRequest(b"k%04d" % number, b"x" * size))
 
 
+@pytest.mark.slow
 async def test_quota_raises_an_alarm_that_stays_until_cleared(open_store):
     options = EngineOptions(quota_bytes=400_000)
     async with open_store(options=options) as store:
@@ -75,6 +76,7 @@ async def test_quota_raises_an_alarm_that_stays_until_cleared(open_store):
         await store.put(PutRequest(b"a"))
 
 
+@pytest.mark.slow
 async def test_defragment_gives_space_back_and_keeps_everything(open_store):
     async with open_store() as store:
         await fill(store, 500)
@@ -127,6 +129,7 @@ async def test_snapshot_is_a_whole_store_of_one_moment(open_store, tmp_path):
     assert list((tmp_path / "other").iterdir()) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("compacted", [1, 2, 5, 51])
 async def test_a_snapshot_of_a_compacted_store_is_restored(open_store, tmp_path, compacted):
     async with open_store() as store:
@@ -183,6 +186,7 @@ def test_crc32c_of_the_standard():
     assert checksum(bytes(32)) == 0x8A9136AA
 
 
+@pytest.mark.slow
 @given(st.integers(0, 9000), st.integers(0, 9000), st.randoms(use_true_random=False))
 def test_crc32c_of_parts_is_that_of_the_whole(size, cut, rng):
     data = rng.randbytes(size)
@@ -403,6 +407,7 @@ def restore_and_kill(snapshot, place):
         process.kill()
 
 
+@pytest.mark.slow
 async def test_a_restore_that_is_killed_leaves_no_store_that_gives_revisions_again(open_store, tmp_path):
     async with open_store() as store:
         revision = (await store.put(PutRequest(b"a", b"1"))).revision

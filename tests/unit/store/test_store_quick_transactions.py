@@ -9,6 +9,8 @@ from sextant.store.etcd_proto.decode import decode_txn
 from sextant.store.etcd_proto.messages import SCHEMA
 from sextant.wire.proto.codec import ProtoError
 
+pytestmark = pytest.mark.slow
+
 TXN = SCHEMA["TxnRequest"]
 puts = st.fixed_dictionaries({"key": st.binary(min_size=1, max_size=200), "value": st.binary(max_size=300)})
 ranges = st.fixed_dictionaries({"key": st.binary(min_size=1, max_size=9)})

@@ -177,6 +177,7 @@ def fill(log, *sizes):
     log.put(b"last")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", [lambda at, byte: byte ^ 1 << at % 8, lambda _, byte: 0 if byte else 0xFF])
 @pytest.mark.parametrize("has_newer_file", [False, True])
 def test_a_changed_byte_is_noticed_or_does_not_matter(log, change, has_newer_file):

@@ -50,6 +50,7 @@ def test_a_store_a_snapshot_and_what_may_not_be_written(tmp_path, log):
     assert {path: (path.read_bytes(), path.stat().st_mtime_ns) for path in (tmp_path / "store").iterdir()} == before
 
 
+@pytest.mark.slow
 def test_a_running_store_is_seen_as_it_was_at_one_moment(tmp_path, small_files, log):
     acknowledged = 2
     write(log, [2])

@@ -66,6 +66,7 @@ async def test_a_request_from_before_a_change_of_permissions(store):
     assert (await store.range(RangeRequest(b"k"))).kvs[0].version == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("deletion", [{"delete_range": {"key": b"0", "range_end": b"\0"}}, {"lease_revoke": {"ID": 7}}])
 async def test_thousands_of_keys_go_in_one_revision(store, deletion):
     puts = [{"request_put": {"key": b"%d" % number, "lease": 7}} for number in range(4097)]

@@ -4,6 +4,8 @@ import asyncio
 import shutil
 from contextlib import suppress
 
+import pytest
+
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.store import nospace
@@ -12,6 +14,8 @@ from sextant.store.engine import Alarm, PutRequest
 from sextant.store.errors import LogFailedError, RefusedError
 from sextant.store.local import local_engine
 from sextant.testing.faulty_disk import Fault, FaultKind, FaultyDisk
+
+pytestmark = pytest.mark.slow
 
 
 async def test_writes_are_taken_again(tmp_path, monkeypatch):

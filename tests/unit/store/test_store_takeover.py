@@ -143,6 +143,7 @@ for step in itertools.count(1):
 """
 
 
+@pytest.mark.slow
 def test_a_crash_at_any_moment_leaves_a_whole_store(tmp_path):
     make_older(tmp_path / "older")
     script = [sys.executable, "-c", CRASHING, tmp_path / "older", tmp_path / "store"]

@@ -63,6 +63,7 @@ def test_a_page_of_an_old_revision_does_not_read_the_keys_after_it():
     assert len(steps) < 1000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_pages_of_an_old_revision_are_what_they_were_at_that_time(seed):
     rng, state, answers = random.Random(seed), mvcc.State(mvcc.HistoryLimits(max_events=60)), {}

@@ -6,6 +6,8 @@ from sextant.client.resources import PODS
 from tests.support.wasmmodules import ENDLESS, GREEDY, call, data, made_by_others
 from tests.unit.scheduler.clusters import bound, pod, refusal, scheduling
 
+pytestmark = pytest.mark.slow
+
 LETTER = f"(drop {call('name', 64, 64)}) (i32.load8_u (i32.const 64))"
 """The first letter of the node's name."""
 

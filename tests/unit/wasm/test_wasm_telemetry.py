@@ -43,6 +43,7 @@ async def test_a_batch_is_kept_replaced_or_dropped(tmp_path, body, counts):
     assert [one.item_count for one in stage.next.payloads] == counts
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "fault", [ENDLESS, GREEDY, call("result", 0, 9), f"{call('reason', 0, 9)} (return (i32.const 1))"]
 )

@@ -41,6 +41,7 @@ def test_packed_messages_must_be_whole_and_alone(encoding):
         coding.decompress(packed, len(PLAIN) - 1)
 
 
+@pytest.mark.slow
 def test_bombs_are_not_inflated():
     """A bomb that says its size, one that does not, and one that lies."""
     zeros = b"\0" * 50_000_000
@@ -63,6 +64,7 @@ def test_a_host_has_one_count_whatever_address_it_takes():
     assert _counted_address(("fe80::1%eth0", 1, 0, 2)) == "fe80::"
 
 
+@pytest.mark.slow
 async def test_deadlines_far_away_leave_nothing_behind():
     clock = SystemClock()
     deadlines = Deadlines(asyncio.get_running_loop(), clock)
@@ -76,6 +78,7 @@ async def test_deadlines_far_away_leave_nothing_behind():
     await until(lambda: fired == ["near"])
 
 
+@pytest.mark.slow
 def test_nothing_large_is_remembered_of_a_request():
     fields = [(b":method", b"GET"), (b":scheme", b"http"), (b":path", b""), (b"x", b"y" * 20_000)]
     tracemalloc.start()
@@ -158,6 +161,7 @@ class GrpcAttacker:
                     return line
 
 
+@pytest.mark.slow
 async def test_empty_messages_that_nobody_reads_hold_their_sender_back():
     calls = []
 

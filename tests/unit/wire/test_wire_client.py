@@ -314,6 +314,7 @@ async def test_close_ends_open_streams():
             await reading
 
 
+@pytest.mark.slow
 async def test_cancelled_requests_leave_the_pool_whole():
     async def handler(request):
         await SystemClock().sleep(0.01)

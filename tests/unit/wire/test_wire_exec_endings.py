@@ -230,6 +230,7 @@ async def read_streams(raw, count):
     return streams
 
 
+@pytest.mark.slow
 @HOPS
 @pytest.mark.parametrize("first", ["input", "command"])
 async def test_either_order_over_spdy(hops, hop, first):

@@ -155,6 +155,7 @@ async def test_unary(channel, server, size):
     await no_streams_left(server)
 
 
+@pytest.mark.slow
 async def test_many_unary_calls_share_a_connection(channel, server):
     replies = await asyncio.gather(*(channel.unary("/t.T/Echo", b"%d" % n) for n in range(500)))
     assert replies == [b"%d" % n for n in range(500)]
@@ -367,6 +368,7 @@ async def test_waiting_for_a_server(application, tmp_path):
             await channel.close()
 
 
+@pytest.mark.slow
 async def test_a_slow_reader_holds_the_writer_back(application, server, channel):
     sent = []
 

@@ -9,6 +9,7 @@ from sextant.wire.grpc.framing import GrpcError, MessageReader, Status, frame, f
 from sextant.wire.http.h2.fields import check_field
 
 
+@pytest.mark.slow
 @given(st.lists(st.binary(max_size=40), max_size=8), st.lists(st.integers(0, 400), max_size=5))
 def test_messages_survive_any_cut(messages, places):
     data = b"".join(frame(message) for message in messages)
@@ -76,6 +77,7 @@ def test_the_longest_timeouts():
     assert framing.format_timeout(1e15) == b"99999999H"
 
 
+@pytest.mark.slow
 @given(st.text())
 def test_status_texts_are_printable_on_the_way(text):
     quoted = framing.quote_message(text)

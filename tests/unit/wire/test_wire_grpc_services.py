@@ -75,6 +75,7 @@ async def test_health_is_watched(served):
         assert await call.receive() == field(1, Serving.SERVING)
 
 
+@pytest.mark.slow
 async def test_calls_leave_nothing_to_the_garbage_collector(served):
     channel, _ = served
     await channel.unary("/t.S/M", b"")
@@ -134,6 +135,7 @@ async def test_the_reference_clients_agree(served):
         call.cancel()
 
 
+@pytest.mark.slow
 @given(st.lists(st.binary(max_size=300), max_size=10), st.integers(0, 2**32))
 def test_messages_are_found_however_they_are_cut(messages, seed):
     data = b"".join(frame(message) for message in messages)
@@ -179,6 +181,7 @@ def test_timeouts():
         assert framing.parse_timeout(text) == pytest.approx(max(seconds, 1e-6), rel=0.02)
 
 
+@pytest.mark.slow
 @given(st.text(max_size=60))
 def test_status_messages(text):
     try:
@@ -210,6 +213,7 @@ def test_broken_protobuf(data):
         list(fields(data))
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.integers(1, 5000), st.integers(0, 2**63) | st.binary(max_size=200)), max_size=10))
 def test_protobuf_fields(pairs):
     assert list(fields(b"".join(field(number, value) for number, value in pairs))) == pairs

@@ -213,6 +213,7 @@ bodies = st.one_of(
 streams = st.lists(bodies.map(lambda body: POST + body), min_size=1, max_size=4).map(b"".join)
 
 
+@pytest.mark.slow
 @given(streams, st.lists(st.integers(0, 2000), max_size=12))
 def test_events_do_not_depend_on_cuts(data, places):
     whole = events_of(RequestParser(LIMITS), [data])
@@ -220,6 +221,7 @@ def test_events_do_not_depend_on_cuts(data, places):
     assert whole[-1] is END
 
 
+@pytest.mark.slow
 @given(streams, st.integers(0, 2000), st.binary(min_size=1, max_size=3), st.lists(st.integers(0, 2000), max_size=6))
 def test_damaged_input_gives_events_or_a_protocol_error_only(data, place, damage, places):
     place %= len(data)
@@ -229,6 +231,7 @@ def test_damaged_input_gives_events_or_a_protocol_error_only(data, place, damage
     assert parts == whole
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=200))
 def test_garbage_never_raises_anything_else(data):
     events_of(RequestParser(LIMITS), [data])
@@ -249,6 +252,7 @@ class Oracle:
         self.ended = True
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.binary(min_size=1, max_size=20), max_size=4).map(lambda chunks: b"".join(map(frame, chunks))),
     st.sampled_from(
@@ -380,6 +384,7 @@ def test_replies_that_leave_the_connection_open(data, expected):
     assert parser.next_event().keep_alive is expected
 
 
+@pytest.mark.slow
 def test_many_small_chunks_are_linear():
     body = ChunkedBody()
     data = b"1\r\nx\r\n" * 50_000 + b"0\r\n\r\n"

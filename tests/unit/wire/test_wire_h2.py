@@ -309,6 +309,7 @@ def test_abuse_is_bounded():
     assert abused(opened(OPEN), "> PING | 12345678", 100, limits.busy_ping_seconds) == (100, "")
 
 
+@pytest.mark.slow
 def test_window_drips_are_bounded_while_something_waits():
     waiting = [OPEN, "= headers 1 | :status=200", "= data 1 | 100000 bytes"]
     assert abused(opened(*waiting, "> WINDOW_UPDATE | 100000"), "> WINDOW_UPDATE 1 | 1", 2000) == (1000, "idle_frames")
@@ -316,6 +317,7 @@ def test_window_drips_are_bounded_while_something_waits():
     assert abused(opened(*waiting, "> WINDOW_UPDATE 1 | 100000"), "> WINDOW_UPDATE | 1", 2000, 0.02) == (2000, "")
 
 
+@pytest.mark.slow
 def test_frames_that_need_no_answer_are_bounded_too():
     ended = [OPEN, "> RST_STREAM 1 | CANCEL"]
     refused = [OPEN, "= reset 1 CANCEL"]
@@ -333,6 +335,7 @@ def test_frames_that_need_no_answer_are_bounded_too():
         assert (990 < count < 1050, why) == (True, "idle_frames"), line
 
 
+@pytest.mark.slow
 def test_a_reader_that_gives_room_back_in_small_pieces_is_honest():
     player = opened("> SETTINGS | INITIAL_WINDOW_SIZE=10000000", "> WINDOW_UPDATE | 10000000", OPEN)
     player.play("= headers 1 | :status=200")
@@ -368,6 +371,7 @@ def test_small_pieces_that_wait_cost_what_they_say():
     assert len(pieces) == 6
 
 
+@pytest.mark.slow
 def test_idle_frames_are_forgiven_where_there_is_progress():
     player = opened()
     for number in range(1, 4001, 2):
@@ -397,6 +401,7 @@ def test_rapid_resets_are_bounded():
     assert any("rapid_reset" in line for line in after)
 
 
+@pytest.mark.slow
 def test_resets_of_old_or_answered_streams_are_free():
     player = opened()
     for number in range(1, 2001, 2):

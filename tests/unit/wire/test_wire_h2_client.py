@@ -243,6 +243,7 @@ async def test_a_server_that_speaks_no_http2():
     server.close()
 
 
+@pytest.mark.slow
 async def test_alpn_decides_where_it_may(authority):
     async def handler(request):
         return Response(200, [], b"hello")

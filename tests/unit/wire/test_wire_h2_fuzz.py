@@ -17,6 +17,8 @@ from sextant.wire.limits import H2Limits
 from tests.support.effort import scaled
 from tests.support.h2_text import describe
 
+pytestmark = pytest.mark.slow
+
 EXAMPLES = scaled(1000)
 SEEDS = settings(max_examples=EXAMPLES, deadline=None, suppress_health_check=list(HealthCheck), database=None)
 FUZZ = settings(SEEDS, max_examples=max(EXAMPLES // 100, 200))

@@ -195,11 +195,13 @@ def test_what_is_encoded_is_decoded(lists, huffman, index_all, rng: random.Rando
         assert decoder.decode(encode_plain(fields)) == fields
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=300))
 def test_huffman_is_reversible(data):
     assert huffman_decode(huffman_encode(data)) == data
 
 
+@pytest.mark.slow
 @given(st.lists(LISTS, max_size=8), st.booleans())
 def test_the_hpack_package_agrees(lists, huffman):
     oracle = pytest.importorskip("hpack", reason="the hpack package is not installed")
@@ -213,6 +215,7 @@ def test_the_hpack_package_agrees(lists, huffman):
         ] == fields
 
 
+@pytest.mark.slow
 @given(st.lists(st.binary(max_size=60), max_size=4))
 def test_random_blocks_get_the_verdict_of_the_hpack_package(blocks):
     oracle = pytest.importorskip("hpack", reason="the hpack package is not installed")

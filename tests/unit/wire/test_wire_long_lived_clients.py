@@ -14,6 +14,8 @@ from sextant.wire.http.messages import Response
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.tls import ClientTLS
 
+pytestmark = pytest.mark.slow
+
 LARGE = bytes(5 << 18)
 
 

@@ -296,6 +296,7 @@ async def test_websocket_closed_by_the_server(transport: Transport) -> None:
     await socket.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["/", "/broken"])
 async def test_refused_upgrades(transport: Transport, path: str, caplog: pytest.LogCaptureFixture) -> None:
     with pytest.raises(UpgradeRefusedError) as caught:

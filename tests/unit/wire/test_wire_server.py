@@ -199,6 +199,7 @@ async def test_a_large_upload_that_is_refused_can_read_why():
         assert await wire.rest() == b""
 
 
+@pytest.mark.slow
 async def test_a_reader_that_stops_in_the_body_stops_the_upload():
     release = asyncio.Event()
 
@@ -281,6 +282,7 @@ async def test_slow_head_is_408_and_disturbs_nobody():
         assert server.stats.timeouts >= 2
 
 
+@pytest.mark.slow
 async def test_idle_connections_end():
     clock = VirtualClock()
     async with serving(hello, Limits(idle_seconds=100), clock) as server, await dial(server) as wire:
@@ -314,6 +316,7 @@ async def test_a_body_at_a_fair_rate_has_all_the_time_it_needs():
         assert (await wire.reply())[::2] == (200, b"40960")
 
 
+@pytest.mark.slow
 async def test_a_handler_that_is_slow_to_read_does_not_time_its_peer_out():
     clock = VirtualClock()
     release = asyncio.Event()

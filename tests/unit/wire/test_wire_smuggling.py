@@ -205,6 +205,7 @@ def _damage(data: bytes, rng: random.Random) -> bytes:
     return bytes(damaged)
 
 
+@pytest.mark.slow
 @SEEDS
 @given(st.integers(0, 2**64))
 @example(0)

@@ -70,6 +70,7 @@ def test_the_dictionary_is_the_standard_one() -> None:
     assert (len(DICTIONARY), digest) == (1423, "51d27341373f923f3cd88e1eb7162aeaa3723d7585ff2399201dc06498407f02")
 
 
+@pytest.mark.slow
 @given(st.lists(st.integers(1, 40), max_size=60))
 def test_a_conversation_cut_anywhere(cuts: list[int]) -> None:
     server, raw, events = SpdyServer(), conversation(), []
@@ -114,6 +115,7 @@ def test_a_header_bomb_is_refused() -> None:
         SpdyServer().receive(Client().open(1, {"x": "a" * 200_000}))
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=200))
 def test_garbage_never_crashes(raw: bytes) -> None:
     try:

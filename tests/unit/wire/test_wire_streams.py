@@ -77,6 +77,7 @@ async def read_until(stream, end: bytes) -> bytes:
     return data
 
 
+@pytest.mark.slow
 @pytest.mark.long(but_every=2)
 async def test_a_thousand_readers_get_every_shared_chunk_in_order():
     count = min(1000, (raise_open_files(4096) - 200) // 2)
@@ -117,6 +118,7 @@ async def test_writes_of_one_turn_leave_in_one_segment():
         writer.transport.abort()
 
 
+@pytest.mark.slow
 async def test_a_reader_that_stops_is_aborted_and_others_are_not_disturbed():
     topic = Topic()
     async with Serving(topic, Limits(stream_pending_bytes=1_000_000)) as server:
@@ -207,6 +209,7 @@ async def test_a_peer_without_progress_is_aborted():
         sock.close()
 
 
+@pytest.mark.slow
 @pytest.mark.long(but_every=2)
 async def test_a_quiet_stream_is_not_a_stalled_one():
     clock = VirtualClock()

@@ -60,6 +60,7 @@ async def ask(server, tls: ClientTLS, host="127.0.0.1"):
         await client.close()
 
 
+@pytest.mark.slow
 async def test_client_certificate_is_asked_for_and_not_required(authority):
     async with Serving(authority.server_tls()) as server:
         assert (await ask(server, authority.client_tls())).body == b"nobody"
@@ -98,6 +99,7 @@ async def test_foreign_client_certificate_is_refused_and_disturbs_nobody(authori
         await until(lambda: server.stats.handshake_failures == 1)
 
 
+@pytest.mark.slow
 async def test_client_checks_the_server(authority, tmp_path):
     stranger = type(authority)(tmp_path, "stranger")
     async with Serving(authority.server_tls()) as server:
@@ -126,6 +128,7 @@ async def test_garbage_instead_of_a_handshake(authority, data):
         assert server.stats.requests == 1
 
 
+@pytest.mark.slow
 @ignoring_stalls
 async def test_slow_handshakes_end_and_hold_their_place_until_then(authority):
     limits = Limits(handshake_seconds=1.5, connections=2)
@@ -159,6 +162,7 @@ async def test_stop_with_a_handshake_under_way(authority):
         writer.close()
 
 
+@pytest.mark.slow
 async def test_certificates_are_reloaded_without_dropping_connections(authority, caplog):
     authority.write_server("moving", "before")
     tls = authority.server_tls("moving")
@@ -206,6 +210,7 @@ def test_key_material_leaves_no_file_behind(authority, tmp_path, monkeypatch):
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.slow
 async def test_both_sides_know_each_other_by_spiffe_ids(authority, tmp_path):
     here, there, other = (f"spiffe://example.org/{name}" for name in ("client", "server", "other"))
     pair = authority.issue("workload", names=(x509.UniformResourceIdentifier(there),))

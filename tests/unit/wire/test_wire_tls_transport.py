@@ -20,6 +20,8 @@ from sextant.wire.selfsigned import self_signed
 from sextant.wire.tls import ClientTLS, ServerTLS
 from tests.support.waits import until
 
+pytestmark = pytest.mark.slow
+
 BODY = random.Random(1).randbytes(12 << 20)
 
 

@@ -141,6 +141,7 @@ async def test_many_handlers_begin_and_end_over_several_turns(end):
         writer.transport.abort()
 
 
+@pytest.mark.slow
 async def test_a_server_stops_when_all_lost_streams_are_told():
     async with serving() as (server, turns):
         _, writer = await asyncio.open_connection(*server.addresses[0])
@@ -153,6 +154,7 @@ async def test_a_server_stops_when_all_lost_streams_are_told():
         assert len(turns.cancelled) == len(STREAMS)
 
 
+@pytest.mark.slow
 async def test_reading_goes_on_after_a_large_read():
     async with serving() as (server, turns):
         reader, writer = await asyncio.open_connection(*server.addresses[0])

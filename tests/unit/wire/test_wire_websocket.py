@@ -187,6 +187,7 @@ def test_handshake_of_the_specification():
         check_request("POST", Headers(fields))
 
 
+@pytest.mark.slow
 @given(st.lists(st.one_of(st.binary(max_size=300), st.text(max_size=300)), max_size=6), st.integers(1, 50))
 def test_messages_survive_any_cut(messages, size):
     client = WebSocketCore(is_client=True, message_limit=10_000)
@@ -202,6 +203,7 @@ def test_messages_survive_any_cut(messages, size):
     assert server.is_closed
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=100))
 def test_garbage_is_a_close_at_worst(data):
     server = WebSocketCore(is_client=False, message_limit=1000)
@@ -237,6 +239,7 @@ def test_a_core_after_its_end():
     assert (there.ping(), there.pong(), there.close(1000, ""), there.receive(b"x")) == (b"", b"", b"", ([], b""))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("opcode", "expected"), [(TEXT, "ab" * 10_000), (BINARY, b"ab" * 10_000)])
 @pytest.mark.long(but_every=2)
 def test_a_message_in_very_many_fragments(opcode, expected):

@@ -78,6 +78,7 @@ def stores(tmp_path):
     opened.output.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 def test_the_syntax_means_the_same_for_all_kinds(stores, kind):
     stores.add(kind, ITEMS)
@@ -146,6 +147,7 @@ def test_where_the_value_of_a_pair_in_the_text_ends(stores, kind):
     assert {query: stores.numbers(kind, query=query) for query in expected} == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("value", ["ü" * 4000, "a(b [c+ $"], ids=["long", "punctuation"])
 def test_any_value_of_a_pair_in_the_text_is_found(stores, value):
     stores.add("logs", [(f"user={value}", {}, 0)])
@@ -242,6 +244,7 @@ def test_a_line_that_had_a_matching_ones_id_is_not_returned(stores, monkeypatch)
     assert stores.numbers("lines", query="cart") == [1, 3]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_blocks")
 def test_regular_expressions_are_tested_in_bulk(stores, monkeypatch):
     texts = ["a b"] * 100
@@ -302,6 +305,7 @@ def random_query(chance, depth):
     return f"({left} OR {right})", lambda *line: first(*line) or second(*line)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_blocks")
 def test_random_queries_select_and_count_what_python_does(stores, monkeypatch):
     def text():
@@ -338,6 +342,7 @@ def test_a_path_is_found_under_each_of_its_names(stores, kind):
         assert stores.numbers(kind, query=query) == [1, 2, 3, 4]
 
 
+@pytest.mark.slow
 def test_a_search_that_takes_too_long_is_stopped(stores, monkeypatch):
     stores.add("lines", ITEMS * 500)
     monkeypatch.setattr(store, "MAX_READ_SECONDS", 0)
@@ -345,6 +350,7 @@ def test_a_search_that_takes_too_long_is_stopped(stores, monkeypatch):
         stores.numbers("lines", query="absent")
 
 
+@pytest.mark.slow
 def test_random_expressions_select_what_set_algebra_does(stores):
     chance, words = random.Random(1), ["ab", "OR", "x(", '"q', "\\z", "%y", "*k", "-é"]
     texts = [" ".join(chance.sample(words, chance.randrange(1, 6))) for _ in range(40)]
@@ -369,6 +375,7 @@ def test_random_expressions_select_what_set_algebra_does(stores):
         assert stores.numbers("lines", query=query) == sorted(numbers), query
 
 
+@pytest.mark.slow
 def test_any_text_gives_an_answer_or_a_message(stores):
     chance = random.Random(2)
     pieces = [
@@ -420,6 +427,7 @@ def test_similar_lines_form_a_group_whose_query_finds_them(stores):
     assert [len(stores.numbers("lines", query=group["query"])) for group in groups] == [5, 3, 2, 1]
 
 
+@pytest.mark.slow
 def test_a_noisy_pod_evicts_only_its_own_oldest_lines(stores):
     for pod in ("db-1", "web-2"):
         stores.add("lines", ITEMS * 10, pod)
@@ -431,6 +439,7 @@ def test_a_noisy_pod_evicts_only_its_own_oldest_lines(stores):
     assert stores.ask(log_queries.streams) == {"streams": []}
 
 
+@pytest.mark.slow
 def test_on_a_low_disk_output_neither_grows_nor_dwindles(stores, monkeypatch):
     line = ("x" * 900, {}, 0)
     stores.add("lines", [line] * 2000)

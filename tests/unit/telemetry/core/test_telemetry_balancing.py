@@ -10,6 +10,8 @@ from sextant.testing.ports import free_port
 from sextant.testing.telemetry import spans
 from tests.support.collectors import eventually
 
+pytestmark = pytest.mark.slow
+
 BACKEND = """
 receivers: {otlp: {protocols: {grpc: {endpoint: "%s:%d"}}}}
 exporters: {sink: }

@@ -8,6 +8,8 @@ from sextant.distribution import BUILTIN_FACTORIES
 from sextant.foundation.registry import Registry
 from sextant.testing.telemetry_conformance import Case, cases
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("case", cases(Registry(BUILTIN_FACTORIES)), ids=str)
 async def test_a_component_does_what_all_must_do(case: Case, tmp_path: Path) -> None:

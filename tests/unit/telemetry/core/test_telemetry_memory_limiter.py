@@ -90,6 +90,7 @@ def test_limits_without_sense_are_refused(keys: dict[str, float], problem: str) 
         MemoryLimiterConfig(**keys)
 
 
+@pytest.mark.slow
 def test_memory_in_use_falls_when_it_is_given_back() -> None:
     held = [bytes(1000) for _ in range(100_000)]
     full = used_bytes()

@@ -16,6 +16,8 @@ from sextant.telemetry.ottl.values import Map, Slice, get_value, raw, set_value
 from sextant.telemetry.wireplan.compiler import UnplannedError
 from tests.support.ottl_engines import evaluate, matches, parser, results_of
 
+pytestmark = pytest.mark.slow
+
 ENVIRONMENT = Environment(now=lambda: 0, random=bytes)
 WORDS = [
     *("set", "Concat", "IsMatch", "attributes", "body", "log", "where", "and", "or", "not", "nil", "true", "x", "_"),

@@ -50,6 +50,7 @@ METADATA = (
 )
 
 
+@pytest.mark.slow
 async def test_pods_are_found_by_address_and_by_attributes() -> None:
     async with Cluster(
         ClusterOptions(listen=True, controllers=("serviceaccount-controller",), scheduler=False)

@@ -25,6 +25,8 @@ from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.testing.telemetry import Sink
 from sextant.testing.telemetry_data import payload, processor, resources
 
+pytestmark = pytest.mark.slow
+
 SETTINGS = ClusterSettings(pod_cidr="172.20.0.0/16")
 RED, BLUE, AGENT, STRANGER = (f"172.20.0.{number}" for number in (5, 6, 7, 8))
 CLAIMS = {"k8s.namespace.name": "blue", "k8s.pod.name": "shop", "k8s.statefulset.name": "db", "k8s_pod_name": "shop"}

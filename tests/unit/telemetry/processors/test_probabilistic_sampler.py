@@ -58,6 +58,7 @@ async def test_trace_states(config: str, trace_id: str, before: str, after: str 
     assert [span["trace_state"] for span in found] == ([] if after is None else [after])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["hash_seed", "equalizing", "proportional"])
 async def test_a_greater_share_keeps_what_a_smaller_one_does(mode: str) -> None:
     choose = random.Random(3)

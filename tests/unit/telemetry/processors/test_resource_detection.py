@@ -117,6 +117,7 @@ async def test_servers_are_only_asked_where_the_configuration_says() -> None:
         assert caught.group_contains(DetectionFailedError, match="answered 404")
 
 
+@pytest.mark.slow
 async def test_a_node_of_a_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
     async with Cluster(ClusterOptions(listen=True)) as cluster:
         client = cluster.client()

@@ -68,6 +68,7 @@ async def test_malformed_input_closes_the_connection_after_the_events_before_it(
     assert "Failed to parse an event" in caplog.text
 
 
+@pytest.mark.slow
 def test_limits(monkeypatch):
     monkeypatch.setattr(protocol, "MAX_CONTAINERS", 1000)
     with pytest.raises(ValueError, match="larger than"):
@@ -84,6 +85,7 @@ def test_limits(monkeypatch):
     assert log_records(deep.entries).ByteSize()
 
 
+@pytest.mark.slow
 def test_the_stream_may_be_cut_anywhere_and_damage_raises_only_value_errors():
     rng, stream = random.Random(1), b"".join(EVENTS.values())
     for _ in range(scaled(300)):

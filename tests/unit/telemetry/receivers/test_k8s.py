@@ -24,6 +24,8 @@ from sextant.wire.http.messages import Request, Response
 from sextant.wire.http.server import HttpServer, TCPListener
 from tests.support.collectors import eventually
 
+pytestmark = pytest.mark.slow
+
 POD: dict[str, Any] = {
     "apiVersion": "v1",
     "kind": "Pod",
