@@ -49,6 +49,7 @@ def test_an_image_needs_containers_and_a_file():
 
 
 def test_a_missing_program_is_named(monkeypatch):
+    monkeypatch.setattr(cluster, "missing_privileges", list)
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(cluster, "find_program", lambda name: "" if name == "nft" else name)
     with pytest.raises(CommandError, match="apt-get install nftables"):

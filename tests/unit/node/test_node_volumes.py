@@ -486,6 +486,7 @@ async def test_a_failing_volume_does_not_keep_later_ones_from_being_refreshed(tm
     assert (tmp_path / "pods/u1/volumes/kubernetes.io~configmap/present/key").read_text() == "new"
 
 
+@pytest.mark.root
 def test_a_sub_path_shows_the_files_of_a_directory_that_holds_a_mount_point(tmp_path: Path) -> None:
     volume = tmp_path / "volumes/config"
     write_payload(volume, {"app/conf": PayloadFile(b"x", 0o644)})
