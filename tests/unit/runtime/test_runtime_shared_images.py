@@ -58,6 +58,7 @@ async def sharing_runtimes(directory):
             await server.stop()
 
 
+@pytest.mark.root
 async def test_an_image_is_stored_once_and_its_layers_stay_below_a_borrowers_snapshot(tmp_path):
     async with sharing_runtimes(tmp_path) as (owner, borrower):
         assert await borrower.cri.ListImages({}) == await owner.cri.ListImages({})
