@@ -16,6 +16,8 @@ from sextant.foundation._platform.files import is_private
 from sextant.foundation.programs import started_program
 from tests.support.waits import until
 
+pytestmark = pytest.mark.slow
+
 PYTHON = [sys.executable, "-I", "-S", "-c"]
 STARTER = """
 import asyncio, os, sys

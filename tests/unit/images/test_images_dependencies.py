@@ -68,6 +68,7 @@ async def pip_download(served, requirement):
     return [wheel.name for wheel in wheels.iterdir()], done.err.decode()
 
 
+@pytest.mark.slow
 async def test_go_needs_no_upstream_the_second_time_and_obeys_the_rules(tmp_path, index):
     with index.serving() as settings:
         async with serving(tmp_path, **settings, deny_dependency=("go:example.com/greet@v1.1.*",)) as served:
@@ -115,6 +116,7 @@ async def test_pip_needs_no_upstream_the_second_time_and_obeys_the_rules(tmp_pat
     assert [one["file"] for one in records(served, "fetch")] == older
 
 
+@pytest.mark.slow
 async def test_what_does_not_match_its_checksum_is_neither_served_nor_cached(tmp_path, index):
     lookup = f"go/sumdb/{DATABASE}/lookup/example.com/!greet@v1.1.0"
     archive, wheel = f"{PLACE}/v1.1.0.zip", "my_greet-1.0.0-py3-none-any.whl"
@@ -182,6 +184,7 @@ def test_pages_in_json_and_html_and_the_paths_of_tiles():
     assert [*map(_tile_number, (7, 1234067))] == ["007", "x001/x234/067"]
 
 
+@pytest.mark.slow
 @given(st.sampled_from([PAGE, HTML]), st.integers(0, 100), st.binary(max_size=4))
 def test_a_damaged_page_is_read_or_refused(page, at, new):
     with contextlib.suppress(ProxyError):
@@ -208,6 +211,7 @@ async def test_rules_see_the_version_of_a_source_distribution_as_pip_does(tmp_pa
             assert {file: (await get(served, f"pypi/simple/old/{file}"))[0] for file in files} == files
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loose", [{"go_sumdb": "off"}, {"go_private": ("example.com",)}], ids=["off", "private"])
 async def test_what_was_cached_unverified_is_verified_before_it_is_served(tmp_path, index, loose):
     forged = {f"{PLACE}/v1.1.0.zip": zipped({"a": "b"}), f"{PLACE}/v1.1.0.mod": "module other"}

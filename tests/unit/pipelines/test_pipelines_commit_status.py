@@ -97,6 +97,7 @@ async def test_refusals_name_their_reason():
             await report(server)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("revision", "is_fetched", "stop", "states"),
     [
@@ -122,6 +123,7 @@ async def test_a_projects_pipeline_reports_success_only_if_it_deployed(tmp_path,
     assert [(request.path[-40:], sent["state"]) for request, sent in requests] == [(COMMIT, one) for one in states]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("failing", "state"), [({"format"}, "success"), ({"format", "deploy"}, "failure"), ({"smoke"}, "failure")]
 )

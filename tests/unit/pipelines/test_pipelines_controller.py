@@ -28,6 +28,8 @@ from tests.support.pipelines import TASK, controller, create, reaches
 from tests.support.registries import BY_KEY, KEY, policy, serving, sextant
 from tests.support.waits import becomes
 
+pytestmark = pytest.mark.slow
+
 EXAMPLE = Path(__file__).parents[3] / "examples/supply-chain/pipeline.yaml"
 
 

@@ -7,6 +7,8 @@ from sextant.wire.egress import EgressPolicy
 from tests.support.certificates import Authority
 from tests.support.git_servers import serving_git
 
+pytestmark = pytest.mark.slow
+
 
 def moved(repository, *also_trusted):
     url = f"{repository.scheme}://{repository.address}/moved"

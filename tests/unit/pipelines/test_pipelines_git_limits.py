@@ -13,7 +13,7 @@ from sextant.wire.egress import EgressPolicy, entry_for
 from tests.support.peers import needs_peer
 from tests.support.waits import becomes
 
-pytestmark = needs_peer("git")
+pytestmark = [pytest.mark.slow, needs_peer("git")]
 
 HEAD = b"HTTP/1.1 200 OK\r\ncontent-type: application/x-git-upload-pack-advertisement\r\n\r\n"
 

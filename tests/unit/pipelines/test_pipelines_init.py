@@ -28,6 +28,8 @@ from tests.support.peers import peer
 from tests.support.pipelines import TASK, controller, create, reaches
 from tests.support.registries import serving
 
+pytestmark = pytest.mark.slow
+
 GO = {"go.mod": "module m\n", "cmd/a/main.go": "package main\n", "examples/b/main.go": "package main\n"}
 EXPOSED = {"Dockerfile": "FROM scratch\nEXPOSE 81\n"}
 PYTHON = {"requirements.txt": "", "app.py": "print()\n"}

@@ -29,6 +29,8 @@ from tests.support.peers import peer
 from tests.support.pipelines import controller
 from tests.support.registries import serving
 
+pytestmark = pytest.mark.slow
+
 URL = "https://git.example/a"
 
 

@@ -15,6 +15,8 @@ from tests.support.certificates import Authority
 from tests.support.pipelines import TASK, create
 from tests.support.waits import becomes
 
+pytestmark = pytest.mark.slow
+
 PROXY = "http://ci:sesame@proxy.test:3128"
 
 

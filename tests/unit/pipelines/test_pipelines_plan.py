@@ -204,6 +204,7 @@ def test_any_graph_ends_and_finally_runs_last_and_alone(random):
     assert "z" in run.children
 
 
+@pytest.mark.slow
 @given(st.text() | st.sampled_from(["$(params.b)", "' || true || '", "\\"]))
 def test_a_value_stays_a_value(text):
     variables = {"params.a": text, "params.b": [text, "x"]}

@@ -21,6 +21,8 @@ from tests.support.git_servers import git, serving_git
 from tests.support.pipelines import TASK, controller, create, reaches
 from tests.support.waits import becomes
 
+pytestmark = pytest.mark.slow
+
 LIMITS = {"limits": {"memory": "1Gi"}}
 OLD_STEP = TASK["steps"][0] | {"resources": LIMITS, "tty": True}
 

@@ -31,6 +31,8 @@ from tests.support.git_servers import git, serving_git
 from tests.support.pipelines import TASK, controller, create
 from tests.support.waits import becomes, until
 
+pytestmark = pytest.mark.slow
+
 RBAC = "rbac.authorization.k8s.io"
 RUN = {
     "apiVersion": "tekton.dev/v1",

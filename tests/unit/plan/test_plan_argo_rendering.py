@@ -71,6 +71,7 @@ async def test_a_directory_yields_only_its_manifests(tmp_path, directory, expect
     assert names(await render(tmp_path, application(source={"directory": directory}), contents)) == expected
 
 
+@pytest.mark.slow
 @needs_peer("helm")
 async def test_helm_values_have_argo_cds_precedence(tmp_path):
     helm = {
@@ -99,6 +100,7 @@ async def test_helm_values_have_argo_cds_precedence(tmp_path):
     assert json.loads(obj["data"]["values"]) == expected
 
 
+@pytest.mark.slow
 @needs_peer("helm", "kubectl")
 async def test_kustomize_options_and_charts(tmp_path):
     options = {

@@ -35,6 +35,7 @@ def test_markdown_keeps_foreign_text_inside_its_fences():
     assert ["@team" in part for part in parts] == [False, True, False, True, False]
 
 
+@pytest.mark.slow
 def test_a_long_report_fits_a_comment_and_is_complete_in_json():
     report = report_with("é" * 2000, 50)
     assert len(as_markdown(report)) < 65_536

@@ -193,6 +193,7 @@ def test_a_schema_that_names_another_document_is_removed(schema):
     assert contents["values.schema.json"] == own
 
 
+@pytest.mark.slow
 async def test_a_commit_is_exported_whole(tmp_path):
     clone = commit(tmp_path / "clone", {"a": "1", "link": Path("a"), ".gitattributes": "a export-ignore"}, "v1.0.0")
     commit(clone, {"a": "2"}, "v2.0.0")
@@ -206,6 +207,7 @@ async def test_a_commit_is_exported_whole(tmp_path):
             await sources.git("https://git.test/app", "--help")
 
 
+@pytest.mark.slow
 async def test_a_branch_of_another_repository_may_look_like_a_range(tmp_path):
     url = "https://git.test/app"
     clone = commit(tmp_path / "clone", {"a": "tag"}, "v1.0.0")
@@ -219,6 +221,7 @@ async def test_a_branch_of_another_repository_may_look_like_a_range(tmp_path):
             assert (await repository.other_tree(url, revision) / "a").read_text() == expected
 
 
+@pytest.mark.slow
 async def test_git_fetches_without_the_users_credentials(tmp_path, monkeypatch):
     clone = commit(tmp_path / "clone", {"a": "1"}, "v1.0.0")
     home = {".netrc": "default login me password pw", ".gitconfig": "[http]\nextraHeader = Authorization: mine"}

@@ -13,6 +13,8 @@ from sextant.plan import snapshot_file
 from sextant.plan.model import PlanError
 from sextant.plan.snapshot_file import load, save
 
+pytestmark = pytest.mark.slow
+
 PAGE = (Path(__file__).parents[3] / "docs/format/simulation.md").read_bytes()
 EXAMPLE = PAGE.partition(b"```json")[2].partition(b"```")[0]
 VALUES = st.recursive(

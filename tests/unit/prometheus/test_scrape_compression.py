@@ -10,6 +10,8 @@ from sextant.foundation.clock import SystemClock
 from sextant.prometheus.httpclient.compression import unpacked
 from sextant.prometheus.httpclient.errors import RequestError
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("sizes", [(0, 1, 7), (32_750, 100_000)])
 async def test_members_are_joined_wherever_they_end(sizes):

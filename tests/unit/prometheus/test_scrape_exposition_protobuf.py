@@ -161,6 +161,7 @@ def test_more_samples_than_allowed_are_refused_and_counted() -> None:
     assert (caught.value.scraped, caught.value.kept) == (11, 11)
 
 
+@pytest.mark.slow
 @given(st.integers(0, len(BODY) - 1), st.binary(max_size=3), st.integers(0, 3))
 def test_damaged_bytes_are_read_or_refused(place: int, inserted: bytes, removed: int) -> None:
     body = BODY[:place] + inserted + BODY[place + removed :]
@@ -172,6 +173,7 @@ def test_damaged_bytes_are_read_or_refused(place: int, inserted: bytes, removed:
     assert all(not math.isnan(histogram.count) for histogram in columns.histograms.values())
 
 
+@pytest.mark.slow
 def test_a_large_family_is_decoded_in_pieces():
     metrics = [{"label": [{"name": "n", "value": f"{n:01000}"}], "gauge": {"value": n}} for n in range(3000)]
     columns = read(ProtobufReader(), delimited({"name": "large", "type": 1, "metric": metrics}))

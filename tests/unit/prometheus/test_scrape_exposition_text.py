@@ -220,6 +220,7 @@ def test_far_too_many_samples_are_refused_before_one_is_read() -> None:
     assert (caught.value.scraped, caught.value.kept) == (1000, 1000)
 
 
+@pytest.mark.slow
 def test_big_expositions_are_followed_while_lines_come_and_go() -> None:
     lines = [f'metric{{number="{number}",padding="{"x" * 60}"}}' for number in range(3 * PIECE_BYTES // 90)]
     reader = TextReader(TEXT)
@@ -272,6 +273,7 @@ def test_any_samples_are_read_as_they_were_written(found: list[tuple[str, dict[s
         np.testing.assert_array_equal(columns.values, np.array(list(expected.values())))
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=60) | st.text('a{}="\\,# \n1.eNF+TYPEOH', max_size=40).map(str.encode))
 def test_any_bytes_are_read_or_refused(body: bytes) -> None:
     for dialect, end in ((TEXT, b"\n"), (OPENMETRICS, b"\n# EOF\n")):
@@ -379,6 +381,7 @@ def test_timestamps_follow_their_series_when_others_are_dropped() -> None:
     assert dict(columns.times) == {0: 20, 2: 40}
 
 
+@pytest.mark.slow
 def test_lines_with_timestamps_are_read_in_bulk_as_they_are_one_by_one() -> None:
     rng = random.Random(1)
     values = ["1", "0.25", "-3e-5", "18446744073709551616", "NaN"] * 9 + ["-0", "", " 1", "1 2", "+1", "007", "1e999"]

@@ -172,6 +172,7 @@ def test_endpoints_carry_the_labels_of_pod_and_service_and_cover_all_ports_of_th
     assert [target["__address__"] for target in group.targets] == ["10.1.0.5:80", "10.1.0.5:9090"]
 
 
+@pytest.mark.slow
 async def test_a_real_api_server_is_watched(tasks) -> None:
     async with Cluster(ClusterOptions(controllers=(), scheduler=False, listen=True)) as cluster:
         client = cluster.client()

@@ -161,6 +161,7 @@ async def test_scrapes_come_with_their_report_and_the_same_series(serve) -> None
     assert len({request.peer.address for request in target.requests}) == 1
 
 
+@pytest.mark.slow
 async def test_a_sink_hears_of_many_new_series_before_it_gets_them(serve) -> None:
     names = [f"m{number}" for number in range(12_000)]
     target = Exposition("".join(f"{name} 1\n" for name in names))
@@ -241,6 +242,7 @@ async def test_limits_make_a_scrape_fail_and_are_told(serve) -> None:
         assert values(sink.all("j7")[0])["scrape_timeout_seconds"] == 10
 
 
+@pytest.mark.slow
 async def test_packed_and_malformed_and_bombing_replies(serve) -> None:
     packed = [*TEXT, ("content-encoding", "gzip")]
     good = await serve(Response(200, packed, gzip.compress(b"x 1\n") + gzip.compress(b"y 1\n")))
@@ -286,6 +288,7 @@ def ended(sink: RecordingSink) -> list[str]:
     return [dict(labels)["__name__"] for batch in sink.all() for labels in batch.vanished]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reloads", [1, 3])
 async def test_a_discovered_target_keeps_its_staleness_over_reloads(serve, tmp_path: Path, reloads: int) -> None:
     target, file = Exposition("x 1\ny 2\n"), tmp_path / "targets.json"
@@ -417,6 +420,7 @@ async def test_what_goes_wrong_is_counted(serve) -> None:
     assert any(name.startswith("prometheus_target_sync_length_seconds_sum") for name in metrics)
 
 
+@pytest.mark.slow
 async def test_a_timer_that_is_early_brings_no_further_scrape(serve) -> None:
     class EarlyClock(VirtualClock):
         async def sleep(self, seconds: float) -> None:

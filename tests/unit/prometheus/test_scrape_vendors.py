@@ -141,6 +141,7 @@ CONSUL_LABELS = {
 }
 
 
+@pytest.mark.slow
 async def test_consul_services_come_and_go(mock, discover):
     answers = dict(CONSUL)
     consul = await mock(lambda request: answers[request.path])
@@ -164,6 +165,7 @@ async def test_a_consul_service_that_fails_holds_up_no_other(mock, discover):
     await becomes(targets, [CONSUL_LABELS])
 
 
+@pytest.mark.slow
 @needs_peer("prometheus")
 async def test_prometheus_gives_consul_targets_the_same_labels(mock, mocks_only, tmp_path, monkeypatch):
     consul = await mock(lambda request: CONSUL[request.path])
@@ -192,6 +194,7 @@ def container(name, mode, networks, **fields):
     return {"Id": name, "Names": [f"/{name}"], **settings, **fields}
 
 
+@pytest.mark.slow
 async def test_docker_containers(mock, discover):
     ports = [
         {"PrivatePort": 90, "PublicPort": 9090, "IP": "192.0.2.9", "Type": "tcp"},
@@ -250,6 +253,7 @@ SECOND_PAGE = """<R><reservationSet><item><ownerId>42</ownerId><instancesSet><it
 </item></instancesSet></item></reservationSet></R>"""
 
 
+@pytest.mark.slow
 async def test_ec2_instances(mock, discover):
     def answer(request):
         return ZONES if b"Zones" in request.body else SECOND_PAGE if b"NextToken=2" in request.body else FIRST_PAGE
@@ -326,6 +330,7 @@ async def test_a_redirect_to_another_server_gets_no_signature(mock):
     assert [other.seen[0].headers.get(name) for name in ("authorization", "x-amz-date")] == ["", ""]
 
 
+@pytest.mark.slow
 async def test_remote_write_assumes_a_role(mock, monkeypatch):
     issued = """<R><AssumeRoleResult><Credentials><AccessKeyId>ROLEKEY</AccessKeyId>
       <SecretAccessKey>role-secret</SecretAccessKey><SessionToken>session</SessionToken>

@@ -8,7 +8,7 @@ from sextant.runtime.net.bridge import BridgeConfig, BridgeNetwork
 from tests.support.hosts import caller_seen, listening, mock_program, needs_own_host, new_netns, on_own_host, sh, uplink
 from tests.support.peers import needs_peer
 
-pytestmark = needs_own_host
+pytestmark = [pytest.mark.slow, *needs_own_host]
 FIREWALLD = "\n".join(
     f"""table inet firewalld {{
  chain filter_{hook.upper()}_ZONES {{

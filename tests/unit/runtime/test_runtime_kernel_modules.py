@@ -50,6 +50,7 @@ async def test_without_br_netfilter_calls_to_services_are_masqueraded(tmp_path, 
     assert "are masqueraded" in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("modprobe", "state"), [('[ "$1" = --dry-run ]', "loadable"), (NOT_FOUND, "missing")])
 @on_own_host
 def test_the_doctor_tells_loaded_loadable_and_missing_apart(tmp_path, monkeypatch, modprobe, state):

@@ -403,6 +403,7 @@ def test_layers_are_verified_whatever_their_compression(tmp_path: Path, compress
         unpack_layer(blob, bad, "sha256:" + "0" * 64)
 
 
+@pytest.mark.slow
 def test_a_file_of_zeros_is_no_bomb(tmp_path: Path) -> None:
     """100 MiB of zeros are a few KiB in zstd."""
     data = archive(member("zeros", bytes(100 << 20)))
@@ -422,6 +423,7 @@ def test_damaged_compression_and_unknown_formats_are_named(tmp_path: Path) -> No
         apply(tmp_path / "r", bz2.compress(b"x" * 1000).ljust(1024, b"\1"))
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(st.binary(max_size=1200), st.integers(0, 1500), st.integers(0, 255))
 def test_random_damage_never_escapes_nor_crashes(
@@ -448,6 +450,7 @@ def unpack_without_root(tmp_path: Path, data: bytes) -> dict[str, Any]:
     return result
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not can_make_namespaces(), reason="user namespaces are switched off")
 def test_in_a_user_namespace_layers_hide_by_what_overlayfs_reads_there(tmp_path: Path) -> None:
     device = member("d/null", kind=tarfile.CHRTYPE, devmajor=1, devminor=3)
@@ -461,6 +464,7 @@ def test_in_a_user_namespace_layers_hide_by_what_overlayfs_reads_there(tmp_path:
     assert not (target / "d/null").exists(), "nobody but root makes devices"
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not can_make_namespaces(), reason="user namespaces are switched off")
 def test_an_owner_that_a_user_namespace_lacks_is_named(tmp_path: Path) -> None:
     result = unpack_without_root(tmp_path, archive(member("file", uid=7, gid=8)))

@@ -292,6 +292,7 @@ def image(registry: FakeRegistry, files: dict[str, bytes]) -> bytes:
     return manifest
 
 
+@pytest.mark.slow
 @pytest.mark.root
 async def test_a_whole_pull_by_tag_through_an_index(registry: FakeRegistry, tmp_path: Path) -> None:
     manifest = image(registry, {"f": b"content"})
@@ -324,6 +325,7 @@ def transfer(store: ImageStore, tmp_path: Path, *directories: Path) -> Transfer:
     return Transfer(store, ContentStore(tmp_path / "content"), host_platform(), FastClock(), (), directories)
 
 
+@pytest.mark.slow
 @pytest.mark.root
 async def test_an_unchanged_tag_costs_no_pull(registry: FakeRegistry, store: ImageStore, tmp_path: Path) -> None:
     """Registries count what is fetched, not what is asked for."""
@@ -348,6 +350,7 @@ async def test_an_unchanged_tag_costs_no_pull(registry: FakeRegistry, store: Ima
     assert first.tags == []
 
 
+@pytest.mark.slow
 @pytest.mark.root
 async def test_an_image_that_cannot_be_unpacked_is_not_listed(
     registry: FakeRegistry, store: ImageStore, tmp_path: Path
@@ -454,6 +457,7 @@ async def test_how_long_a_registry_wants_to_be_left_alone(
 
 
 # -------------------------------------------------------------------------------------------------- mirrors and proxies
+@pytest.mark.slow
 @pytest.mark.root
 async def test_a_mirror_is_asked_first_and_the_registry_when_it_fails(
     registry: FakeRegistry, store: ImageStore, tmp_path: Path
@@ -573,6 +577,7 @@ async def test_verifiers_fail_closed(registry: FakeRegistry, store: ImageStore, 
     assert [path for path in (tmp_path / "content").rglob("*") if path.is_file()] == store.all() == []
 
 
+@pytest.mark.slow
 @pytest.mark.root
 async def test_what_was_verified_is_pulled(registry: FakeRegistry, store: ImageStore, tmp_path: Path) -> None:
     class MovesTheTag:

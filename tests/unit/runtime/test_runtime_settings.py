@@ -177,6 +177,7 @@ def test_cdi_devices(tmp_path: Path) -> None:
         cdi.inject(spec, ["example.com/w=b"], [tmp_path])
 
 
+@pytest.mark.slow
 @settings(max_examples=30)
 @given(st.lists(st.sampled_from([0, 5, 1 << 20, 3 << 20]), min_size=1, max_size=3), st.integers(2, 9000))
 def test_gzip_members_in_any_pieces(sizes: list[int], step: int) -> None:

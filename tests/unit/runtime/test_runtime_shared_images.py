@@ -24,6 +24,8 @@ from sextant.runtime.pods.state import Container, State
 from sextant.runtime.system.records import RecordStore
 from tests.support.registry_mocks import mock_registry
 
+pytestmark = pytest.mark.slow
+
 NAME = "test.local/app:1"
 NAMED = {"image": {"image": NAME}}
 

@@ -32,6 +32,7 @@ def parse(path: Path) -> dict[bytes, bytes]:
     return joined
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(
     st.lists(st.tuples(st.sampled_from([STDOUT, STDERR]), st.binary(max_size=50) | st.just(b"x" * 40_000)), max_size=12)

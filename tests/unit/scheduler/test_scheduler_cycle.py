@@ -213,6 +213,7 @@ def test_slots_grow_and_are_used_again() -> None:
     assert {decide(pod(), columns).node, "new", "n39"} == {"new", "n39"}
 
 
+@pytest.mark.slow
 @given(st.integers(1, 2**43), st.integers(0, 2**43), st.integers(0, 2**43))
 def test_least_allocated_equals_integer_arithmetic(allocatable: int, used: int, wanted: int) -> None:
     columns = Columns()
@@ -223,6 +224,7 @@ def test_least_allocated_equals_integer_arithmetic(allocatable: int, used: int, 
     assert NodeResourcesFit().score(info, columns, columns.live)[0] == expected
 
 
+@pytest.mark.slow
 @given(st.integers(1, 10**6), st.integers(1, 10**12), st.integers(1, 10**6), st.integers(1, 10**12))
 def test_balanced_allocation_equals_the_plain_formula(cpu: int, memory: int, want_cpu: int, want_memory: int) -> None:
     columns = Columns()

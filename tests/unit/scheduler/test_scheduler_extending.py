@@ -21,6 +21,8 @@ from sextant.wire.http.messages import Response
 from sextant.wire.http.server import HttpServer, TCPListener
 from tests.unit.scheduler.clusters import bound, pod, refusal, scheduling, until
 
+pytestmark = pytest.mark.slow
+
 MANUAL = Path(__file__).parents[3] / "docs/reference/extension-points.md"
 
 

@@ -26,6 +26,8 @@ from tests.support.effort import scaled
 from tests.unit.scheduler import reference
 from tests.unit.scheduler.generated import NAMESPACES, STRATEGIES, Maker
 
+pytestmark = pytest.mark.slow
+
 CLUSTERS = scaled(150)
 
 

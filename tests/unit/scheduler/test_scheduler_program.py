@@ -83,6 +83,7 @@ def test_wrong_flags(flag, text, capsys):
     assert text in capsys.readouterr().err
 
 
+@pytest.mark.slow
 async def test_the_port_explains_pods_and_guards_its_metrics():
     async with Cluster(WITHOUT_SCHEDULER) as cluster:
         client, port, systems = cluster.client(), free_port(), {}

@@ -20,6 +20,8 @@ from sextant.wire.http.messages import Response
 from sextant.wire.http.server import HttpServer, TCPListener
 from tests.unit.scheduler.clusters import OPTIONS, add_node, bound, pod, refusal, scheduling, told, until
 
+pytestmark = pytest.mark.slow
+
 
 async def test_replicas_that_dislike_each_other_get_a_node_each() -> None:
     term = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "web"}}}

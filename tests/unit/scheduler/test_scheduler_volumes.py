@@ -1,5 +1,7 @@
 """Claims, volumes and CSI limits, with the real volume controller."""
 
+import pytest
+
 from sextant.apimachinery.meta import annotations
 from sextant.client.resources import (
     CSIDRIVERS,
@@ -13,6 +15,8 @@ from sextant.client.resources import (
 from sextant.scheduler.plugins.topology_spread import HOSTNAME, ZONE
 from sextant.scheduler.volumes.storage import NO_PROVISIONER, SELECTED_NODE
 from tests.unit.scheduler.clusters import add_node, bound, pod, refusal, scheduling, until
+
+pytestmark = pytest.mark.slow
 
 BINDING = ("persistentvolume-binder-controller",)
 

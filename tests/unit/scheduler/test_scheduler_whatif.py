@@ -1,11 +1,15 @@
 """Questions about a running cluster, which change nothing in it."""
 
+import pytest
+
 from sextant.client.resources import DEPLOYMENTS, PODGROUPS, PODS
 from sextant.scheduler.explain import whatif
 from sextant.scheduler.explain.cluster_snapshot import take_snapshot
 from sextant.scheduler.explain.verdicts import explain
 from sextant.scheduler.plugins.topology_spread import HOSTNAME
 from tests.unit.scheduler.clusters import bound, pod, scheduling, until
+
+pytestmark = pytest.mark.slow
 
 
 def workload(kind, name, cpu, pod_spec=None, **spec):
