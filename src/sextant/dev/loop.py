@@ -270,6 +270,7 @@ class WatchLoop:
         if not self._may_have_data():
             return
         await self._pipeline.data.copy_ended(waits=False)
+        await self._pipeline.salvaged.collect()
         began = self._clock.monotonic()
         await self._pipeline.data.copy_running()
         ended = self._clock.monotonic()

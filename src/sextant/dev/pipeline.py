@@ -25,6 +25,7 @@ from sextant.dev._charts.hooks import Hooks
 from sextant.dev._copy_back.application_data import ApplicationData
 from sextant.dev._copy_back.declarations import Declarations
 from sextant.dev._copy_back.left_files import file_nodes
+from sextant.dev._copy_back.salvaged import SalvagedFiles
 from sextant.dev._copy_back.writers import Writer
 from sextant.dev._earlier_pods import keep_earlier_pods
 from sextant.dev._external_claims import anonymous_in_use, possibly_external
@@ -140,6 +141,8 @@ class Pipeline:
         self.data = ApplicationData(
             client, options.name, target.namespace, build_cache, self.progress, options.trust.confirm
         )
+        layout = target.layout if target.is_local else None
+        self.salvaged = SalvagedFiles(client, options.name, target.namespace, layout, self.progress)
         self._generated = GeneratedValues(client, self._deployer.discovery, options.name, target.namespace)
         self._told: set[str] = set()
         root, destination = target.layout.root, f"{target.config.server} {target.namespace}"
@@ -156,6 +159,9 @@ class Pipeline:
 
         """
         project = await read_project(self.options, self.target.namespace, is_local=self.target.is_local)
+        if not last:
+            await self.salvaged.request_existing()
+            await self.salvaged.collect()
         try:
             with ending_with(self.options.alternative(project.contents)):
                 return await self._run(Release(project, {}, {}), last, stale)
@@ -234,7 +240,8 @@ class Pipeline:
         await self._remember(attempt, has_worked=True)
         self._warn_once(await hooks.delete_by_policy(release.applied, ()))
         if self.target.is_local and not last:
-            self._warn_once(uncopied_sources(release), "note")
+            is_salvaged = bool(self.salvaged.stores) and not self.target.registry  # else other machines may run it
+            self._warn_once(uncopied_sources(release, is_salvaged=is_salvaged), "note")
             self._warn_once(migration_commands(release.project, self.target.namespace), "note")
         for warning in () if last else unused_options(self.options, release):
             self.progress(f"warning: {warning}")
@@ -252,6 +259,7 @@ class Pipeline:
         try:
             kept = await self._clean_up(release)
             await self.data.copy_ended(waits=not self.options.may_sync)  # the watch loop looks again
+            await self.salvaged.collect()
             if release and self.target.is_local:
                 labels = release.project.contents.compose.namespace_labels
                 await leave_other_networks(self.client, self.options.name, self.target.namespace, labels)
@@ -285,6 +293,7 @@ class Pipeline:
 
         Its record stays while it has volumes, uncopied files or its own namespace, so that the next run finds them.
         """
+        await self.salvaged.request_existing()
         await self.data.hand_over(lambda _: True)
         await self._deployer.adopt_claims()
         record = await read_record(self.client, self.options.name, self.target.namespace)
@@ -303,6 +312,7 @@ class Pipeline:
         for name in deleted:
             self.progress(f"deleted {name}")
         is_copied = await self.data.copy_ended(is_removal=True)
+        await self.salvaged.collect_last()
         if is_copied and not (deleted or kept):
             self.progress(f"{self.options.name} has nothing in the namespace {self.target.namespace}")
         if record and is_copied and not (kept or record.instead_of):
@@ -487,6 +497,9 @@ class Pipeline:
             self._warn_once(local_ports.warnings)
         if self._debugging:
             await self._debugging.instrument(release, objects)
+        copies = (one for one in release.artifacts.values() if one.sources_path)
+        if folders := {self.target.image_name(one.source.name, one.image): one.source.directory for one in copies}:
+            await asyncio.to_thread(self.salvaged.request, objects, folders)
         return objects
 
     def _mark(self, release: Release, objects: list[JSONObject]) -> None:

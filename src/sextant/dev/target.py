@@ -22,7 +22,7 @@ from sextant.images.oci.reference import parse_reference
 from sextant.images.remote.access import Access
 from sextant.wire.http.proxies import is_loopback
 
-_LOCAL_REPOSITORY = "sextant.local"
+LOCAL_REPOSITORY = "sextant.local"
 
 
 def foreign_context(layout: Layout, kubeconfigs: Sequence[Path], context: str) -> tuple[str, ClientConfig] | None:
@@ -118,7 +118,7 @@ class Target:
         )
 
     def image_name(self, source: str, image: LocalImage) -> str:
-        repository = self.registry.rstrip("/") or f"{_LOCAL_REPOSITORY}/{self.namespace}"
+        repository = self.registry.rstrip("/") or f"{LOCAL_REPOSITORY}/{self.namespace}"
         return f"{repository}/{source}:{image.top.digest.removeprefix('sha256:')[:12]}"
 
     async def deliver(self, image: LocalImage, name: str, access: Access) -> None:
@@ -133,7 +133,7 @@ class Target:
 
         The image names in ``keep`` are spared.
         """
-        prefixes = tuple(f"{_LOCAL_REPOSITORY}/{self.namespace}/{source}:" for source in sources)
+        prefixes = tuple(f"{LOCAL_REPOSITORY}/{self.namespace}/{source}:" for source in sources)
         if self.is_local:
             await NodeImageStore(self.layout).prune(
                 lambda tags: bool(tags) and all(tag.startswith(prefixes) and tag not in keep for tag in tags)

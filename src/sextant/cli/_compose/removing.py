@@ -15,6 +15,7 @@ from sextant.cli.output import show
 from sextant.client._apply.journal import wait_until_gone
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS
 from sextant.dev._copy_back import copy_scope
+from sextant.dev._copy_back.salvaged import SalvagedFiles
 from sextant.dev._external_claims import anonymous_in_use, possibly_external
 from sextant.dev._services.anonymous import leave_dangling
 from sextant.dev._services.definition import Definition
@@ -55,6 +56,8 @@ async def _take_down(session: Session, flags: SimpleNamespace) -> bool:
     services = [service for service in await session.all_services() if is_chosen(service.name)]
     one_offs = [one for one in await session.one_offs() if is_chosen(one.service) or not flags.services]
     one_offs = [one for one in one_offs if takes_orphans or one.replica.state is State.EXITED]
+    salvaged = SalvagedFiles(session.client, *session.place, session.layout, lambda line: show(line, err=True))
+    await salvaged.request_existing()
     is_copied = await remove_containers(session, services, one_offs, flags.timeout)
     left = [service.name for service in await session.all_services()]
     left += [container.name for container in await session.one_offs()]
@@ -63,6 +66,7 @@ async def _take_down(session: Session, flags: SimpleNamespace) -> bool:
     elif not flags.services:
         await application_data(session).hand_over(lambda writer: not writer.leaves_files)  # in other namespaces
         await Deployer(session.client, *session.place).prune((), everywhere=True)
+    await (salvaged.collect() if left or flags.services else salvaged.collect_last())
     if flags.volumes:
         await _remove_volumes(session, flags.services, anonymous_in_use(services))
     else:

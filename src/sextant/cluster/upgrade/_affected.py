@@ -90,12 +90,18 @@ async def _dev_projects(client: RestClient) -> list[str]:
     return [f"projects {', '.join(sorted(projects))}: {change}"]
 
 
-async def _unkept_files(client: RestClient) -> list[str]:
+async def projects_with_unkept_files(client: RestClient) -> set[str]:
+    """Return those with synced containers of 0.2.0, whose files end with their processes."""
     projects = set()
     for pod in (await client.list(PODS, "", selection=Selection(labels=PROJECT_LABEL)))["items"]:
         annotations = meta.annotations(pod)
         if KEEP_FILES not in annotations and any(key.startswith("sync.sextant.dev/") for key in annotations):
             projects.add(meta.labels(pod)[PROJECT_LABEL])
+    return projects
+
+
+async def _unkept_files(client: RestClient) -> list[str]:
+    projects = await projects_with_unkept_files(client)
     risk = (
         "its containers lose their files when they or the cluster stop. "
         "If it has no Dockerfile, run 'sextant dev' after the upgrade, which copies them to its folder"

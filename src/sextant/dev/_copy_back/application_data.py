@@ -11,7 +11,6 @@ The node keeps their files, for a successor or until they are copied and discard
 
 import asyncio
 import contextlib
-import os
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
@@ -33,12 +32,12 @@ from sextant.dev._copy_back.writers import (
     Writer,
     adopt,
     copied_folders,
+    deployed_folder,
     ended_writers_of,
     services_everywhere,
     writers_of,
 )
 from sextant.dev.errors import DevError
-from sextant.dev.records import read_record, run_lock
 from sextant.dev.watching import snapshot_of_files
 from sextant.foundation.clock import timeout
 from sextant.foundation.errors import SextantError, one_sentence
@@ -298,12 +297,7 @@ class ApplicationData:
         return copier
 
     async def _folder(self) -> Path | None:
-        """Return the project's folder. A cluster could name any, so a file of this machine must confirm it."""
-        record = await read_record(self._client, *self._place)
-        if not (record and self._build_cache and os.access(record.folder, os.F_OK)):
-            return None
-        is_deployed = os.access(run_lock(self._build_cache, record.name, record.folder), os.W_OK)
-        return Path(record.folder) if is_deployed else None
+        return await deployed_folder(self._client, *self._place, self._build_cache)
 
     def _tell_once(self, line: str) -> None:
         if line not in self._told:

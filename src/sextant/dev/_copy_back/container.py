@@ -120,7 +120,7 @@ class ContainerFiles:
         texts = os.fsdecode(await self._run(_READ_LISTS, *lists)).split("\0")[:-1]
         if len(texts) != len(lists):
             raise DevError("the container's lists of versions are damaged")
-        return [self._parse_versions(text) for text in texts]
+        return [parse_versions(text, self._path) for text in texts]
 
     async def record(self, version_list: VersionList, versions: Mapping[str, str]) -> None:
         lines = (f"{digest}  {self._path}/{name}".replace("\n", _LINE_FEED) for name, digest in versions.items())
@@ -138,10 +138,6 @@ class ContainerFiles:
         """Send a signal to the application's process group."""
         await self._run(_SIGNAL, name)
 
-    def _parse_versions(self, text: str) -> Digests:
-        lines = (line.partition(f"  {self._path}/") for line in text.split("\n"))
-        return {name.replace(_LINE_FEED, "\n"): digest for digest, _, name in lines if name}
-
     async def _run_on(self, script: str, names: Collection[str]) -> bytes:
         paths = "".join(f".//{name}\0" for name in names)
         return await self._run(script, data=os.fsencode(paths)) if paths else b""
@@ -149,6 +145,12 @@ class ContainerFiles:
     async def _run(self, script: str, *arguments: str, data: bytes = b"") -> bytes:
         prologue = f"cd {shlex.quote(self._path)} || exit; set -- {shlex.join(arguments)}\n"
         return await self._execute(["eval", prologue + script], data)
+
+
+def parse_versions(text: str, path: str) -> Digests:
+    """Return a list's last version of each file below ``path``."""
+    lines = (line.partition(f"  {path}/") for line in text.split("\n"))
+    return {name.replace(_LINE_FEED, "\n"): digest for digest, _, name in lines if name}
 
 
 def _parse_listing(output: str) -> Listing:

@@ -164,7 +164,7 @@ class CopyBack:
             for name in repeated or ():
                 del self._causes[name]
             self._causes |= survey.gaps | {item.name: _CHANGING for item in changed}
-            for batch in _batches(self._to_read(changed)):
+            for batch in batches(self._to_read(changed)):
                 await self._keep(batch, survey.listing, settles=settles)
             repeated = {name for name, cause in self._causes.items() if cause in (_CHANGING, _NOT_READABLE)}
             if not repeated:
@@ -322,7 +322,7 @@ class CopyBack:
             del self._causes[item.name]
 
 
-def _batches(items: Sequence[Item]) -> Iterator[list[Item]]:
+def batches(items: Sequence[Item]) -> Iterator[list[Item]]:
     """Divide items into batches that fit into memory."""
     batch: list[Item] = []
     size = 0

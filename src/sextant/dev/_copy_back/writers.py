@@ -4,6 +4,7 @@ Such an earlier container has the supervisor, but no mark that names its folder 
 its files end with its process. The project's folder and a second container of its image supply what is missing.
 """
 
+import os
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
@@ -25,6 +26,7 @@ from sextant.dev.errors import DevError
 from sextant.dev.languages import generate_dockerfile
 from sextant.dev.languages.template import APP, APP_LINK
 from sextant.dev.project import BuildKind, Source, find_sources
+from sextant.dev.records import read_record, run_lock
 from sextant.dev.workloads import SYNC_ANNOTATION
 from sextant.foundation.jsonio import JSONObject
 
@@ -105,6 +107,15 @@ def writers_of(service: ProjectService) -> Iterator[Writer]:
 def ended_writers_of(pod: JSONObject) -> list[Writer]:
     writers = (Writer(meta.name(pod), pod, container) for container in pod["spec"]["containers"])
     return [writer for writer in writers if writer.mark and writer.keeps_files and not writer.is_read_only]
+
+
+async def deployed_folder(client: RestClient, project: str, namespace: str, build_cache: Path | None) -> Path | None:
+    """Return a project's folder. A cluster could name any, so a file of this machine must confirm it."""
+    record = await read_record(client, project, namespace)
+    if not (record and build_cache and os.access(record.folder, os.F_OK)):
+        return None
+    is_deployed = os.access(run_lock(build_cache, record.name, record.folder), os.W_OK)
+    return Path(record.folder) if is_deployed else None
 
 
 def copied_folders(folder: Path, project: str) -> dict[str, str]:

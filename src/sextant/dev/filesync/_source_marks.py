@@ -24,7 +24,7 @@ def mark_sources(release: Release, objects: Sequence[JSONObject], options: DevOp
         annotations = (template.get("metadata") or {}).get("annotations") or {}
         for key in [key for key in annotations if key.startswith(SOURCES_ANNOTATION)]:
             del annotations[key]
-        for name, token in () if options.trust.is_strict else release.sync_tokens.items():
+        for name, token in release.sync_tokens.items():
             artifact = release.artifacts[name]
             if not artifact.sources_path or not artifact.source.directory.is_relative_to(options.directory):
                 continue
@@ -32,8 +32,10 @@ def mark_sources(release: Release, objects: Sequence[JSONObject], options: DevOp
             mark = msgspec.json.encode(Sources(artifact.sources_path, str(folder), artifact.databases)).decode()
             for container in template["spec"].get("containers") or ():
                 if annotations.get(f"{workloads.SYNC_ANNOTATION}{container.get('name')}") == token:
+                    variable = {"name": "SEXTANT_SOURCES", "value": artifact.sources_path}
+                    container["env"] = [*(container.get("env") or ()), variable]
+                    if options.trust.is_strict:  # the variable's list still tells synced files from written ones
+                        continue
                     annotations[f"{SOURCES_ANNOTATION}{container.get('name')}"] = mark
                     if is_collected and KEEP_FILES in annotations:
                         annotations[FILES_LINGER] = "true"
-                    variable = {"name": "SEXTANT_SOURCES", "value": artifact.sources_path}
-                    container["env"] = [*(container.get("env") or ()), variable]

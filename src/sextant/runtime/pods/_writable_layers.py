@@ -14,6 +14,7 @@ from pathlib import Path
 from sextant.runtime.errors import FailedPreconditionError, NotFoundError
 from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.image.store import Image, ImageStore
+from sextant.runtime.pods._salvage import Salvage
 from sextant.runtime.pods.state import EXITED, Container, State
 from sextant.runtime.pods.usermounts import IDMappedMounts
 from sextant.runtime.spec.idmaps import id_maps
@@ -29,6 +30,7 @@ class WritableLayers:
         self._snapshotter = snapshotter
         self._user_mounts = user_mounts
         self._locks = KeyedLocks()
+        self._salvage = Salvage(state.container_directory.parent, snapshotter)
 
     def image_for(self, container: Container) -> Image:
         """Return the image below a container's layer. A kept layer stays on it when its tag moves to another."""
@@ -48,6 +50,8 @@ class WritableLayers:
                     raise FailedPreconditionError(f"container {other.id!r} uses the layer in another user namespace")
             if key != container.id and self._snapshotter.get(key):
                 return await asyncio.to_thread(self._snapshotter.mount, key)
+            if self._salvage.is_asked_for(container):
+                await asyncio.to_thread(self._salvage.require_room, container)
             parent = await self._images.unpack(image)
             return await asyncio.to_thread(self._snapshotter.prepare, key, parent)
 
@@ -61,6 +65,7 @@ class WritableLayers:
         has_lost_sandbox = self._state.has_lost_records and container.sandbox_id not in self._state.sandboxes
         awaits_restart = has_lost_sandbox and container.snapshot_key != container.id
         if not (awaits_restart or self._state.sharing_layer(container)):
+            self._salvage.take(container)
             self._snapshotter.remove(container.snapshot_key)
 
     def _is_mapped(self, container: Container) -> bool:
