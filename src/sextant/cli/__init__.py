@@ -1,6 +1,7 @@
 """The ``sextant`` command line: kubectl-style commands at the top level, and servers under ``sextant run``."""
 
 import gc
+import os
 import sys
 
 
@@ -9,9 +10,23 @@ def pace_collector() -> None:
     gc.set_threshold(50_000, 20, 20)
 
 
+def _open_closed_streams() -> None:
+    """Put the null device in place of closed standard streams, as Go's runtime does.
+
+    Python has None for such a stream, and the next file that is opened would get its descriptor.
+    """
+    for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
+        if getattr(sys, name) is None:
+            descriptor = os.open(os.devnull, os.O_RDWR)  # the lowest free one, which is the stream's
+            os.set_inheritable(descriptor, True)
+            stream = os.fdopen(descriptor, mode, encoding="utf-8", errors="backslashreplace", closefd=False)
+            setattr(sys, name, stream)
+
+
 def launch() -> None:
     """Run the ``sextant`` command as the program of this process. The collector is paced before the first import."""
     pace_collector()
+    _open_closed_streams()
     if sys.platform == "win32":
         from sextant.foundation._platform.text import use_utf8_streams
 
