@@ -20,7 +20,7 @@ URL_LOGIN: Final = re.compile(
 
 # Names are matched in lower case, with a space before each capital that begins a word: "admin password".
 _WORD_START: Final = re.compile(r"(?<=[a-z\d])(?=[A-Z])")
-_PASSWORD: Final = r"pass ?(?:w(?:or)?d|phrase)|(?<!by)(?<!com)(?<!proxy_)pass|pwd|(?<![a-z])pw"  # noqa: S105
+_PASSWORD: Final = r"pass ?(?:w(?:or)?d|phrase)|(?<!by)(?<!com)(?<!proxy_)pass|ps?wr?d|ps?w"  # noqa: S105
 _KEY_KIND: Final = r"api|access|private|secret|encryption|signing|master|license|account|jwt|auth|hmac|ssh"
 _KEY: Final = rf"(?:[_.-]|(?:{_KEY_KIND}) ?)key"
 # These count inside a longer word too: PASSWORDPROD, but not TOKENIZER or MAX_TOKENS
@@ -46,7 +46,7 @@ _ABOUT_SECRET: Final = re.compile(
       | (?:.*[^a-z])?(?:{_MEASURE})                                                 # PASSWORD_MIN_LENGTH
     )"""
 )
-_STEMS: Final = ("pass", "pw", "secret", "credential", "token", "key", "auth", "cookie", "salt", "pepper")
+_STEMS: Final = ("pass", "pw", "psw", "secret", "credential", "token", "key", "auth", "cookie", "salt", "pepper")
 _LONGEST_CACHED_NAME: Final = 80
 _ENDS_WITH_PASSWORD: Final = re.compile(rf"(?i)(?:{_PASSWORD})$")
 _ENDS_WITH_SECRET: Final = re.compile(r"(?i)(?:secret|token|credentials?|key|authorization)$")

@@ -6,8 +6,8 @@ import { card, code, disclosure, element, pairs, quiet, state, table } from "./u
 import { count } from "./ui/format.js";
 
 /** A variable's name or value that suggests a credential, which is then hidden like a Secret's. */
-const CREDENTIAL_NAME = /pass|pw|secret|token|credential|key(?!cloak)|auth(orization|$)|(cookie|salt|pepper)$/i;
-const CREDENTIAL_VALUE = /:[^\s:@]+@|(pass\w{0,6}|pwd|secret|token|key|sig)"?[=:]|PRIVATE KEY|Bearer /i;
+const CREDENTIAL_NAME = /pass|ps?w|secret|token|credential|key(?!cloak)|auth(orization|$)|(cookie|salt|pepper)$/i;
+const CREDENTIAL_VALUE = /:[^\s:@]+@|(pass\w{0,6}|ps?w(r?d)?|secret|token|key|sig)"?[=:]|PRIVATE KEY|Bearer /i;
 
 export function decoded(/** @type {string} */ base64) {
   const text = new TextDecoder().decode(Uint8Array.from(atob(base64), (letter) => letter.charCodeAt(0)));
