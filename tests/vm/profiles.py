@@ -80,7 +80,8 @@ WITHOUT_AVX2 = Profile("nehalem", "trixie", data=("metrics", "builder"), cpu="Ne
 ARM64 = Profile("arm64", "trixie", architecture="arm64", cpu="cortex-a72")
 PROFILES = (DEBIAN_13, FIREWALLD, WITHOUT_AVX2, UFW, ARM64)
 NFS_SERVER = Profile("nfs", "bookworm", ("nfs",))
-"""It runs only its own tests."""
+DOCKER = Profile("docker", "trixie", ("docker", "tools"))
+"""These two run only their own tests."""
 
 
 def _script(name: str) -> str:
