@@ -92,10 +92,12 @@ def set_aside(folder):
 
 def lost(folder, files):
     """Return the files that are not disposable, and nowhere to be found with their content and no wider mode."""
+    from sextant.dev._copy_back.names import with_suffix  # a container has no Sextant
+
     archived = set_aside(folder)
 
     def is_found(name, wanted):
-        paths = (folder / (name + ending) for ending in ("", ".from-container", ".2.from-container"))
+        paths = (folder / with_suffix(name, ending) for ending in ("", ".from-container", ".2.from-container"))
         regular = filter(os.path.isfile, paths)  # a name may be too long for Path.is_file
         found = [Written("file", path.read_bytes(), path.stat().st_mode & 0o7777) for path in regular]
         found += [member for other, member in archived if other == name]

@@ -1,12 +1,15 @@
 """What a user may not expect of a deployment that works."""
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterable, Iterator
+from pathlib import Path
 
 from sextant.cluster.invocation import to_type
 from sextant.dev import workloads
-from sextant.dev.project import BuildKind
+from sextant.dev._copy_back.names import listed
+from sextant.dev.project import BuildKind, Source
 from sextant.dev.python_project import PythonProject
 from sextant.dev.release import Project, Release
+from sextant.dev.watching import CONFLICT_SUFFIX
 
 _PUBLISHERS = frozenset({"library", "bitnami", "bitnamilegacy", "chainguard", "confluentinc", "grafana", "prom"})
 _PRODUCTS = frozenset({"mariadb", "memcached", "mongo", "mysql", "nginx", "postgres", "rabbitmq", "redis", "valkey"})
@@ -32,6 +35,14 @@ def uncopied_sources(release: Release, *, is_salvaged: bool = False) -> Iterator
     for name, artifact in release.artifacts.items():
         if artifact.sources_path and name not in release.sync_tokens:
             yield f"{name} runs without file sync, so what it writes {fate}"
+
+
+def ignored_data(source: Source, unbuilt: Iterable[Path], mounted: Container[str]) -> Iterator[str]:
+    """Name the files from a container that the next one lacks, as they are ``unbuilt`` and not ``mounted``."""
+    own = (file for file in unbuilt if file.is_relative_to(source.directory) and file.exists())
+    names = (str(file.relative_to(source.directory)) for file in own)
+    if missing := [name for name in names if name not in mounted and not name.endswith(CONFLICT_SUFFIX)]:
+        yield f"{source.name} starts without these files of the folder, which its build ignores: {listed(missing)}"
 
 
 def migration_commands(project: Project, namespace: str) -> Iterator[str]:

@@ -7,7 +7,7 @@ from sextant.dev.compose.completion import complete, keep_together
 from sextant.dev.filesync._source_marks import mark_sources
 from sextant.dev.filesync.supervisor import supervise
 from sextant.dev.instrumenting import annotate
-from sextant.dev.local_files import mount_local_files
+from sextant.dev.local_files import mount_local_files, restrict_local_files
 from sextant.dev.localhost import may_listen_on_loopback, relay_own_port, relay_published_ports
 from sextant.dev.options import DevOptions
 from sextant.dev.release import Release
@@ -42,6 +42,8 @@ def assemble(
     servers = _use_artifacts(release, objects, options, target)
     if target.is_local:
         mark_sources(release, objects, options, target.namespace)
+        for name in ports.keys() & servers.keys():
+            restrict_local_files(name, servers[name], built[name].get("User") or "")
     for name in (name for name, port in ports.items() if port is None and name in servers):
         if node and node.has_other_machines:  # its port is discovered in this machine's /proc
             workloads.pin(servers[name], node.name)

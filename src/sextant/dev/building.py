@@ -7,7 +7,7 @@ import os
 import platform
 import re
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -25,7 +25,7 @@ from sextant.dev.named_paths import check_recipe, check_requirements
 from sextant.dev.project import BuildKind, Source, explain_no_sources
 from sextant.dev.python_project import PORT, PythonProject
 from sextant.dev.sandbox import BuildSandbox
-from sextant.dev.watching import Snapshot, snapshot_of_files, take_snapshot
+from sextant.dev.watching import CONFLICT_SUFFIX, Snapshot, snapshot_of_files, take_snapshot
 from sextant.foundation._temporary import work_directory
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.builder import build_image, extend_image, is_output
@@ -200,13 +200,14 @@ async def build_artifact(
     await asyncio.to_thread(check_source, source, boundary)
     snapshot = await asyncio.to_thread(input_snapshot, source)
     if source.kind is BuildKind.PYTHON:
-        for name in await asyncio.to_thread(lambda: _withheld(source, source_snapshot(source))):
-            cache.progress(
-                f"note: {name} may hold secrets and stays out of the image: '!{name}' in .dockerignore puts it in"
-            )
+        withheld = await asyncio.to_thread(lambda: _withheld(source, source_snapshot(source)))
+        mounted = [name for name in withheld if not name.endswith(CONFLICT_SUFFIX)]
+        for name in withheld:
+            mount = f"; dev mounts it read-only at {_APP}/{name}" if name in mounted else ""
+            cache.progress(f"note: {name} may hold secrets and stays out of the image{mount}")
         project = PythonProject(source.directory, options.command, boundary)
         files = {file: state for file, state in snapshot.items() if not is_output(file, options.output)}
-        image, destinations = await _build_python(project, files, cache, launcher)
+        image, destinations = await _build_python(project, files, cache, launcher, mounted)
         sources_path = _APP
     elif source.kind is BuildKind.DOCKERFILE:
         dockerfile = parse_dockerfile(source, options, boundary)
@@ -289,7 +290,7 @@ async def _build_generated(
 
 
 async def _build_python(
-    project: PythonProject, files: Snapshot, cache: BuildCache, launcher: Launcher
+    project: PythonProject, files: Snapshot, cache: BuildCache, launcher: Launcher, mounted: Sequence[str] = ()
 ) -> tuple[LocalImage, Destinations]:
     """Build three layers: this machine's Python, the dependencies, and the sources. The first two are cached."""
     project.require_python()
@@ -301,7 +302,10 @@ async def _build_python(
     env["PATH"] = f"{PACKAGES}/bin:/usr/local/bin"
     settings = Recipe(command=project.command(), env=env, user=_NOBODY, workdir=_APP)
     settings.ports = (PORT,) if any(word.endswith(str(PORT)) for word in project.command()) else ()
-    image = await asyncio.to_thread(lambda: extend_image(base, {"sources": _source_tree(project, files)}, settings))
+    tree = await asyncio.to_thread(_source_tree, project, files)
+    # The runtime would make the folders of mounted files as root, and the application could not write there.
+    tree |= {f"{_APP}/{parent}": Entry(owner=_NOBODY) for name in mounted for parent in Path(name).parents[:-1]}
+    image = await asyncio.to_thread(extend_image, base, {"sources": tree}, settings)
     inputs = {*BUILD_INPUTS, *project.requirement_files()}
     installed = tuple(f"{path}/" for path in project.local_requirements())
 

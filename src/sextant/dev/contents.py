@@ -14,10 +14,10 @@ from sextant.dev.compose_builds import ComposeBuild, find_unbuilt_image, read_bu
 from sextant.dev.composefile.loading import MAX_FILE_BYTES, Model, find_compose_files, load_model
 from sextant.dev.errors import DevError
 from sextant.dev.implied_builds import add_implied_builds
-from sextant.dev.local_files import local_file_names
+from sextant.dev.local_files import snapshot_local_files
 from sextant.dev.manifests import find_manifests, find_missing_input, is_only_downloads
 from sextant.dev.project import BuildKind, Source, find_sources, is_guessed, resource_name
-from sextant.dev.watching import Snapshot, snapshot_of_files
+from sextant.dev.watching import Snapshot
 from sextant.foundation.errors import SextantError
 from sextant.images.oci.documents import as_utf8
 
@@ -121,7 +121,7 @@ def find_contents(
     folders = [root, *(source.directory for source in services)]
     files = [path for path in chosen if _looks_like_compose(path)]
     places = [path for path in chosen if path not in files] if chosen else find_manifests(folders)
-    local_files = snapshot_of_files([one.directory / file for one in candidates for file in local_file_names(one)])
+    local_files = snapshot_local_files(candidates)
     if not guesses:
         choice = choice or ManifestChoice(were_found=bool(places))
     choice = ManifestChoice() if chosen else choice or _choose(root, places, candidates, models)

@@ -2,7 +2,7 @@
 
 import base64
 import posixpath
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import PurePosixPath
 
 from sextant.api._workloads.templates import pod_template
@@ -13,7 +13,7 @@ from sextant.dev.errors import DevError
 from sextant.dev.languages.detection import find_local_files
 from sextant.dev.languages.template import APP, APP_LINK
 from sextant.dev.project import BuildKind, Source
-from sextant.dev.watching import take_snapshot
+from sextant.dev.watching import Snapshot, snapshot_of_files, take_snapshot
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.dockerignore import DockerIgnore
 
@@ -25,6 +25,10 @@ def local_file_names(source: Source) -> list[str]:
     if source.kind is BuildKind.PYTHON:
         return files_to_mount(source.directory, take_snapshot(source.directory, DockerIgnore.load(source.directory)))
     return find_local_files(source.directory) if source.kind is BuildKind.GENERATED else []
+
+
+def snapshot_local_files(sources: Iterable[Source]) -> Snapshot:
+    return snapshot_of_files([source.directory / name for source in sources for name in local_file_names(source)])
 
 
 def read_local_files(source: Source, boundary: Boundary) -> dict[str, bytes]:
@@ -78,3 +82,16 @@ def mount_local_files(
         metadata = {"name": secret_name} | ({"namespace": namespace} if namespace else {})
         if (secret := {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data}) not in objects:
             objects.insert(0, secret)
+
+
+def restrict_local_files(source: str, workload: JSONObject, user: str) -> None:
+    """Let only the group of the image's ``user`` read the mounted files. A Secret's files always belong to root.
+
+    This is for generated workloads: ``fsGroup`` would also change the volumes that a manifest names.
+    """
+    pod = workload["spec"]["template"]["spec"]
+    group = user.rpartition(":")[2]
+    for volume in pod.get("volumes") or ():
+        if volume["name"] == f"{source}-local-files" and group.isdecimal():
+            volume["secret"]["defaultMode"] = 0o440
+            workloads.section(pod, "securityContext")["fsGroup"] = int(group)

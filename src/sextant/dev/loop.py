@@ -376,7 +376,7 @@ class WatchLoop:
             edits.has_failed |= self._own_writes.has_edit(changed - copied, files)
             return not edits.has_failed
         edits.files |= changed
-        plan = await asyncio.to_thread(plan_files, edits.artifact, edits.files)
+        plan = await asyncio.to_thread(plan_files, edits.artifact, edits.files, copied)
         if plan is None and copied:  # only a new pod would need them, which is not worth a rebuild for each write
             plan = await asyncio.to_thread(plan_files, edits.artifact, edits.files - copied)
         return plan is not None and await self._deliver(release, name, edits.compiled | plan)

@@ -19,7 +19,7 @@ from sextant.client.resources import DEPLOYMENTS, SERVICES
 from sextant.client.rest import RestClient, Selection
 from sextant.cluster.images import NodeImageStore
 from sextant.dev import workloads
-from sextant.dev._advice import migration_commands, replaced_images, uncopied_sources
+from sextant.dev._advice import ignored_data, migration_commands, replaced_images, uncopied_sources
 from sextant.dev._charts.generated import GeneratedValues
 from sextant.dev._charts.hooks import Hooks
 from sextant.dev._copy_back.application_data import ApplicationData
@@ -60,7 +60,7 @@ from sextant.dev.ports import (
 from sextant.dev.project import BuildKind, Source
 from sextant.dev.pulls import LoginPulls
 from sextant.dev.records import Record, delete_record, read_record, write_record
-from sextant.dev.release import Release, read_project, unused_options
+from sextant.dev.release import Release, read_project, reread_local_files, unused_options
 from sextant.dev.release_builder import ReleaseBuilder
 from sextant.dev.review import review
 from sextant.dev.rollout import Rollout
@@ -172,6 +172,8 @@ class Pipeline:
         """Build the images, with all that the containers which they may replace have written into their sources."""
         await self.data.copy_ended()
         is_copied = await self.data.copy_running()
+        mounted_before = release.project.local_files
+        await self._reread_local_files(release)
 
         def may_end(writer: Writer) -> bool:
             name = writer.source
@@ -181,17 +183,33 @@ class Pipeline:
                 return last.project != release.project or last.build_ids.get(name) != release.build_ids[name]
             if not is_copied:  # its image is then the same, but a changed setting replaces it too
                 return True
+            if release.project.local_files.get(name) != mounted_before.get(name):
+                return True
             has_image = writer.container["image"] == self.target.image_name(name, release.artifacts[name].image)
             return self.options.may_sync or not (has_image and writer.is_running and writer.token == name)
 
         await self._builder.build(release, last, stale)
+        await self._take_over(release, await self.data.hand_over(may_end), last)
+
+    async def _take_over(self, release: Release, sources: set[str], last: Release | None = None) -> None:
+        """Give the release what the halted containers of ``sources`` have left in the folder: built in or mounted."""
+        if not sources:
+            return
+        mounted_before = (last or release).project.local_files
+        await self._reread_local_files(release)
         outdated = []
-        for name in await self.data.hand_over(may_end) & release.artifacts.keys():
-            artifact = release.artifacts[name]
-            if await asyncio.to_thread(input_snapshot, artifact.source) != artifact.snapshot:
+        for name in sorted(sources & release.artifacts.keys()):
+            artifact, mounted = release.artifacts[name], release.project.local_files[name]
+            files = await asyncio.to_thread(input_snapshot, artifact.source)
+            if files != artifact.snapshot or mounted.keys() != mounted_before.get(name, {}).keys():
                 outdated.append(name)
+            self._warn_once(ignored_data(artifact.source, self.data.copied.keys() - files.keys(), mounted))
         if outdated:
             await self._builder.build(release, release, outdated)
+
+    async def _reread_local_files(self, release: Release) -> None:
+        if self.data.copied:
+            release.project = await asyncio.to_thread(reread_local_files, release.project, self.options.boundary)
 
     async def _check(self, release: Release, last: Release | None) -> None:
         """Tell what is new to warn of, and raise unless the objects are approved and the node can run them."""
@@ -359,6 +377,7 @@ class Pipeline:
         ports = await self._known_ports(release, generated)
         rollout = await self._roll_out(attempt, ports)
         if self.target.is_local and (discovered := await self._discover_ports(attempt, ports, rollout)):
+            await self._take_over(release, await self.data.hand_over(lambda writer: writer.source in discovered))
             rollout = await self._roll_out(attempt, {**ports, **discovered})
         if node := self.target.local_node:
             clock, seconds = self.client.clock, self.options.timeout_seconds

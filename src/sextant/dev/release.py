@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from sextant.addons.instrumentation.distributions import Distribution
@@ -17,7 +17,7 @@ from sextant.dev.compose_builds import prefer_compose_builds
 from sextant.dev.contents import Contents
 from sextant.dev.deploying import Applied
 from sextant.dev.errors import Cause, DevError, ending_with
-from sextant.dev.local_files import read_local_files
+from sextant.dev.local_files import read_local_files, snapshot_local_files
 from sextant.dev.manifests import render_manifests
 from sextant.dev.options import DevOptions
 from sextant.dev.ports import Endpoint
@@ -136,6 +136,18 @@ async def _read_contents(options: DevOptions, namespace: str, contents: Contents
     local_files = {source.name: await asyncio.to_thread(read_local_files, source, boundary) for source in sources}
     of_charts = [manifest for manifest in manifests if isinstance(manifest, ChartManifest)]
     return Project(sources, contents, objects, local_files, of_charts)
+
+
+def reread_local_files(project: Project, boundary: Boundary) -> Project:
+    """Return a project with the files to mount as they are now. A container's key may have joined them."""
+    contents = project.contents
+    if not contents.compose.sources:
+        contents = replace(contents, local_files=snapshot_local_files(contents.candidates))
+    # A source that has fallen back on this machine's Python keeps the files of the kind that it was found as.
+    found = {one.name: one for one in contents.candidates}
+    sources = (found.get(one.name, one) if one.kind is BuildKind.PYTHON else one for one in project.sources)
+    local_files = {source.name: read_local_files(source, boundary) for source in sources}
+    return replace(project, contents=contents, local_files=local_files)
 
 
 def _own_sources(root: Path, contents: Contents, objects: list[JSONObject], boundary: Boundary) -> list[Source]:

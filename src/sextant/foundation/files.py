@@ -10,6 +10,9 @@ from typing import Self
 from sextant.foundation._platform import files, locks
 from sextant.foundation.errors import SextantError
 
+MAX_NAME_BYTES = 255
+_TEMPORARY_STEM_BYTES = MAX_NAME_BYTES - len("..01234567")
+
 
 def can_allocate(directory: Path, size: int) -> bool:
     """Whether this process can take ``size`` bytes of a disk; False where the system cannot test it.
@@ -49,7 +52,10 @@ def make_dir(path: Path) -> None:
 def write_atomic(path: Path, data: bytes | str, mode: int = 0o600) -> None:
     """Atomically and durably replace ``path``: after a crash it holds either the old content or ``data``."""
     payload = data.encode() if isinstance(data, str) else data
-    temporary = path.parent / f".{path.name}.{os.urandom(4).hex()}"
+    name = path.name
+    while len(os.fsencode(name)) > _TEMPORARY_STEM_BYTES:
+        name = name[:-1]
+    temporary = path.parent / f".{name}.{os.urandom(4).hex()}"
     descriptor = files.create(temporary, mode)
     try:
         with os.fdopen(descriptor, "wb") as file:

@@ -58,6 +58,7 @@ async def test_left_files_are_discarded_once_copied_and_without_a_successor(
     said, discard = [], AsyncMock()
     data = application_data.ApplicationData(Mock(clock=VirtualClock()), "shop", "default", tmp_path, said.append)
     data._copy_from = AsyncMock(side_effect=[outcome])
+    data._writers = AsyncMock(return_value=[])
     monkeypatch.setattr(application_data, "reader_of", lambda *_, **__: contextlib.nullcontext())
     monkeypatch.setattr(application_data, "list_services", AsyncMock(return_value=[service]))
     monkeypatch.setattr(application_data, "discard_files", discard)

@@ -3,8 +3,8 @@
 A project without a Dockerfile is written to run in its folder, but runs in a copy, which ends with its container.
 ``accounting`` gives each file that has changed there one outcome, and ``copier`` carries it out:
 
-- It is *copied* to the ``folder``, where it replaces only a version that the container has had. Otherwise, or if this
-  machine might run it, it gets another name beside that file.
+- It is *copied* to the ``folder``, where it replaces only a version that the container has had. Otherwise, or if it is
+  not known to be data, it gets another name beside that file.
 - It is *set aside* in one of the ``archives``, when its container ends.
 - It is *disposable* by the project's ``declarations``.
 

@@ -6,7 +6,8 @@ and copied once more: then no write comes too late, and the database never has t
 would end with its process is frozen instead.
 
 Other containers end unannounced: one without data serves through a rollout, and any pod may be deleted or evicted.
-The node keeps their files, for a successor or until they are copied and discarded here.
+The node keeps their files, for a successor or until they are copied and discarded here. If the pod was replaced,
+the running containers are copied first: of two versions, the one that is in use gets the file's name.
 """
 
 import asyncio
@@ -119,7 +120,7 @@ class ApplicationData:
             if waits and lingers:
                 self._tell_kept(holder.pod, "it is slow to end")
             return not lingers
-        if not await self._copy_left(holder.pod, retries=waits):
+        if not await self._copy_left(holder.pod, retries=waits, is_replaced=not is_wanted):
             return False
         if holder.is_over_limit or not is_wanted:
             await discard_files(self._client, holder.pod)
@@ -151,18 +152,22 @@ class ApplicationData:
                 return [(one, annotation(one.pod, REVISION_ANNOTATION) in revisions) for one in left], listing.gaps
             await clock.sleep(_POLL_SECONDS)
 
-    async def _copy_left(self, pod: JSONObject, *, retries: bool) -> bool:
+    async def _copy_left(self, pod: JSONObject, *, retries: bool, is_replaced: bool) -> bool:
         writers = ended_writers_of(pod) if copy_scope() != "none" else []
         for writer in writers:
             if writer.key not in self._last_copies or (retries and not self._last_copies[writer.key]):
-                self._last_copies[writer.key] = await self._copy_last_writes(writer)
+                self._last_copies[writer.key] = await self._copy_last_writes(writer, is_replaced=is_replaced)
         return all(self._last_copies[writer.key] for writer in writers)
 
-    async def _copy_last_writes(self, writer: Writer) -> bool:
+    async def _copy_last_writes(self, writer: Writer, *, is_replaced: bool) -> bool:
         subject = f"what the pod {writer.name} wrote last"
         try:
+            others = [one for one in await self._writers() if one.has_role_of(writer)] if is_replaced else []
+            if others:
+                await self.copy_running()
+            is_rolled_back = any(one.created < writer.created for one in others)
             async with reader_of(self._client, writer.pod, writer.container, has_ended=True) as reader:
-                copier = await self._copy_from(writer, reader, Occasion.LAST)
+                copier = await self._copy_from(writer, reader, Occasion.LAST, is_rolled_back=is_rolled_back)
         except _FAILURES as error:
             failure = one_sentence(error)
         else:
@@ -171,7 +176,7 @@ class ApplicationData:
             failure = listed(copier.left_behind)
             if not copier.has_baseline:
                 self._tell(f"warning: {subject}, if anything, is lost: its node has not kept the files")
-            elif copier.written and not failure:
+            elif copier.written and not failure and not is_rolled_back:
                 self._tell(f"note: {subject} is in the folder, and in other pods after the next sync or deployment")
         if failure and not self._is_waived(writer, failure):
             self._tell_kept(writer.pod, f"{failure}\n{_REMEDIES}")
@@ -270,7 +275,7 @@ class ApplicationData:
         return is_waived
 
     async def _copy_from(
-        self, writer: Writer, pod: JSONObject, occasion: Occasion = Occasion.ROUTINE
+        self, writer: Writer, pod: JSONObject, occasion: Occasion = Occasion.ROUTINE, *, is_rolled_back: bool = False
     ) -> CopyBack | None:
         """Copy a writer's files by way of ``pod``. Return None if there is no folder to take them."""
         if not (folder := await self._folder()):
@@ -281,7 +286,9 @@ class ApplicationData:
         else:
             sources = await adopt(self._client, writer, self._unmarked_folders[writer.source])
         run = partial(execute, self._client, pod, writer.container["name"])
-        copier = CopyBack(run, sources, folder, may_write_code=copy_scope() == "all", occasion=occasion)
+        copier = CopyBack(
+            run, sources, folder, may_write_code=copy_scope() == "all", occasion=occasion, is_rolled_back=is_rolled_back
+        )
         self._last_copies.pop(writer.key, None)
         try:
             async with timeout(self._client.clock, _COPY_SECONDS):

@@ -21,7 +21,7 @@ from sextant.dev._copy_back.archives import Archives
 from sextant.dev._copy_back.container import ContainerFiles, Digests, Execute, File, Listing
 from sextant.dev._copy_back.declarations import FILE_NAME, Declarations
 from sextant.dev._copy_back.folder import Folder, Present
-from sextant.dev._copy_back.names import is_data, is_migration, listed
+from sextant.dev._copy_back.names import is_data, is_migration, listed, with_suffix
 from sextant.dev._copy_back.sources import Sources
 from sextant.dev.errors import DevError
 from sextant.dev.watching import CONFLICT_SUFFIX
@@ -34,8 +34,8 @@ _CHANGING = "still changing"
 _NOT_READABLE = "not readable by the container's user"
 _ABSENT = "absent"
 _WITHHELD = (
-    f"files that this machine might run end in {CONFLICT_SUFFIX}: read and rename them, or the next container starts "
-    f"without them. Listed under 'data' in {FILE_NAME}, or with SEXTANT_COPY_BACK=all, they get their own names"
+    f"files that are not known to be data end in {CONFLICT_SUFFIX}: read and rename them, or the next container "
+    f"starts without them. Listed under 'data' in {FILE_NAME}, or with SEXTANT_COPY_BACK=all, they get their own names"
 )
 
 
@@ -63,7 +63,8 @@ class _Write(NamedTuple):
 class CopyBack:
     """One copy from a container to the folder ``project``: by ``begin`` and ``finish``, or by ``collect``.
 
-    With ``may_write_code``, any file that is not executable may be created or replaced.
+    With ``may_write_code``, any file that is not executable may be created or replaced. A container that
+    ``is_rolled_back`` replaces none, as its predecessor goes on from the folder's versions.
     """
 
     def __init__(
@@ -74,11 +75,13 @@ class CopyBack:
         *,
         may_write_code: bool = False,
         occasion: Occasion = Occasion.ROUTINE,
+        is_rolled_back: bool = False,
     ) -> None:
         self._execute = execute
         self._sources = sources
         self._may_write_code = may_write_code
         self._occasion = occasion
+        self._is_rolled_back = is_rolled_back
         self._folder = Folder(project, sources.folder)
         self._archives = Archives(self._folder)
         self._is_of_command = False
@@ -107,7 +110,7 @@ class CopyBack:
     def notes(self) -> list[str]:
         """The lines that tell the user where the files are."""
         notes = [f"set aside in {archive}: {listed(names)}" for archive, names in self.set_aside.items()]
-        if notes:
+        if not all(self._declarations.is_data(name) for names in self.set_aside.values() for name in names):
             notes.append(f"note: {FILE_NAME} can list such paths under 'data' or 'disposable'")
         if self.written:
             notes.append(f"copied to the project's folder: {listed(self.written)}")
@@ -211,7 +214,9 @@ class CopyBack:
         writes = await asyncio.to_thread(self._plan_all, items, files)
         # First, so that file sync does not send them back over what the application writes next.
         announced = {write.name: write.digest for write in writes if write.digest != write.replaces}
-        await self._container.record("shared", announced)
+        # The folder may have a recovered database already, whose digest is that of none of the container's files.
+        recovered = {write.name: write.digest for write in writes if len(write.item.versions) > 1}
+        await self._container.record("shared", announced | recovered)
         try:
             await asyncio.to_thread(self._write_all, writes, listing)
         finally:
@@ -280,7 +285,9 @@ class CopyBack:
         """Return why a file cannot have its own name in the folder, or ""."""
         if not (self._is_of_command or present.digest) and self._shared.get(name, _ABSENT) != _ABSENT:
             return f"{name} stays deleted in the folder, although the container has changed it"
-        renamed = self._shared.get(name + CONFLICT_SUFFIX)
+        if self._is_rolled_back and present.digest:
+            return f"the folder keeps its own {name}, as the version that changed it was rolled back"
+        renamed = self._shared.get(with_suffix(name, CONFLICT_SUFFIX))
         is_known = present.digest in ("", self._before.get(name), self._shared.get(name), renamed)
         if not is_known or (present.has_logs and content.startswith(databases.HEADER)):
             return f"the folder keeps its own {name}, which is not the version that the container changed"

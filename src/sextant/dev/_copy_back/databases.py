@@ -35,7 +35,8 @@ def is_part(name: str, suffix: str, headers: Mapping[str, bytes]) -> bool:
 def is_open(database: Path) -> bool:
     """Whether SQLite would apply a log of this machine to a file that takes the place of ``database``."""
     journal = Path(f"{database}{_JOURNAL}")
-    return os.path.lexists(f"{database}{_WRITE_AHEAD_LOG}") or (journal.is_file() and journal.stat().st_size > 0)
+    has_journal = os.path.isfile(journal) and journal.stat().st_size > 0  # noqa: PTH113 - its name may be too long
+    return has_journal or os.path.lexists(f"{database}{_WRITE_AHEAD_LOG}")
 
 
 def recovered(database: bytes, logs: Mapping[str, bytes]) -> bytes:

@@ -10,7 +10,7 @@ from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 from sextant.dev._copy_back import databases
-from sextant.dev._copy_back.names import is_protected, is_relative
+from sextant.dev._copy_back.names import is_protected, is_relative, with_suffix
 from sextant.dev.errors import DevError
 from sextant.dev.watching import CONFLICT_SUFFIX
 from sextant.foundation._waiting import Patience
@@ -55,13 +55,13 @@ class Folder:
 
     def name_beside(self, name: str, shared: Mapping[str, str]) -> tuple[str, Present]:
         """Return a name for the container's version of a file: a free one, or one that holds its earlier version."""
-        candidate, number = name + CONFLICT_SUFFIX, 1
+        candidate, number = with_suffix(name, CONFLICT_SUFFIX), 1
         while True:
             present = self.look(candidate)
             if not present.is_executable and present.digest in ("", shared.get(candidate)):
                 return candidate, present
             number += 1
-            candidate = f"{name}.{number}{CONFLICT_SUFFIX}"
+            candidate = with_suffix(name, f".{number}{CONFLICT_SUFFIX}")
 
     def write(self, name: str, content: bytes, mode: int, folder_modes: Mapping[str, int], replaces: str = "") -> None:
         """Write a file in place of the version ``replaces``, with no permission that this version or ``mode`` lacks."""

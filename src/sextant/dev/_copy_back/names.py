@@ -1,7 +1,11 @@
 """Guesses from a file's name. They choose where a file is stored, never whether it is. No I/O."""
 
+import hashlib
+import os
 import re
 from collections.abc import Collection, Container
+
+from sextant.foundation.files import MAX_NAME_BYTES
 
 DATABASE_SUFFIXES = (".db", ".sqlite", ".sqlite3")
 _PASSING_SUFFIXES = (".log", ".pid", ".pyc", "-shm")
@@ -21,6 +25,7 @@ _OF_TOOLS = re.compile(r"(^|/)(\.|(node_modules|__pycache__)(/|\Z))")
 _PROTECTED = re.compile(r"(^|/)\.(git|hg|svn|jj|sextant[^/]*)[. ]*(/|\Z)", re.IGNORECASE)
 _NOT_PLAIN = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]| \Z")
 _SHOWN_NAMES = 20
+_KEPT_CHARACTERS = 24
 
 
 def is_relative(name: str) -> bool:
@@ -70,6 +75,15 @@ def is_build_output(name: str, files: Container[str]) -> bool:
             return True
         parent += f"{folder}/"
     return bool(_OUTPUT.fullmatch(name)) and _MIGRATION_FOLDERS.isdisjoint(folders)
+
+
+def with_suffix(name: str, suffix: str) -> str:
+    """Append to a file's name. If that makes it too long, a digest takes the place of its middle."""
+    folder, slash, file = name.rpartition("/")
+    if len(os.fsencode(file + suffix)) > MAX_NAME_BYTES:
+        digest = hashlib.sha256(os.fsencode(file)).hexdigest()[:16]
+        file = f"{file[:_KEPT_CHARACTERS]}~{digest}~{file[-_KEPT_CHARACTERS:]}"
+    return folder + slash + file + suffix
 
 
 def shown(name: str) -> str:

@@ -73,6 +73,15 @@ class Writer:
     def is_read_only(self) -> bool:
         return bool((self.container.get("securityContext") or {}).get("readOnlyRootFilesystem"))
 
+    @property
+    def created(self) -> str:
+        """When its pod was created, as a timestamp that sorts by time."""
+        return str(self.pod["metadata"].get("creationTimestamp", ""))
+
+    def has_role_of(self, other: "Writer") -> bool:
+        """Whether both are versions of one container."""
+        return (self.source, self.container["name"]) == (other.source, other.container["name"])
+
     def mounts(self) -> list[PurePosixPath]:
         paths = [PurePosixPath("/", mount["mountPath"]) for mount in self.container.get("volumeMounts") or ()]
         return paths + [APP / path.relative_to(APP_LINK) for path in paths if path.is_relative_to(APP_LINK)]

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from sextant.dev._copy_back import names
+from sextant.dev._copy_back.declarations import may_be_declared_data
 from sextant.dev.boundary import Boundary, OutsideProjectError
 from sextant.dev.building import Artifact
 from sextant.dev.filesync.supervisor import STATE
@@ -28,13 +29,14 @@ class SyncedFile:
     """A file for a container. A ``content`` of None deletes it.
 
     ``restarts`` is what a watch rule demands; with None, the container's command decides. ``hooks`` are the commands
-    that run once the file has changed.
+    that run once the file has changed. One that ``is_data`` is the application's own, and no edit of its code.
     """
 
     content: bytes | None
     is_executable: bool = False
     restarts: bool | None = None
     hooks: tuple[tuple[str, ...], ...] = ()
+    is_data: bool = False
 
 
 SyncPlan = dict[str, SyncedFile]
@@ -55,15 +57,22 @@ def outside_context(source: Source) -> Snapshot:
     return {file: state for file, state in files.items() if not file.is_relative_to(source.directory)}
 
 
-def plan_files(artifact: Artifact, edited: Collection[Path]) -> SyncPlan | None:
-    """Return what containers of ``artifact`` need for the files ``edited`` since its build; None for a rebuild."""
+def plan_files(artifact: Artifact, edited: Collection[Path], copied: Collection[Path] = ()) -> SyncPlan | None:
+    """Return what containers of ``artifact`` need for the files ``edited`` since its build; None for a rebuild.
+
+    Those that are ``copied`` came from a container.
+    """
     plan, size = SyncPlan(), 0
     try:
         for file in sorted(edited):
+            is_data = file in copied or (file.suffix == ".py" and may_be_declared_data(file))
             for path, synced in _by_rules(artifact, file) if artifact.source.watch else _by_image(artifact, file):
                 other = plan.get(path, replace(synced, hooks=()))
                 plan[path] = replace(
-                    synced, restarts=other.restarts or synced.restarts, hooks=other.hooks + synced.hooks
+                    synced,
+                    restarts=other.restarts or synced.restarts,
+                    hooks=other.hooks + synced.hooks,
+                    is_data=is_data,
                 )
                 size += len(synced.content or b"")
                 if size > MAX_BYTES or len(plan) > MAX_FILES or not names.is_plain(path):

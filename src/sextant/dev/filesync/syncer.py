@@ -37,8 +37,9 @@ class Syncer:
         return self._plans.get(release.sync_tokens.get(name, ""), {})
 
     def has_copied(self, release: Release, name: str) -> bool:
-        """Whether the containers of the source ``name`` were given files. A watch rule's stand-ins do not count."""
-        return any(not path.startswith(f"{STATE}/") for path in self.plan_of(release, name))
+        """Whether the containers of the source ``name`` were given edits. A watch rule's stand-ins do not count."""
+        plan = self.plan_of(release, name)
+        return any(not (file.is_data or path.startswith(f"{STATE}/")) for path, file in plan.items())
 
     def forget_other_builds(self, release: Release) -> None:
         self._plans = {token: plan for token, plan in self._plans.items() if token in release.sync_tokens.values()}

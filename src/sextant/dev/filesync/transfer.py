@@ -91,12 +91,12 @@ class Container:
         }
 
     async def syntax_error(self, plan: SyncPlan) -> str:
-        """Return the first syntax error in the plan's Python files, or "".
+        """Return the first syntax error in the plan's Python sources, or "".
 
         The image's interpreter has the last word on a file that ours refuses, as it may be newer.
         """
         for path, file in plan.items() if self.artifact.python else ():
-            if file.content and path.endswith(".py") and not _compiles(file.content):
+            if file.content and path.endswith(".py") and not file.is_data and not _compiles(file.content):
                 command = [self.artifact.python, "-I", "-c", _COMPILE, path, str(len(file.content))]
                 if error := (await self._execute(command, file.content, _SYNC_SECONDS)).rstrip():
                     return error
