@@ -35,7 +35,7 @@ def assert_docker_answers(guest: Guest) -> None:
 
 def unload_bridge_netfilter(guest: Guest) -> None:
     """Debian's Docker 26 loads the module. Since 27.3, Docker does not."""
-    guest.ok("modprobe --remove br_netfilter; test ! -e /proc/sys/net/bridge")
+    guest.ok("rmmod br_netfilter; test ! -e /proc/sys/net/bridge")  # modprobe would remove all bridges too
 
 
 def in_project(guest: Guest, script: str) -> str:
