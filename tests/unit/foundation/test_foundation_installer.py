@@ -70,4 +70,12 @@ def test_the_requirements_of_extras_are_those_of_the_package():
     project = tomllib.loads((Path(__file__).parents[3] / "pyproject.toml").read_text())["project"]
     declared = {name: texts for name, texts in project["optional-dependencies"].items() if name in extras.EXTRAS}
     assert declared == {name: [text] for name, text in extras.REQUIREMENTS.items()}
-    assert set(project["optional-dependencies"]) - set(declared) == {"dev", "site", "dist", "bench", "assets"}
+    assert set(project["optional-dependencies"]) - set(declared) == {
+        "dev",
+        "examples",
+        "site",
+        "dist",
+        "bench",
+        "compile",
+        "assets",
+    }
