@@ -275,6 +275,7 @@ RENAMED: dict[str, str] = {
     "sextant.metrics.promql.evaluation.matrix:samples_in": "sextant.compat.metrics:samples_in",
     "sextant.metrics.promql.evaluation.operators:of_floats": "sextant.compat.promql_operators:of_floats",
     "sextant.metrics.promql.evaluation.plan:Constancy": "StepInvariance",
+    "sextant.metrics.promql.evaluation.selectors:series_of": "sextant.metrics.promql.values.samples:series_of",
     "sextant.metrics.promql.evaluation.vector_matching:match_key": "sextant.compat.promql_operators:match_key",
     "sextant.metrics.promql.syntax.ast:Card": "Cardinality",
     "sextant.metrics.promql.syntax.ast:Matching": "VectorMatching",
