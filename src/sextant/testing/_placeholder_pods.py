@@ -5,6 +5,7 @@ from pathlib import Path
 from sextant.client.resources import PODS
 from sextant.client.rest import RestClient
 from sextant.cluster.supervision.preflight import is_static_program
+from sextant.foundation._platform.packages import install_hint
 from sextant.foundation._reporting import CommandError
 from sextant.foundation._waiting import Patience
 from sextant.foundation.programs import find_program
@@ -19,7 +20,9 @@ def write_placeholder_image(directory: Path) -> Path:
     """Write the pods' image to an archive in ``directory``, and return its path."""
     busybox = Path(find_program("busybox"))
     if not is_static_program(busybox):
-        raise CommandError("with --containers, --system-pods needs a static busybox (apt-get install busybox-static)")
+        raise CommandError(
+            f"with --containers, --system-pods needs a static busybox ({install_hint('busybox-static')})"
+        )
     archive = directory / "placeholder.tar"
     layer = write_layer({"busybox": FileEntry(busybox.read_bytes(), 0o755)})
     config = {"Cmd": ["/busybox", "sleep", "2147483647"], "User": "65534", "StopSignal": "SIGKILL"}

@@ -59,7 +59,7 @@ def install_programs(
     A dynamically linked busybox is only reported, because the static one's package would remove it.
     """
     if not wanted and (busybox := find_program("busybox")) and not is_static_program(Path(busybox)):
-        remedy = f"apt-get install {EXAMPLE_PROGRAMS['busybox']}"
+        remedy = install_hint(EXAMPLE_PROGRAMS["busybox"])
         report_progress(f"the examples need a static busybox, which {busybox} is not: '{remedy}' replaces it")
     wanted = wanted or NODE_PROGRAMS | BUILD_PROGRAMS | EXAMPLE_PROGRAMS
     missing = [package for program, package in wanted.items() if not find_program(program)]

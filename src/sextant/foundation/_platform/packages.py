@@ -33,7 +33,9 @@ _MANAGERS = {
         "zypper install {}", ("zypper --non-interactive install --no-force-resolution {}",), {"uidmap": "shadow"}
     ),
     "arch": _Manager(
-        "pacman -S {}", ("pacman -S --needed --noconfirm {}",), {"uidmap": "shadow", "busybox-static": "busybox"}
+        "pacman -S {}",
+        ("pacman -S --needed --noconfirm {}",),
+        {"uidmap": "shadow", "busybox-static": "busybox", "python3-pip": "python-pip"},
     ),
 }
 
