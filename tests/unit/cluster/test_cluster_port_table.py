@@ -493,6 +493,7 @@ def test_every_port_in_the_source_has_a_row_or_is_not_the_clusters():
         "addons/inference/config.py": "the defaults of `sextant run`, which `up` replaces",
         "api/hostports.py": "the bound of a range",
         "apiserver/objects/allocators.py": "the bounds of a range",
+        "cluster/_doctor/trials.py": "ports in network namespaces of its own",
         "mesh/generate": "ports in pods",
         "mesh/inject": "ports in pods",
         "node/net/_docker_resolver.py": "a port in pods",
