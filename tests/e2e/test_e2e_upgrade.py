@@ -51,7 +51,7 @@ def test_further_nodes_keep_their_pods_and_the_cluster_its_variables(tmp_path):
         assert b"SITE=edge" in Path(f"/proc/{cluster.pid_of('control-plane')}/environ").read_bytes().split(b"\0")
 
 
-@pytest.mark.parametrize("role", ["third", "last"])
+@pytest.mark.parametrize("role", ["third", "fourth"])
 def test_a_failed_upgrade_from_a_release_without_a_copy_prints_a_way_back_that_works(role, request, tmp_path):
     release = request.getfixturevalue(f"{role}_release")
     with network_namespace() as prefix, contextlib.ExitStack() as stack:

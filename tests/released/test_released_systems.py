@@ -146,7 +146,12 @@ def stored(kubectl):
 
 
 @pytest.fixture(
-    scope="module", params=[pytest.param("second", marks=pytest.mark.long), pytest.param("last", marks=pytest.mark.ci)]
+    scope="module",
+    params=[
+        pytest.param("second", marks=pytest.mark.long),
+        pytest.param("fourth", marks=pytest.mark.long),
+        pytest.param("last", marks=pytest.mark.ci),
+    ],
 )
 def upgraded(request, tmp_path_factory):
     """Today's cluster on the release's data directory, and what the release had stored."""
@@ -292,7 +297,7 @@ def test_the_documented_ports_are_those_that_listen(cluster):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("role", ["second", "last"])
+@pytest.mark.parametrize("role", ["second", "fourth", "last"])
 def test_the_release_finds_everything_after_a_rollback(role, request, tmp_path_factory):
     with upgraded_from(role, request, tmp_path_factory.mktemp("rollback")) as (cluster, before):
         assert before["workload"].failed_calls() == []
