@@ -54,4 +54,12 @@ def extract(commit: str, tmp_path_factory: pytest.TempPathFactory) -> Path:
         pytest.skip(f"this checkout has no commit {commit}")
     tree = tmp_path_factory.mktemp("release")
     subprocess.run(["tar", "-x", "-C", tree], input=archive.stdout, check=True)
+    if commit == RELEASES["first"]:
+        adapt_to_todays_cryptography(tree)
     return tree
+
+
+def adapt_to_todays_cryptography(tree: Path) -> None:
+    """The library now refuses an empty list of names. The first release ignores mail addresses, so it gets one."""
+    file = tree / "src/sextant/wire/tls.py"
+    file.write_bytes(file.read_bytes().replace(b"AlternativeName([])", b'AlternativeName([x509.RFC822Name("a@b")])'))
