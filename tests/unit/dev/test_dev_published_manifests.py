@@ -7,6 +7,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from sextant.cli.commands.dev import dev
+from sextant.cluster.layout import Layout
 from sextant.dev.contents import find_contents
 from sextant.dev.errors import DevError
 from sextant.dev.options import DevOptions
@@ -131,7 +132,7 @@ def test_a_failure_ends_with_the_command_that_runs_without_the_manifests(tmp_pat
 @pytest.mark.parametrize("kind", [DevError, BuildError])
 async def test_a_failed_build_or_rollout_names_the_manifests(tmp_path, kind):
     options, cache = started(tmp_path, "shop")[0], Mock(root=tmp_path)
-    pipeline = Pipeline(options, Mock(namespace="default", layout=Mock(root=tmp_path)), Mock(), cache)
+    pipeline = Pipeline(options, Mock(namespace="default", layout=Layout(tmp_path)), Mock(), cache)
     pipeline._run = AsyncMock(side_effect=kind("failed"))
     with pytest.raises(DevError) as caught:
         await pipeline.run()
