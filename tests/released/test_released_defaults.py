@@ -85,3 +85,13 @@ async def test_an_upgrade_from_a_later_release_names_the_ingresses_that_will_clo
         layout.kubeconfig.symlink_to(cluster.kubeconfig)
         await asyncio.to_thread(report_affected, layout, ClusterSettings())
     assert "default/door will answer 503" in capsys.readouterr().err
+
+
+def test_ingresses_that_cannot_be_listed_may_be_closed(layout, monkeypatch):
+    async def refused(_client):
+        raise ConnectionRefusedError
+
+    save_settings(layout, ClusterSettings())
+    ask = "sextant.cluster.upgrade._affected._ask_cluster"
+    monkeypatch.setattr(ask, lambda *_: find_affected(None, {"Ingresses": refused}))
+    assert report_affected(layout, ClusterSettings())

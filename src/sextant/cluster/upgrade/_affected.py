@@ -35,13 +35,13 @@ Check = Callable[[RestClient], Awaitable[list[str]]]
 def report_affected(layout: Layout, settings: ClusterSettings) -> bool:
     """Warn of each object of the running cluster that the upgrade affects. A worker leaves that to its cluster.
 
-    Return whether an Ingress will be closed.
+    Return whether an Ingress may be closed: one will be, or they could not be listed.
     """
     origin = _origin(layout, settings)
     lines = asyncio.run(_ask_cluster(layout, origin)) if origin else []
     for line in lines:
         report_warning(line)
-    return any(_WILL_CLOSE in line for line in lines)
+    return any(_WILL_CLOSE in line or line.startswith(f"{_NOT_CHECKED} Ingresses") for line in lines)
 
 
 def defer_affected(layout: Layout, settings: ClusterSettings) -> None:

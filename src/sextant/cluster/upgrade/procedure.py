@@ -112,7 +112,7 @@ def _require_open_ingresses(layout: Layout, settings: ClusterSettings, *, is_agr
     is_closed_already = bool(running_build(layout).release)  # known from 0.3.0 on, which closes the same Ingresses
     if closes_ingress and not (is_closed_already or is_agreed):
         agree = to_type("upgrade", "--close-ingresses", layout=layout)
-        raise SextantError(f"nothing was stopped: change the Ingresses above, or accept their outage with '{agree}'")
+        raise SextantError(f"nothing was stopped: see the warnings on Ingresses, or accept an outage with '{agree}'")
 
 
 def _upgrade_stopped(layout: Layout, settings: ClusterSettings) -> None:
