@@ -1,5 +1,6 @@
-"""Measured scenarios. Each module here with a ``scenarios()`` function is a group: ``python -m bench store``.
+"""Measured scenarios, in a package for each system.
 
+A package's public module with a ``scenarios()`` function is a group: ``python -m bench critest``.
 A scenario yields results; each says how it was measured. Rates of this machine mean little elsewhere, ratios more.
 """
 

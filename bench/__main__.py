@@ -22,10 +22,11 @@ from sextant.foundation.native import code_form
 
 def groups(wanted: list[str]) -> dict[str, list[Scenario]]:
     """Import the groups that ``wanted`` names; all of them if it is empty or names an unknown one."""
-    names = sorted(path.stem for path in Path(__file__).parent.glob("[!_]*.py"))
+    systems = {path.stem: path.parent.name for path in Path(__file__).parent.glob("*/[!_]*.py")}
+    names = sorted(systems)
     if wanted and (named := {text.partition(".")[0] for text in wanted}).issubset(names):
         names = sorted(named)
-    modules = {name: import_module(f"bench.{name}") for name in names}
+    modules = {name: import_module(f"bench.{systems[name]}.{name}") for name in names}
     return {name: list(module.scenarios()) for name, module in modules.items() if hasattr(module, "scenarios")}
 
 

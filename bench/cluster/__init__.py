@@ -1,0 +1,1 @@
+"""A whole cluster: installation, start, idle cost, logs, console and backups."""

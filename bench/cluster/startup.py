@@ -1,0 +1,106 @@
+"""How long a user waits: for ``sextant up`` beside etcd and kube-apiserver, and for ``sextant get`` beside kubectl.
+
+Needs root, the ports and pod bridge of a default cluster, and the originals on the PATH. Both sides take turns, and the
+figures are medians of wall time. SEXTANT_SCALE=0.2 takes a fifth of the rounds.
+"""
+
+import asyncio
+import json
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from statistics import median
+
+from bench import Result, Scenario
+from bench._machine import CLOCK, scratch
+from bench._peers import program
+from bench.control_plane.scale import SCALE, sextant
+from sextant.cluster.layout import Layout
+from sextant.cluster.supervision.process_status import Phase, load_states
+from sextant.cluster.systems import SYSTEMS
+from sextant.testing.kube_apiserver import Commands, started
+
+STARTS, GETS, PODS = max(1, int(5 * SCALE)), max(3, int(30 * SCALE)), 20
+ORIGINALS = tuple(program(name, name) for name in ("kube-apiserver", "etcd"))
+
+
+def scenarios() -> list[Scenario]:
+    kubectl = program("kubectl", "kubectl", "version", "--client")
+    return [
+        Scenario(
+            "up", "'sextant up --detach' on an existing directory, beside etcd and kube-apiserver alone", up, ORIGINALS
+        ),
+        Scenario("get", "'sextant get pods' beside kubectl, on the same cluster", get, (kubectl,)),
+    ]
+
+
+def originals() -> Commands | None:
+    apiserver, etcd = shutil.which("kube-apiserver"), shutil.which("etcd")
+    return Commands([apiserver], [etcd]) if apiserver and etcd else None
+
+
+def up() -> Iterator[Result]:
+    commands, ours, peer = originals(), [], []
+    with scratch() as own, scratch() as theirs:
+        for _ in range(1 + STARTS):  # the first round makes the directories
+            ours.append(start_cluster(own))
+            if commands:
+                peer.append(asyncio.run(start_originals(commands, theirs)))
+    how = f"all default systems and the self-test; the peer's /readyz; {STARTS} restarts"
+    label = "`sextant up` of all systems, beside the two originals alone, on"
+    again, first = (median(peer[1:]), peer[0]) if peer else (None, None)
+    yield Result("startup.up", median(ours[1:]), "s", how, again, label=f"{label} an existing directory")
+    yield Result("startup.up.new", ours[0], "s", "one start", first, label=f"{label} a new directory")
+
+
+def start_cluster(directory: Path) -> float:
+    began = CLOCK.monotonic()
+    try:
+        sextant(directory, "up", "--detach")
+        seconds = CLOCK.monotonic() - began
+        ready = {state.name for state in load_states(Layout(directory).parts_file) if state.phase is Phase.READY}
+        assert ready >= {system.name for system in SYSTEMS if not system.is_optional}, f"only {ready} have started"
+        asyncio.run(CLOCK.sleep(2))  # for what is installed in the background, which the next start must load
+        return seconds
+    finally:
+        sextant(directory, "down")
+
+
+async def start_originals(commands: Commands, directory: Path) -> float:
+    async with started(commands, directory) as server:
+        return server.ready_seconds
+
+
+def get() -> Iterator[Result]:
+    with scratch() as directory:
+        access = f"--kubeconfig={Layout(directory).kubeconfig}"
+        clients = [[sys.executable, "-m", "sextant", access]]
+        if kubectl := shutil.which("kubectl"):
+            clients.append([kubectl, access, f"--cache-dir={directory / 'cache'}"])
+        try:
+            sextant(directory, "up", "--detach", "--no-node")
+            asyncio.run(CLOCK.sleep(5))
+            subprocess.run([*clients[0], "apply", "-f", "-"], input=pods(), check=True, stdout=subprocess.DEVNULL)
+            rounds = [[get_pods(client) for client in clients] for _ in range(1 + GETS)]
+        finally:
+            sextant(directory, "down")
+    tables = [table for turns in rounds for _, table in turns]
+    assert len(tables[0]) == 1 + PODS
+    assert all(table == tables[0] for table in tables), "the tables differ"
+    ours, *peer = (median(seconds for seconds, _ in turns) * 1000 for turns in zip(*rounds[1:], strict=True))
+    how, label = f"{GETS} times; kubectl has its discovery cached", f"`sextant get pods`, with {PODS} pods"
+    yield Result("startup.get", ours, "ms", how, peer[0] if peer else None, label=label)
+
+
+def pods() -> bytes:
+    pod = {"apiVersion": "v1", "kind": "Pod", "spec": {"containers": [{"name": "main", "image": "web:1"}]}}
+    return "\n---\n".join(json.dumps(pod | {"metadata": {"name": f"web-{number}"}}) for number in range(PODS)).encode()
+
+
+def get_pods(client: list[str]) -> tuple[float, list[str]]:
+    """Return the seconds that the command takes, and its lines without the age."""
+    began = CLOCK.monotonic()
+    output = subprocess.run([*client, "get", "pods"], check=True, capture_output=True, text=True).stdout
+    return CLOCK.monotonic() - began, [line.rpartition(" ")[0] for line in output.splitlines()]

@@ -1,0 +1,1 @@
+"""The API server, the scheduler and the controllers."""

@@ -1,0 +1,1 @@
+"""Small requests beside heavy ones, in several systems."""

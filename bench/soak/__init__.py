@@ -1,0 +1,1 @@
+"""Memory and disk use over a long time, in several systems."""

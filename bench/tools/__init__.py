@@ -1,0 +1,1 @@
+"""The developer's commands: dev, compose, plan and test."""

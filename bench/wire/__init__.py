@@ -1,0 +1,1 @@
+"""The transport: HTTP, gRPC and TLS."""
