@@ -88,21 +88,25 @@ class Batch:
 
     def subset(self, kept: Sequence[int], vanished: Sequence[Labels]) -> "Batch":
         """Return a batch of the series at the ascending indexes ``kept``, with stale markers for ``vanished``."""
-
-        def moved(by_place: Mapping[int, _T]) -> dict[int, _T]:
-            return {new: by_place[old] for new, old in enumerate(kept) if old in by_place} if by_place else {}
-
         places = np.array(kept, np.int64)
         return Batch(
             self.time,
             tuple(self.series[place] for place in kept),
             self.values[places],
             vanished,
-            histograms=moved(self.histograms),
+            histograms=_among(self.histograms, places),
             times=ExplicitTimes.of(self.times).among(places),
-            start_times=moved(self.start_times),
-            exemplars=moved(self.exemplars),
+            start_times=_among(self.start_times, places),
+            exemplars=_among(self.exemplars, places),
         )
+
+
+def _among(by_place: Mapping[int, _T], taken: NDArray[np.int64]) -> Mapping[int, _T]:
+    """Select as ``ExplicitTimes.among`` does. A mapping that consists of columns has such a method itself."""
+    if hasattr(by_place, "among"):
+        columns: Mapping[int, _T] = by_place.among(taken)
+        return columns
+    return {new: by_place[old] for new, old in enumerate(taken.tolist()) if old in by_place} if by_place else {}
 
 
 class TargetSink(Protocol):

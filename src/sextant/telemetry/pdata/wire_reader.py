@@ -1,181 +1,56 @@
-"""Reads fields from protobuf's wire format in place, without message objects.
+"""Reads OTLP's wire format in place: the functions of ``wire._protobuf.reader``, and a cache of attribute keys.
 
-Each function takes the bytes, a position in them and the ``end`` of the enclosing message, and never reads past that
-end. Malformed input raises protobuf's own ``DecodeError``. A ``tag`` is ``number << 3 | wire type``.
-
-The module is meant to be compiled by mypyc, where ``i64`` is a machine integer, and also runs as it is. An
-``i64`` goes to the heap if it is unpacked into a bare ``_``, or meets a plain literal in a conditional expression.
+The module is meant to be compiled by mypyc, and also runs as it is.
 """
 
 from typing import Final, final
 
-from google.protobuf.message import DecodeError
 from librt.strings import read_i64_le
 from mypy_extensions import i64, mypyc_attr
 
-VARINT: Final = 0
-FIXED64: Final = 1
-DELIMITED: Final = 2
-FIXED32: Final = 5
-_GROUP_START: Final = 3
-_GROUP_END: Final = 4
-_CORRUPT: Final = "Error parsing message: the wire format was corrupt"
+from sextant.wire._protobuf.reader import (
+    DELIMITED,
+    FIXED32,
+    FIXED64,
+    VARINT,
+    find_message,
+    is_at,
+    next_field,
+    read_delimited,
+    read_int64,
+    read_text,
+    read_uint64,
+    read_varint,
+    skip,
+)
+
+__all__ = [
+    "DELIMITED",
+    "FIXED32",
+    "FIXED64",
+    "VARINT",
+    "Key",
+    "find_message",
+    "is_at",
+    "is_compiled",
+    "key_of",
+    "next_field",
+    "read_delimited",
+    "read_int64",
+    "read_key",
+    "read_text",
+    "read_uint64",
+    "read_varint",
+    "skip",
+]
+
 _KEY_SLOTS: Final = 2048
 _LONGEST_CACHED_KEY: Final = 128
-
-
-def read_varint(data: bytes, at: i64, end: i64) -> tuple[i64, i64]:
-    """Return a tag or a length, and the position after it."""
-    if at < end:
-        byte: i64 = data[at]
-        if byte < 0x80:
-            return byte, at + 1
-    return _read_long_varint(data, at, end)
-
-
-def _read_long_varint(data: bytes, at: i64, end: i64) -> tuple[i64, i64]:
-    value: i64 = 0
-    shift: i64 = 0
-    while at < end and shift < 70:
-        byte: i64 = data[at]
-        at += 1
-        if shift < 35:
-            value |= (byte & 0x7F) << shift
-        elif byte & 0x7F:
-            break
-        if byte < 0x80:
-            return value, at
-        shift += 7
-    raise DecodeError(_CORRUPT)
-
-
-def read_int64(data: bytes, at: i64, end: i64) -> int:
-    """Return the value of a varint field as a signed 64-bit integer."""
-    value = 0
-    shift = 0
-    while at < end and shift < 70:
-        byte: int = data[at]
-        at += 1
-        value |= (byte & 0x7F) << shift
-        if byte < 0x80:
-            return value if shift < 63 else (value + (1 << 63)) % (1 << 64) - (1 << 63)
-        shift += 7
-    raise DecodeError(_CORRUPT)
-
-
-def read_uint64(data: bytes, at: i64) -> int:
-    """Return the value of a ``fixed64`` field whose bounds ``skip`` has checked."""
-    value = int(read_i64_le(data, at))
-    return value if value >= 0 else value + (1 << 64)
-
-
-def read_delimited(data: bytes, at: i64, end: i64) -> tuple[i64, i64]:
-    """Return where the content of a length-delimited field starts and ends. ``at`` is after its tag."""
-    length, start = read_varint(data, at, end)
-    if length > end - start:
-        raise DecodeError(_CORRUPT)
-    return start, start + length
-
-
-def skip(data: bytes, tag: i64, at: i64, end: i64) -> i64:
-    """Return the position after the field with this ``tag``. ``at`` is after the tag."""
-    kind = tag & 7
-    if kind == DELIMITED:
-        length, at = read_varint(data, at, end)
-        at += length
-    elif kind == VARINT:
-        while at < end and data[at] >= 0x80:
-            at += 1
-        at += 1
-    elif kind == FIXED64:
-        at += 8
-    elif kind == FIXED32:
-        at += 4
-    elif kind == _GROUP_START:
-        at = _skip_group(data, at, end)
-    else:
-        raise DecodeError(_CORRUPT)
-    if at > end:
-        raise DecodeError(_CORRUPT)
-    return at
-
-
-def _skip_group(data: bytes, at: i64, end: i64) -> i64:
-    depth: i64 = 1
-    while depth:
-        tag, at = read_varint(data, at, end)
-        if tag & 7 == _GROUP_START:
-            depth += 1
-        elif tag & 7 == _GROUP_END:
-            depth -= 1
-        else:
-            at = skip(data, tag, at, end)
-    return at
-
-
-def next_field(data: bytes, at: i64, end: i64) -> tuple[i64, i64, i64]:
-    """Return the tag of the field at ``at``, and where its content, without a length, starts and ends."""
-    if at + 2 < end:  # the usual cases need no further call
-        tag: i64 = data[at]
-        first: i64 = data[at + 1]
-        if tag & 0x87 == DELIMITED:
-            start = at + 2
-            if first >= 0x80:
-                second: i64 = data[start]
-                first = (first & 0x7F) | second << 7
-                if second >= 0x80:
-                    first = end
-                start += 1
-            if first <= end - start:
-                return tag, start, start + first
-        elif tag & 0x87 == FIXED64 and at + 9 <= end:
-            return tag, at + 1, at + 9
-        elif tag & 0x87 == VARINT and first < 0x80:
-            return tag, at + 1, at + 2
-    tag, at = read_varint(data, at, end)
-    if tag & 7 == DELIMITED:
-        start, at = read_delimited(data, at, end)
-        return tag, start, at
-    return tag, at, skip(data, tag, at, end)
-
-
-def find_message(data: bytes, wanted: i64, at: i64, end: i64) -> tuple[bytes, i64, i64]:
-    """Return the bytes that hold a singular message field, and its start and end in them. A missing one is empty.
-
-    Protobuf merges the occurrences of such a field, which is the same as concatenating them.
-    """
-    first: i64 = -1
-    last: i64 = -1
-    pieces: list[bytes] | None = None
-    while at < end:
-        tag, start, at = next_field(data, at, end)
-        if tag != wanted:
-            continue
-        if first < 0:
-            first, last = start, at
-        elif pieces is None:
-            pieces = [data[first:last], data[start:at]]
-        else:
-            pieces.append(data[start:at])
-    if pieces is not None:
-        whole = b"".join(pieces)
-        return whole, 0, len(whole)
-    if first < 0:
-        return data, 0, 0
-    return data, first, last
 
 
 def is_compiled() -> bool:
     """Whether mypyc has compiled this reader. If not, the protobuf library decodes faster than it reads."""
     return not hasattr(_KEYS[0], "__dict__")
-
-
-def read_text(data: bytes, start: i64, end: i64) -> str:
-    """Return the content of a string field."""
-    try:
-        return data[start:end].decode()
-    except UnicodeDecodeError:
-        raise DecodeError("Error parsing message: a string field has invalid UTF-8") from None
 
 
 @final
@@ -226,17 +101,3 @@ def read_key(data: bytes, start: i64, end: i64) -> Key:
 
 def _folded(word: i64) -> i64:
     return (word ^ (word >> 29)) & 0xFFFF_FFFF_FFFF
-
-
-def is_at(known: bytes, data: bytes, start: i64, length: i64) -> bool:
-    """Whether ``known``, which has this ``length``, is in ``data`` at ``start``."""
-    at: i64 = 0
-    if length < 8:
-        while at < length and known[at] == data[start + at]:
-            at += 1
-        return at == length
-    while at < length - 8:
-        if read_i64_le(known, at) != read_i64_le(data, start + at):
-            return False
-        at += 8
-    return read_i64_le(known, length - 8) == read_i64_le(data, start + length - 8)
