@@ -2,7 +2,7 @@
 
 import pytest
 
-from sextant.metrics.templates import printf
+from sextant.prometheus._templates import printf
 from sextant.telemetry.ottl.functions import sprintf
 
 

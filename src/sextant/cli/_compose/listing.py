@@ -181,10 +181,10 @@ def format_rows(rows: list[JSONObject], form: str) -> list[str]:
         return list(map(_json, rows))
     if form in ("table", "pretty"):
         return _table([[row[name] for name in _COLUMNS] for row in (_HEADERS, *rows)], 10)
-    from sextant.metrics.templates import TemplateError
-    from sextant.metrics.templates.executor import Execution
-    from sextant.metrics.templates.functions import NAMES, Function
-    from sextant.metrics.templates.parser import parse
+    from sextant.prometheus._templates.errors import TemplateError
+    from sextant.prometheus._templates.executor import Execution
+    from sextant.prometheus._templates.functions import NAMES, Function
+    from sextant.prometheus._templates.parser import parse
 
     is_table = form.startswith("table")
     text = form.removeprefix("table").strip(" ").replace(r"\t", "\t").replace(r"\n", "\n")

@@ -99,7 +99,8 @@ class Printer:
             return self.type_name(value)
         if value is None or isinstance(value, bool):
             return self.text_of(value) if letter == "t" and value is not None else None
-        if isinstance(value, int):
+        is_stringer = letter in "sq" and hasattr(value, "String")
+        if isinstance(value, int) and not is_stringer:
             return _integer(value, letter, verb)
         if isinstance(value, float):
             return go_float(value, letter, verb.precision) if letter in "eEfFgGx" else None

@@ -1,7 +1,7 @@
 """Go's time layouts, which are written as the reference time ``Mon Jan 2 15:04:05 MST 2006``."""
 
 import re
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
 from typing import Final
 
 OFFSETS: Final = ("070000", "07:00:00", "0700", "07:00", "07")
@@ -21,6 +21,22 @@ def chunks(layout: str) -> list[str]:
     return _CHUNK.split(layout)
 
 
+class NanoTime(datetime):
+    """A time that is printed with Go's precision. Arithmetic and comparisons see only its microseconds."""
+
+    extra_nanoseconds = 0
+
+    @classmethod
+    def from_unix(cls, nanoseconds: int) -> "NanoTime":
+        time = cls(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=nanoseconds // 1000)
+        time.extra_nanoseconds = nanoseconds % 1000
+        return time
+
+
+def nanosecond_of(time: datetime) -> int:
+    return time.microsecond * 1000 + (time.extra_nanoseconds if isinstance(time, NanoTime) else 0)
+
+
 def format_time(time: datetime, layout: str) -> str:
     """Format a time in UTC, like ``Time.Format``."""
 
@@ -30,7 +46,7 @@ def format_time(time: datetime, layout: str) -> str:
             return time.strftime(_DIRECTIVES[chunk])
         if chunk[0] in "Z-":
             return "Z" if chunk[0] == "Z" else f"+00{chunk[3:]}"
-        fraction = f"{chunk[0]}{time.microsecond:06}000"[: len(chunk)]
+        fraction = f"{chunk[0]}{nanosecond_of(time):09}"[: len(chunk)]
         return fraction if chunk[1] == "0" else fraction.rstrip("0").rstrip(".,")
 
     return _CHUNK.sub(fill, layout)

@@ -2,18 +2,23 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Final
 
 from sextant.foundation.instruments import Meter
-from sextant.metrics.templates.errors import TemplateError
-from sextant.metrics.templates.executor import Execution
-from sextant.metrics.templates.functions import NAMES, Sample, context_functions
-from sextant.metrics.templates.parser import parse
-from sextant.metrics.templates.syntax import Template
+from sextant.metrics.promql.histograms.buckets import describe
+from sextant.metrics.promql.syntax.errors import QueryError
+from sextant.prometheus._templates.errors import CallError, TemplateError
+from sextant.prometheus._templates.executor import Execution
+from sextant.prometheus._templates.functions import NAMES, Sample, context_functions
+from sextant.prometheus._templates.parser import parse
+from sextant.prometheus._templates.printf import text_of
+from sextant.prometheus._templates.syntax import Template
 from sextant.prometheus.model.histogram import Histogram
 
 __all__ = ["METER", "AlertData", "Sample", "TemplateContext", "TemplateError", "check_alert", "expand", "expand_alert"]
+
+text_of.register(Histogram, describe)
 
 METER: Final = Meter()
 """The process-wide self-metrics of alert templates."""
@@ -49,6 +54,13 @@ def _parsed(name: str, text: str) -> Template:
     return parse(name, text, NAMES)
 
 
+def _query(where: TemplateContext, expression: str) -> Sequence[Sample]:
+    try:
+        return where.query(expression)
+    except QueryError as error:
+        raise CallError(str(error)) from error
+
+
 def expand(name: str, text: str, data: object, where: TemplateContext) -> str:
     """Expand the Go template ``text`` with ``data`` as its dot.
 
@@ -63,8 +75,9 @@ def expand(name: str, text: str, data: object, where: TemplateContext) -> str:
         template = _parsed(name, text)
     except TemplateError as error:
         raise TemplateError(f"error parsing template {name}: {error}") from error
+    functions = context_functions(partial(_query, where), where.time, where.external_url)
     try:
-        return Execution(template, data, context_functions(where.query, where.time, where.external_url)).run()
+        return Execution(template, data, functions).run()
     except TemplateError as error:
         raise TemplateError(f"error executing template {name}: {error}") from error
 

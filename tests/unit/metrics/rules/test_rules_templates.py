@@ -108,7 +108,7 @@ def test_what_cannot_be_filled_is_told_in_place(text, problem):
 
 
 def test_work_and_output_are_bounded(monkeypatch):
-    monkeypatch.setattr("sextant.metrics.templates.executor.MAX_STEPS", 20_000)
+    monkeypatch.setattr("sextant.prometheus._templates.executor.MAX_STEPS", 20_000)
     many = TemplateContext(lambda query: [Sample({}, 1.0)] * 2000, 0.0)
     with pytest.raises(TemplateError, match="more than 20000 steps"):
         expand("t", '{{ range query "a" }}{{ range query "b" }}{{ 1 }}{{ end }}{{ end }}', None, many)

@@ -34,6 +34,24 @@ def test_entries_end_in_the_file_as_lines_of_json(tmp_path):
     assert dump.stat().st_mode & 0o777 == 0o600
 
 
+@pytest.mark.parametrize(
+    ("template", "expected"),
+    [
+        ("{{.Timestamp}} {{.Body}}\n", "1970-01-01 00:00:01.000000005 +0000 UTC map[a:1.5 b:[x]]\n"),
+        ('{{.Timestamp.Format "05.000000000"}} {{.Timestamp.UnixNano}}', "01.000000005 1000000005"),
+        ("{{.ObservedTimestamp}}", "0001-01-01 00:00:00 +0000 UTC"),
+        ('{{.Severity}} {{printf "%s %d" .Severity .Severity}} {{ge .Severity 9}}', "INFO INFO 9 true"),
+        ('{{.Attributes.k}} {{.Attributes.x.y}} {{index .Resource "x"}}', "v <no value> <no value>"),
+        ('{{printf "%x" .TraceID}} {{.SpanID}}', "74 []"),
+    ],
+)
+def test_a_format_is_a_go_template(template, expected, tmp_path):
+    pipeline = LogPipeline([{"type": "file_output", "path": str(tmp_path / "dump"), "format": template}], LOGGER)
+    entry = Entry({"b": ["x"], "a": 1.5}, {"k": "v"}, time=1_000_000_005, severity=9, trace_id=b"t")
+    assert pipeline.run([entry], 0) == []
+    assert (tmp_path / "dump").read_text() == expected
+
+
 def test_a_copy_goes_to_standard_output(capsys):
     operators = [{"type": "noop", "output": ["stdout", "rest"]}, {"type": "stdout"}, {"type": "noop", "id": "rest"}]
     assert LogPipeline(operators, LOGGER).run([Entry("a")], 0) == [Entry("a")]
@@ -47,7 +65,7 @@ def test_an_entry_that_cannot_be_written_is_reported_and_sent_on(tmp_path, caplo
 
 
 @pytest.mark.parametrize(
-    ("settings", "message"), [({}, "must provide a path"), ({"path": "a", "format": "{{.Body}}"}, "'format' is not")]
+    ("settings", "message"), [({}, "must provide a path"), ({"path": "a", "format": "{{humanize 1}}"}, "not defined")]
 )
 def test_wrong_settings(settings, message):
     with pytest.raises(ValueError, match=message):

@@ -11,10 +11,10 @@ import orjson
 
 from sextant.foundation import yamlio
 from sextant.foundation.go.quoting import quote
-from sextant.metrics.templates.errors import CallError
-from sextant.metrics.templates.executor import MAX_OUTPUT
-from sextant.metrics.templates.functions import BUILTIN
-from sextant.metrics.templates.printf import sprintf, text_of
+from sextant.prometheus._templates.errors import CallError
+from sextant.prometheus._templates.executor import MAX_OUTPUT
+from sextant.prometheus._templates.functions import BUILTIN
+from sextant.prometheus._templates.printf import sprintf, text_of
 
 _REPEATING_VERB = re.compile(r"%[-+# 0-9.]*?(\d{3}|[*\[])")
 

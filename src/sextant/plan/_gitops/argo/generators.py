@@ -10,7 +10,6 @@ from typing import Any
 
 from sextant.apimachinery.patch import merge
 from sextant.foundation.jsonio import JSONObject
-from sextant.metrics.templates.printf import text_of
 from sextant.plan._gitops import files
 from sextant.plan._gitops.argo.functions import normalize
 from sextant.plan._gitops.argo.globs import Dialect, matches
@@ -26,6 +25,7 @@ from sextant.plan._gitops.argo.specs import (
 )
 from sextant.plan._gitops.argo.templates import Templates
 from sextant.plan._gitops.model import RenderError, Scope, UnavailableError
+from sextant.prometheus._templates.printf import text_of
 
 MAX_PARAMETER_SETS = 10_000
 

@@ -9,13 +9,13 @@ from functools import lru_cache
 from typing import Any
 
 from sextant.foundation.jsonio import JSONObject
-from sextant.metrics.templates.errors import TemplateError
-from sextant.metrics.templates.executor import Execution
-from sextant.metrics.templates.functions import SHORT_CIRCUIT, Function
-from sextant.metrics.templates.parser import parse
-from sextant.metrics.templates.syntax import Branch, Command, Node, Operand, Template
 from sextant.plan._gitops.argo.functions import FUNCTIONS
 from sextant.plan._gitops.model import RenderError, UnavailableError
+from sextant.prometheus._templates.errors import TemplateError
+from sextant.prometheus._templates.executor import Execution
+from sextant.prometheus._templates.functions import SHORT_CIRCUIT, Function
+from sextant.prometheus._templates.parser import parse
+from sextant.prometheus._templates.syntax import Branch, Command, Node, Operand, Template
 
 _PLACEHOLDER = re.compile(r"\{\{([^{}]*)\}\}")
 _BUDGET = 50_000_000

@@ -42,8 +42,6 @@ class FileOutputConfig(OutputConfig, frozen=True):
         super().__post_init__()
         if not self.path:
             raise ValueError("must provide a path to output to")
-        if self.format:
-            raise ValueError("'format' is not supported: without it, each record is written as a line of JSON")
 
 
 Operators = Annotated[list[dict[str, Any]], Content(FileOutputConfig)]

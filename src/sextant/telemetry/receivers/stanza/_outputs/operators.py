@@ -7,6 +7,7 @@ from typing import Final
 
 from sextant.telemetry.ottl.values import Time, rfc3339, to_json
 from sextant.telemetry.receivers.stanza._outputs.config import FileOutputConfig, OutputConfig
+from sextant.telemetry.receivers.stanza._outputs.template import EntryTemplate
 from sextant.telemetry.receivers.stanza.entry import Entry
 from sextant.telemetry.receivers.stanza.operators.base import Operator
 from sextant.telemetry.receivers.stanza.records import sanitized
@@ -19,9 +20,12 @@ class Output(Operator):
 
     def process(self, entry: Entry, now: int) -> None:
         try:
-            self._write(_json_line(sanitized(entry)))
+            self._write(self._render(sanitized(entry)))
         except Exception as error:  # noqa: BLE001 - whatever it is, on_error decides
             self.fail(entry, now, error)
+
+    def _render(self, entry: Entry) -> bytes:
+        return _json_line(entry)
 
     def _write(self, line: bytes) -> None:
         sys.stdout.buffer.write(line)
@@ -34,6 +38,10 @@ class FileOutput(Output):
     def __init__(self, config: FileOutputConfig, logger: logging.Logger) -> None:
         super().__init__(config, logger)
         self._path = config.path
+        self._template = EntryTemplate(config.format) if config.format else None
+
+    def _render(self, entry: Entry) -> bytes:
+        return _json_line(entry) if self._template is None else self._template.render(entry)
 
     def _write(self, line: bytes) -> None:
         with open(self._path, "ab", opener=_open_private) as file:

@@ -16,8 +16,8 @@ from sextant.foundation.go.floats import format_general
 from sextant.foundation.go.printf import go_float
 from sextant.foundation.go.regexp import go_fault
 from sextant.foundation.regex import PatternError, Regex
-from sextant.metrics.templates.errors import CallError
-from sextant.metrics.templates.printf import sprintf, text_of, type_name
+from sextant.prometheus._templates.errors import CallError
+from sextant.prometheus._templates.printf import sprintf, text_of, type_name
 from sextant.prometheus.model.durations import parse_duration
 from sextant.prometheus.model.histogram import Histogram
 

@@ -5,8 +5,8 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, Final
 
-from sextant.foundation.go.time_layout import format_time
-from sextant.metrics.templates.printf import text_of
+from sextant.foundation.go.time_layout import NanoTime, format_time, nanosecond_of
+from sextant.prometheus._templates.printf import text_of
 from sextant.prometheus.model.histogram import Histogram
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -40,7 +40,7 @@ _TIME_METHODS: Final[_Methods] = {
     "Local": lambda time: time,
     "Minute": lambda time: time.minute,
     "Month": lambda time: f"{time:%B}",
-    "Nanosecond": lambda time: time.microsecond * 1000,
+    "Nanosecond": nanosecond_of,
     "Round": lambda time, unit: _ZERO_TIME + _rounded(time - _ZERO_TIME, unit, 0.5),
     "Second": lambda time: time.second,
     "String": text_of,
@@ -50,7 +50,7 @@ _TIME_METHODS: Final[_Methods] = {
     "Unix": lambda time: (time - _EPOCH) // timedelta(seconds=1),
     "UnixMicro": lambda time: (time - _EPOCH) // timedelta(microseconds=1),
     "UnixMilli": lambda time: (time - _EPOCH) // timedelta(milliseconds=1),
-    "UnixNano": lambda time: (time - _EPOCH) // timedelta(microseconds=1) * 1000,
+    "UnixNano": lambda time: (time - _EPOCH) // timedelta(seconds=1) * 10**9 + nanosecond_of(time),
     "Weekday": lambda time: f"{time:%A}",
     "Year": lambda time: time.year,
     "YearDay": lambda time: time.timetuple().tm_yday,
@@ -75,6 +75,7 @@ _HISTOGRAM_METHODS: Final[_Methods] = {
     "ZeroCount": lambda histogram: histogram.zero_count,
 }
 _METHODS: Final[dict[type, _Methods]] = {
+    NanoTime: _TIME_METHODS,
     datetime: _TIME_METHODS,
     timedelta: _DURATION_METHODS,
     Histogram: _HISTOGRAM_METHODS,

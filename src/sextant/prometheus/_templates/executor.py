@@ -5,12 +5,11 @@ from dataclasses import replace
 from typing import Any, Final
 
 from sextant.foundation.go.quoting import quote
-from sextant.metrics.promql.syntax.errors import ParseError, QueryError
-from sextant.metrics.templates.errors import CallError, TemplateError
-from sextant.metrics.templates.functions import BUILTIN, PROMETHEUS, SHORT_CIRCUIT, Function, is_true
-from sextant.metrics.templates.methods import method_of
-from sextant.metrics.templates.printf import text_of, type_name
-from sextant.metrics.templates.syntax import (
+from sextant.prometheus._templates.errors import CallError, TemplateError
+from sextant.prometheus._templates.functions import BUILTIN, PROMETHEUS, SHORT_CIRCUIT, Function, is_true
+from sextant.prometheus._templates.methods import method_of
+from sextant.prometheus._templates.printf import text_of, type_name
+from sextant.prometheus._templates.syntax import (
     Action,
     Branch,
     Chain,
@@ -27,7 +26,7 @@ from sextant.metrics.templates.syntax import (
     Text,
     Variable,
 )
-from sextant.metrics.templates.syntax import Function as FunctionName
+from sextant.prometheus._templates.syntax import Function as FunctionName
 
 MAX_STEPS: Final = 1_000_000
 """Maximum number of nodes executed in one expansion."""
@@ -204,7 +203,7 @@ class Execution:
     def _invoke(self, node: Command | Operand, name: str, function: Function, arguments: Sequence[Any]) -> Any:
         try:
             return function(*arguments)
-        except (CallError, ParseError, QueryError, ValueError, OverflowError) as error:
+        except (CallError, ValueError, OverflowError) as error:
             raise self._fail(node, f"error calling {name}: {error}") from error
         except (TypeError, AttributeError) as error:
             kinds = ", ".join(map(type_name, arguments)) or "none"

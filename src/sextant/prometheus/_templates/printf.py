@@ -2,12 +2,13 @@
 
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
+from functools import singledispatch
 from typing import Any, Final
 
 from sextant.foundation.go.durations import format_nanoseconds
 from sextant.foundation.go.floats import format_general
 from sextant.foundation.go.printf import Printer
-from sextant.metrics.promql.histograms.buckets import describe
+from sextant.foundation.go.time_layout import nanosecond_of
 from sextant.prometheus.model.histogram import Histogram
 
 _ALERT_DATA: Final = (
@@ -15,16 +16,15 @@ _ALERT_DATA: Final = (
 )
 
 
+@singledispatch
 def text_of(value: Any) -> str:
-    """Format a value like Go's ``%v`` verb."""
+    """Format a value like Go's ``%v`` verb. The metrics server registers the form of native histograms."""
     if value is None:
         return "<nil>"
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, float):
         return format_general(value)
-    if isinstance(value, Histogram):
-        return describe(value)
     if isinstance(value, datetime):
         return _time(value)
     if isinstance(value, timedelta):
@@ -37,15 +37,16 @@ def text_of(value: Any) -> str:
 
 
 def _time(value: datetime) -> str:
-    fraction = f".{value.microsecond:06d}".rstrip("0") if value.microsecond else ""
-    return f"{value:%Y-%m-%d %H:%M:%S}{fraction} +0000 UTC"
+    fraction = f".{nanosecond_of(value):09d}".rstrip("0").rstrip(".")
+    return f"{value.year:04d}-{value:%m-%d %H:%M:%S}{fraction} +0000 UTC"
 
 
 def type_name(value: Any) -> str:
     """Return the Go type name of a value, such as ``float64``."""
     names = {str: "string", bool: "bool", int: "int", float: "float64", type(None): "<nil>", datetime: "*time.Time"}
-    if type(value) in names:
-        return names[type(value)]
+    for kind in type(value).__mro__:
+        if kind in names:
+            return names[kind]
     if isinstance(value, Histogram):
         return "*histogram.FloatHistogram"
     if isinstance(value, Mapping):

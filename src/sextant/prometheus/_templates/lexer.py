@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from sextant.foundation.go.quoting import quote
-from sextant.metrics.templates.errors import TemplateError
+from sextant.prometheus._templates.errors import TemplateError
 
 KEYWORDS: Final = frozenset(
     ["if", "else", "end", "range", "with", "define", "template", "block", "break", "continue", "nil", "true", "false"]

@@ -4,11 +4,10 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import Final, NoReturn
 
-from sextant.foundation.go.quoting import quote
-from sextant.metrics.promql.syntax.text import unquote
-from sextant.metrics.templates.errors import TemplateError
-from sextant.metrics.templates.lexer import Token, scan
-from sextant.metrics.templates.syntax import (
+from sextant.foundation.go.quoting import quote, unquote
+from sextant.prometheus._templates.errors import TemplateError
+from sextant.prometheus._templates.lexer import Token, scan
+from sextant.prometheus._templates.syntax import (
     Action,
     Branch,
     Chain,
