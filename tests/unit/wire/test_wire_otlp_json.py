@@ -104,7 +104,10 @@ def test_every_field_takes_and_refuses_what_protobuf_does():
         arrays = [[value] for value in ODD_VALUES if value is not None and field.default_value == []]
         for value in ODD_VALUES + arrays:
             document = {field.name: value}
-            if value in ("\ud800", ["\ud800"]) and (field.message_type or field.enum_type):
+            item = value[0] if field.default_value == [] and isinstance(value, list) and value else value
+            if field.message_type and (isinstance(item, str) or item == ["x"]):
+                continue  # protobuf takes these for a message of unknown fields
+            if value in ("\ud800", ["\ud800"]) and field.enum_type:
                 continue  # protobuf fails to look such a name up
             try:
                 expected = by_protobuf(field.containing_type, document)
@@ -126,6 +129,12 @@ def test_a_field_under_both_spellings():
 
 def with_attribute(value):
     return {"resourceMetrics": [{"resource": {"attributes": [{"value": value}]}}]}
+
+
+@pytest.mark.parametrize("value", ["text", "", ["text"], 1, True])
+def test_a_plain_value_is_no_message(value):
+    with pytest.raises(MalformedError, match="attributes: value: expected an object, but found"):
+        from_json(Signal.METRICS, json.dumps(with_attribute(value)).encode())
 
 
 def test_messages_nest_100_deep():

@@ -64,7 +64,7 @@ class ExponentialHistogram:
             self._zeros += times
             return
         index = index_of(value, self._scale)
-        if self._counts:
+        if self._counts and index not in self._counts:
             ends = [Buckets(min(self._counts), (1,)), Buckets(max(self._counts), (1,)), Buckets(index, (1,))]
             steps = steps_to_fit(self._limit, ends)
             if steps:

@@ -10,7 +10,9 @@ from typing import Any, Final
 import orjson
 
 from sextant.foundation._timeslices import checkpoint
+from sextant.telemetry._wiresteps.json_text import json_text
 from sextant.telemetry.pdata.decode_limits import json_exceeds_decode_limit
+from sextant.telemetry.pdata.engine import prefers_encoded
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES
 from sextant.telemetry.pdata.signal import Signal
 from sextant.telemetry.pdata.validation import TOO_MANY_MESSAGES, MalformedError
@@ -32,7 +34,9 @@ def from_json(signal: Signal, data: bytes) -> bytes:
     if json_exceeds_decode_limit(data):
         raise MalformedError(TOO_MANY_MESSAGES)
     try:
+        checkpoint()
         document = _document(data)
+        checkpoint()
         if not isinstance(document, dict):
             raise MalformedError("ReadObject: expect { or n")
         return transcode(MESSAGE_TYPES[signal].DESCRIPTOR, document)
@@ -51,7 +55,7 @@ def _document(data: bytes) -> Any:
 
 def to_json(message: Any) -> bytes:
     """Return a message as OTLP's JSON."""
-    return orjson.dumps(_message_document(message))
+    return json_text(message) if prefers_encoded() else orjson.dumps(_message_document(message))
 
 
 def _message_document(message: Any) -> dict[str, Any]:

@@ -6,8 +6,10 @@ from typing import Any, Final, final
 from librt.vecs import append, vec
 from mypy_extensions import i64
 
+from sextant.foundation.regex import Regex
+from sextant.telemetry.ottl.values import to_text
 from sextant.telemetry.pdata.wire_reader import key_of
-from sextant.telemetry.wireplan.attributes import Attributes, Pair, empty_pair
+from sextant.telemetry.wireplan.attributes import Attributes, Pair, attributes_of, empty_pair
 from sextant.telemetry.wireplan.editors import MapEditor
 from sextant.telemetry.wireplan.nodes import Cursor, Matcher, Memo, Predicate
 from sextant.telemetry.wireplan.views import METRIC_NAME
@@ -16,6 +18,10 @@ from sextant.telemetry.wireplan.views import METRIC_NAME
 KEEP: Final = object()
 REMOVE: Final = object()
 EXAMINE: Final = object()
+SCAN: Final = object()
+"""As ``EXAMINE``, but a string that no pattern matches stays."""
+IGNORE: Final = object()
+"""As ``KEEP``, but the summary counts it."""
 DATABASE_SYSTEM_KEYS: Final = ("db.system.name", "db.system")
 
 
@@ -115,33 +121,97 @@ class Convert(MapEditor):
 
 
 @final
+class AnyPattern:
+    """A memoized search for any of several patterns."""
+
+    def __init__(self, patterns: list[Regex]) -> None:
+        self._patterns = patterns
+        self.matcher = Matcher(self._search)
+
+    def _search(self, text: str) -> bool:
+        return any(pattern.search(text) for pattern in self._patterns)
+
+
+@final
+class Summarize:
+    """Adds the summary of ``redaction`` to attributes. A *note* is an outcome, such as ``masked``, with a key.
+
+    ``write`` updates a decoded map by notes, which only an earlier summary, with one of these ``keys``, calls for.
+    Otherwise ``pairs_for`` gives the attributes to append.
+    """
+
+    def __init__(
+        self, keys: frozenset[str], write: Callable[[Any, Any], None], pairs_for: Callable[[Any], list[Pair]]
+    ) -> None:
+        self._keys = keys
+        self._write = write
+        self._pairs_for = pairs_for
+
+    def add(self, attributes: Attributes, notes: list[tuple[str, str]]) -> None:
+        if any(attributes.key_at(index).text in self._keys for index in range(attributes.count())):
+            decoded = attributes.to_map()
+            self._write(decoded, notes)
+            attributes.replace(attributes_of(decoded))
+        elif notes:
+            for pair in self._pairs_for(tuple(notes)):
+                attributes.add(pair.key).copy_from(pair)
+
+
+@final
 class Redact(MapEditor):
     """``redaction`` of an attribute map.
 
-    ``verdicts`` gives ``KEEP``, ``REMOVE`` or ``EXAMINE`` for a key. ``masked`` may replace an examined value, given
-    the key, the value and the database system.
+    ``verdicts`` tells what to do for a key. ``masked`` gets the key, the value and the database system of an examined
+    attribute. It returns a replacement, ``KEEP`` for an allowed value, or None. ``patterns`` is for ``SCAN``.
     """
 
-    def __init__(self, role: i64, verdicts: Memo, masked: Callable[[str, Any, str], str | None]) -> None:
+    def __init__(
+        self,
+        role: i64,
+        verdicts: Memo,
+        masked: Callable[[str, Any, str], object],
+        patterns: Matcher | None = None,
+        summary: Summarize | None = None,
+        scans_all_types: bool = False,
+    ) -> None:
         super().__init__(role)
         self._verdicts = verdicts
         self._masked = masked
+        self._patterns = patterns
+        self._summary = summary
+        self._scans_all_types = scans_all_types
 
     def edit(self, attributes: Attributes, cursor: Cursor) -> None:  # noqa: ARG002
         kept_indexes, masked = vec[i64](capacity=attributes.count()), self._masked
         system: str | None = None
+        notes: list[tuple[str, str]] = []
         for index in range(attributes.count()):
             key = attributes.key_at(index).text
             verdict = self._verdicts.call(key)
-            if verdict is not REMOVE:
-                kept_indexes = append(kept_indexes, index)
-            if verdict is EXAMINE:
+            if verdict is REMOVE:
+                notes.append(("redacted", key))
+                continue
+            kept_indexes = append(kept_indexes, index)
+            if verdict is IGNORE:
+                notes.append(("ignored", key))
+            elif verdict is EXAMINE or (verdict is SCAN and self._matches(attributes, index)):
                 system = _database_system(attributes) if system is None else system
                 pair = attributes.at(index)
                 replacement = masked(key, pair.get(), system)
-                if replacement is not None:
+                if replacement is KEEP:
+                    notes.append(("allowed", key))
+                elif replacement is not None:
+                    notes.append(("masked", key))
                     pair.set(replacement)
         attributes.keep(kept_indexes)
+        if self._summary is not None:
+            self._summary.add(attributes, notes)
+
+    def _matches(self, attributes: Attributes, index: i64) -> bool:
+        text = attributes.text_at(index)
+        if text is None:
+            text = to_text(attributes.at(index).get()) if self._scans_all_types else ""
+        return self._patterns is None or self._patterns.matches(text)
 
 
 def _database_system(attributes: Attributes) -> str:

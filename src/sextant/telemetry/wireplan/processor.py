@@ -75,7 +75,8 @@ class PlannedProcessor(StatelessProcessor):
             raise PermanentError(str(error)) from error
 
     def _items_at_once(self) -> int:
-        return super()._items_at_once() if self.steps is None or self.decode_reasons else ENCODED_ITEMS_AT_ONCE
+        is_quick = self.steps is not None and not self.decode_reasons and prefers_encoded()
+        return ENCODED_ITEMS_AT_ONCE if is_quick else super()._items_at_once()
 
     def _may_run_user_code(self) -> bool:
         return super()._may_run_user_code() or _is_extended()

@@ -444,6 +444,22 @@ class View:
             self._write(out)
         return length - (self.end - self.start)
 
+    def append_to(self, out: BytesWriter, tag: i64) -> None:
+        """Append one of a parent's ``children`` as a field, with the ``tag`` that it has there."""
+        if self.is_intact():
+            out.write(self.data[self.field : self.end])
+        else:
+            self.write_field(out, tag, 0)
+
+    def frame(self) -> bytes:
+        """Return a group without its children, or a metric that ``has_data`` without that, with all changes."""
+        out = BytesWriter()
+        head = self.settled().head()
+        if self.layout.child is not None:
+            head.write_field(out, self.head_tag, 0)
+        self._copy_except(out, self.layout.children_tag, self.head_tag, _NO_TAG)
+        return out.getvalue()
+
     def shell(self) -> bytes:
         """Return the bytes that the message was read from, without its children."""
         out = BytesWriter()

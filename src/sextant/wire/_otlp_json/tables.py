@@ -1,4 +1,4 @@
-"""What the transcoder needs to know of each message type, read once from protobuf's descriptors."""
+"""What reading and writing OTLP/JSON need to know of each message type, read once from protobuf's descriptors."""
 
 from typing import Any, Final, final
 
@@ -53,11 +53,12 @@ ID_FIELDS: Final = frozenset(("trace_id", "span_id", "parent_span_id", "profile_
 
 @final
 class MessageTable:
-    """A message type's fields, in the order of their numbers and by both spellings of their names."""
+    """A message type's fields, in the order of their numbers, by both spellings of their names, and by tag."""
 
     def __init__(self) -> None:
         self.fields: list[Field] = []
         self.by_name: dict[str, Field] = {}
+        self.by_tag: list[Field | None] = []
 
 
 @final
@@ -75,8 +76,13 @@ class Field:
         self.has_presence: bool = descriptor.has_presence
         self.is_repeated: bool = descriptor.default_value == []
 
-        wire_type = _LENGTH_DELIMITED if self.is_repeated or kind <= BYTES else _WIRE_TYPES[kind]
-        self.tag = encode_varint(descriptor.number << 3 | wire_type)
+        self.json_prefix = f'"{self.name}":{"[" if self.is_repeated else ""}'.encode()
+        self.is_quoted = maximum > _UINT32[1]
+
+        self.value_wire_type: i64 = _WIRE_TYPES.get(kind, _LENGTH_DELIMITED)
+        wire_type = _LENGTH_DELIMITED if self.is_repeated else int(self.value_wire_type)
+        self.tag_number: int = descriptor.number << 3 | wire_type
+        self.tag = encode_varint(self.tag_number)
         members = descriptor.containing_oneof.fields if descriptor.containing_oneof else []
         self.oneof: i64 = sum(1 << fields.index(member) for member in members)
         values = descriptor.enum_type.values if descriptor.enum_type else []
@@ -106,4 +112,6 @@ def _build(descriptor: Any, begun: dict[object, MessageTable]) -> MessageTable:
         table.fields.append(field)
         table.by_name[member.name] = field
         table.by_name[member.json_name] = field
+        table.by_tag.extend([None] * (field.tag_number - len(table.by_tag)))
+        table.by_tag.append(field)
     return table

@@ -39,7 +39,7 @@ def _encode_message(table: MessageTable, document: object, depth: i64) -> bytes:
     if depth > MAX_DEPTH:
         raise ValueError(f"max recursion depth of {MAX_DEPTH} exceeded")
     if not isinstance(document, dict):
-        if _counts_as_empty(table, document):
+        if document is None or document == []:  # PHP and Lua write an empty object as []
             return b""
         raise scalars.unexpected(document, "an object")
     values: list[object] = [None] * len(table.fields)
@@ -54,17 +54,6 @@ def _encode_message(table: MessageTable, document: object, depth: i64) -> bytes:
     except ValueError as error:
         raise ValueError(f"{table.fields[index].name}: {error}") from None
     return out.getvalue()
-
-
-def _counts_as_empty(table: MessageTable, value: object) -> bool:
-    """Whether something other than an object stands for an empty message.
-
-    The Collector takes null. ``json_format`` takes a string or an array for a sequence of unknown keys, which lets the
-    ``[]`` pass that PHP and Lua write for an empty object.
-    """
-    if isinstance(value, list):
-        return all(isinstance(key, str) and key not in table.by_name for key in value)
-    return value is None or isinstance(value, str)
 
 
 def _note_values(table: MessageTable, document: dict[str, object], values: list[object]) -> i64:

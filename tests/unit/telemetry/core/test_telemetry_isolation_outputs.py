@@ -4,6 +4,7 @@ import json
 import re
 import sqlite3
 from contextlib import closing
+from dataclasses import replace
 from pkgutil import resolve_name
 
 import pytest
@@ -15,6 +16,8 @@ from sextant.telemetry.exporters.otlp.exporter import OTLPClient
 from sextant.telemetry.meter import Instruments
 from sextant.telemetry.net.compression import decompress
 from sextant.telemetry.ottl.context import Context
+from sextant.telemetry.ottl.functions.standard import CONVERTERS
+from sextant.telemetry.pdata import engine
 from sextant.telemetry.pdata.otlp_json import to_json
 from sextant.testing.http_stub import answering
 from sextant.testing.ports import free_port
@@ -52,6 +55,11 @@ def faulty(monkeypatch):
     return patch
 
 
+@pytest.fixture
+def decoded_engine(monkeypatch):
+    monkeypatch.setattr(engine, "preferred", engine.Engine.DECODED)
+
+
 def dropped(caplog):
     return [record.dropped_items for record in caplog.records if record.exc_info]
 
@@ -64,6 +72,7 @@ def gauges():
     return payload(Signal.METRICS, [{"name": name, "gauge": {"data_points": [{"as_int": 1}]}} for name in NAMES])
 
 
+@pytest.mark.usefixtures("decoded_engine")
 async def test_count(faulty, caplog):
     faulty("connectors.count.count.Definition.attributes")
     sink = SinkOutlets()
@@ -91,6 +100,7 @@ async def test_span_metrics(needs, faulty, caplog):
     assert dropped(caplog) == [2]
 
 
+@pytest.mark.usefixtures("decoded_engine")
 async def test_service_graph(faulty, caplog):
     faulty("connectors.service_graph.service_graph._seconds")
     calls = [
@@ -104,6 +114,7 @@ async def test_service_graph(faulty, caplog):
     assert dropped(caplog) == [2]
 
 
+@pytest.mark.usefixtures("decoded_engine")
 async def test_routing_sends_a_faulty_item_nowhere(faulty, caplog):
     faulty("connectors.routing.routing.Routing._matches")
     sink = SinkOutlets("traces/a", "traces/rest")
@@ -126,6 +137,7 @@ async def test_otlp_json(faulty, caplog):
 @pytest.mark.parametrize(
     "path", ["processors.log_dedup.processor.LogDedup._key", "ottl.statements.ConditionSequence.matches"]
 )
+@pytest.mark.usefixtures("decoded_engine")
 async def test_log_dedup(path, faulty, caplog):
     faulty(path)
     sink = Sink()
@@ -134,6 +146,26 @@ async def test_log_dedup(path, faulty, caplog):
     await stage.stop()
     assert bodies(sink) == ["item_c", "item_a", "item_b"]
     assert [item["attributes"]["log_count"] for item in all_items(sink)[1:]] == [2, 1]
+    assert dropped(caplog) == [2]
+
+
+@pytest.mark.parametrize("type_", ["count", "routing", "log_dedup"])
+async def test_a_fault_in_a_planned_condition(type_, monkeypatch, caplog):
+    monkeypatch.setattr(engine, "preferred", engine.Engine.ENCODED)
+    lengths = {name: len(name) for name in SOUND}
+    monkeypatch.setitem(CONVERTERS, "Len", replace(CONVERTERS["Len"], call=lengths.__getitem__))
+    sink = SinkOutlets("logs/a")
+    if type_ == "count":
+        stage = connector(type_, "logs: {n: {conditions: ['Len(body) > 0']}}", Signal.LOGS, Signal.METRICS, sink)
+    elif type_ == "routing":
+        config = "{table: [{condition: 'Len(log.body) > 0', pipelines: [logs/a]}], default_pipelines: [logs/a]}"
+        stage = connector(type_, config, Signal.LOGS, Signal.LOGS, sink)
+        sink = sink.sinks["logs/a"]
+    else:
+        stage = processor(type_, "conditions: ['Len(body) > 0']", Signal.LOGS, sink)
+    await stage.consume(payload(Signal.LOGS, [{"body": name} for name in NAMES]))
+    await stage.stop()
+    assert points(sink) == [("n", {}, 3)] if type_ == "count" else bodies(sink) == SOUND
     assert dropped(caplog) == [2]
 
 

@@ -246,6 +246,7 @@ def fill_every_field(message, depth=0):
 
 
 @pytest.mark.parametrize("signal", Signal)
+@pytest.mark.usefixtures("each_engine")
 def test_json_is_that_of_the_protobuf_library(signal):
     message = fill_every_field(Payload(signal, []).editable())
     assert to_json(message) == orjson.dumps(MessageToDict(message, use_integers_for_enums=True))

@@ -50,6 +50,9 @@ async def kept(signal: Signal, config: str, *given: dict[str, Any]) -> list[dict
         ("{mode: equalizing, sampling_percentage: 100}", FIFTY, "ot=rv:40000000000000;th:8", None),
         ("{mode: equalizing, sampling_percentage: 100, fail_closed: false}", FIFTY, "ot=th:-1", "ot=th:-1"),
         ("{sampling_percentage: 100, hash_seed: 1}", FIFTY, "ot=th:8", None),
+        ("{mode: equalizing, sampling_percentage: 1, fail_closed: false}", FIFTY, "ot=th:c", "ot=th:0"),
+        ("{sampling_percentage: 1, fail_closed: false}", FIFTY, "ot=rv:40000000000000", "ot=rv:40000000000000"),
+        ("{sampling_percentage: 1, fail_closed: false}", "00" * 16, "", "ot=rv:ffffffffffffff;th:0"),
         ("{sampling_percentage: 0}", FIFTY, "", None),
     ],
 )

@@ -1,41 +1,47 @@
 """The ``count`` connector."""
 
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Mapping
 from functools import partial
 from typing import Any, Final
 
-from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, Metric, MetricsData
-from opentelemetry.proto.resource.v1.resource_pb2 import Resource
+from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, MetricsData, NumberDataPoint
 
+from sextant.foundation._timeslices import with_checkpoints
 from sextant.telemetry._slicing import Sliced
-from sextant.telemetry.component import Outlets, Payload, PermanentError, Settings, Signal
+from sextant.telemetry._wiresteps.counting import SeriesOf, Tally, encoded_points
+from sextant.telemetry._wiresteps.fallback import decoded_context, planned
+from sextant.telemetry.component import Level, Outlets, Payload, PermanentError, Settings, Signal
 from sextant.telemetry.connectors.base import Connector
 from sextant.telemetry.connectors.count.config import CONTEXTS, CountConfig, MetricInfo
 from sextant.telemetry.isolation import Faults
 from sextant.telemetry.ottl.context import Context
+from sextant.telemetry.ottl.errors import OttlError
 from sextant.telemetry.ottl.functions.standard import _is_extended
 from sextant.telemetry.ottl.paths.client_metadata import SENDER
 from sextant.telemetry.ottl.signature import Environment
-from sextant.telemetry.ottl.statements import DATA_ERRORS
+from sextant.telemetry.ottl.statements import DATA_ERRORS, ConditionSequence, ErrorMode
 from sextant.telemetry.ottl.values import Map, Value, get_value
-from sextant.telemetry.ottl.walk import RESOURCES, contexts
-from sextant.telemetry.pdata.identity import identity
-from sextant.telemetry.pdata.payload import MESSAGE_TYPES
+from sextant.telemetry.processors.filter.functions import functions_for
 from sextant.telemetry.processors.ottl_environment import environment
+from sextant.telemetry.wireplan.attributes import attributes_of
+from sextant.telemetry.wireplan.compiler import ROLES, Planner
+from sextant.telemetry.wireplan.nodes import ITEM, Closure, Cursor, Node
+from sextant.telemetry.wireplan.steps import Edit, Step, run_steps
+from sextant.telemetry.wireplan.views import METRIC_NAME, SPAN_END_TIME, SPAN_START_TIME, PayloadView, View
 
 _SCOPE: Final = "github.com/open-telemetry/opentelemetry-collector-contrib/connector/countconnector"
+_DELTA: Final = AggregationTemporality.AGGREGATION_TEMPORALITY_DELTA
 _KINDS: Final = {
     Signal.TRACES: ("spans", "spanevents"),
     Signal.METRICS: ("metrics", "datapoints"),
     Signal.LOGS: ("logs",),
 }
-_TIMES: Final = {
-    "spans": ("start_time_unix_nano", "end_time_unix_nano"),
-    "spanevents": ("time_unix_nano",),
-    "metrics": (),
-    "datapoints": ("time_unix_nano",),
-    "logs": ("time_unix_nano",),
+_TIME_TAGS: Final[dict[str, list[int]]] = {
+    "spans": [SPAN_START_TIME, SPAN_END_TIME],
+    "spanevents": [0x09],
+    "metrics": [],
+    "datapoints": [0x19],
+    "logs": [0x09],
 }
 _ITEMS: Final = {"spans": "span", "spanevents": "event", "metrics": "metric", "datapoints": "point", "logs": "log"}
 
@@ -64,43 +70,32 @@ class Definition:
         return found
 
 
-@dataclass(slots=True)
-class Counts:
-    """The ``count`` connector's counts for one resource and item type, by metric and attributes.
-
-    It also tracks the time range of the counted items.
-    """
-
-    points: dict[str, dict[bytes, Any]] = field(default_factory=dict)
-    first: int = 0
-    last: int = 0
-
-    def see(self, time: int) -> None:
-        if time:
-            self.first = min(self.first or time, time)
-            self.last = max(self.last, time)
-
-    def add(self, name: str, attributes: Mapping[str, Value]) -> None:
-        point = Metric().sum.data_points.add()
-        for key, value in attributes.items():
-            Map(point.attributes).put(key, value)
-        kept = self.points.setdefault(name, {}).setdefault(identity(point.attributes), point)
-        kept.as_int += 1
-
-
 class Count(Connector, Sliced):
     """The ``count`` connector, which emits counts of the items in each payload."""
+
+    needs = Level.COUNT
 
     def __init__(self, signal: Signal, config: CountConfig, settings: Settings, next_: Outlets) -> None:
         super().__init__(next_)
         self._signal = signal
         self._clock = settings.clock
         self._logger = settings.logger
-        surroundings = environment(settings.clock)
-        self._definitions = {
-            kind: [Definition(name, info, CONTEXTS[kind], surroundings) for name, info in getattr(config, kind).items()]
-            for kind in _KINDS[signal]
+        self._environment = environment(settings.clock)
+        self._metrics: dict[str, dict[str, MetricInfo]] = {kind: getattr(config, kind) for kind in _KINDS[signal]}
+        self._series = {
+            kind: [self._series_node(kind, name, info) for name, info in metrics.items()]
+            for kind, metrics in self._metrics.items()
+            if metrics
         }
+
+    def _series_node(self, kind: str, name: str, info: MetricInfo) -> Node:
+        context = CONTEXTS[kind]
+        conditions = ConditionSequence(info.read(context, self._environment), ErrorMode.PROPAGATE, self._logger)
+        condition = planned(Planner(functions_for, self._environment), context, conditions, self._logger)
+        if condition is None:
+            return Closure(partial(_decoded_series, kind, Definition(name, info, context, self._environment)))
+        defaults = attributes_of({attribute.key: attribute.default_value for attribute in info.attributes})
+        return SeriesOf(defaults.pairs(), condition if conditions else None)
 
     async def consume(self, payload: Payload) -> None:
         message = await self._run_stateless(partial(self._counted, payload), is_long=self._is_long(payload))
@@ -112,49 +107,60 @@ class Count(Connector, Sliced):
 
     def _counted(self, payload: Payload) -> MetricsData:
         SENDER.set(payload.client)
-        message = MetricsData()
-        holders = getattr(payload.message(), RESOURCES[self._signal])
+        view = PayloadView(self._signal.value, payload.parts)
         with Faults(self._logger) as faults:
-            counted = [(holder, list(self._count(holder, faults))) for holder in holders]
-        for holder, metrics in counted:
-            if metrics:
-                resource = message.resource_metrics.add(resource=Resource(attributes=holder.resource.attributes))
-                scope = resource.scope_metrics.add(metrics=metrics)
-                scope.scope.name = _SCOPE
+            on_error = partial(_fail, faults)
+            tallies = {kind: Tally(nodes, _TIME_TAGS[kind], on_error) for kind, nodes in self._series.items()}
+            steps: list[Step] = [Edit(ITEM, None, [Closure(_require_type)])] if view.is_metrics else []
+            steps += [Edit(ROLES[CONTEXTS[kind]], None, [tally]) for kind, tally in tallies.items()]
+            run_steps(steps, view, payload.client)
+        message = MetricsData()
+        for resource in with_checkpoints(view.resources()):
+            self._add_resource(message, resource, tallies)
         return message
 
-    def _count(self, holder: Any, faults: Faults) -> Iterator[Metric]:
-        """Count the items of one resource, and yield the resulting count metrics."""
-        alone = MESSAGE_TYPES[self._signal](**{RESOURCES[self._signal]: [holder]})
-        for kind, definitions in self._definitions.items():
-            counts = Counts()
-            faults.each(partial(self._count_item, kind, counts), contexts(self._signal, CONTEXTS[kind], alone))
-            now = int(self._clock.now() * 1e9)
-            for definition in definitions:
-                points = counts.points.get(definition.name)
-                if points:
-                    yield _metric(definition, points, counts.first or now, counts.last or now)
-
-    def _count_item(self, kind: str, counts: Counts, context: Context) -> None:
-        item = getattr(context, _ITEMS[kind])
-        if kind == "metrics" and item.WhichOneof("data") is None:
-            raise PermanentError(f'metric "{item.name}": invalid metric type: Empty')
-        try:
-            found = [(definition.name, definition.attributes(item, context)) for definition in self._definitions[kind]]
-        except DATA_ERRORS as error:
-            raise PermanentError(str(error)) from error
-        for name in _TIMES[kind]:
-            counts.see(getattr(item, name))
-        for name, attributes in found:
-            if attributes is not None:
-                counts.add(name, attributes)
+    def _add_resource(self, message: MetricsData, resource: View, tallies: Mapping[str, Tally]) -> None:
+        holder = message.resource_metrics.add()
+        holder.resource.MergeFromString(resource.head().attributes().encoded())
+        scope = holder.scope_metrics.add()
+        scope.scope.name = _SCOPE
+        now = int(self._clock.now() * 1e9)
+        for kind, tally in tallies.items():
+            counts = tally.by_resource.get(resource)
+            if counts is None:
+                continue
+            times = NumberDataPoint(
+                start_time_unix_nano=counts.first_time or now, time_unix_nano=counts.last_time or now
+            )
+            for (name, info), by_series in zip(self._metrics[kind].items(), counts.metrics, strict=True):
+                if by_series:
+                    total = scope.metrics.add(name=name, description=info.description).sum
+                    total.is_monotonic = True
+                    total.aggregation_temporality = _DELTA
+                    total.MergeFromString(encoded_points(by_series, times.SerializeToString()))
+        if not scope.metrics:
+            del message.resource_metrics[-1]
 
 
-def _metric(definition: Definition, points: Mapping[bytes, Any], first: int, last: int) -> Metric:
-    metric = Metric(name=definition.name, description=definition.description)
-    metric.sum.is_monotonic = True
-    metric.sum.aggregation_temporality = AggregationTemporality.AGGREGATION_TEMPORALITY_DELTA
-    for point in points.values():
-        point.start_time_unix_nano, point.time_unix_nano = first, last
-        metric.sum.data_points.append(point)
-    return metric
+def _decoded_series(kind: str, definition: Definition, cursor: Cursor) -> bytes | None:
+    """Do the work of ``SeriesOf`` on the decoded item."""
+    context = decoded_context(cursor, CONTEXTS[kind])
+    attributes = definition.attributes(getattr(context, _ITEMS[kind]), context)
+    if attributes is None:
+        return None
+    point = NumberDataPoint()
+    for key, value in attributes.items():
+        Map(point.attributes).put(key, value)
+    return point.SerializeToString()
+
+
+def _require_type(cursor: Cursor) -> None:
+    if not cursor.item.has_data():
+        raise PermanentError(f'metric "{cursor.item.text(METRIC_NAME)}": invalid metric type: Empty')
+
+
+def _fail(faults: Faults, error: Exception) -> None:
+    """Refuse the payload for the error of a condition. Any other costs only its item."""
+    if isinstance(error, (OttlError, *DATA_ERRORS)):
+        raise PermanentError(str(error)) from error
+    faults.add(error)

@@ -1,23 +1,33 @@
 """The ``routing`` connector."""
 
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 
 from opentelemetry.proto.trace.v1.trace_pb2 import ResourceSpans
 
 from sextant.telemetry._slicing import Sliced
-from sextant.telemetry.component import Consumer, Outlets, Payload, PermanentError, Settings, Signal
+from sextant.telemetry._wiresteps.routes import Selection
+from sextant.telemetry.component import Consumer, Level, Outlets, Payload, PermanentError, Settings, Signal
 from sextant.telemetry.connectors.base import Connector
 from sextant.telemetry.connectors.routing.config import RoutingConfig
+from sextant.telemetry.connectors.routing.functions import functions_for
 from sextant.telemetry.connectors.routing.splitter import MessageSplitter
 from sextant.telemetry.isolation import Faults
 from sextant.telemetry.ottl.context import Context
 from sextant.telemetry.ottl.functions.standard import _is_extended
 from sextant.telemetry.ottl.paths.client_metadata import SENDER
-from sextant.telemetry.ottl.statements import DATA_ERRORS, ErrorMode, Statement
+from sextant.telemetry.ottl.signature import Environment
+from sextant.telemetry.ottl.statements import DATA_ERRORS, ErrorMode, Parser, Statement
 from sextant.telemetry.ottl.walk import RESOURCES
+from sextant.telemetry.pdata.engine import prefers_encoded
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES
 from sextant.telemetry.processors.ottl_environment import environment
+from sextant.telemetry.wireplan import steps
+from sextant.telemetry.wireplan.compiler import ROLES, PlanCompiler, PlannedFunction, UnplannedError
+from sextant.telemetry.wireplan.nodes import node_of
+from sextant.telemetry.wireplan.processor import NOT_COMPILED, log_engine
+from sextant.telemetry.wireplan.views import PayloadView
 
 _NOTHING: Final = Context(ResourceSpans())
 """The empty context for conditions on request metadata, which read no telemetry."""
@@ -65,18 +75,25 @@ class Routing(Connector, Sliced):
             self._ways.append(CompiledRoute(context, statement, route.action == "copy", tuple(route.pipelines)))
         targets = {self._default, *(way.target for way in self._ways)} - {()}
         self._consumers: dict[tuple[str, ...], Consumer] = {target: next_.to(*target) for target in targets}
+        self._plan: dict[CompiledRoute, steps.Statement] | None = None
+        reasons: tuple[str, ...] = (NOT_COMPILED,)
+        if prefers_encoded():
+            try:
+                self._plan = {way: _planned(way, surroundings) for way in self._ways if way.context != "otelcol"}
+                self.needs = Level.COUNT
+                reasons = ()
+            except UnplannedError as error:
+                reasons = error.args
+        log_engine(self._logger, reasons)
 
     async def consume(self, payload: Payload) -> None:
         SENDER.set(payload.client)
         with Faults(self._logger) as faults:
-            splitter = MessageSplitter(self._signal, faults)
-            groups = await self._run_stateless(
-                lambda: self._grouped(payload.editable(), splitter), is_long=self._is_long(payload)
-            )
+            groups = await self._run_stateless(partial(self._routed, payload, faults), is_long=self._is_long(payload))
         errors: list[Exception] = []
         for target, group in groups.items():
             try:
-                await self._consumers[target].consume(Payload.of(self._signal, group, payload.client))
+                await self._consumers[target].consume(group)
             except Exception as error:  # noqa: BLE001 - the other pipelines get theirs first
                 errors.append(error)
         if len(errors) == 1:
@@ -86,6 +103,30 @@ class Routing(Connector, Sliced):
 
     def _may_run_user_code(self) -> bool:
         return super()._may_run_user_code() or _is_extended()
+
+    def _routed(self, payload: Payload, faults: Faults) -> dict[tuple[str, ...], Payload]:
+        """Return the payload for each set of pipelines."""
+        if self._plan is None:
+            messages = self._grouped(payload.editable(), MessageSplitter(self._signal, faults))
+            return {target: Payload.of(self._signal, message, payload.client) for target, message in messages.items()}
+        request = PayloadView(self._signal.value, [payload.data]).requests[0]
+        parts: dict[tuple[str, ...], list[bytes]] = {}
+        for way in self._ways:
+            if not request.children():
+                break
+            if way.context != "otelcol":
+                selection = Selection(
+                    ROLES[way.context], self._plan[way], way.is_copy, partial(self._stays, way, faults)
+                )
+                if taken := selection.take(request, payload.client):
+                    parts.setdefault(way.target, []).append(taken)
+            elif self._matches(way, _NOTHING):
+                parts.setdefault(way.target, []).append(request.encoded())
+                if not way.is_copy:
+                    request.keep_children([])
+        if self._default and request.children():
+            parts.setdefault(self._default, []).append(request.encoded())
+        return {target: Payload(self._signal, some, payload.client) for target, some in parts.items()}
 
     def _grouped(self, message: Any, splitter: MessageSplitter) -> dict[tuple[str, ...], Any]:
         """Return the message for each set of pipelines."""
@@ -127,8 +168,29 @@ class Routing(Connector, Sliced):
         try:
             return way.statement.execute(context)
         except DATA_ERRORS as error:
-            if self._mode is ErrorMode.PROPAGATE:
-                raise PermanentError(str(error)) from error
-            if self._mode is ErrorMode.IGNORE:
-                self._logger.warning("failed to evaluate %s: %s", way.statement.text, error)
+            self._report(way, error)
             return False
+
+    def _stays(self, way: CompiledRoute, faults: Faults, error: Exception) -> bool:
+        """Handle the error of a planned statement, and return whether its item goes on to the later routes."""
+        if isinstance(error, DATA_ERRORS):
+            self._report(way, error)
+            return True
+        faults.add(error)
+        return False
+
+    def _report(self, way: CompiledRoute, error: Exception) -> None:
+        if self._mode is ErrorMode.PROPAGATE:
+            raise PermanentError(str(error)) from error
+        if self._mode is ErrorMode.IGNORE:
+            self._logger.warning("failed to evaluate %s: %s", way.statement.text, error)
+
+
+def _planned(way: CompiledRoute, surroundings: Environment) -> steps.Statement:
+    """Compile a route's statement for encoded messages, or raise ``UnplannedError``."""
+    functions = functions_for(way.context)
+    route = functions["route"]
+    functions["route"] = PlannedFunction(route.name, route.parameters, route.build, route.is_pure)
+    statement = Parser(way.context, functions, surroundings, compiler=PlanCompiler).statement(way.statement.text)
+    condition = None if statement.condition is None else node_of(statement.condition)
+    return steps.Statement(statement.text, node_of(statement.edit), condition)

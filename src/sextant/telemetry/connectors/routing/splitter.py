@@ -53,21 +53,23 @@ class MessageSplitter:
         scopes, items = SCOPES[self._signal], ITEMS[self._signal]
 
         def take(holder: Any) -> bool:
-            target = type(holder)(resource=holder.resource, schema_url=holder.schema_url)
+            target = type(holder)(schema_url=holder.schema_url)
 
             def take_scope(scope: Any) -> bool:
-                inner = type(scope)(scope=scope.scope, schema_url=scope.schema_url)
+                inner = type(scope)(schema_url=scope.schema_url)
                 outer = Context(holder, scope)
                 kept = getattr(inner, items)
                 self._remove_if(
                     getattr(scope, items), lambda item: self._takes(outer, item, kept, context, test, is_copy=is_copy)
                 )
                 if kept:
+                    inner.scope.CopyFrom(scope.scope)
                     getattr(target, scopes).append(inner)
                 return not getattr(scope, items)
 
             remove_if(getattr(holder, scopes), take_scope)
             if getattr(target, scopes):
+                target.resource.CopyFrom(holder.resource)  # with what the statement has done to it
                 found.append(target)
             return not getattr(holder, scopes)
 

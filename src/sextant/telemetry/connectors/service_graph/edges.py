@@ -1,5 +1,6 @@
 """The store of incomplete service graph edges, which wait for their other span until they expire."""
 
+from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
@@ -59,7 +60,7 @@ class EdgeStore:
         self._ttl = ttl
         self._on_complete = on_complete
         self._on_expire = on_expire
-        self._edges: dict[EdgeKey, Edge] = {}
+        self._edges: OrderedDict[EdgeKey, Edge] = OrderedDict()  # a dict is slow to find its oldest after deletions
         self._waiting: dict[EdgeKey, dict[EdgeKey, None]] = {}
 
     @property
@@ -76,14 +77,14 @@ class EdgeStore:
         known = self._edges.get(key)
         edge = known or Edge(key, now + self._ttl)
         update(edge)
-        producer = None if edge.producer is None else self._edges.get(edge.producer)
-        if producer is not None:
+        producer_key = edge.producer
+        if producer_key is not None and (producer := self._edges.get(producer_key)):
             edge.take_client(producer)
         if edge.is_complete:
             self._edges.pop(key, None)
             self._on_complete(edge)
             return known is None
-        for consumer in self._waiting.pop(key, {}):
+        for consumer in self._waiting.pop(key, ()):
             other = self._edges.pop(consumer, None)
             if other is not None:
                 other.take_client(edge)
@@ -95,8 +96,8 @@ class EdgeStore:
             if len(self._edges) >= self._limit:
                 raise FullError
         self._edges[key] = edge
-        if edge.producer is not None:
-            self._waiting.setdefault(edge.producer, {})[key] = None
+        if producer_key is not None:
+            self._waiting.setdefault(producer_key, {})[key] = None
         return True
 
     def expire(self, now: float, limit: int | None = None) -> None:

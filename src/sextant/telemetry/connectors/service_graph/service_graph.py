@@ -1,30 +1,30 @@
 """The ``service_graph`` connector."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
 from opentelemetry.proto.common.v1.common_pb2 import KeyValue
 from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, MetricsData
-from opentelemetry.proto.trace.v1.trace_pb2 import Span
 
 from sextant.foundation._timeslices import checkpoint
 from sextant.foundation.component import Host
 from sextant.telemetry._slicing import Sliced, stale_keys
-from sextant.telemetry.component import Outlets, Payload, Settings, Signal
+from sextant.telemetry._wiresteps.calls import CallReader, seconds_of
+from sextant.telemetry.component import Level, Outlets, Payload, Settings, Signal
 from sextant.telemetry.connectors.base import Connector
 from sextant.telemetry.connectors.histograms import ExplicitHistogram, ExponentialHistogram, histogram_maker
 from sextant.telemetry.connectors.service_graph.config import ServiceGraphConfig
 from sextant.telemetry.connectors.service_graph.edges import Edge, EdgeKey, EdgeStore, FullError
 from sextant.telemetry.isolation import Faults, send_detached
-from sextant.telemetry.ottl.values import Map, get_value, to_text
+from sextant.telemetry.ottl.values import as_map
+from sextant.telemetry.pdata.engine import prefers_encoded
+from sextant.telemetry.wireplan.nodes import ITEM
+from sextant.telemetry.wireplan.steps import Edit, run_steps
+from sextant.telemetry.wireplan.views import PayloadView
 
 _CUMULATIVE: Final = AggregationTemporality.AGGREGATION_TEMPORALITY_CUMULATIVE
-_CLIENTS: Final = (Span.SPAN_KIND_CLIENT, Span.SPAN_KIND_PRODUCER)
-_SERVERS: Final = (Span.SPAN_KIND_SERVER, Span.SPAN_KIND_CONSUMER)
-_MESSAGES: Final = (Span.SPAN_KIND_PRODUCER, Span.SPAN_KIND_CONSUMER)
-_FAILED: Final = 2
 _POINTS_PER_SERIES: Final = 4
 _STALE_SECONDS: Final = 900.0
 
@@ -44,6 +44,8 @@ class EdgeMetrics:
 class ServiceGraph(Connector, Sliced):
     """The ``service_graph`` connector, which periodically emits counts and histograms for each pair of services."""
 
+    needs = Level.COUNT
+
     def __init__(self, config: ServiceGraphConfig, settings: Settings, next_: Outlets) -> None:
         super().__init__(next_)
         self._config = config
@@ -51,7 +53,9 @@ class ServiceGraph(Connector, Sliced):
         self._clock = settings.clock
         self._started_at = int(settings.clock.now() * 1e9)
         self._edges = EdgeStore(config.store.max_items, config.store.ttl, self._complete, self._expire)
-        self._calls: dict[tuple[tuple[str, str], ...], EdgeMetrics] = {}
+        self._calls: dict[tuple[object, ...], EdgeMetrics] = {}
+        self._now = 0.0  # when the payload or the expiry that is being worked on began
+        self._seconds = seconds_of if prefers_encoded() else lambda span: _seconds(span.decoded())
         self._histogram = histogram_maker(config.bounds, config.exponential_histogram_max_size)
         name, meter = "otelcol_connector_servicegraph", settings.meter
         self._dropped = meter.counter(
@@ -73,10 +77,6 @@ class ServiceGraph(Connector, Sliced):
         if self._config.metrics_flush_interval <= 0:
             await self._flush()
 
-    def _see_payload(self, payload: Payload) -> None:
-        with Faults(self._settings.logger) as faults:
-            faults.each(partial(self._see_resource, faults), payload.message().resource_spans)
-
     async def _repeat(self, seconds: float, work: Callable[[], None]) -> None:
         while True:
             await self._clock.sleep(seconds)
@@ -89,60 +89,23 @@ class ServiceGraph(Connector, Sliced):
 
     # spans become edges
 
-    def _see_resource(self, faults: Faults, holder: Any) -> None:
-        if service := _first(["service.name"], holder.resource.attributes):
-            for scope in holder.scope_spans:
-                faults.each(partial(self._see, service, holder.resource.attributes), scope.spans)
-
-    def _see(self, service: str, resource: Any, span: Any) -> None:
-        if span.kind in _CLIENTS:
-            self._put((span.trace_id, span.span_id), self._client_side(service, resource, span))
-        elif span.kind == Span.SPAN_KIND_CONSUMER and span.links:
-            for link in span.links:
-                if any(link.trace_id) and any(link.span_id):
-                    key = span.trace_id, span.span_id, link.trace_id, link.span_id
-                    self._put(key, self._server_side(service, resource, span))
-        elif span.kind in _SERVERS:
-            self._put((span.trace_id, span.parent_span_id), self._server_side(service, resource, span))
+    def _see_payload(self, payload: Payload) -> None:
+        self._now = self._clock.monotonic()
+        with Faults(self._settings.logger) as faults:
+            reader = CallReader(self._config, self._seconds, self._put, faults.add)
+            run_steps([Edit(ITEM, None, [reader])], PayloadView("traces", payload.parts), payload.client)
 
     def _put(self, key: EdgeKey, update: Callable[[Edge], None]) -> None:
         try:
-            self._total.add(self._edges.put(key, update, self._clock.monotonic()))
+            self._total.value += self._edges.put(key, update, self._now)
         except FullError:
             self._dropped.add()
-
-    def _client_side(self, service: str, resource: Any, span: Any) -> Callable[[Edge], None]:
-        def update(edge: Edge) -> None:
-            self._both_sides("client", edge, resource, span)
-            edge.client, edge.client_seconds = service, _seconds(span)
-            for name in self._config.virtual_node_peer_attributes:
-                if value := _first([name], span.attributes):
-                    edge.peer[name] = value
-                    break
-            database = _first(self._config.database_name_attributes, resource, span.attributes)
-            if database:
-                edge.connection, edge.server, edge.server_seconds = "database", database, _seconds(span)
-
-        return update
-
-    def _server_side(self, service: str, resource: Any, span: Any) -> Callable[[Edge], None]:
-        def update(edge: Edge) -> None:
-            self._both_sides("server", edge, resource, span)
-            edge.server, edge.server_seconds = service, _seconds(span)
-
-        return update
-
-    def _both_sides(self, side: str, edge: Edge, resource: Any, span: Any) -> None:
-        edge.connection = "messaging_system" if span.kind in _MESSAGES else ""
-        edge.is_failed = edge.is_failed or span.status.code == _FAILED
-        for name in self._config.dimensions:
-            if value := _first([name], resource, span.attributes):
-                edge.dimensions[f"{side}_{name}"] = value
 
     # edges become metrics
 
     def _expire_edges(self) -> None:
-        self._edges.expire(self._clock.monotonic())
+        self._now = self._clock.monotonic()
+        self._edges.expire(self._now)
 
     def _expire(self, edge: Edge) -> None:
         """Handle an expired edge, whose other side is uninstrumented or whose span was lost."""
@@ -163,23 +126,22 @@ class ServiceGraph(Connector, Sliced):
             self._complete(edge)
 
     def _complete(self, edge: Edge) -> None:
-        texts = {"client": edge.client, "server": edge.server, "connection_type": edge.connection}
-        if self._config.virtual_node_extra_label:
-            texts["virtual_node"] = edge.virtual
-        texts |= edge.dimensions
-        key = (("failed", str(edge.is_failed)), *sorted(texts.items()))
+        dimensions = frozenset(edge.dimensions.items())
+        key = (edge.client, edge.server, edge.connection, edge.virtual, edge.is_failed, dimensions)
         calls = self._calls.get(key)
         if calls is None:
-            attributes = Map()
-            for name, value in texts.items():
-                attributes.put(name, value)
-            attributes.put("failed", edge.is_failed)
-            calls = self._calls[key] = EdgeMetrics(list(attributes), self._histogram(), self._histogram())
-        calls.seen_at = self._clock.monotonic()
+            calls = self._calls[key] = EdgeMetrics(self._attributes(edge), self._histogram(), self._histogram())
+        calls.seen_at = self._now
         calls.total += 1
         calls.failed += edge.is_failed
         calls.client.observe(edge.client_seconds)
         calls.server.observe(edge.server_seconds)
+
+    def _attributes(self, edge: Edge) -> list[KeyValue]:
+        texts = {"client": edge.client, "server": edge.server, "connection_type": edge.connection}
+        if self._config.virtual_node_extra_label:
+            texts["virtual_node"] = edge.virtual
+        return list(as_map({**texts, **edge.dimensions, "failed": edge.is_failed}))
 
     def _forget(self) -> None:
         oldest = self._clock.monotonic() - _STALE_SECONDS
@@ -228,13 +190,3 @@ class ServiceGraph(Connector, Sliced):
 
 def _seconds(span: Any) -> float:
     return float(max(0, span.end_time_unix_nano - span.start_time_unix_nano) / 1e9)
-
-
-def _first(names: Sequence[str], *owners: Any) -> str:
-    """Return the value of the first attribute in ``names`` that any attribute list in ``owners`` has, or ""."""
-    for name in names:
-        for owner in owners:
-            value = Map(owner).find(name)
-            if value is not None:
-                return to_text(get_value(value))
-    return ""

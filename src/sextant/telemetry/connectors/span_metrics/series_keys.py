@@ -2,6 +2,7 @@
 
 from typing import Final, final
 
+from sextant.telemetry._wiresteps.sampling import threshold_in
 from sextant.telemetry.pdata.wire_reader import key_of
 from sextant.telemetry.wireplan.nodes import Matcher
 from sextant.telemetry.wireplan.views import SPAN_END_TIME, SPAN_KIND, SPAN_NAME, SPAN_START_TIME, View, status_code
@@ -37,15 +38,22 @@ class SeriesKeyReader:
             values.append(None if pair is None else pair.encoded_value())
         return values
 
-    def of_span(self, span: View) -> EncodedSeriesKey | None:
-        """Return a span's series key, or None if it must be decoded: for its events, or for its sampling weight."""
-        if "ot=" in span.text(_TRACE_STATE) or (self._counts_events and span.children()):
-            return None
+    def of_events(self, span: View, span_key: EncodedSeriesKey) -> list[EncodedSeriesKey]:
+        """Return the series key of each event of a span, if events are counted."""
+        return [(span_key, *self.dimensions(event)) for event in span.children()] if self._counts_events else []
+
+    def of_span(self, span: View) -> EncodedSeriesKey:
+        """Return a span's series key. Its last item tells whether the span has a ``sampling_threshold``."""
         values = self.dimensions(span)
         values.append(span.binary(SPAN_NAME))
         values.append(span.enum(SPAN_KIND))
         values.append(status_code(span))
+        values.append(sampling_threshold(span) is not None)
         return tuple(values)
+
+
+def sampling_threshold(span: View) -> int | None:
+    return threshold_in(span.text(_TRACE_STATE))
 
 
 def duration_of(span: View) -> int:

@@ -5,7 +5,7 @@ import math
 import random
 import uuid
 from collections import OrderedDict
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import lru_cache, partial
 from typing import Any, Final
 
@@ -16,6 +16,7 @@ from opentelemetry.proto.trace.v1.trace_pb2 import Span, Status
 from sextant.foundation._timeslices import LONG_SLICE_SECONDS, run_in_slices, with_checkpoints
 from sextant.foundation.component import Host
 from sextant.telemetry._slicing import DECODED_ITEMS_AT_ONCE, ENCODED_ITEMS_AT_ONCE, Sliced
+from sextant.telemetry._wiresteps.sampling import threshold_in
 from sextant.telemetry.component import Level, Outlets, Payload, Settings, Signal
 from sextant.telemetry.connectors.base import Connector
 from sextant.telemetry.connectors.histograms import ExplicitHistogram, ExponentialHistogram, histogram_maker
@@ -26,13 +27,13 @@ from sextant.telemetry.connectors.span_metrics.series import Counter, Key, Serie
 from sextant.telemetry.connectors.span_metrics.series_keys import (
     EncodedSeriesKey,
     duration_of,
+    sampling_threshold,
 )
 from sextant.telemetry.isolation import Faults, send_detached
 from sextant.telemetry.ottl.values import Map, get_value, to_text
 from sextant.telemetry.pdata.engine import prefers_encoded
 from sextant.telemetry.pdata.identity import identity
-from sextant.telemetry.processors.probabilistic_sampler.sampling_state import SpanCarrier
-from sextant.telemetry.processors.probabilistic_sampler.thresholds import SamplingError, probability_of
+from sextant.telemetry.processors.probabilistic_sampler.thresholds import probability_of
 from sextant.telemetry.wireplan.processor import NOT_COMPILED, log_engine
 from sextant.telemetry.wireplan.views import SPAN_ID, SPAN_TRACE_ID, PayloadView, View
 
@@ -63,7 +64,7 @@ class ResourceSeries:
         self.events: Table[Counter] = Table(Counter, *sizes)
         self.self_time: Table[AnyHistogram] = Table(make, *sizes)
         self.shortcuts: dict[EncodedSeriesKey, _Shortcuts] = {}
-        """The series of calls and durations until one expires, by the series keys of scope and span."""
+        """The series of calls and durations, or of events, until one expires; by the keys of scope and item."""
         self.shortcut_count = 0
 
     @property
@@ -97,7 +98,8 @@ class SpanMetrics(Connector, Sliced):
         self._resources: OrderedDict[bytes, ResourceSeries] = OrderedDict()
         self._evicted: dict[bytes, ResourceSeries] = {}
         self._last_times: OrderedDict[tuple[bytes, Key], int] = OrderedDict()
-        every = Dimensions([*config.dimensions, *config.calls_dimensions, *config.histogram.dimensions])
+        of_events = config.events.dimensions if config.events.enabled else []
+        every = Dimensions([*config.dimensions, *config.calls_dimensions, *config.histogram.dimensions, *of_events])
         self._key_reader = every.key_reader(counts_events=config.events.enabled)
         # overflowing spans can have any number of keys
         self._max_shortcuts = 2 * config.aggregation_cardinality_limit or math.inf
@@ -158,36 +160,46 @@ class SpanMetrics(Connector, Sliced):
         faults: Faults,
     ) -> None:
         """Count the spans of a scope. Only those with a new series key are decoded."""
-        config, key_of_span = self._config, self._key_reader.of_span
+        config, reader = self._config, self._key_reader
         is_named = around.scope.name in config.include_instrumentation_scope
         scope_key = (around.service, (around.scope.name, around.scope.version) if is_named else None, *of_resource)
         shortcuts = series.shortcuts.get(scope_key, {})
-        unit, has_exemplars = config.histogram.nanoseconds, config.exemplars.enabled
+        unit, counts_events = config.histogram.nanoseconds, config.events.enabled
+        has_exemplars = config.exemplars.enabled
         for span in with_checkpoints(scope.children(), _SPANS_A_CHECKPOINT):
             try:
-                series_key = key_of_span(span)
-                shortcut = None if series_key is None else shortcuts.get(series_key)
-                if shortcut is not None:
+                span_key = reader.of_span(span)
+                event_keys = reader.of_events(span, span_key) if counts_events else ()
+                shortcut = shortcuts.get(span_key)
+                if shortcut is not None and (not event_keys or shortcuts.keys() >= set(event_keys)):
                     (calls, duration), taken = shortcut, duration_of(span) / unit
-                    calls.value.value += 1
+                    times = self._weight(sampling_threshold(span)) if span_key[-1] else 1
+                    calls.value.value += times
                     calls.seen_at = now
                     if duration is not None:
-                        duration.value.observe(taken)
+                        duration.value.observe(taken, times)
                         duration.seen_at = now
-                    for one in shortcut if has_exemplars else ():
-                        if one is not None and len(one.exemplars) < one.max_exemplars:
-                            one.add_exemplar(span.binary(SPAN_TRACE_ID), span.binary(SPAN_ID), taken)
+                    if has_exemplars:
+                        _add_exemplars(shortcut, span, taken)
+                    for key in event_keys:
+                        events, _ = shortcuts[key]
+                        events.value.value += times
+                        events.seen_at = now
+                        _add_exemplars([events], span, taken)
                     continue
                 around.span = span.decoded()
-                of_calls, of_durations = self._count(series, around, now, None)
+                of_calls, of_durations, of_events = self._count(series, around, now, None)
             except Exception as error:  # noqa: BLE001 - raised again unless it is a fault
                 faults.add(error)
                 continue
-            if series_key is not None and series.shortcut_count < self._max_shortcuts:
+            if series.shortcut_count < self._max_shortcuts:
+                known = len(shortcuts)
                 duration = None if of_durations is None else series.duration.used(of_durations)
-                shortcuts[series_key] = series.calls.used(of_calls), duration
+                shortcuts[span_key] = series.calls.used(of_calls), duration
+                for key, of_event in zip(event_keys, of_events, strict=True):
+                    shortcuts[key] = series.events.used(of_event), None
                 series.shortcuts[scope_key] = shortcuts
-                series.shortcut_count += 1
+                series.shortcut_count += len(shortcuts) - known
 
     def _count_decoded(self, own_times: Mapping[bytes, int], now: float, faults: Faults, holder: Any) -> None:
         service = Map(holder.resource.attributes).get("service.name")
@@ -215,8 +227,8 @@ class SpanMetrics(Connector, Sliced):
 
     def _count(
         self, series: ResourceSeries, around: "_Span", now: float, own_time: int | None
-    ) -> tuple[Key, Key | None]:
-        """Count a span, and return the keys of its series of calls and, unless that is disabled, of durations."""
+    ) -> tuple[Key, Key | None, list[Key]]:
+        """Count a span, and return the keys of its series of calls and, where enabled, of durations and events."""
         span, histogram = around.span, self._config.histogram
         times, is_adjusted = self._adjusted(span)
         taken = max(0, span.end_time_unix_nano - span.start_time_unix_nano) / histogram.nanoseconds
@@ -234,26 +246,22 @@ class SpanMetrics(Connector, Sliced):
             if own_time is not None:
                 value = own_time / histogram.nanoseconds
                 series.self_time.get(*of_durations, now, span, value).observe(value, times)
-        if self._config.events.enabled:
-            for event in span.events:
-                series.events.get(*about(self._of_events, event), now, span, taken).value += times
-        return of_calls[0], None if of_durations is None else of_durations[0]
+        of_events = [about(self._of_events, event) for event in span.events] if self._config.events.enabled else []
+        for of_event in of_events:
+            series.events.get(*of_event, now, span, taken).value += times
+        return of_calls[0], None if of_durations is None else of_durations[0], [key for key, _ in of_events]
 
     def _adjusted(self, span: Any) -> tuple[int, bool]:
-        """Return how many spans a sampled span represents, and whether that came from a sampling threshold.
+        """Return how many spans a sampled span represents, and whether that came from a sampling threshold."""
+        threshold = threshold_in(span.trace_state)
+        return self._weight(threshold), threshold is not None
 
-        The count is the inverse of the sampling probability, rounded randomly, or 1 without a threshold.
-        """
-        if "ot=" not in span.trace_state:
-            return 1, False
-        try:
-            threshold = SpanCarrier(span).threshold
-        except SamplingError:
-            threshold = None
+    def _weight(self, threshold: int | None) -> int:
+        """Return the inverse of the sampling probability, rounded randomly, or 1 without a threshold."""
         if threshold is None:
-            return 1, False
+            return 1
         exact = 1 / probability_of(threshold)
-        return int(exact) + (self._rng.random() < exact % 1), True
+        return int(exact) + (self._rng.random() < exact % 1)
 
     def _described(
         self, around: "_Span", dimensions: Dimensions, event: Any, *, is_adjusted: bool
@@ -376,7 +384,7 @@ class SpanMetrics(Connector, Sliced):
                 continue
             expired = [table.finish(now, self._config.series_expiration) for table in series.tables]
             # where the names of spans are no dimension, any number of keys can lead to one series
-            if any(expired) or series.shortcut_count >= 2 * series.calls.size:
+            if any(expired) or series.shortcut_count >= 2 * (series.calls.size + series.events.size):
                 series.shortcuts.clear()
                 series.shortcut_count = 0
 
@@ -405,3 +413,9 @@ class _Span:
             ("span.kind", _KINDS.get(self.span.kind, "SPAN_KIND_UNSPECIFIED")),
             ("status.code", _CODES.get(self.span.status.code, "STATUS_CODE_UNSET")),
         ]
+
+
+def _add_exemplars(all_series: Iterable[Any], span: View, value: float) -> None:
+    for series in all_series:
+        if series is not None and len(series.exemplars) < series.max_exemplars:
+            series.add_exemplar(span.binary(SPAN_TRACE_ID), span.binary(SPAN_ID), value)

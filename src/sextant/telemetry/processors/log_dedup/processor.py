@@ -1,55 +1,41 @@
 """The ``log_dedup`` processor."""
 
 import asyncio
-from dataclasses import dataclass, field
 from datetime import datetime
-from functools import partial
+from functools import cache, partial
 from typing import Any, Final
 
 from opentelemetry.proto.common.v1.common_pb2 import AnyValue, KeyValueList
-from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 
-from sextant.foundation._timeslices import with_checkpoints
 from sextant.foundation.component import Host
-from sextant.telemetry._slicing import Sliced, clear_with_checkpoints
-from sextant.telemetry.component import Consumer, Payload, PermanentError, Processor, Settings, Signal
+from sextant.telemetry._slicing import Sliced
+from sextant.telemetry._wiresteps.duplicates import HeldRecords, HoldBack, RecordKey
+from sextant.telemetry._wiresteps.fallback import decoded_context, planned
+from sextant.telemetry.component import Consumer, Level, Payload, PermanentError, Processor, Settings, Signal
 from sextant.telemetry.isolation import Faults, send_detached
 from sextant.telemetry.ottl.conditions import read_conditions
-from sextant.telemetry.ottl.context import Context
-from sextant.telemetry.ottl.functions.standard import _is_extended
+from sextant.telemetry.ottl.functions.standard import _is_extended, converters_for
 from sextant.telemetry.ottl.functions.zones import zone_named
 from sextant.telemetry.ottl.paths.client_metadata import SENDER
 from sextant.telemetry.ottl.statements import ErrorMode
 from sextant.telemetry.ottl.values import Map
-from sextant.telemetry.ottl.walk import remove_if
+from sextant.telemetry.pdata.engine import prefers_encoded
 from sextant.telemetry.pdata.identity import identity
 from sextant.telemetry.pdata.payload import Client
 from sextant.telemetry.processors.log_dedup.config import LogDedupConfig, path_of
 from sextant.telemetry.processors.ottl_environment import environment
+from sextant.telemetry.wireplan.compiler import Planner
+from sextant.telemetry.wireplan.nodes import ITEM, Closure, Cursor, Node
+from sextant.telemetry.wireplan.steps import Drop, run_steps
+from sextant.telemetry.wireplan.views import PayloadView
 
 MAX_HELD_BYTES: Final = 64 << 20
-_RECORD_OVERHEAD: Final = 500
-
-
-@dataclass(slots=True)
-class _Count:
-    record: Any
-    first: float
-    last: float
-    number: int = 0
-
-
-@dataclass(slots=True)
-class _Held:
-    """The first of each kind of record from one client, in the message that they will leave in."""
-
-    message: LogsData = field(default_factory=LogsData)
-    scopes: dict[bytes, Any] = field(default_factory=dict)
-    counts: dict[bytes, _Count] = field(default_factory=dict)
 
 
 class LogDedup(Processor, Sliced):
     """Counts equal log records, and passes one of each on at an interval."""
+
+    needs = Level.COUNT
 
     def __init__(self, _: Signal, config: LogDedupConfig, settings: Settings, next_: Consumer) -> None:
         super().__init__(next_)
@@ -59,7 +45,14 @@ class LogDedup(Processor, Sliced):
         self._conditions = read_conditions("log", config.conditions, surroundings, ErrorMode.IGNORE, settings.logger)
         self._included = [path_of(text) for text in config.include_fields]
         self._excluded = [path_of(text) for text in config.exclude_fields]
-        self._held: dict[tuple[tuple[str, tuple[str, ...]], ...], _Held] = {}
+        self._condition: Node | None = None
+        if config.conditions:
+            node = planned(Planner(converters_for, surroundings), "log", self._conditions, settings.logger)
+            self._condition = node or Closure(lambda cursor: self._conditions.matches(decoded_context(cursor, "log")))
+        self._record_key = (
+            RecordKey(self._included, self._excluded) if prefers_encoded() else Closure(self._decoded_key)
+        )
+        self._held: dict[tuple[tuple[str, tuple[str, ...]], ...], HeldRecords] = {}
         self._size = 0
         self._turn = asyncio.Lock()
 
@@ -78,54 +71,33 @@ class LogDedup(Processor, Sliced):
 
     def _hold_back(self, payload: Payload) -> Payload | None:
         SENDER.set(payload.client)
-        message, held, now = payload.editable(), self._held_for(payload.client), self._settings.clock.now()
+        view = PayloadView("logs", payload.parts)
+        held = self._held_for(payload.client)
+        size_before = held.size
         with Faults(self._settings.logger) as faults:
-
-            def takes_resource(holder: Any) -> bool:
-                remove_if(holder.scope_logs, faults.or_faulty(partial(self._takes_scope, held, now, faults, holder)))
-                return not holder.scope_logs
-
-            remove_if(message.resource_logs, takes_resource)
-        return payload.replaced(message) if message.resource_logs else None
+            hold_back = HoldBack(self._condition, self._record_key, held, int(self._settings.clock.now()), faults.add)
+            run_steps([Drop({ITEM: hold_back})], view, payload.client)
+        self._size += held.size - size_before
+        return Payload(Signal.LOGS, view.parts(), payload.client, counts=view.counts()) if view.requests else None
 
     def _may_run_user_code(self) -> bool:
         return super()._may_run_user_code() or _is_extended()
 
-    def _held_for(self, client: Client) -> _Held:
+    def _held_for(self, client: Client) -> HeldRecords:
         names = (key.lower() for key in self._config.metadata_keys)
         key = tuple((name, client.metadata[name]) for name in names if name in client.metadata)
         if key not in self._held:
             if 0 < self._config.metadata_cardinality_limit <= len(self._held):
                 raise PermanentError("too many metadata combinations: see metadata_cardinality_limit")
-            self._held[key] = _Held()
+            self._held[key] = HeldRecords()
         return self._held[key]
 
-    def _takes_scope(self, held: _Held, now: float, faults: Faults, holder: Any, scoped: Any) -> bool:
-        """Count and remove the records of a scope that meet the conditions. Return whether none is left."""
-        scope, outer = scoped.scope, Context(holder, scoped)
-        place = identity(holder.resource.attributes) + identity(scope.attributes, scope.name, scope.version)
-
-        def takes(record: Any) -> bool:
-            if self._config.conditions:
-                context = outer.inner()
-                context.log = record
-                if not self._conditions.matches(context):
-                    return False
-            key = place + self._key(record)
-            if key not in held.counts:
-                if place not in held.scopes:
-                    into = held.message.resource_logs.add(resource=holder.resource, schema_url=holder.schema_url)
-                    held.scopes[place] = into.scope_logs.add(scope=scope, schema_url=scoped.schema_url)
-                    self._size += into.ByteSize()
-                held.scopes[place].log_records.append(record)
-                held.counts[key] = _Count(held.scopes[place].log_records[-1], now, now)
-                self._size += record.ByteSize() + _RECORD_OVERHEAD
-            held.counts[key].last = now
-            held.counts[key].number += 1
-            return True
-
-        remove_if(scoped.log_records, faults.or_faulty(takes))
-        return not scoped.log_records
+    def _decoded_key(self, cursor: Cursor) -> bytes:
+        """Do the work of ``RecordKey`` on the decoded record."""
+        key = self._key(cursor.log)
+        if self._excluded:
+            cursor.item.mark_decoded()
+        return key
 
     def _key(self, record: Any) -> bytes:
         """Remove the excluded fields from a record, and return what identifies it."""
@@ -151,30 +123,25 @@ class LogDedup(Processor, Sliced):
 
     async def _send_held(self) -> None:
         async with self._turn:
-            records = sum(len(held.counts) for held in self._held.values())
+            records = sum(held.count for held in self._held.values())
             for payload in await self._run_on_state(self._take_held, records):
                 await send_detached(self._outlet(self.next), payload, self._settings.logger, "Failed to consume logs")
 
     def _take_held(self) -> list[Payload]:
         held, self._held, self._size = self._held, {}, 0
+        now = int(self._settings.clock.now() * 1e9)
+        time_text = cache(self._time_text)
         payloads = []
-        for metadata, one in held.items():
-            if not one.counts:
-                continue
-            for count in with_checkpoints(one.counts.values()):
-                self._write_count(count)
-            clear_with_checkpoints(one.counts)
-            payloads.append(Payload.of(Signal.LOGS, one.message, Client(metadata=dict(metadata))))
+        for metadata, records in held.items():
+            if records.count:
+                request = records.drain(self._config.log_count_attribute, now, time_text)
+                payloads.append(
+                    Payload(Signal.LOGS, [request], Client(metadata=dict(metadata)), counts=[records.count])
+                )
         return payloads
 
-    def _write_count(self, count: _Count) -> None:
-        record, zone = count.record, zone_named(self._config.timezone)
-        record.time_unix_nano = record.observed_time_unix_nano = int(self._settings.clock.now() * 1e9)
-        attributes = Map(record.attributes)
-        attributes.put(self._config.log_count_attribute, count.number)
-        for name, time in (("first", count.first), ("last", count.last)):
-            text = datetime.fromtimestamp(int(time), zone).isoformat().replace("+00:00", "Z")
-            attributes.put(f"{name}_observed_timestamp", text)
+    def _time_text(self, seconds: int) -> str:
+        return datetime.fromtimestamp(seconds, zone_named(self._config.timezone)).isoformat().replace("+00:00", "Z")
 
 
 def _parent(record: Any, path: list[str]) -> Map:

@@ -3,12 +3,15 @@
 import math
 from typing import Final
 
+from mypy_extensions import i64, mypyc_attr
+
 DIGITS: Final = 14
 NEVER: Final = 1 << 56
 LEAST: Final = 2.0**-56
 _HEX: Final = frozenset("0123456789abcdefABCDEF")
 
 
+@mypyc_attr(native_class=False)
 class SamplingError(ValueError):
     """An item has invalid sampling information, or no source of randomness."""
 
@@ -34,7 +37,7 @@ def probability_of(threshold: int) -> float:
 
 
 def write_threshold(threshold: int) -> str:
-    return f"{threshold:014x}".rstrip("0") or "0"
+    return format(threshold, "014x").rstrip("0") or "0"
 
 
 def read_threshold(text: str) -> int:
@@ -66,9 +69,10 @@ def hashed_randomness(data: bytes, seed: int) -> int:
 
     The hash's low 14 bits determine the decision.
     """
-    digest = 0x811C9DC5
-    for byte in seed.to_bytes(4, "little") + data:
-        digest = (digest ^ byte) * 0x01000193 & 0xFFFFFFFF
+    digest: i64 = 0x811C9DC5
+    seeded = seed.to_bytes(4, "little") + data
+    for index in range(len(seeded)):
+        digest = (digest ^ seeded[index]) * 0x01000193 & 0xFFFFFFFF
     bucket, rest = digest % _BUCKETS, digest >> 18
     return (_BUCKETS - 1 - bucket) << 42 | (rest ^ rest << 10) << 14 | bucket
 

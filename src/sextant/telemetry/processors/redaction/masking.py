@@ -3,6 +3,7 @@
 import hashlib
 import hmac
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 from sextant.telemetry.component import Signal
@@ -36,6 +37,12 @@ class Masker:
             if getattr(database, key).enabled
         ]
         self._urls = frozenset(config.url_sanitizer.attributes) if config.url_sanitizer.enabled else frozenset()
+        self.has_sanitizers = config.url_sanitizer.enabled or bool(self._systems)
+        template = self.hidden("").replace("$", "$$")
+        self._replacers: list[Callable[[str], str | None]] = [
+            partial(pattern.replace_each, change=self.hidden) if config.hash_function else pattern.replacer(template)
+            for pattern in self._blocked
+        ]
 
     def hidden(self, text: str) -> str:
         """Return the replacement for a sensitive string: a mask or its hash."""
@@ -48,7 +55,11 @@ class Masker:
 
     def may_change(self, key: str) -> bool:
         """Whether ``attribute`` can change a value with this key."""
-        return bool(self._blocked) or key in self._urls or any(key in keys for _, keys, _ in self._systems)
+        return bool(self._blocked) or self.sanitizes(key)
+
+    def sanitizes(self, key: str) -> bool:
+        """Whether a value with this key is taken for a URL or a database statement."""
+        return key in self._urls or any(key in keys for _, keys, _ in self._systems)
 
     def attribute(self, text: str, key: str, system: str) -> str:
         """Mask and sanitize an attribute's value.
@@ -88,8 +99,8 @@ class Masker:
         return str(span.name)
 
     def _masked(self, text: str) -> str:
-        for pattern in self._blocked:
-            text = pattern.replace_each(text, self.hidden)
+        for replace in self._replacers:
+            text = replace(text) or text
         return text
 
 

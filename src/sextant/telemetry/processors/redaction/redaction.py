@@ -1,5 +1,7 @@
 """The ``redaction`` processor."""
 
+from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any, Final
 
 from sextant.foundation._timeslices import with_checkpoints
@@ -9,14 +11,18 @@ from sextant.telemetry.ottl.walk import ITEMS, RESOURCES, SCOPES, points_of
 from sextant.telemetry.processors.redaction.config import RedactionConfig
 from sextant.telemetry.processors.redaction.masking import Masker, database_system
 from sextant.telemetry.processors.redaction.summary import KINDS, SUMMARY_KEYS, RedactedKeys, Summary
-from sextant.telemetry.wireplan.actions import EXAMINE, KEEP, REMOVE, Redact
-from sextant.telemetry.wireplan.compiler import UnplannedError
+from sextant.telemetry.wireplan.actions import EXAMINE, IGNORE, KEEP, REMOVE, SCAN, AnyPattern, Redact, Summarize
+from sextant.telemetry.wireplan.attributes import Pair, attributes_of
 from sextant.telemetry.wireplan.nodes import INNER, ITEM, RESOURCE, SCOPE, Closure, Cursor, Memo
 from sextant.telemetry.wireplan.processor import PlannedProcessor
 from sextant.telemetry.wireplan.steps import Edit, Step
 from sextant.telemetry.wireplan.views import SPAN_KIND, SPAN_NAME, View
 
 _DEEPEST: Final = 64
+_BODY_KINDS: Final = {kind: name.replace("redaction.", "redaction.body.") for kind, name in KINDS.items()}
+_REMEMBERED_SUMMARIES: Final = 256
+_MAX_REMEMBERED_LENGTH: Final = 4096
+_Notes = Sequence[tuple[str, str]]
 
 
 class _EncodedSpan:
@@ -41,36 +47,77 @@ class Redaction(PlannedProcessor):
         self._config = config
         self._allowed = frozenset(config.allowed_keys)
         self._ignored = frozenset(config.ignored_keys)
-        self._ignored_patterns = config.patterns("ignored_key_patterns")
-        self._blocked_keys = config.patterns("blocked_key_patterns")
-        self._allowed_values = config.patterns("allowed_values")
+        self._matches_ignored = AnyPattern(config.patterns("ignored_key_patterns")).matcher.matches
+        self._blocks = AnyPattern(config.patterns("blocked_key_patterns")).matcher.matches
+        self._allowed_values = AnyPattern(config.patterns("allowed_values")).matcher
+        self._values = AnyPattern([*config.patterns("blocked_values"), *config.patterns("allowed_values")]).matcher
         self._masker = Masker(config, signal)
         self._summary = Summary(config.summary)
 
     def plan(self) -> list[Step]:
-        if self._summary.is_on:
-            raise UnplannedError("a summary needs the decoded message")
         roles = {Signal.LOGS: [ITEM], Signal.METRICS: [INNER], Signal.TRACES: [ITEM, INNER]}[self._signal]
         verdicts = Memo(self._verdict)
-        steps: list[Step] = [
-            Edit(role, None, [Redact(role, verdicts, self._masked)]) for role in (RESOURCE, SCOPE, *roles)
-        ]
-        if ITEM in roles:
-            edit = self._redact_body if self._signal is Signal.LOGS else self._redact_name
-            steps.append(Edit(ITEM, None, [Closure(edit)]))
+        summary = self._planned_summary(KINDS)
+        steps: list[Step] = []
+        for role in (RESOURCE, SCOPE, *roles):
+            redact = Redact(role, verdicts, self._masked, self._values, summary, self._config.redact_all_types)
+            steps.append(Edit(role, None, [redact]))
+        if self._signal is Signal.LOGS:
+            steps.append(Edit(ITEM, None, [Closure(partial(self._redact_body, self._planned_summary(_BODY_KINDS)))]))
+        elif self._signal is Signal.TRACES and self._masker.has_sanitizers:
+            steps.append(Edit(ITEM, None, [Closure(self._redact_name)]))
         return steps
+
+    def _planned_summary(self, names: Mapping[str, str]) -> Summarize | None:
+        remembered: dict[_Notes, list[Pair]] = {}
+
+        def write(attributes: Map, notes: _Notes) -> None:
+            found = RedactedKeys()
+            for kind, key in notes:
+                getattr(found, kind).append(key)
+            self._summary.write(attributes, found, names)
+
+        def pairs_for(notes: _Notes) -> list[Pair]:
+            pairs = remembered.get(notes)
+            if pairs is None:
+                attributes = Map()
+                write(attributes, notes)
+                pairs = attributes_of(attributes).pairs()
+                if len(remembered) >= _REMEMBERED_SUMMARIES:
+                    remembered.clear()
+                if len(repr(notes)) <= _MAX_REMEMBERED_LENGTH:
+                    remembered[notes] = pairs
+            return pairs
+
+        keys = frozenset(f"{name}.{suffix}" for name in names.values() for suffix in ("keys", "count"))
+        return Summarize(keys, write, pairs_for) if self._summary.is_on else None
 
     def _verdict(self, key: str) -> object:
         if key in SUMMARY_KEYS:
-            return KEEP if self._allows_key(key) else REMOVE
+            return KEEP if self._summary.is_on or self._allows_key(key) else REMOVE
         if self._ignores(key):
-            return KEEP
+            return IGNORE
         if not self._allows_key(key):
             return REMOVE
-        return EXAMINE if self._blocks(key) or self._masker.may_change(key) else KEEP
+        if self._blocks(key) or self._masker.sanitizes(key):
+            return EXAMINE
+        return SCAN if self._masker.may_change(key) or self._config.allowed_values else KEEP
 
-    def _redact_body(self, cursor: Cursor) -> None:
-        self._inner(cursor.item.body().decoded(), "", RedactedKeys(), 0)
+    def _redact_body(self, summary: Summarize | None, cursor: Cursor) -> None:
+        body = cursor.item.body()
+        text = body.text()
+        notes: list[tuple[str, str]] = []
+        if text is None:
+            found = RedactedKeys()
+            self._inner(body.decoded(), "", found, 0)
+            notes = [(kind, key) for kind in KINDS for key in getattr(found, kind)]
+        elif self._allows_value(text):
+            notes.append(("allowed", "body"))
+        elif (changed := self._masker.body(text)) != text:
+            notes.append(("masked", "body"))
+            body.set(changed)
+        if summary is not None:
+            summary.add(cursor.item.attributes(), notes)
 
     def _redact_name(self, cursor: Cursor) -> None:
         span = _EncodedSpan(cursor.item.settled())
@@ -116,7 +163,9 @@ class Redaction(PlannedProcessor):
                 found.ignored.append(key)
             elif not self._allows_key(key):
                 found.redacted.append(key)
-            elif (masked := self._masked(key, get_value(pair.value), system, found)) is not None:
+            elif (masked := self._masked(key, get_value(pair.value), system)) is KEEP:
+                found.allowed.append(key)
+            elif masked is not None:
                 found.masked.append(key)
                 set_value(pair.value, masked)
         attributes = Map(pairs)
@@ -125,13 +174,11 @@ class Redaction(PlannedProcessor):
             attributes.keep_if(lambda pair: pair.key not in gone)
         self._summary.write(attributes, found, KINDS)
 
-    def _masked(self, key: str, value: Any, system: str, found: RedactedKeys | None = None) -> str | None:
-        """Return what replaces an attribute's value, if anything does. An allowed value is noted in ``found``."""
+    def _masked(self, key: str, value: Any, system: str) -> object:
+        """Return what replaces an attribute's value, ``KEEP`` if the value is an allowed one, or else None."""
         text = value if isinstance(value, str) else to_text(value) if self._config.redact_all_types else ""
         if self._allows_value(text):
-            if found is not None:
-                found.allowed.append(key)
-            return None
+            return KEEP
         if self._blocks(key):
             return self._masker.hidden(text)
         changed = self._masker.attribute(text, key, system)
@@ -140,8 +187,7 @@ class Redaction(PlannedProcessor):
     def _body(self, record: Any) -> None:
         found = RedactedKeys()
         self._inner(record.body, "", found, 0)
-        body_kinds = {name: keys.replace("redaction.", "redaction.body.") for name, keys in KINDS.items()}
-        self._summary.write(Map(record.attributes), found, body_kinds)
+        self._summary.write(Map(record.attributes), found, _BODY_KINDS)
 
     def _inner(self, value: Any, path: str, found: RedactedKeys, depth: int) -> None:
         """Redact a log body recursively, recording the affected keys in ``found``.
@@ -184,10 +230,7 @@ class Redaction(PlannedProcessor):
         return self._config.allow_all_keys or key in self._allowed
 
     def _ignores(self, key: str) -> bool:
-        return key in self._ignored or any(pattern.search(key) for pattern in self._ignored_patterns)
-
-    def _blocks(self, key: str) -> bool:
-        return bool(self._blocked_keys) and any(pattern.search(key) for pattern in self._blocked_keys)
+        return key in self._ignored or self._matches_ignored(key)
 
     def _allows_value(self, text: str) -> bool:
-        return bool(self._allowed_values) and any(pattern.search(text) for pattern in self._allowed_values)
+        return bool(self._config.allowed_values) and self._allowed_values.matches(text)
