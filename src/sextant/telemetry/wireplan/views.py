@@ -234,8 +234,11 @@ class View:
         return self.layout.message_type.FromString(self.encoded())
 
     def set_message(self, message: Any) -> None:
+        self.set_encoded(message.SerializeToString())
+
+    def set_encoded(self, data: bytes) -> None:
         """Replace the whole message, and forget the parts that were opened."""
-        self._replace(message.SerializeToString())
+        self._replace(data)
         self._head = self._attributes = self._body = self._children = self._message = None
         self.is_decoded = self._has_lost_children = False
         self.head_tag = _NO_TAG
@@ -363,6 +366,14 @@ class View:
     def point_count(self) -> i64:
         """Return the number of a metric's data points."""
         return self.head().child_count() if self.has_data() else i64(0)
+
+    def add_child(self, data: bytes) -> "View":
+        """Append an encoded message to the ``children``, and return its view."""
+        layout = self.layout.child
+        assert layout is not None
+        child = View(layout, data, -1, 0, len(data))
+        self.children().append(child)
+        return child
 
     def keep_children(self, kept: "list[View]") -> None:
         if len(kept) < len(self.children()):
