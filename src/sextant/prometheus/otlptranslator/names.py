@@ -20,6 +20,7 @@ _WORDS_AND_UNDERSCORES: Final = re.compile(r"[a-zA-Z0-9:_]+")
 _NO_WORDS: Final = re.compile(r"[^a-zA-Z0-9:]+")
 _NO_LABEL_CHARACTER: Final = re.compile(r"[^a-zA-Z0-9]")
 _NO_LABEL_CHARACTERS: Final = re.compile(r"[^a-zA-Z0-9]+")
+_LABEL_BYTES: Final = re.sub(rb"[^a-zA-Z0-9]", b"_", bytes(range(256)))
 
 
 class TranslationError(ValueError):
@@ -73,6 +74,8 @@ class Translation:
             TranslationError: the result is empty or invalid.
 
         """
+        if name.isascii() and name[:1].isalpha() and self.escapes and self.keeps_underscores:
+            return name.encode().translate(_LABEL_BYTES).decode()  # the usual case, without regular expressions
         if not name:
             raise TranslationError("label name is empty")
         if not self.escapes:

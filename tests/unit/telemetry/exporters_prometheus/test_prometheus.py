@@ -5,11 +5,11 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
-from opentelemetry.proto.metrics.v1.metrics_pb2 import Metric, Sum
 
 from sextant.foundation._timeslices import TimeSlice
 from sextant.foundation.clock import SystemClock, VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
+from sextant.prometheus.otlptranslator.names import MetricKind
 from sextant.prometheus.textparse.columns import read
 from sextant.prometheus.textparse.formats import media_type_of, reader_for
 from sextant.telemetry.component import Signal
@@ -202,8 +202,7 @@ def test_wrong_configurations() -> None:
 
 @pytest.mark.parametrize("namespace", ["app_", "total", "bytes"])
 def test_a_namespace_stays_as_it_is(namespace: str) -> None:
-    metric = Metric(name="sent", unit="By", sum=Sum(is_monotonic=True))
-    assert Names("", namespace).metric(metric) == f"{namespace}_sent_bytes_total"
+    assert Names("", namespace).family("sent", "By", MetricKind.COUNTER) == f"{namespace}_sent_bytes_total"
 
 
 @pytest.mark.parametrize(

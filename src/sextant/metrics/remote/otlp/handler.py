@@ -4,6 +4,7 @@ import asyncio
 import json
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 import orjson
@@ -14,17 +15,24 @@ from sextant.foundation.clock import Clock
 from sextant.metrics.config.sections import Otlp
 from sextant.metrics.model.storage import Appendable
 from sextant.metrics.remote.compression import LARGEST_BODY
-from sextant.metrics.remote.otlp.translator import translate
+from sextant.metrics.remote.otlp.translator import LARGEST_TRANSLATION, Translator
 from sextant.metrics.remote.write_handler import DecodedRequest, WriteReceiver
+from sextant.prometheus._otlp.rules import ExpansionError
+from sextant.prometheus._otlp.samples import ITEM_BYTES
 from sextant.prometheus.httpclient.compression import unpacked
 from sextant.prometheus.httpclient.errors import BodyTooLargeError as UnpackedTooLargeError
 from sextant.prometheus.httpclient.errors import RequestError
 from sextant.wire._otlp_json.transcoder import transcode
+from sextant.wire._protobuf.check import Checker
+from sextant.wire._protobuf.decode_limits import exceeds_decode_limit
 from sextant.wire.http.messages import BodyTooLargeError, Request, Response
 
 PROTOBUF: Final = "application/x-protobuf"
 JSON: Final = "application/json"
 _JSON_BYTES_AT_ONCE: Final = 1 << 20
+_LONG_BODY: Final = 512 << 10
+"""Larger bodies are read in a worker thread."""
+_CHECKER: Final = Checker(ExportMetricsServiceRequest.DESCRIPTOR)
 
 
 class OtlpReceiver:
@@ -37,6 +45,7 @@ class OtlpReceiver:
         self._writing = WriteReceiver(storage, clock)
         self._clock = clock
         self._settings = settings
+        self._translator: Translator | None = None
 
     async def __call__(self, request: Request) -> Response:
         """Handle one OTLP/HTTP metrics export request."""
@@ -48,7 +57,10 @@ class OtlpReceiver:
             return _refusal(400, f'unsupported compression: {encoding}. Only "gzip" or no compression supported')
         try:
             body = await unpacked(await request.body(LARGEST_BODY), encoding, LARGEST_BODY, self._clock)
-            received = await asyncio.to_thread(_read, body, kind, self._settings())
+            read = partial(_read, body, kind, self._current_translator())
+            received = await asyncio.to_thread(read) if len(body) > _LONG_BODY else read()
+        except ExpansionError as error:
+            return _refusal(413, str(error))
         except (BodyTooLargeError, UnpackedTooLargeError):
             return _refusal(413, f"request body exceeds the {LARGEST_BODY} bytes limit")
         except (RequestError, DecodeError, ValueError, RecursionError) as error:
@@ -58,9 +70,29 @@ class OtlpReceiver:
             return reply
         return Response(200, [("content-type", kind)], b"{}" if kind == JSON else b"")
 
+    def _current_translator(self) -> Translator:
+        """Return the translator for today's settings. A reload that changes them drops the cached series."""
+        settings = self._settings()
+        if self._translator is None or self._translator.settings != settings:
+            self._translator = Translator(settings)
+        return self._translator
 
-def _read(body: bytes, kind: str, settings: Otlp) -> DecodedRequest:
-    return translate(from_json(body) if kind == JSON else ExportMetricsServiceRequest.FromString(body), settings)
+
+def _read(body: bytes, kind: str, translator: Translator) -> DecodedRequest:
+    batch, problems = translator.columns(_transcoded(body) if kind == JSON else _checked(body))
+    return DecodedRequest(keyed=batch, problems=problems)
+
+
+def _checked(body: bytes) -> bytes:
+    """Validate a whole request, including the fields that the translation does not read."""
+    points = _CHECKER.count(body)
+    if points * ITEM_BYTES > LARGEST_TRANSLATION:
+        raise ExpansionError(LARGEST_TRANSLATION)
+    if points < 0:  # malformed or merely unusual
+        if exceeds_decode_limit(ExportMetricsServiceRequest.DESCRIPTOR, body):
+            raise ValueError("the request has too many messages for its size: send it in parts")
+        ExportMetricsServiceRequest.FromString(body)
+    return body
 
 
 def from_json(body: bytes) -> Any:
@@ -70,10 +102,14 @@ def from_json(body: bytes) -> Any:
         ValueError: the request is invalid.
 
     """
+    return ExportMetricsServiceRequest.FromString(_transcoded(body))
+
+
+def _transcoded(body: bytes) -> bytes:
     document = _document(body)
     if not isinstance(document, dict):
         raise ValueError("the request is not a JSON object")  # noqa: TRY004 - the input is at fault
-    return ExportMetricsServiceRequest.FromString(transcode(ExportMetricsServiceRequest.DESCRIPTOR, document))
+    return transcode(ExportMetricsServiceRequest.DESCRIPTOR, document)
 
 
 def _document(body: bytes) -> Any:

@@ -1,130 +1,117 @@
-"""Translation of OTLP metrics to samples."""
+"""Translation of OTLP metrics to samples, by the rules of Prometheus' ``otlp`` section."""
 
-from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
+import numpy as np
+
 from sextant.metrics.config.sections import Otlp
-from sextant.metrics.model.samples import STALE
-from sextant.metrics.model.storage import Sample
-from sextant.metrics.remote.otlp.exemplars import exemplars_of, in_order
-from sextant.metrics.remote.otlp.histograms import custom, exponential
-from sextant.metrics.remote.otlp.labels import LabelMaker, Resource
+from sextant.metrics.model.keyed import KeyedSamples
 from sextant.metrics.remote.write_handler import DecodedRequest
-from sextant.prometheus.model.batch import Exemplar, Metadata
-from sextant.prometheus.model.histogram import Histogram
-from sextant.prometheus.model.labels import NAME, Labels, labels_of
-from sextant.prometheus.otlptranslator.names import TranslationError, unit_name
-from sextant.prometheus.otlptranslator.points import (
-    NANOSECONDS,
-    NO_VALUE,
-    ClassicSample,
-    histogram_samples,
-    is_cumulative,
-    kind_of,
-    summary_samples,
-    type_of,
-    value_of,
-)
+from sextant.prometheus._columns.columns import ExemplarColumns, HistogramColumns
+from sextant.prometheus._otlp.histograms import Packer
+from sextant.prometheus._otlp.rules import Descriptor, Scope, TargetLabels
+from sextant.prometheus._otlp.samples import Samples
+from sextant.prometheus._otlp.walk import Walk
+from sextant.prometheus.model.batch import Metadata
+from sextant.prometheus.otlptranslator.names import Translation, unit_name
+from sextant.prometheus.otlptranslator.resources import IDENTIFYING, identifying_labels
 
 INFO_INTERVAL: Final = 150_000
 """Milliseconds between ``target_info`` samples, so that every data point has one within the lookback delta."""
 MAX_INFOS: Final = 1000
 """Maximum ``target_info`` samples per resource. A data point with timestamp 0 would otherwise need them since 1970."""
-_INFO: Final = Metadata("gauge", "Target metadata")
+LARGEST_TRANSLATION: Final = 1 << 30
+"""The limit on the samples of one request with their labels, in bytes."""
 
 
 def translate(request: Any, settings: Otlp) -> DecodedRequest:
-    """Translate an ``ExportMetricsServiceRequest`` to samples, with errors for what cannot be translated."""
-    return _Request(settings).translated(request)
+    """Translate an ``ExportMetricsServiceRequest`` to ``Sample`` objects, with errors for what cannot be translated."""
+    batch, problems = Translator(settings).columns(request.SerializeToString())
+    return DecodedRequest(samples=batch.decoded(), metadata=dict(batch.metadata), problems=problems)
 
 
-class _Request:
+class Translator:
+    """Translates encoded requests, and caches their series."""
+
     def __init__(self, settings: Otlp) -> None:
+        self.settings = settings
+        self._rules = _Rules(settings)
+        self._walk = Walk(self._rules)
+
+    def columns(self, request: bytes) -> tuple[KeyedSamples, list[str]]:
+        """Return the samples of a request, and errors for what cannot be translated."""
+        samples = Samples(self._walk, self._rules, Packer().packed, LARGEST_TRANSLATION)
+        samples.read(request)
+        batch = KeyedSamples(
+            samples.keys,
+            np.frombuffer(samples.times.getvalue(), "<i8"),
+            np.frombuffer(samples.values.getvalue(), "<f8"),
+            histograms=HistogramColumns(list(samples.histograms), list(samples.histograms.values())),
+            exemplars=ExemplarColumns.in_order(samples.exemplar_places, samples.packed_exemplars()),
+            start_times=np.frombuffer(samples.starts.getvalue(), "<i8"),
+            metadata=samples.metadata,
+        )
+        return batch, samples.problems
+
+
+class _Rules:
+    """Prometheus' ``SampleRules``."""
+
+    info_name = "target_info"
+    repeats_info = False
+
+    def __init__(self, settings: Otlp) -> None:
+        self.has_custom_buckets = settings.convert_histograms_to_nhcb
+        self.has_classic_histograms = not settings.convert_histograms_to_nhcb
         self._settings = settings
-        self._labels = LabelMaker(settings)
-        self._received = DecodedRequest()
-        self._infos: set[tuple[Labels, int]] = set()
-
-    def translated(self, request: Any) -> DecodedRequest:
-        for resource_metrics in request.resource_metrics:
-            try:
-                resource = self._labels.resource(resource_metrics.resource)
-                times = [
-                    time
-                    for scope_metrics in resource_metrics.scope_metrics
-                    for time in self._scope(scope_metrics, resource)
-                ]
-                if times:
-                    self._add_info(resource, min(times), max(times))
-            except TranslationError as error:
-                self._received.problems.append(str(error))
-        return self._received
-
-    def _scope(self, scope_metrics: Any, resource: Resource) -> Iterator[int]:
-        """Add all metrics of a scope and yield the times of their data points."""
-        try:
-            scope = self._labels.scope(scope_metrics.scope, scope_metrics.schema_url)
-        except TranslationError as error:
-            self._received.problems.append(str(error))
-            return
-        for metric in scope_metrics.metrics:
-            kind = metric.WhichOneof("data")
-            if kind is None:
-                self._received.problems.append(f'metric "{metric.name}": unsupported metric type')
-                continue
-            yield from {point.time_unix_nano // NANOSECONDS for point in getattr(metric, kind).data_points}
-            try:
-                self._add_metric(metric, kind, resource, scope)
-            except ValueError as error:
-                self._received.problems.append(f'metric "{metric.name}": {error}')
-
-    def _add_metric(self, metric: Any, kind: str, resource: Resource, scope: Mapping[str, str]) -> None:
-        data = getattr(metric, kind)
-        if not is_cumulative(data):
-            raise ValueError("invalid temporality and type combination; only cumulative ones are taken")
-        name = self._labels.names.metric(metric.name, metric.unit, kind_of(metric))
-        self._received.metadata[name] = Metadata(type_of(metric), metric.description, unit_name(metric.unit))
-        for point in data.data_points:
-            labels = self._labels.point(point.attributes, resource, scope)
-            match kind:
-                case "summary":
-                    self._add_classic(name, labels, point, summary_samples(point))
-                case "histogram" if not self._settings.convert_histograms_to_nhcb:
-                    self._add_classic(name, labels, point, histogram_samples(point))
-                case "histogram":
-                    self._add(name, labels, point, custom(point), exemplars_of(point.exemplars))
-                case "exponential_histogram":
-                    self._add(name, labels, point, exponential(point), exemplars_of(point.exemplars))
-                case _:
-                    found = exemplars_of(point.exemplars) if kind == "sum" else []
-                    self._add(name, labels, point, value_of(point), found)
-
-    def _add(
-        self, name: str, labels: Mapping[str, str], point: Any, value: float | Histogram, exemplars: list[Exemplar]
-    ) -> None:
-        if point.flags & NO_VALUE:
-            value = STALE
-        self._received.samples.append(
-            Sample(
-                labels_of({**labels, NAME: name}),
-                point.time_unix_nano // NANOSECONDS,
-                value,
-                point.start_time_unix_nano // NANOSECONDS,
-                in_order(exemplars),
-            )
+        strategy = settings.translation_strategy or "UnderscoreEscapingWithSuffixes"
+        self._names = Translation(
+            escapes=strategy.startswith("Underscore"),
+            adds_suffixes=strategy.endswith("WithSuffixes"),
+            adds_key=settings.label_name_underscore_sanitization,
+            keeps_underscores=settings.label_name_preserve_multiple_underscores,
         )
 
-    def _add_classic(self, name: str, labels: Mapping[str, str], point: Any, samples: Iterable[ClassicSample]) -> None:
-        for suffix, own_labels, value, exemplars in samples:
-            self._add(name + suffix, {**labels, **own_labels}, point, value, exemplars_of(exemplars))
+    def target(self, resource: dict[str, str]) -> TargetLabels:
+        if self._settings.promote_all_resource_attributes:
+            promoted = [key for key in resource if key not in self._settings.ignore_resource_attributes]
+        else:
+            promoted = [key for key in resource if key in self._settings.promote_resource_attributes]
+        return TargetLabels(_identity(resource), defaults={self._names.label(key): resource[key] for key in promoted})
 
-    def _add_info(self, resource: Resource, first: int, last: int) -> None:
-        labels = self._labels.target_info(resource)
-        if labels is None:
-            return
-        self._received.metadata["target_info"] = _INFO
+    def scope(self, scope: Scope) -> dict[str, str]:
+        if not self._settings.promote_scope_metadata or not scope.name:
+            return {}
+        labels = {self._names.label(f"otel_scope_{key}"): value for key, value in scope.attributes.items()}
+        return labels | scope.labels()
+
+    def family(self, metric: Descriptor) -> tuple[str, Metadata]:
+        if not metric.data:
+            raise ValueError("unsupported metric type")
+        if not metric.is_cumulative:
+            raise ValueError("invalid temporality and type combination; only cumulative ones are taken")
+        name = self._names.metric(metric.name, metric.unit, metric.kind)
+        if not name:
+            raise ValueError("the name is empty")
+        return name, Metadata(metric.type, metric.description, unit_name(metric.unit))
+
+    def label(self, attribute: str) -> str:
+        return self._names.label(attribute) if self._names.escapes else attribute
+
+    def merged(self, first: str, second: str) -> str:
+        return f"{first};{second}" if first else second
+
+    def info(self, resource: dict[str, str]) -> TargetLabels | None:
+        others = {key: value for key, value in resource.items() if key not in IDENTIFYING}
+        if not others:
+            return None
+        shown = resource if self._settings.keep_identifying_resource_attributes else others
+        return TargetLabels(_identity(resource), attributes=shown)
+
+    def info_times(self, first: int, last: int) -> list[int]:
         first = max(first, last - INFO_INTERVAL * MAX_INFOS)
-        for time in (*range(first, last, INFO_INTERVAL), last):
-            if (labels, time) not in self._infos:
-                self._infos.add((labels, time))
-                self._received.samples.append(Sample(labels, time, 1.0))
+        return [*range(first, last, INFO_INTERVAL), last]
+
+
+def _identity(resource: dict[str, str]) -> dict[str, str]:
+    return {name: value for name, value in identifying_labels(resource).items() if value}

@@ -2,46 +2,40 @@
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from functools import partial
+from hashlib import blake2b
 from itertools import takewhile
-from typing import Any, Final
+from typing import Any
 
-from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, DataPointFlags, Metric
-
+from sextant.prometheus._otlp.page import PageLabels
+from sextant.prometheus._otlp.points import Point, read_point
+from sextant.prometheus._otlp.rules import Descriptor, Scope, TargetLabels
+from sextant.prometheus._otlp.walk import Metric, Walk
+from sextant.prometheus.model.batch import Metadata
 from sextant.prometheus.otlptranslator.resources import identifying_labels
-from sextant.telemetry.exporters.prometheus.naming import ResourceLabels, texts
-from sextant.telemetry.pdata.identity import identity
-from sextant.telemetry.processors.sums import add_point
+from sextant.telemetry._datapoints.metric import parse_point
+from sextant.telemetry.exporters.prometheus.naming import ResourceLabels
 
-_UNSPECIFIED: Final = AggregationTemporality.AGGREGATION_TEMPORALITY_UNSPECIFIED
-_DELTA: Final = AggregationTemporality.AGGREGATION_TEMPORALITY_DELTA
-_NO_VALUE: Final = DataPointFlags.DATA_POINT_FLAGS_NO_RECORDED_VALUE_MASK
 Each = Callable[[Callable[[Any], None], Iterable[Any]], None]
 """Calls a function on each item, as ``isolation.Faults.each`` does."""
 
 
-def _unguarded(step: Callable[[Any], None], items: Iterable[Any]) -> None:
-    for item in items:
-        step(item)
+@dataclass(slots=True)
+class Stream:
+    """What stays the same during the life of a series. The first page that shows it sets ``labels``."""
 
-
-@dataclass(frozen=True, slots=True)
-class Origin:
-    """The resource attributes and instrumentation scope of a series."""
-
-    resource: Mapping[str, str]
-    scope: Any
-    schema_url: str
+    scope: Scope
+    attributes: dict[str, str]
+    labels: PageLabels | None = None
 
 
 @dataclass(slots=True)
-class Series:
-    """An accumulated time series: its metric's metadata, its attributes and its latest data point."""
+class Latest:
+    """A series at one moment. It is replaced and never changed, as a page that is being rendered may hold it."""
 
-    metric: Any
-    origin: Origin
-    attributes: Mapping[str, str]
-    point: Any
+    stream: Stream
+    metric: Descriptor
+    resource: dict[str, str]
+    point: Point
     updated: float
 
 
@@ -50,32 +44,20 @@ class Accumulator:
 
     def __init__(self, expiration: float, resource_labels: ResourceLabels) -> None:
         self._expiration = expiration
-        self._resource_labels = resource_labels
-        self._series: dict[bytes, Series] = {}
+        self._walk = Walk(_Rules(resource_labels))
+        self._series: dict[bytes, Latest] = {}
 
-    def add(self, resources: Iterable[Any], now: float, each: Each = _unguarded) -> None:
-        """Accumulate the data points of a list of OTLP ``ResourceMetrics``.
+    def add_request(self, request: bytes, now: float, each: Each) -> None:
+        """Accumulate the data points of an encoded request. Their series expire counting from ``now``."""
+        for target, data in self._walk.resources(request):
+            for metric in self._walk.metrics(target, data):
+                if not metric.family.problem:
+                    self._add_metric(metric, now, each)
 
-        Their series expire counting from ``now``.
-        """
-        each(partial(self._add_resource, now, each), resources)
-
-    def _add_resource(self, now: float, each: Each, resource: Any) -> None:
-        attributes = texts(resource.resource.attributes)
-        more = self._resource_labels.chosen(attributes)
-        names = identifying_labels(attributes)
-        for scope in resource.scope_metrics:
-            described = _copied(scope.scope)
-            origin = Origin(attributes, described, scope.schema_url)
-            key = identity(described.attributes, described.name, described.version, scope.schema_url)
-            key = identity((), key.hex(), *(f"{name}={value}" for name, value in sorted((names | more).items())))
-            for metric in scope.metrics:
-                self._add_metric(metric, origin, key, more, now, each)
-
-    def series(self, now: float) -> Iterable[Series]:
+    def latest(self, now: float) -> list[Latest]:
         """Return the unexpired series, least recently updated first."""
         self.expire(now)
-        return self._series.values()
+        return list(self._series.values())
 
     def expire(self, now: float) -> None:
         """Drop the series that have had no data point within the expiration time."""
@@ -83,69 +65,77 @@ class Accumulator:
         for key in list(takewhile(lambda key: self._series[key].updated < limit, self._series)):
             del self._series[key]
 
-    def _add_metric(
-        self, metric: Any, origin: Origin, outer: bytes, more: Mapping[str, str], now: float, each: Each
-    ) -> None:
-        kind = metric.WhichOneof("data")
-        if kind is None:
-            return
-        data = getattr(metric, kind)
-        temporality = getattr(data, "aggregation_temporality", None)
-        if kind == "sum" and (temporality == _UNSPECIFIED or (temporality == _DELTA and not data.is_monotonic)):
-            return
-        described = _description(metric, kind)
+    def _add_metric(self, metric: Metric, now: float, each: Each) -> None:
+        described, keys, series = metric.family.descriptor, metric.streams, self._series
+        resource = metric.target.attributes
+        is_cumulative = described.is_cumulative
 
-        def add(point: Any) -> None:
-            key = identity(point.attributes, outer.hex(), metric.name, kind)
-            if point.flags & _NO_VALUE:
-                self._series.pop(key, None)
+        def add(point: Point) -> None:
+            key = keys.get(point.identity) or self._new_key(metric, point)
+            if point.is_stale:
+                series.pop(key, None)
                 return
-            known = self._series.get(key)
-            latest = _following(kind, known.point if known else None, point, temporality)
-            if latest is None:
-                return
+            known = series.get(key)
             if known is None:
-                self._series[key] = Series(described, origin, {**texts(point.attributes), **more}, latest, now)
+                stream = Stream(metric.origin.scope, point.attributes() | metric.target.labels.attributes)
+                series[key] = Latest(stream, described, resource, point, now)
+                return
+            if is_cumulative:
+                following = point if point.time >= known.point.time else None
             else:
-                # a new object, as a page that is being rendered may hold the old one
-                del self._series[key]
-                self._series[key] = Series(described, origin, known.attributes, latest, now)
+                following = _after_delta(described, known.point, point)
+            if following is not None:
+                del series[key]  # which keeps the series in the order of their updates
+                series[key] = Latest(known.stream, described, resource, following, now)
 
-        each(add, data.data_points)
+        each(add, self._walk.points(metric))
+
+    def _new_key(self, metric: Metric, point: Point) -> bytes:
+        described = metric.family.descriptor
+        target, scope = metric.target.labels.overrides["target"], metric.origin.labels["scope"]
+        key = identity(point.attributes(), target, scope, described.name, described.data)
+        metric.streams[point.identity] = key
+        self._walk.charge(len(point.identity))
+        return key
 
 
-def _description(metric: Any, kind: str) -> Any:
-    """Return the metric without data points."""
-    described = Metric(name=metric.name, description=metric.description, unit=metric.unit, metadata=metric.metadata)
-    getattr(described, kind).SetInParent()
-    if kind == "sum":
-        described.sum.is_monotonic = metric.sum.is_monotonic
-    return described
+def identity(attributes: Mapping[str, str], *others: str) -> bytes:
+    """Return a hash of attributes, regardless of their order, and of the texts ``others``."""
+    return blake2b(repr((sorted(attributes.items()), others)).encode(), digest_size=16).digest()
 
 
-def _following(kind: str, known: Any, point: Any, temporality: int | None) -> Any:
-    """Return a series' accumulated data point after ``point`` arrives, or None if ``point`` is ignored.
+class _Rules:
+    """The accumulator's ``Rules``, which only tell series apart: a target and a scope get their hash as a label.
 
-    ``known`` is the point accumulated so far, None for a new series. ``kind`` is the metric's OTLP data type.
+    Names are translated later, when a page is made.
     """
-    is_histogram = kind.endswith("histogram")
-    if known is None or (temporality != _DELTA and not (is_histogram and temporality == _UNSPECIFIED)):
-        return None if known is not None and point.time_unix_nano < known.time_unix_nano else _copied(point)
-    if temporality == _UNSPECIFIED:
-        return None
-    if point.start_time_unix_nano == known.time_unix_nano:
-        total = _copied(known)
-        add_point(kind, total, point)
-        total.time_unix_nano = point.time_unix_nano
-        del total.exemplars[:]
-        total.exemplars.extend(point.exemplars)
-        return total
-    if is_histogram and point.start_time_unix_nano < known.time_unix_nano:
-        return None
-    return None if point.time_unix_nano < known.time_unix_nano else _copied(point)
+
+    def __init__(self, resource_labels: ResourceLabels) -> None:
+        self._resource_labels = resource_labels
+
+    def target(self, resource: dict[str, str]) -> TargetLabels:
+        chosen = self._resource_labels.chosen(resource)
+        return TargetLabels({"target": identity(chosen, repr(identifying_labels(resource))).hex()}, attributes=chosen)
+
+    def scope(self, scope: Scope) -> dict[str, str]:
+        return {"scope": identity(scope.attributes, scope.name, scope.version, scope.schema_url).hex()}
+
+    def family(self, metric: Descriptor) -> tuple[str, Metadata]:
+        can_be_summed = metric.is_cumulative or (metric.is_delta and metric.is_monotonic)
+        if not metric.data or (metric.data == "sum" and not can_be_summed):
+            raise ValueError("invalid temporality and type combination")
+        return metric.name, Metadata()
 
 
-def _copied(point: Any) -> Any:
-    result = type(point)()
-    result.CopyFrom(point)
-    return result
+def _after_delta(metric: Descriptor, known: Point, point: Point) -> Point | None:
+    """Return a series' accumulated data point after one that is not cumulative, or None if that is ignored."""
+    if not metric.is_delta:
+        return None
+    if point.start == known.time:
+        total = parse_point(point.type, point.data)
+        if total.add(parse_point(known.type, known.data)) and known.start:
+            total.start_time = min(known.start, point.start)
+        return read_point(total.encoded(), point.type)
+    if metric.data != "sum" and point.start < known.time:
+        return None
+    return point if point.time >= known.time else None

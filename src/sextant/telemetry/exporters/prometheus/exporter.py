@@ -3,18 +3,20 @@
 import asyncio
 import re
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from sextant.foundation._timeslices import LONG_SLICE_SECONDS, run_in_slices, with_checkpoints
 from sextant.foundation.component import Host
+from sextant.prometheus._otlp.page import PageFamily
+from sextant.prometheus._otlp.protobuf_page import encode_family
+from sextant.prometheus._otlp.text_page import TextPage
 from sextant.telemetry._slicing import Sliced
 from sextant.telemetry.component import Payload, Settings
 from sextant.telemetry.exporterhelper.config import RetryConfig
 from sextant.telemetry.exporterhelper.exporter import SendingExporter
-from sextant.telemetry.exporters.prometheus.accumulator import Accumulator, Series
+from sextant.telemetry.exporters.prometheus.accumulator import Accumulator, Latest
 from sextant.telemetry.exporters.prometheus.config import PrometheusExporterConfig
-from sextant.telemetry.exporters.prometheus.families import Families
-from sextant.telemetry.exporters.prometheus.text import TextEncoder
+from sextant.telemetry.exporters.prometheus.families import Families, sorted_rows
 from sextant.telemetry.isolation import Faults
 from sextant.telemetry.net.compression import compress_off_loop
 from sextant.telemetry.net.servers import HTTPEndpoint, IncomingRequest
@@ -55,7 +57,8 @@ class MetricsPage(Sliced):
 
     def _accumulate(self, payload: Payload, faults: Faults) -> None:
         now = self._clock.monotonic()
-        self._accumulator.add(payload.message().resource_metrics, now, faults.each)
+        for part in payload.parts:
+            self._accumulator.add_request(part, now, faults.each)
         self._accumulator.expire(now)
 
     async def _answer(self, incoming: IncomingRequest) -> Response:
@@ -74,18 +77,20 @@ class MetricsPage(Sliced):
         """Render the series as they are between two payloads. Later ones are accumulated meanwhile."""
         async with self._in_turn():
             now = self._clock.monotonic()
-            series = list(self._accumulator.series(now))
+            series = self._accumulator.latest(now)
         render = partial(self._render, series, now, media_type, escaping)
         if len(series) <= _SERIES_AT_ONCE:
             return render()
         return await run_in_slices(render, is_repeatable=False, seconds=LONG_SLICE_SECONDS)
 
-    def _render(self, series: list[Series], now: float, media_type: str, escaping: str) -> bytes:
-        families = self._families.made(series, now)
+    def _render(self, series: list[Latest], now: float, media_type: str, escaping: str) -> bytes:
+        families = self._families.gathered(series, now)
         if media_type.startswith(_PROTOBUF):
             return b"".join(_delimited(family) for family in with_checkpoints(families))
-        form = TextEncoder(is_openmetrics=media_type.startswith(_OPENMETRICS), is_utf8=escaping == "allow-utf-8")
-        return form.written(families).encode()
+        page = TextPage(is_openmetrics=media_type.startswith(_OPENMETRICS), is_utf8=escaping == "allow-utf-8")
+        for family in with_checkpoints(families):
+            page.add(family, sorted_rows(family))
+        return page.finish()
 
     def _form(self, accept: str) -> tuple[str, str]:
         """Choose the response's media type and name escaping scheme from the request's ``Accept`` header."""
@@ -119,8 +124,8 @@ def _accepts_gzip(headers: Headers) -> bool:
     return any(part.partition(";")[0].strip() == "gzip" for part in headers.get("accept-encoding").split(","))
 
 
-def _delimited(family: Any) -> bytes:
-    data: bytes = family.SerializeToString()
+def _delimited(family: PageFamily) -> bytes:
+    data = encode_family(family, sorted_rows(family))
     return encode_varint(len(data)) + data
 
 

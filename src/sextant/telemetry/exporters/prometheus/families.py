@@ -1,22 +1,26 @@
 """Converts accumulated series to Prometheus metric families, with one type and help text per name."""
 
 import logging
-from collections.abc import Iterable, Mapping
-from operator import itemgetter
-from typing import Any, Final
+import struct
+from collections.abc import Iterable
+from operator import attrgetter
+from typing import Final
 
 from sextant.foundation._timeslices import sorted_with_checkpoints, with_checkpoints
+from sextant.prometheus._otlp.histograms import schema_of
+from sextant.prometheus._otlp.page import PageFamily, PageLabels, Row
+from sextant.prometheus._otlp.points import EXPONENTIAL, GAUGE, read_point
+from sextant.prometheus._otlp.rules import Descriptor
 from sextant.prometheus.otlptranslator.names import TranslationError
 from sextant.prometheus.otlptranslator.resources import IDENTIFYING, identifying_labels
-from sextant.prometheus.textparse.protobuf import MESSAGES
-from sextant.telemetry.exporters.prometheus.accumulator import Series
+from sextant.telemetry.exporters.prometheus.accumulator import Latest
 from sextant.telemetry.exporters.prometheus.config import PrometheusExporterConfig
-from sextant.telemetry.exporters.prometheus.naming import DuplicateLabelError, Names, texts
-from sextant.telemetry.exporters.prometheus.points import COUNTER, GAUGE, HISTOGRAM, SUMMARY, UNTYPED, write_point
+from sextant.telemetry.exporters.prometheus.naming import DuplicateLabelError, Names
 from sextant.telemetry.isolation import Faults
 
-_TYPES: Final = {"gauge": GAUGE, "histogram": HISTOGRAM, "exponential_histogram": HISTOGRAM, "summary": SUMMARY}
-_TYPE_NAMES: Final = {COUNTER: "COUNTER", GAUGE: "GAUGE", HISTOGRAM: "HISTOGRAM", SUMMARY: "SUMMARY"}
+_ONE: Final = read_point(struct.pack("<Bd", 0x21, 1), GAUGE)
+"""A data point whose ``as_double`` is 1."""
+_ROWS_AT_ONCE: Final = 32
 _RESERVED: Final = {"histogram": "le", "exponential_histogram": "le", "summary": "quantile"}
 _MOST_REMEMBERED: Final = 100_000
 
@@ -28,36 +32,37 @@ class Families:
         self._config = config
         self._names = Names(config.translation_strategy, config.namespace)
         self._logger = logger
-        self._known: dict[str, tuple[int, str, float]] = {}
+        self._known: dict[str, tuple[str, str, float]] = {}
 
-    def made(self, series: Iterable[Series], now: float) -> list[Any]:
-        """Convert series to metric families, sorted by name. Each family's metrics are sorted by their labels."""
-        families: dict[str, Any] = {}
-        seen: set[tuple[str, tuple[tuple[str, str], ...]]] = set()
-        given = list(series)
-        for labels in self._targets(given):
-            self._add(families, seen, self._names.target_info, GAUGE, "Target metadata", labels).gauge.value = 1
+    def gathered(self, series: list[Latest], now: float) -> list[PageFamily]:
+        """Gather series into metric families, sorted by name."""
+        info = PageFamily(self._names.target_info, "gauge", "Target metadata")
+        for labels in map(PageLabels, self._targets(series)):
+            info.rows[labels.sort_key] = Row(labels, _ONE, has_timestamp=False)
+        families = {info.name: info} if info.rows else {}
+        by_metric: dict[int, PageFamily] = {}  # the series of a metric share their descriptor
 
-        def add(timeseries: Series) -> None:
+        def add(timeseries: Latest) -> None:
             try:
-                self._add_series(families, seen, timeseries, now)
-            except (TranslationError, DuplicateLabelError) as error:
+                family = by_metric.get(id(timeseries.metric))
+                if family is None:
+                    family = by_metric[id(timeseries.metric)] = self._family(families, timeseries.metric, now)
+                self._add_series(family, timeseries)
+            except ValueError as error:
                 self._logger.warning("failed to convert metric %s: %s", timeseries.metric.name, error)
 
         with Faults(self._logger) as faults:
-            faults.each(add, given)
+            faults.each(add, series)
         limit = now - self._config.metric_expiration
         self._known = {name: known for name, known in self._known.items() if known[2] >= limit}
-        for family in families.values():
-            _sort_by_labels(family)
-        return [family for _, family in sorted(families.items()) if family.metric]
+        return [family for _, family in sorted(families.items()) if family.rows]
 
-    def _targets(self, series: list[Series]) -> Iterable[Mapping[str, str]]:
+    def _targets(self, series: list[Latest]) -> Iterable[dict[str, str]]:
         """Return the labels of ``target_info`` for each job and instance."""
         seen = set()
         last = None
-        for entry in with_checkpoints(series):
-            resource = entry.origin.resource
+        for entry in with_checkpoints(series, _ROWS_AT_ONCE):
+            resource = entry.resource
             if resource is last:
                 continue
             last = resource
@@ -72,66 +77,58 @@ class Families:
             except TranslationError as error:
                 self._logger.warning("failed to convert metric target_info: %s", error)
 
-    def _add_series(self, families: dict[str, Any], seen: set[Any], one: Series, now: float) -> None:
-        name = self._names.metric(one.metric)
-        kind = _TYPES.get(one.metric.WhichOneof("data"), COUNTER if one.metric.sum.is_monotonic else GAUGE)
-        help_ = self._described(name, kind, one.metric.description, now)
-        shown = UNTYPED if kind == GAUGE and texts(one.metric.metadata).get("prometheus.type") == "unknown" else kind
-        metric = MESSAGES["Metric"]()
-        write_point(metric, shown, one.metric.WhichOneof("data"), one.point)
-        if self._config.send_timestamps:
-            metric.timestamp_ms = one.point.time_unix_nano // 1_000_000
-        self._add(families, seen, name, shown, help_, self._labels(one)).MergeFrom(metric)
+    def _family(self, families: dict[str, PageFamily], metric: Descriptor, now: float) -> PageFamily:
+        """Return a metric's family, which is added to ``families`` if it is new."""
+        name = self._names.family(metric.name, metric.unit, metric.kind)
+        kind = metric.type
+        help_ = self._described(name, kind, metric.description, now)
+        if kind == "gauge" and metric.metadata.get("prometheus.type") == "unknown":
+            kind = "untyped"
+        family = families.setdefault(name, PageFamily(name, kind, help_))
+        if family.type != kind:
+            raise DuplicateLabelError(f"collected metric {name} has another type than the others of its name")
+        return family
 
-    def _described(self, name: str, kind: int, description: str, now: float) -> str:
+    def _add_series(self, family: PageFamily, one: Latest) -> None:
+        point = one.point
+        if point.type == EXPONENTIAL:
+            schema_of(point)  # which refuses a scale that is too low
+            if not point.has_value:
+                raise ValueError("cannot convert exponential to native histogram: sum is not set")
+        labels = one.stream.labels
+        if labels is None:
+            labels = one.stream.labels = PageLabels(self._labels(one))
+        row = Row(labels, point, self._config.send_timestamps)
+        if family.rows.setdefault(labels.sort_key, row) is not row:
+            raise DuplicateLabelError(
+                f"collected metric {family.name} {labels.labels} was collected before"
+                " with the same name and label values"
+            )
+
+    def _described(self, name: str, kind: str, description: str, now: float) -> str:
         known, help_, _ = self._known.get(name, (kind, description, now))
         if known != kind:
             raise DuplicateLabelError(
                 f"instrument type conflict, using existing type definition. instrument: {name},"
-                f" existing: {_TYPE_NAMES[known]}, dropped: {_TYPE_NAMES[kind]}"
+                f" existing: {known.upper()}, dropped: {kind.upper()}"
             )
         if len(self._known) < _MOST_REMEMBERED:
             self._known[name] = (known, help_, now)
         return help_
 
-    def _labels(self, one: Series) -> dict[str, str]:
+    def _labels(self, one: Latest) -> dict[str, str]:
         """Return a series' labels. Attributes that collide are merged, and yield to the exporter's own labels."""
-        labels = self._names.labels(one.attributes)
+        labels = self._names.labels(one.stream.attributes)
         if not self._config.without_scope_info:
-            labels |= self._names.scope_labels(one.origin.scope, one.origin.schema_url)
-        labels |= identifying_labels(one.origin.resource) | self._config.const_labels
-        return _unreserved(labels, _RESERVED.get(one.metric.WhichOneof("data"), ""))
-
-    def _add(
-        self, families: dict[str, Any], seen: set[Any], name: str, kind: int, help_: str, labels: Mapping[str, str]
-    ) -> Any:
-        """Add a metric with these labels to the family ``name``, and return it. The family is created if needed."""
-        pairs = tuple(sorted(labels.items()))
-        family = families.get(name)
-        if family is None:
-            family = families[name] = MESSAGES["MetricFamily"](name=name, help=help_, type=kind)
-        if family.type != kind:
-            raise DuplicateLabelError(f"collected metric {name} has another type than the others of its name")
-        if (name, pairs) in seen:
-            raise DuplicateLabelError(
-                f"collected metric {name} {dict(pairs)} was collected before with the same name and label values"
-            )
-        seen.add((name, pairs))
-        metric = family.metric.add()
-        for key, value in pairs:
-            metric.label.add(name=key, value=value)
-        return metric
+            labels |= self._names.of_scope(one.stream.scope)
+        labels |= identifying_labels(one.resource) | self._config.const_labels
+        return _unreserved(labels, _RESERVED.get(one.metric.data, ""))
 
 
-def _sort_by_labels(family: Any) -> None:
-    keyed = [
-        (tuple(text for pair in metric.label for text in (pair.name, pair.value)), metric)
-        for metric in with_checkpoints(family.metric)
-    ]
-    keyed = sorted_with_checkpoints(keyed, itemgetter(0), reverse=True)
-    del family.metric[:]
-    for _ in with_checkpoints(range(len(keyed))):
-        family.metric.append(keyed.pop()[1])
+def sorted_rows(family: PageFamily) -> Iterable[Row]:
+    """Return a family's series in the order of their labels."""
+    rows = sorted_with_checkpoints(list(family.rows.values()), attrgetter("labels.sort_key"))
+    return with_checkpoints(rows, _ROWS_AT_ONCE)
 
 
 def _unreserved(labels: dict[str, str], reserved: str = "") -> dict[str, str]:

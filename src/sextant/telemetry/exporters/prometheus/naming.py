@@ -3,17 +3,16 @@
 import fnmatch
 import re
 from collections.abc import Mapping
-from typing import Any, Final, Literal
+from typing import Literal
 
 import msgspec
 
-from sextant.prometheus.otlptranslator.names import Translation
-from sextant.prometheus.otlptranslator.points import kind_of
+from sextant.prometheus._otlp.rules import Scope
+from sextant.prometheus.otlptranslator.names import MetricKind, Translation
 from sextant.prometheus.otlptranslator.resources import (
     IDENTIFYING,
 )
 from sextant.telemetry.component import Config
-from sextant.telemetry.ottl.values import Map, get_value, to_text
 
 Strategy = Literal[
     "",
@@ -22,7 +21,6 @@ Strategy = Literal[
     "NoUTF8EscapingWithSuffixes",
     "NoTranslation",
 ]
-_OWN_OF_SCOPE: Final = frozenset(("name", "version", "schema_url"))
 
 
 class DuplicateLabelError(ValueError):
@@ -92,7 +90,7 @@ class Names:
         self._prefix = re.sub(r"^(?=\d)|[^a-zA-Z0-9:]", "_", namespace)
         self.target_info = f"{self.label(namespace)}_target_info" if namespace else "target_info"
 
-    def metric(self, metric: Any) -> str:
+    def family(self, name: str, unit: str, kind: MetricKind) -> str:
         """Translate an OTLP metric's name to its Prometheus name.
 
         Raises:
@@ -101,10 +99,10 @@ class Names:
         """
         if self._namespace and self._translation.escapes and self._translation.adds_suffixes:
             # the namespace's words are not taken for a unit or a type, and its underscores stay
-            own = self._translation.metric(metric.name, metric.unit, kind_of(metric)).removeprefix("_")
+            own = self._translation.metric(name, unit, kind).removeprefix("_")
             return f"{self._prefix}_{own}"
-        name = f"{self._namespace}_{metric.name}" if self._namespace else metric.name
-        return self._translation.metric(name, metric.unit, kind_of(metric))
+        name = f"{self._namespace}_{name}" if self._namespace else name
+        return self._translation.metric(name, unit, kind)
 
     def label(self, name: str) -> str:
         """Translate an attribute name to a Prometheus label name.
@@ -128,20 +126,7 @@ class Names:
             labels[name] = f"{labels[name]};{value}" if name in labels else value
         return labels
 
-    def scope_labels(self, scope: Any, schema_url: str) -> dict[str, str]:
+    def of_scope(self, scope: Scope) -> dict[str, str]:
         """Return the ``otel_scope_*`` labels of an instrumentation scope."""
-        labels = {
-            self.label(f"otel_scope_{key}"): value
-            for key, value in texts(scope.attributes).items()
-            if key not in _OWN_OF_SCOPE
-        }
-        return labels | {
-            "otel_scope_name": scope.name,
-            "otel_scope_version": scope.version,
-            "otel_scope_schema_url": schema_url,
-        }
-
-
-def texts(attributes: Any) -> dict[str, str]:
-    """Convert OTLP attributes to a dict of strings."""
-    return {pair.key: to_text(get_value(pair.value)) for pair in Map(attributes)}
+        labels = {self.label(f"otel_scope_{key}"): value for key, value in scope.attributes.items()}
+        return labels | scope.labels()

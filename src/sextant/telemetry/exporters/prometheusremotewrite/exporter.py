@@ -5,13 +5,13 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from sextant.foundation.component import Host
+from sextant.prometheus._otlp.write_requests import requests_v1, requests_v2
 from sextant.telemetry.component import Payload, Settings
 from sextant.telemetry.errors import PermanentError, RefusedError, is_permanent
 from sextant.telemetry.exporterhelper.config import QueueConfig, RetryConfig
 from sextant.telemetry.exporterhelper.exporter import SendingExporter
 from sextant.telemetry.exporterhelper.retry_sender import RetrySender
 from sextant.telemetry.exporters.prometheusremotewrite.config import V2, PrometheusRemoteWriteConfig
-from sextant.telemetry.exporters.prometheusremotewrite.encoding import requests_v1, requests_v2
 from sextant.telemetry.exporters.prometheusremotewrite.translation import Translator
 from sextant.telemetry.isolation import encoded
 from sextant.telemetry.net.compression import compress_off_loop
@@ -58,12 +58,10 @@ class RemoteWriter:
 
     def _requests(self, payload: Payload) -> tuple[list[bytes], list[str]]:
         """Return the write requests for a payload, and the errors of the metrics that cannot be translated."""
-        series, errors = self._translator.series(payload.message().resource_metrics)
-        if not series:
-            return [], errors
+        samples = self._translator.samples(payload.parts)
         if self._config.protobuf_message == V2:
-            return list(requests_v2(series, self._config.batch_bytes)), errors
-        return list(requests_v1(series, self._config.batch_bytes, has_metadata=self._config.send_metadata)), errors
+            return requests_v2(samples, self._config.batch_bytes), samples.problems
+        return requests_v1(samples, self._config.batch_bytes, has_metadata=self._config.send_metadata), samples.problems
 
     async def push(self, payload: Payload) -> int:
         (made, errors), left_out = await encoded(self._requests, payload, self._settings.logger)
@@ -82,7 +80,7 @@ class RemoteWriter:
                     failed.append(error)
 
         async with asyncio.TaskGroup() as workers:
-            for _ in range(self._config.parallelism):
+            for _ in range(min(self._config.parallelism, len(made))):
                 workers.create_task(work())
         if failed:
             text = "; ".join(map(str, failed[:10]))

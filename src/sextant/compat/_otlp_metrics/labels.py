@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from sextant.compat._otlp_metrics.values import text_of, texts
 from sextant.metrics.config.sections import Otlp
 from sextant.prometheus.model.labels import NAME, Labels, labels_of
 from sextant.prometheus.otlptranslator.names import Translation
@@ -13,7 +14,6 @@ from sextant.prometheus.otlptranslator.resources import (
     SERVICE_NAMESPACE,
     identifying_labels,
 )
-from sextant.prometheus.otlptranslator.values import text_of, texts
 
 IDENTITY: Final = (SERVICE_NAMESPACE, SERVICE_NAME, SERVICE_INSTANCE)
 

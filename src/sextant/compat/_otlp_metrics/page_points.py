@@ -3,8 +3,8 @@
 from collections.abc import Iterable
 from typing import Any, Final
 
+from sextant.compat._otlp_metrics.page_spans import LEAST_SCALE, MAX_SCALE, spans
 from sextant.telemetry.exporters.prometheus.naming import DuplicateLabelError
-from sextant.telemetry.exporters.prometheus.native import LEAST_SCALE, MAX_SCALE, spans
 from sextant.telemetry.processors.buckets import Buckets
 
 COUNTER, GAUGE, SUMMARY, UNTYPED, HISTOGRAM = range(5)

@@ -1,14 +1,16 @@
 """Conversion of OTLP histograms to native histograms."""
 
+import sys
 from typing import Any
 
-from sextant.metrics.model.samples import STALE
-from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram
-from sextant.prometheus.otlptranslator.points import (
+from sextant.compat import add_old_names
+from sextant.compat._otlp_metrics.points import (
     NO_VALUE,
     ZERO_THRESHOLD,
     native_schema,
 )
+from sextant.metrics.model.samples import STALE
+from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram
 
 
 def exponential(point: Any) -> Histogram | float:
@@ -64,3 +66,6 @@ def custom(point: Any) -> Histogram | float:
         positive={place: float(count) for place, count in enumerate(counts) if count},
         custom_values=tuple(bounds),
     )
+
+
+add_old_names(sys.modules[__name__])  # the import hook leaves this package out

@@ -2,13 +2,15 @@
 
 import math
 import re
+import sys
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
+from sextant.compat import add_old_names
+from sextant.compat._otlp_metrics.page_points import COUNTER, GAUGE, HISTOGRAM, SUMMARY, UNTYPED
 from sextant.foundation._timeslices import with_checkpoints
 from sextant.foundation.exposition import escape
 from sextant.prometheus.textparse.label_floats import format_float
-from sextant.telemetry.exporters.prometheus.points import COUNTER, GAUGE, HISTOGRAM, SUMMARY, UNTYPED
 
 _TYPES: Final = {COUNTER: "counter", GAUGE: "gauge", SUMMARY: "summary", UNTYPED: "untyped", HISTOGRAM: "histogram"}
 _PLAIN_NAME: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
@@ -115,3 +117,6 @@ class TextEncoder:
     def _title(self, name: str) -> str:
         name = self._label_name(name)
         return name if _PLAIN_NAME.fullmatch(name) else f'"{escape(name)}"'
+
+
+add_old_names(sys.modules[__name__])  # the import hook leaves this package out

@@ -1,11 +1,13 @@
 """Encodes series as remote write requests of about the maximum size."""
 
+import sys
 from collections.abc import Iterator
 from typing import Any
 
+from sextant.compat import add_old_names
+from sextant.compat._otlp_metrics.write_series import AllSeries, Labels, NativeHistogram, Series
 from sextant.foundation._timeslices import checkpoint
 from sextant.prometheus.prompb import V1, V2
-from sextant.telemetry.exporters.prometheusremotewrite.series import AllSeries, Labels, NativeHistogram, Series
 
 
 def requests_v1(series: AllSeries, max_bytes: int, *, has_metadata: bool) -> Iterator[bytes]:
@@ -118,3 +120,6 @@ def _write_histogram(target: Any, histogram: NativeHistogram) -> None:
         for offset, length in spans:
             getattr(target, f"{name}_spans").add(offset=offset, length=length)
         getattr(target, f"{name}_deltas").extend(deltas)
+
+
+add_old_names(sys.modules[__name__])  # the import hook leaves this package out

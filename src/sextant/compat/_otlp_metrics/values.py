@@ -2,9 +2,11 @@
 
 import base64
 import json
+import sys
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from sextant.compat import add_old_names
 from sextant.foundation.go.floats import format_json
 
 
@@ -46,3 +48,6 @@ def _json(value: Any) -> str:
     if isinstance(value, dict):
         return f"{{{','.join(f'{_json(key)}:{_json(item)}' for key, item in sorted(value.items()))}}}"
     return format_json(value) if isinstance(value, float) else json.dumps(value, ensure_ascii=False)
+
+
+add_old_names(sys.modules[__name__])  # the import hook leaves this package out

@@ -1,16 +1,18 @@
 """Conversion of OTLP exemplars to Prometheus exemplars."""
 
+import sys
 from collections.abc import Iterable
 from typing import Any
 
-from sextant.prometheus.model.batch import Exemplar
-from sextant.prometheus.model.labels import labels_of
-from sextant.prometheus.otlptranslator.points import (
+from sextant.compat import add_old_names
+from sextant.compat._otlp_metrics.points import (
     NANOSECONDS,
     exemplar_labels,
     value_of,
 )
-from sextant.prometheus.otlptranslator.values import texts
+from sextant.compat._otlp_metrics.values import texts
+from sextant.prometheus.model.batch import Exemplar
+from sextant.prometheus.model.labels import labels_of
 
 
 def exemplars_of(messages: Iterable[Any]) -> list[Exemplar]:
@@ -25,3 +27,6 @@ def _exemplar(message: Any) -> Exemplar:
 
 def in_order(exemplars: Iterable[Exemplar]) -> tuple[Exemplar, ...]:
     return tuple(sorted(exemplars, key=lambda one: (one.time, one.value)))
+
+
+add_old_names(sys.modules[__name__])  # the import hook leaves this package out

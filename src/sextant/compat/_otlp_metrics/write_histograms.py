@@ -1,11 +1,13 @@
 """Converts OpenTelemetry histograms to Prometheus native histograms."""
 
+import sys
 from typing import Any
 
+from sextant.compat import add_old_names
+from sextant.compat._otlp_metrics.page_spans import spans
+from sextant.compat._otlp_metrics.points import ZERO_THRESHOLD, native_schema
+from sextant.compat._otlp_metrics.write_series import STALE, STALE_BITS, NativeHistogram
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS
-from sextant.prometheus.otlptranslator.points import ZERO_THRESHOLD, native_schema
-from sextant.telemetry.exporters.prometheus.native import spans
-from sextant.telemetry.exporters.prometheusremotewrite.series import STALE, STALE_BITS, NativeHistogram
 from sextant.telemetry.processors.buckets import Buckets
 
 
@@ -47,3 +49,6 @@ def custom(point: Any, *, is_stale: bool) -> NativeHistogram:
         ([], []),
         tuple(point.explicit_bounds),
     )
+
+
+add_old_names(sys.modules[__name__])  # the import hook leaves this package out
