@@ -2,6 +2,7 @@
 
 import gzip
 import json
+import math
 from typing import Any
 
 import numpy as np
@@ -14,7 +15,7 @@ from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.samples import is_stale
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.remote.otlp.handler import OtlpReceiver, from_json
-from sextant.metrics.remote.otlp.translator import MAX_INFOS, translate
+from sextant.metrics.remote.otlp.translator import MAX_INFOS, Translator, translate
 from sextant.prometheus.model.batch import Exemplar, Metadata
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram
 from sextant.prometheus.model.labels import labels_of
@@ -242,3 +243,61 @@ def test_an_attribute_named_job_identifies_a_target() -> None:
 def test_json_must_be_an_object(body: bytes) -> None:
     with pytest.raises(ValueError, match="not a JSON object"):
         from_json(body)
+
+
+def histogram(*points: dict[str, Any]) -> dict[str, Any]:
+    return {"name": "x", "histogram": {"aggregation_temporality": 2, "data_points": points}}
+
+
+def test_an_infinite_bound_makes_no_second_bucket_and_every_exemplar_finds_one() -> None:
+    values = (1, 1.5, math.inf, math.nan, -math.inf)
+    exemplars = [{"as_double": value, "time_unix_nano": time * 10**6} for time, value in enumerate(values)]
+    data = point(count=5, explicit_bounds=[1, math.inf], bucket_counts=[2, 3, 0], exemplars=exemplars)
+    samples = translate(request(histogram(data)), parse("").otlp).samples
+    assert [(one.labels, one.value, [exemplar.time for exemplar in one.exemplars]) for one in samples] == [
+        (series("x_count"), 5, []),
+        (series("x_bucket", le="1"), 2, [0, 4]),
+        (series("x_bucket", le="+Inf"), 5, [1, 2, 3]),
+    ]
+
+
+def test_a_stream_keeps_its_keys_until_its_bounds_change() -> None:
+    translator = Translator(parse("").otlp)
+
+    def batch(bound: float):
+        data = point(explicit_bounds=[bound], bucket_counts=[0, 0], attributes=attributes(A="1", le="own", z="2"))
+        return translator.columns(request(histogram(data)).SerializeToString())[0]
+
+    assert batch(1).keys[1] is batch(1).keys[1]
+    assert [sample.labels for sample in batch(2).decoded()] == [
+        series("x_count", A="1", le="own", z="2"),
+        series("x_bucket", A="1", le="2", z="2"),
+        series("x_bucket", A="1", le="+Inf", z="2"),
+    ]
+
+
+def test_new_settings_apply_to_known_streams() -> None:
+    texts = iter(["", "otlp: {translation_strategy: NoTranslation}"])
+    receiver = OtlpReceiver(MemoryStorage(), SystemClock(), lambda: parse(next(texts)).otlp)
+    for name in ("http_calls_total", "http.calls"):
+        batch, _ = receiver._current_translator().columns(request(COUNTER).SerializeToString())
+        assert batch.sample(0).labels == series(name)
+
+
+def test_an_infinite_attribute_is_spelled_as_in_prometheus() -> None:
+    metric = {"name": "x", "gauge": {"data_points": [point(attributes=attributes(limit=math.inf))]}}
+    assert set(translated(request(metric))) == {series("x", limit="Infinity")}
+
+
+@pytest.mark.parametrize(
+    "metric",
+    [
+        {"name": "x", "gauge": {"data_points": [{}] * 2000}},
+        histogram(point(explicit_bounds=range(2000), bucket_counts=[0] * 2001)),
+    ],
+)
+async def test_labels_that_multiply_beyond_the_limit_are_refused(metric: dict[str, Any]) -> None:
+    storage = MemoryStorage()
+    reply = await post(request(metric, service__name="x" * 10**6).SerializeToString(), storage)
+    assert (reply.status, storage.series([[]], 0, 2 * NOW)) == (413, [])
+    assert b"send the request in parts" in reply.body
