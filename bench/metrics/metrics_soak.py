@@ -39,8 +39,8 @@ from bench.metrics._servers import (
     serving,
 )
 from sextant.foundation.jsonio import JSONObject
+from sextant.metrics.remote._requests.decoding import decode_request
 from sextant.metrics.remote.compression import unpack
-from sextant.metrics.remote.write_columns import ColumnarRequest
 from sextant.prometheus.model.batch import Batch
 from sextant.prometheus.model.labels import labels_of
 from sextant.testing.ports import free_port
@@ -128,7 +128,7 @@ class Surroundings:
         return page.replace(b"\n", b" %d\n" % now)
 
     def _receive(self, server: str, body: bytes) -> None:
-        samples, values = ColumnarRequest(body, 1 << 62).plain(), self.written[server]
+        samples, values = decode_request(body, is_second=False).samples, self.written[server]
         for key, time, value in zip(samples.keys, samples.times.tolist(), samples.values.tolist(), strict=True):
             self.out_of_order[server] += time <= self._newest.get((server, key), 0)
             self._newest[server, key] = time

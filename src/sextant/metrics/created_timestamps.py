@@ -1,11 +1,18 @@
 """The ``created-timestamp-zero-ingestion`` feature: inserts a zero sample at a counter's created timestamp."""
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from typing import Final
 
-from sextant.metrics.model.keyed import KeyedSamples, append_keyed
+import numpy as np
+from numpy.typing import NDArray
+
+from sextant.metrics.model.keyed import AppendOutcome, KeyedSamples, append_batch
 from sextant.metrics.model.storage import Refusal, Sample
 from sextant.metrics.remote.fanout import Storage
+from sextant.prometheus._columns.columns import (
+    HistogramColumns,
+)
 from sextant.prometheus.model.batch import Batch, Metadata, PreregisteringSink, RefusingSink, TargetSink
 from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.model.labels import Labels
@@ -21,7 +28,8 @@ class ZeroingStorage:
 
     def __init__(self, storage: Storage) -> None:
         self._storage = storage
-        self._starts: dict[Labels, int] = {}
+        self._starts: dict[Labels | bytes, int] = {}
+        """The last start timestamp of each series, by its labels or its key."""
 
     def target(self, labels: Labels) -> TargetSink:
         return _ZeroingTarget(self._storage.target(labels), self)
@@ -32,7 +40,23 @@ class ZeroingStorage:
         return [refused for refused in self._storage.append(ordered) if id(refused[0]) in given]
 
     def append_keyed(self, samples: KeyedSamples) -> list[tuple[Sample, Refusal]]:
-        return append_keyed(self._storage, samples)  # they have no created timestamps
+        return self.append_batch(samples).refused(samples)
+
+    def append_batch(self, samples: KeyedSamples) -> AppendOutcome:
+        if samples.start_times is None:
+            return append_batch(self._storage, samples)
+        rows = enumerate(zip(samples.keys, samples.start_times.tolist(), samples.times.tolist(), strict=True))
+        started = [place for place, (key, start, time) in rows if 0 < start < time and self._is_new(key, start)]
+        if not started:
+            return append_batch(self._storage, samples)
+        extended, origins = _with_zeros(samples, np.array(started), samples.start_times[started])
+        outcome = append_batch(self._storage, extended)
+        return AppendOutcome(
+            {origins.item(place): reason for place, reason in outcome.refusals.items() if origins[place] >= 0},
+            outcome.new_exemplars.moved(origins),
+            [origins.item(place) for place in outcome.late_exemplars],
+            outcome.invalid_exemplars,
+        )
 
     def set_metadata(self, metric: str, metadata: Metadata) -> None:
         self._storage.set_metadata(metric, metadata)
@@ -40,22 +64,50 @@ class ZeroingStorage:
     def append_zeros(self, samples: Iterable[Sample]) -> None:
         self._storage.append([zero for sample in samples for zero in self._zero_before(sample)])
 
-    def _zero_before(self, sample: Sample) -> list[Sample]:
-        labels, start, value = sample.labels, sample.start_time, sample.value
-        if not 0 < start < sample.time or self._starts.get(labels) == start:
-            return []
+    def has_seen(self, series: Labels, start: int) -> bool:
+        return self._starts.get(series) == start
+
+    def _is_new(self, series: Labels | bytes, start: int) -> bool:
+        """Remember a series' start timestamp, and return whether it has changed."""
+        if self._starts.get(series) == start:
+            return False
         if len(self._starts) >= _MOST_KNOWN:
             self._starts.clear()
-        self._starts[labels] = start
-        if not isinstance(value, Histogram):
-            return [Sample(labels, start, 0.0)]
-        empty = Histogram(
-            value.schema,
-            zero_threshold=value.zero_threshold,
-            custom_values=value.custom_values,
-            reset_hint=CounterResetHint.RESET,
-        )
-        return [Sample(labels, start, empty)]
+        self._starts[series] = start
+        return True
+
+    def _zero_before(self, sample: Sample) -> list[Sample]:
+        labels, start, value = sample.labels, sample.start_time, sample.value
+        if not (0 < start < sample.time and self._is_new(labels, start)):
+            return []
+        return [Sample(labels, start, _emptied(value) if isinstance(value, Histogram) else 0.0)]
+
+
+def _emptied(histogram: Histogram) -> Histogram:
+    return Histogram(
+        histogram.schema,
+        zero_threshold=histogram.zero_threshold,
+        custom_values=histogram.custom_values,
+        reset_hint=CounterResetHint.RESET,
+    )
+
+
+def _with_zeros(
+    samples: KeyedSamples, started: NDArray[np.intp], starts: NDArray[np.int64]
+) -> tuple[KeyedSamples, NDArray[np.intp]]:
+    """Insert a zero before each sample at ``started``. Also return each sample's former index, or -1 for a zero."""
+    origins = np.insert(np.arange(len(samples.keys)), started, started)
+    extended = samples.subset(origins)
+    zeros = started + np.arange(len(started))
+    extended.times[zeros] = starts
+    extended.values[zeros] = 0.0
+    origins[zeros] = -1
+    new_places = np.flatnonzero(origins >= 0)
+    empty = HistogramColumns.of(
+        {zeros.item(at): _emptied(one) for at, one in samples.histograms.among(started).items()}
+    )
+    histograms = HistogramColumns.joined([empty, samples.histograms.moved(new_places)])
+    return replace(extended, histograms=histograms, exemplars=samples.exemplars.moved(new_places)), origins
 
 
 class _ZeroingTarget:
@@ -71,6 +123,7 @@ class _ZeroingTarget:
         self._storage.append_zeros(
             Sample(batch.series[at], batch.times.get(at, batch.time), batch.histograms.get(at, 0.0), start)
             for at, start in batch.start_times.items()
+            if not self._storage.has_seen(batch.series[at], start)
         )
         return self._target.write(batch)
 

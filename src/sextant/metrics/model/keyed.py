@@ -1,6 +1,6 @@
 """The batch of received samples, as columns. Its labels need not be decoded again for each sample."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Protocol, runtime_checkable
 
@@ -9,8 +9,9 @@ from numpy.typing import NDArray
 
 from sextant.metrics.model.storage import Appendable, Refusal, Sample
 from sextant.prometheus._columns.columns import NO_EXEMPLARS, NO_HISTOGRAMS, ExemplarColumns, HistogramColumns
-from sextant.prometheus._columns.keys import decode_key
+from sextant.prometheus._columns.keys import decode_key, encode_key
 from sextant.prometheus.model.batch import Metadata
+from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels
 
 
@@ -35,6 +36,26 @@ class KeyedSamples:
     """The start timestamp of each sample. 0 means unknown."""
     metadata: Mapping[str, Metadata] = field(default_factory=dict)
     """Metadata by metric family, which the receiver passes to ``Appendable.set_metadata``."""
+
+    @classmethod
+    def of(cls, samples: Sequence[Sample]) -> "KeyedSamples":
+        histograms = {at: sample.value for at, sample in enumerate(samples) if isinstance(sample.value, Histogram)}
+        return cls(
+            [encode_key(sample.labels) for sample in samples],
+            np.array([sample.time for sample in samples], np.int64),
+            np.array([0.0 if at in histograms else sample.value for at, sample in enumerate(samples)], np.float64),
+            histograms=HistogramColumns.of(histograms),
+            exemplars=ExemplarColumns.of({at: sample.exemplars for at, sample in enumerate(samples)}),
+            start_times=np.array([sample.start_time for sample in samples], np.int64),
+        )
+
+    def encoded_labels(self, places: Iterable[int]) -> list[bytes]:
+        """Return the labels of some samples as in remote write 1.0, whatever their keys are."""
+        keys = [self.keys[place] for place in places]
+        if self.labels_of is decode_key:
+            return keys
+        encoded = {key: encode_key(self.labels_of(key)) for key in keys}
+        return [encoded[key] for key in keys]
 
     def sample(self, place: int) -> Sample:
         return Sample(
@@ -75,3 +96,40 @@ def append_keyed(storage: Appendable, samples: KeyedSamples) -> list[tuple[Sampl
     if isinstance(storage, KeyedAppendable):
         return storage.append_keyed(samples)
     return storage.append(samples.decoded())
+
+
+@dataclass(frozen=True, slots=True)
+class AppendOutcome:
+    """What a storage made of a batch."""
+
+    refusals: Mapping[int, Refusal]
+    """Why samples were rejected, by their index."""
+    new_exemplars: ExemplarColumns
+    """The exemplars that were neither rejected nor stored before."""
+    late_exemplars: Sequence[int] = ()
+    """The sample index of each exemplar that was rejected as out of order."""
+    invalid_exemplars: int = 0
+
+    def refused(self, samples: KeyedSamples) -> list[tuple[Sample, Refusal]]:
+        return [(samples.sample(place), reason) for place, reason in self.refusals.items()]
+
+
+@runtime_checkable
+class BatchAppendable(Protocol):
+    """A storage that takes ``KeyedSamples`` and answers without an object for each rejected sample."""
+
+    def append_batch(self, samples: KeyedSamples) -> AppendOutcome:
+        """Append samples as ``KeyedAppendable.append_keyed`` does."""
+        ...
+
+
+def append_batch(storage: Appendable, samples: KeyedSamples) -> AppendOutcome:
+    """Append a batch to any storage, as columns if it takes them."""
+    if isinstance(storage, BatchAppendable):
+        return storage.append_batch(samples)
+    decoded = samples.decoded()
+    refused = storage.append(decoded)
+    places = {id(sample): place for place, sample in enumerate(decoded)}
+    # A storage that rewrites samples returns other objects. Those are counted as the first samples of the batch.
+    refusals = {places.get(id(sample), number): reason for number, (sample, reason) in enumerate(refused)}
+    return AppendOutcome(refusals, samples.exemplars)

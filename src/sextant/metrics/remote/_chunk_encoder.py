@@ -1,17 +1,19 @@
 """Encodes stored series as Prometheus chunks, in batches of one size however the storage groups them."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import pairwise
 from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
-from sextant.metrics.model.arrays import ranges, run_lengths
+from sextant.metrics.model.arrays import ranges, run_lengths, run_starts
 from sextant.metrics.model.samples import SeriesGroup, is_absent
 from sextant.metrics.tsdb.core.series_set import Times, Values
 from sextant.metrics.tsdb.prometheus.chunks import Encoding
-from sextant.metrics.tsdb.prometheus.histograms import encode_histograms
+from sextant.metrics.tsdb.prometheus.histograms import encode_packed
 from sextant.metrics.tsdb.prometheus.xor_writer import encode_xor
+from sextant.prometheus._columns.columns import HistogramColumns
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels
 
@@ -95,15 +97,18 @@ class _Batch:
 
     def _add_mixed(self, times: Times, floats: NDArray[np.intp], histograms: Mapping[int, Histogram]) -> None:
         """Add a series with histograms, whose chunks must not overlap those of the floats at the indexes ``floats``."""
-        indexes = sorted(histograms)
-        by_floats_before: dict[int, list[tuple[int, Histogram]]] = {}
-        for index, floats_before in zip(indexes, floats.searchsorted(indexes).tolist(), strict=True):
-            by_floats_before.setdefault(floats_before, []).append((times.item(index), histograms[index]))
-        sizes: Sequence[int] = np.diff([0, *by_floats_before, len(floats)]).tolist()
+        columns = HistogramColumns.of(histograms)
+        own_times = times[columns.places].tolist()
+        floats_before = floats.searchsorted(columns.places)
+        starts = run_starts(floats_before)
+        sizes = [end - start for start, end in pairwise([0, *floats_before[starts].tolist(), len(floats)])]
         self._run_series += [len(self._chunks)] * len(sizes)
         self._run_sizes += sizes
-        encoded = (chunk for samples in by_floats_before.values() for chunk in encode_histograms(samples))
-        self._chunks.append([(begin, end, Encoding.FLOAT_HISTOGRAM, data) for begin, end, data in encoded])
+        chunks: list[Chunk] = []
+        for first, last in pairwise([*starts.tolist(), len(columns)]):
+            encoded = encode_packed(own_times[first:last], columns.packed[first:last])
+            chunks += [(begin, end, Encoding.FLOAT_HISTOGRAM, data) for begin, end, data in encoded]
+        self._chunks.append(chunks)
 
     def encoded(self) -> Iterator[tuple[Labels, list[Chunk]]]:
         mixed = list(filter(None, self._chunks))

@@ -7,6 +7,9 @@ import numpy as np
 
 from sextant.metrics.model.samples import is_absent
 from sextant.metrics.model.storage import Queryable
+from sextant.prometheus._columns.columns import (
+    HistogramColumns,
+)
 from sextant.prometheus.model.batch import Batch
 from sextant.prometheus.model.labels import NAME, Matcher, MatchOp
 
@@ -21,21 +24,19 @@ def batches(storage: Queryable, start: int, end: int) -> Iterator[tuple[int, Bat
     for number, group in enumerate(storage.select(_EVERYTHING, start, end)):
         absent = is_absent(group.values)
         whole = tuple(group.labels)
+        packed = {at: HistogramColumns.of(own) for at, own in sorted(group.histograms.items())}
         for column, time in enumerate(group.times.tolist()):
-            histograms = {at: found[column] for at, found in group.histograms.items() if column in found}
+            histograms = {at: found for at, own in packed.items() if (found := own.packed_at(column))}
             is_missing = absent[:, column].copy()
             is_missing[list(histograms)] = False
             places = np.flatnonzero(~is_missing)
             if not len(places):
                 continue
             series = whole if len(places) == len(whole) else tuple(whole[place] for place in places.tolist())
-            index = {place: at for at, place in enumerate(places.tolist())}
             starts: dict[int, int] = {}
             if group.start_times is not None:
                 column_starts = group.start_times[places, column]
                 starts = {at: int(column_starts[at]) for at in np.flatnonzero(column_starts).tolist()}
             values = group.values[places, column]
-            yield (
-                number,
-                Batch(time, series, values, (), {index[at]: found for at, found in histograms.items()}, {}, starts),
-            )
+            columns = HistogramColumns(list(histograms), list(histograms.values())).among(places)
+            yield number, Batch(time, series, values, (), columns, {}, starts)

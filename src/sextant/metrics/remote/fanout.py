@@ -1,9 +1,12 @@
 """Fanout storage: passes every stored sample on to listeners, such as remote write."""
 
 from collections.abc import Hashable, Sequence
-from typing import Protocol
+from dataclasses import replace
+from typing import Protocol, runtime_checkable
 
-from sextant.metrics.model.keyed import KeyedSamples, append_keyed
+import numpy as np
+
+from sextant.metrics.model.keyed import AppendOutcome, KeyedSamples, append_batch, append_keyed
 from sextant.metrics.model.storage import Appendable, Refusal, Sample
 from sextant.prometheus.model.batch import Batch, Metadata, PreregisteringSink, RefusingSink, Sink, TargetSink
 from sextant.prometheus.model.labels import Labels
@@ -21,6 +24,13 @@ class Listener(Protocol):
         ...
 
     def hear_metadata(self, metric: str, metadata: Metadata) -> None: ...
+
+
+@runtime_checkable
+class KeyedListener(Protocol):
+    """A listener that also takes received samples as columns."""
+
+    def hear_keyed(self, samples: KeyedSamples) -> None: ...
 
 
 class Storage(Sink, Appendable, Protocol):
@@ -47,7 +57,20 @@ class FanoutStorage:
         return refused
 
     def append_keyed(self, samples: KeyedSamples) -> list[tuple[Sample, Refusal]]:
-        return self.append(samples.decoded()) if self.listeners else append_keyed(self._storage, samples)
+        return self.append_batch(samples).refused(samples) if self.listeners else append_keyed(self._storage, samples)
+
+    def append_batch(self, samples: KeyedSamples) -> AppendOutcome:
+        outcome = append_batch(self._storage, samples)
+        if self.listeners and len(samples.keys) > len(outcome.refusals):
+            taken = replace(samples, exemplars=outcome.new_exemplars)
+            if outcome.refusals:
+                taken = taken.subset(np.delete(np.arange(len(samples.keys)), list(outcome.refusals)))
+            for listener in self.listeners:
+                if isinstance(listener, KeyedListener):
+                    listener.hear_keyed(taken)
+                else:
+                    listener.hear_samples(taken.decoded())
+        return outcome
 
     def set_metadata(self, metric: str, metadata: Metadata) -> None:
         self._storage.set_metadata(metric, metadata)

@@ -1,22 +1,23 @@
 """Conversion of native histograms to and from remote write messages."""
 
 import math
-from collections.abc import Mapping, Sequence
-from itertools import accumulate
+from collections.abc import Mapping
 from typing import Any, Final
 
 import numpy as np
 
 from sextant.metrics.model.samples import STALE, is_stale
-from sextant.prometheus.model.histogram import CounterResetHint, Histogram
-from sextant.prometheus.scrape.bucket_limit import FINEST, limited
+from sextant.prometheus._columns import errors, write_decoder
+from sextant.prometheus._columns.columns import (
+    pack_histogram,
+    unpack_histogram,
+)
+from sextant.prometheus._columns.histogram_builder import HistogramBuilder
+from sextant.prometheus._columns.write_encoder import encode_histogram
+from sextant.prometheus.model.histogram import Histogram
 
-MAX_BUCKETS: Final = 100_000
-_RANGES: Final = range(-53, 53)
-
-
-class HistogramError(ValueError):
-    """A remote write message does not describe a valid native histogram."""
+MAX_BUCKETS: Final = write_decoder.MAX_BUCKETS
+HistogramError = errors.HistogramError
 
 
 def to_message(histogram: Histogram, time: int, message: Any) -> None:
@@ -24,16 +25,7 @@ def to_message(histogram: Histogram, time: int, message: Any) -> None:
 
     Counts are written as floats, which every receiver must accept.
     """
-    message.count_float = histogram.count
-    message.sum = histogram.sum
-    message.schema = histogram.schema
-    message.zero_threshold = histogram.zero_threshold
-    message.zero_count_float = histogram.zero_count
-    message.reset_hint = int(histogram.reset_hint)
-    message.timestamp = time
-    message.custom_values.extend(histogram.custom_values)
-    fill_spans(histogram.positive, message.positive_spans, message.positive_counts)
-    fill_spans(histogram.negative, message.negative_spans, message.negative_counts)
+    message.MergeFromString(encode_histogram(pack_histogram(histogram), int(time), 0))
 
 
 def fill_spans(buckets: Mapping[int, float], spans: Any, counts: Any) -> None:
@@ -61,46 +53,9 @@ def from_message(message: Any) -> Histogram:
     """Convert a message to a histogram, reducing its resolution to the finest supported schema.
 
     Raises:
-        HistogramError: spans and counts do not match, or the schema is invalid.
+        HistogramError: the histogram is invalid.
 
     """
-    if message.schema not in _RANGES:
-        raise HistogramError(f"invalid histogram schema {message.schema}")
-    has_floats = message.HasField("count_float")
-    histogram = Histogram(
-        schema=message.schema,
-        count=message.count_float if has_floats else float(message.count_int),
-        sum=message.sum,
-        zero_threshold=message.zero_threshold,
-        zero_count=message.zero_count_float if has_floats else float(message.zero_count_int),
-        positive=_buckets(
-            message.positive_spans, message.positive_counts if has_floats else accumulate(message.positive_deltas)
-        ),
-        negative=_buckets(
-            message.negative_spans, message.negative_counts if has_floats else accumulate(message.negative_deltas)
-        ),
-        custom_values=tuple(message.custom_values),
-        reset_hint=CounterResetHint(message.reset_hint)
-        if 0 <= message.reset_hint <= CounterResetHint.GAUGE
-        else CounterResetHint.UNKNOWN,
-    )
-    return limited(histogram, 0, FINEST)
-
-
-def _buckets(spans: Sequence[Any], counts: Any) -> Mapping[int, float]:
-    found = list(counts)
-    wanted = sum(span.length for span in spans)
-    if wanted != len(found) or wanted > MAX_BUCKETS:
-        raise HistogramError(f"spans need {wanted} buckets, have {len(found)} buckets: histogram spans mismatch")
-    buckets: dict[int, float] = {}
-    place = index = 0
-    for span in spans:
-        index += span.offset
-        for _ in range(span.length):
-            if found[place] < 0:
-                raise HistogramError(f"observation count is negative: {found[place]:g}")
-            if found[place]:
-                buckets[index] = float(found[place])
-            place += 1
-            index += 1
-    return buckets
+    data, builder = message.SerializeToString(), HistogramBuilder()
+    write_decoder.fill_builder(builder, data, 0, len(data))
+    return unpack_histogram(builder.finish())

@@ -14,6 +14,7 @@ from sextant.foundation.clock import Clock
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.tasks import TaskSet, guard
 from sextant.metrics.config.sections import WRITE_2, RemoteWrite
+from sextant.metrics.model.keyed import KeyedSamples
 from sextant.metrics.model.storage import Queryable, Sample
 from sextant.metrics.remote import backfill
 from sextant.metrics.remote.backlog import Backlog
@@ -101,6 +102,19 @@ class QueueManager:
             )
             self.hear_batch(_SAMPLES, batch)
 
+    def hear_keyed(self, samples: KeyedSamples) -> None:
+        """Queue one or more received or recorded samples for remote write."""
+        if self._backlog is not None or self._shards.samples + len(samples.keys) > self._limit:
+            self.hear_samples(samples.decoded())  # the backlog goes by time
+            return
+        self.latest = max(self.latest, int(samples.times.max()))
+        if self._queue.sample_age_limit:
+            young = np.flatnonzero(samples.times >= self._now() - self._queue.sample_age_limit * 1000)
+            self._drop_too_old(len(samples.keys) - len(young))
+            samples = samples.subset(young)
+        now = self._clock.monotonic()
+        self._shards.add(_SAMPLES, list(self._maker(_SAMPLES).keyed_parts(samples, now)), now)
+
     def hear_metadata(self, metric: str, metadata: Metadata) -> None:
         self.metadata[metric] = metadata
 
@@ -138,13 +152,16 @@ class QueueManager:
 
     # sending
 
-    def _add(self, source: Hashable, batch: Batch) -> None:
+    def _maker(self, source: Hashable) -> PartBuilder:
         if source not in self._makers:
             shard_count = self._shards.shard_count(source)  # a source that returns may still have samples queued
             self._makers[source] = PartBuilder(self.settings, self.external_labels, self.metadata, shard_count)
         if not self.endpoint.is_failing:
             self._makers[source].reshard(self._shards.pending(source))
-        self._shards.add(source, list(self._makers[source].parts(self._young(batch))), self._clock.monotonic())
+        return self._makers[source]
+
+    def _add(self, source: Hashable, batch: Batch) -> None:
+        self._shards.add(source, list(self._maker(source).parts(self._young(batch))), self._clock.monotonic())
         if not batch.series:
             del self._makers[source]  # the target is gone
 
@@ -156,9 +173,12 @@ class QueueManager:
         old = explicit.places[explicit.times < self._now() - self._queue.sample_age_limit * 1000]
         if not len(old):
             return batch
-        self.endpoint.statistics.dropped += len(old)
-        self.endpoint.statistics.too_old += len(old)
+        self._drop_too_old(len(old))
         return batch.subset(np.delete(np.arange(len(batch.series)), old).tolist(), batch.vanished)
+
+    def _drop_too_old(self, count: int) -> None:
+        self.endpoint.statistics.dropped += count
+        self.endpoint.statistics.too_old += count
 
     def _begin_sender(self) -> None:
         self._senders += 1

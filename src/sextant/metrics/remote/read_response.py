@@ -11,14 +11,19 @@ from sextant.metrics.model._label_keys import sort_key
 from sextant.metrics.model._sorting import sorted_steps
 from sextant.metrics.model.samples import ABSENT, SeriesGroup, is_absent
 from sextant.metrics.remote import _chunk_encoder
+from sextant.metrics.remote._requests.decoding import decode_request
 from sextant.metrics.remote.chunked import frame, frames
-from sextant.metrics.remote.histograms import to_message, value_of
 from sextant.metrics.remote.rows import Row, grouped
 from sextant.metrics.remote.write_request import LATEST_TIME, TIME_WIDTH, encode_labels
-from sextant.metrics.tsdb.prometheus.chunks import decode_chunks
-from sextant.prometheus.model.histogram import Histogram
+from sextant.metrics.tsdb.prometheus.chunks import Samples, decode_chunks
+from sextant.prometheus._columns.columns import (
+    HistogramColumns,
+)
+from sextant.prometheus._columns.keys import decode_keys
+from sextant.prometheus._columns.write_encoder import histogram_fields
 from sextant.prometheus.model.labels import Labels, labels_of
 from sextant.prometheus.prompb import V1
+from sextant.wire.proto import classes
 from sextant.wire.proto.codec import encode_varint, length_delimited
 
 SAMPLES: Final = 0
@@ -29,6 +34,7 @@ LARGEST_FRAME: Final = 1 << 20
 _WIDEST_TIME: Final = 10
 _CACHED_FIELDS: Final = 4096
 """How many encoded labels and chunk headers one response remembers."""
+_RESPONSE: Final = classes.messages("sextant.remote_read", "Response: 1 results *bytes")["Response"]
 
 Chunk = _chunk_encoder.Chunk
 
@@ -74,10 +80,9 @@ def encode_result(groups: Iterable[SeriesGroup], external: Mapping[str, str], ma
             values = np.ascontiguousarray(group.values[place], "<f8")
             records[:, 3:11] = values.view(np.uint8).reshape(-1, 8)
             series = b"".join(map(encode_label, _with(labels, external))) + records[~is_absent(values)].tobytes()
-            for at, histogram in sorted(group.histograms.get(place, {}).items()):
-                message = V1["Histogram"]()
-                to_message(histogram, int(group.times[at]), message)
-                series += length_delimited(b"\x22", message.SerializeToString())
+            if place in group.histograms:
+                histograms = HistogramColumns.of(group.histograms[place])
+                series += histogram_fields(histograms.packed, group.times[histograms.places].tolist())
             pieces.append(length_delimited(b"\x0a", series))
     return b"".join(pieces)
 
@@ -152,21 +157,21 @@ def read_result(data: bytes) -> list[SeriesGroup]:
     """Decode the single result of a ``prometheus.ReadResponse``.
 
     Raises:
-        ValueError: there is not exactly one result, or a histogram is invalid.
+        ValueError: there is not exactly one result, or a series or a histogram is invalid.
         DecodeError: the message is malformed.
 
     """
-    response = V1["ReadResponse"].FromString(data)
+    response = _RESPONSE.FromString(data)
     if len(response.results) != 1:
         raise ValueError(f"responses: want 1, got {len(response.results)}")
-    rows: dict[Labels, Row] = {}
-    for series in response.results[0].timeseries:
-        found = [(sample.timestamp, sample.value) for sample in series.samples]
-        found += [(histogram.timestamp, value_of(histogram)) for histogram in series.histograms]
-        histograms = {time: value for time, value in found if isinstance(value, Histogram)}
-        values = np.array([ABSENT if isinstance(value, Histogram) else value for _, value in found], np.float64)
-        _add(rows, _labels(series), np.array([time for time, _ in found], np.int64), values, histograms)
-    return grouped(rows)
+    # A QueryResult has the form of a WriteRequest.
+    keyed, _, _, problems, _ = decode_request(response.results[0], is_second=False, needs_names=False)
+    if problems:
+        raise ValueError(problems[0])
+    numbers = {key: number for number, key in enumerate(dict.fromkeys(keyed.keys))}
+    refs = np.fromiter(map(numbers.__getitem__, keyed.keys), np.int32, len(keyed.keys))
+    samples = Samples(refs, keyed.times, keyed.values, keyed.histograms)
+    return _grouped(decode_keys(list(numbers)), samples, np.arange(len(refs)))
 
 
 def read_stream(data: bytes, largest_frame: int, start: int, end: int) -> list[SeriesGroup]:
@@ -184,35 +189,27 @@ def read_stream(data: bytes, largest_frame: int, start: int, end: int) -> list[S
             number = numbers.setdefault(_labels(series), len(numbers))
             chunks += [(number, chunk.type, memoryview(chunk.data)) for chunk in series.chunks]
     samples = decode_chunks(chunks)
+    return _grouped(list(numbers), samples, np.flatnonzero((samples.times >= start) & (samples.times <= end)))
+
+
+def _grouped(series: list[Labels], samples: Samples, kept: NDArray[np.intp]) -> list[SeriesGroup]:
+    """Group the samples at ``kept``, whose refs index ``series``. Of those with one timestamp, the first wins."""
+    histograms = HistogramColumns.of(samples.histograms)
     values = samples.values.copy()
-    values[list(samples.histograms)] = ABSENT
-    kept = np.flatnonzero((samples.times >= start) & (samples.times <= end))
+    values[histograms.places] = ABSENT
     order = kept[np.argsort(samples.refs[kept], kind="stable")]
-    edges = np.searchsorted(samples.refs[order], np.arange(len(numbers) + 1))
+    edges = np.searchsorted(samples.refs[order], np.arange(len(series) + 1))
     rows: dict[Labels, Row] = {}
-    for labels, number in numbers.items():
-        mine = order[edges[number] : edges[number + 1]]
-        histograms: dict[int, Histogram] = {}
-        if samples.histograms:
-            places = [place for place in mine.tolist() if place in samples.histograms]
-            histograms = {int(samples.times[place]): samples.histograms[place] for place in places}
-        _add(rows, labels, samples.times[mine], values[mine], histograms)
+    for number, labels in enumerate(series):
+        own = order[edges[number] : edges[number + 1]]
+        times = samples.times[own]
+        if (times[1:] <= times[:-1]).any():
+            times, first = np.unique(times, return_index=True)
+            own = own[first]
+        found = histograms.among(own)
+        rows[labels] = Row(times, values[own], HistogramColumns(times[found.places], found.packed))
     return grouped(rows)
 
 
 def _labels(series: Any) -> Labels:
     return labels_of((label.name, label.value) for label in series.labels)
-
-
-def _add(
-    rows: dict[Labels, Row],
-    labels: Labels,
-    times: NDArray[np.int64],
-    values: NDArray[np.float64],
-    histograms: Mapping[int, Histogram],
-) -> None:
-    if len(times) > 1 and not (np.diff(times) > 0).all():
-        times, first = np.unique(times, return_index=True)
-        values = values[first]
-    row = Row(times, values, histograms)
-    rows[labels] = rows[labels].joined(row) if labels in rows else row

@@ -7,7 +7,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.model.samples import SeriesGroup, is_absent
-from sextant.metrics.tsdb.core.counter_resets import rechecked
+from sextant.metrics.tsdb.core.counter_resets import rechecked_columns
+from sextant.prometheus._columns.columns import (
+    HistogramColumns,
+)
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels
 
@@ -29,20 +32,24 @@ class Row:
         """Merge these samples with ``other`` samples of the same series. For equal timestamps, ``other`` loses."""
         times, first = np.unique(np.concatenate([self.times, other.times]), return_index=True)
         values = np.concatenate([self.values, other.values])[first]
-        own = set(self.times.tolist()) if other.histograms else set()
-        added = {time: histogram for time, histogram in other.histograms.items() if time not in own}
-        return Row(times, values, rechecked({**added, **self.histograms}))
+        if not (self.histograms or other.histograms):
+            return Row(times, values)
+        others = HistogramColumns.of(other.histograms)
+        added = others.rows(np.flatnonzero(~np.isin(others.places, self.times)).tolist())
+        return Row(
+            times, values, rechecked_columns(HistogramColumns.joined([HistogramColumns.of(self.histograms), added]))
+        )
 
 
 def row_of(group: SeriesGroup, place: int) -> Row:
     """Extract the series at index ``place`` of a group, omitting the timestamps at which it has no sample."""
-    own = group.histograms.get(place, {})
+    own = HistogramColumns.of(group.histograms.get(place, {}))
     is_present = ~is_absent(group.values[place])
-    is_present[list(own)] = True
+    is_present[own.places] = True
     return Row(
         group.times[is_present],
         group.values[place][is_present],
-        {int(group.times[at]): value for at, value in own.items()},
+        HistogramColumns(group.times[own.places], own.packed),
     )
 
 
@@ -56,7 +63,7 @@ def grouped(rows: Mapping[Labels, Row]) -> list[SeriesGroup]:
     for members in by_times.values():
         times = rows[members[0]].times
         histograms = {
-            place: {int(np.searchsorted(times, time)): value for time, value in rows[labels].histograms.items()}
+            place: HistogramColumns.of(rows[labels].histograms).among(times)
             for place, labels in enumerate(members)
             if rows[labels].histograms
         }

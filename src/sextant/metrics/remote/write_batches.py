@@ -1,40 +1,37 @@
 """Splits stored samples into *parts*: batches of bounded size from which remote-write requests are built."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from itertools import pairwise
 from typing import Any, Final
 
 import numpy as np
+from numpy.typing import NDArray
 
-from sextant.metrics.config.sections import WRITE_2, RemoteWrite
+from sextant.metrics.config.sections import RemoteWrite
+from sextant.metrics.model.keyed import KeyedSamples
+from sextant.metrics.model.storage import Sample
 from sextant.metrics.remote.compression import pack
-from sextant.metrics.remote.histograms import to_message
-from sextant.metrics.remote.write_request import (
-    LATEST_TIME,
-    Columns,
-    Template,
-    encode_labels,
-    encode_symbols,
-    template_v1,
-    template_v2,
-)
+from sextant.metrics.remote.write_request import encode_symbols
 from sextant.prometheus import relabel
+from sextant.prometheus._columns.columns import NO_EXEMPLARS, ExemplarColumns, HistogramColumns
+from sextant.prometheus._columns.keys import decode_key, encode_key
+from sextant.prometheus._columns.write_encoder import RequestEncoder
 from sextant.prometheus.model.batch import Batch, Exemplar, ExplicitTimes, Metadata
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import NAME, Labels, labels_of
-from sextant.prometheus.prompb import TYPES, V1, V2
-from sextant.wire.proto.codec import length_delimited
+from sextant.prometheus.prompb import TYPES
 
 STALE: Final = np.uint64(0x7FF0000000000002).view(np.float64)
 _SUFFIXES: Final = ("_bucket", "_sum", "_count", "_total", "_created", "_info", "_gsum", "_gcount")
+_GENERATION_SECONDS: Final = 600.0
+"""The relabeling of a received series is forgotten after one to two such periods without a sample."""
 
 
 @dataclass(frozen=True, slots=True)
 class UntemplatedSeries:
-    """A series that is encoded individually for remote write, instead of from a pre-encoded template.
-
-    That is needed if it has a histogram, exemplars or a very old timestamp.
-    """
+    """A sample for ``Part.singles``."""
 
     labels: Labels
     time: int
@@ -50,27 +47,29 @@ class Part:
 
     latest: int
     """The highest timestamp in the part."""
-    template: Template | None = None
-    columns: Columns | None = None
+    template: Any = None
+    columns: Any = None
     singles: Sequence[UntemplatedSeries] = ()
+    """The forms in which callers of earlier releases give samples. ``PartBuilder`` sets only ``samples``."""
     shard: int = 0
     shard_count: int = 1
     """The part's series are those whose hash, modulo this number, is ``shard``."""
+    samples: KeyedSamples | None = None
+    """Their keys are the labels to send."""
 
     def __len__(self) -> int:
-        return (0 if self.template is None else len(self.template)) + len(self.singles)
+        return len(self.samples.keys if self.samples else ()) + len(self.template or ()) + len(self.singles)
 
 
 @dataclass(slots=True)
 class _View:
-    """The series of a batch that remain after write relabeling, with their labels."""
+    """What is sent of a target's series."""
 
     series: Sequence[Labels]
-    sent: list[Labels | None]
-    special: frozenset[int]
-    """Indexes of the series that must be encoded individually, instead of from a pre-encoded template."""
-    templates: list[tuple[Template, Sequence[int], int]]
-    """Each template with the indexes of its series and their shard."""
+    sent: list[bytes]
+    """The encoded labels after write relabeling. They are empty for a dropped series."""
+    groups: list[tuple[int, NDArray[np.intp]]]
+    """The shard of each part, and the indexes of its series."""
     shard_count: int
 
 
@@ -92,29 +91,38 @@ class PartBuilder:
         self._settings = settings
         self._external = dict(external_labels)
         self._metadata = metadata
-        self._is_second = settings.protobuf_message == WRITE_2
         self._view: _View | None = None
         self._shard_count = shard_count
+        self._sent_keys: dict[bytes, bytes] = {}
+        self._older_sent_keys: dict[bytes, bytes] = {}
+        self._generation_end = 0.0
 
     def parts(self, batch: Batch) -> Iterator[Part]:
         """Split a scrape batch into parts of bounded size for remote-write requests."""
-        if batch.vanished:
-            ended = self._make_view(batch.vanished, None, frozenset(), has_starts=False)
-            yield from self._columns(ended, np.full(len(batch.vanished), STALE), batch.time, {}, {})
-        if not batch.series:
+        if count := len(batch.vanished):
+            ended = list(map(self._relabelled, batch.vanished))
+            markers = KeyedSamples(ended, np.full(count, batch.time), np.full(count, STALE))
+            yield from self._parts(markers, self._split(ended), batch.time)
+        if not (count := len(batch.series)):
             return
-        special = frozenset(batch.histograms)
-        if batch.times:
-            explicit = ExplicitTimes.of(batch.times)
-            special |= set(explicit.places[(explicit.times <= 0) | (explicit.times >= LATEST_TIME)].tolist())
         view = self._view
-        if view is None or view.series is not batch.series or view.special != special or self._has_resharded(view):
-            view = self._view = self._make_view(batch.series, view, special, has_starts=bool(batch.start_times))
-        yield from self._columns(view, batch.values, batch.time, batch.times, batch.start_times)
-        # a sample with an exemplar is sent twice: once more beside it, as 2.0 knows no exemplar without one
-        singles = special.union(batch.exemplars) if self._settings.send_exemplars else special
-        if singles:
-            yield from self._singles(view, batch, sorted(singles))
+        if view is None or view.series is not batch.series or view.shard_count != self._shard_count:
+            view = self._view = self._make_view(batch.series, view)
+        samples = KeyedSamples(
+            view.sent,
+            _column(batch.times, count, batch.time),
+            batch.values,
+            histograms=HistogramColumns.of(batch.histograms),
+            exemplars=ExemplarColumns.of(batch.exemplars),
+            start_times=_column(batch.start_times, count, 0) if batch.start_times else None,
+        )
+        yield from self._parts(samples, view.groups, batch.time)
+
+    def keyed_parts(self, samples: KeyedSamples, now: float) -> Iterator[Part]:
+        """Split received or recorded samples as ``parts`` does. ``now`` is the monotonic time."""
+        if self._settings.write_relabel_configs or self._external or samples.labels_of is not decode_key:
+            samples = replace(samples, keys=self._relabelled_keys(samples, now), labels_of=decode_key)
+        return self._parts(samples, self._split(samples.keys), None)
 
     def reshard(self, pending: int) -> None:
         """Double the number of shards if ``pending`` queued samples are more than two requests for each."""
@@ -122,145 +130,101 @@ class PartBuilder:
         if pending > 2 * self._shard_count * queue.max_samples_per_send:
             self._shard_count = min(2 * self._shard_count, queue.max_shards)
 
-    def _has_resharded(self, view: _View) -> bool:
-        return view.shard_count != self._shard_count
+    def _split(self, sent: Sequence[bytes]) -> list[tuple[int, NDArray[np.intp]]]:
+        """Group the samples of series that are not dropped by shard, at most ``max_samples_per_send`` at a time."""
+        queue = self._settings.queue_config
+        limit = queue.max_samples_per_send
+        while self._shard_count < queue.max_shards and len(sent) > self._shard_count * limit:
+            self._shard_count = min(2 * self._shard_count, queue.max_shards)
+        shards = np.fromiter(map(hash, sent), np.int64, len(sent)) % self._shard_count
+        order = shards.argsort(kind="stable")
+        if not all(sent):
+            order = order[np.fromiter(map(bool, sent), np.bool_, len(sent))[order]]
+        edges = [0, *np.bincount(shards[order]).cumsum().tolist()]
+        return [
+            (shard, order[first : min(first + limit, end)])
+            for shard, (start, end) in enumerate(pairwise(edges))
+            for first in range(start, end, limit)
+        ]
 
-    def _split(self, sent: Sequence[Labels | None], places: Iterable[int]) -> Iterator[tuple[int, list[int]]]:
-        """Group the series at ``places`` by shard, at most ``max_samples_per_send`` at a time."""
-        by_shard: dict[int, list[int]] = {}
-        for place in places:
-            by_shard.setdefault(hash(sent[place]) % self._shard_count, []).append(place)
-        limit = self._settings.queue_config.max_samples_per_send
-        for shard, members in by_shard.items():
-            for start in range(0, len(members), limit):
-                yield shard, members[start : start + limit]
+    def _parts(
+        self, samples: KeyedSamples, groups: list[tuple[int, NDArray[np.intp]]], scrape_time: int | None
+    ) -> Iterator[Part]:
+        exemplars = samples.exemplars if self._settings.send_exemplars else NO_EXEMPLARS
+        samples = replace(samples, exemplars=exemplars, metadata=self._metadata)
+        is_sent = np.ones(len(samples.keys), np.bool_)
+        is_sent[samples.histograms.places] = self._settings.send_native_histograms
+        for shard, places in groups:
+            own = samples.subset(places[is_sent[places]])
+            if own.keys:
+                latest = int(own.times.max()) if scrape_time is None else scrape_time
+                yield Part(latest, shard=shard, shard_count=self._shard_count, samples=own)
 
-    def _make_view(
-        self, series: Sequence[Labels], old: _View | None, special: frozenset[int], *, has_starts: bool
-    ) -> _View:
+    def _make_view(self, series: Sequence[Labels], old: _View | None) -> _View:
         known = {} if old is None else dict(zip(map(id, old.series), old.sent, strict=True))
         sent = [known[id(labels)] if id(labels) in known else self._relabelled(labels) for labels in series]
-        taken = [place for place, labels in enumerate(sent) if labels is not None and place not in special]
-        queue = self._settings.queue_config
-        while self._shard_count < queue.max_shards and len(sent) > self._shard_count * queue.max_samples_per_send:
-            self._shard_count = min(2 * self._shard_count, queue.max_shards)
-        templates: list[tuple[Template, Sequence[int], int]] = []
-        for shard, places in self._split(sent, taken):
-            found = [labels for place in places if (labels := sent[place]) is not None]
-            if self._is_second:
-                about = [self._about(labels) for labels in found]
-                template = template_v2(found, about, TYPES, has_start_times=has_starts)
-            else:
-                template = template_v1([encode_labels(labels) for labels in found])
-            templates.append((template, places, shard))
-        return _View(series, sent, special, templates, self._shard_count)
+        groups = self._split(sent)
+        return _View(series, sent, groups, self._shard_count)
 
-    def _relabelled(self, labels: Labels) -> Labels | None:
-        """Apply external labels and write relabeling. Return None if the series is dropped."""
+    def _relabelled_keys(self, samples: KeyedSamples, now: float) -> list[bytes]:
+        if now >= self._generation_end:
+            self._older_sent_keys, self._sent_keys = self._sent_keys, {}
+            self._generation_end = now + _GENERATION_SECONDS
+        known = self._sent_keys
+        for key in set(samples.keys).difference(known):
+            sent = self._older_sent_keys.pop(key, None)
+            known[key] = self._relabelled(samples.labels_of(key)) if sent is None else sent
+        return list(map(known.__getitem__, samples.keys))
+
+    def _relabelled(self, labels: Labels) -> bytes:
+        """Apply external labels and write relabeling, and encode the result. It is empty if the series is dropped."""
         rules = self._settings.write_relabel_configs
         if not rules and not self._external:
-            return labels
+            return encode_key(labels)
         values = {**self._external, **dict(labels)}
-        return labels_of(values) if relabel.apply(rules, values) else None
+        return encode_key(labels_of(values)) if relabel.apply(rules, values) else b""
 
-    def _about(self, labels: Labels) -> Metadata:
-        """Return the metadata of the family that a series belongs to."""
-        name = dict(labels).get(NAME, "")
-        found = self._metadata.get(name)
-        if found is None:
-            suffix = next((suffix for suffix in _SUFFIXES if name.endswith(suffix)), "")
-            found = self._metadata.get(name.removesuffix(suffix)) if suffix else None
-        return found or Metadata()
 
-    @staticmethod
-    def _columns(
-        view: _View, values: Any, time: int, times: Mapping[int, int], starts: Mapping[int, int]
-    ) -> Iterator[Part]:
-        all_times = np.full(len(values), time, np.int64)
-        all_starts = np.zeros(len(values), np.int64)
-        for target, given in ((all_times, times), (all_starts, starts)):
-            if given:
-                explicit = ExplicitTimes.of(given)
-                target[explicit.places] = explicit.times
-        for template, places, shard in view.templates:
-            columns = Columns(values[places], all_times[places], all_starts[places])
-            yield Part(time, template, columns, shard=shard, shard_count=view.shard_count)
+def _column(times: Mapping[int, int], count: int, default: int) -> NDArray[np.int64]:
+    column = np.full(count, default, np.int64)
+    if times:
+        explicit = ExplicitTimes.of(times)
+        column[explicit.places] = explicit.times
+    return column
 
-    def _singles(self, view: _View, batch: Batch, places: Sequence[int]) -> Iterator[Part]:
-        found: dict[int, UntemplatedSeries] = {}
-        for place in places:
-            labels = view.sent[place]
-            histogram = batch.histograms.get(place)
-            if labels is None or (histogram is not None and not self._settings.send_native_histograms):
-                continue
-            exemplars = batch.exemplars.get(place, ()) if self._settings.send_exemplars else ()
-            value = float(batch.values[place]) if histogram is None else histogram
-            time, start = batch.times.get(place, batch.time), batch.start_times.get(place, 0)
-            found[place] = UntemplatedSeries(labels, time, value, exemplars, start, self._about(labels))
-        for shard, members in self._split(view.sent, found):
-            singles = [found[place] for place in members]
-            yield Part(batch.time, singles=singles, shard=shard, shard_count=view.shard_count)
+
+def _describe(metadata: Mapping[str, Metadata], name: str) -> tuple[int, str, str]:
+    """Return the type number, help and unit of the family that the series ``name`` belongs to."""
+    found = metadata.get(name)
+    if found is None and name.endswith(_SUFFIXES):
+        found = metadata.get(name.rpartition("_")[0])
+    if found is None:
+        return 0, "", ""
+    return TYPES.index(found.type) if found.type in TYPES else 0, found.help, found.unit
 
 
 def request_body(parts: Sequence[Part], *, is_second: bool) -> bytes:
     """Encode samples as a Snappy-compressed remote-write request. ``is_second`` selects protocol 2.0 instead of 1.0."""
-    return pack(_second(parts) if is_second else _first(parts))
-
-
-def _first(parts: Sequence[Part]) -> bytes:
-    pieces = [
-        part.template.fill(part.columns) for part in parts if part.template is not None and part.columns is not None
-    ]
+    encoder = RequestEncoder(partial(_describe, {}), is_second=is_second)
     for part in parts:
-        for single in part.singles:
-            message = V1["TimeSeries"](labels=[{"name": name, "value": value} for name, value in single.labels])
-            _fill(
-                message, single, lambda labels: {"labels": [{"name": name, "value": value} for name, value in labels]}
-            )
-            pieces.append(length_delimited(b"\x0a", message.SerializeToString()))
-    return b"".join(pieces)
-
-
-def _second(parts: Sequence[Part]) -> bytes:
-    pieces: list[bytes] = []
-    symbols = [""]
+        samples = part.samples or _keyed(part.singles)
+        encoder.describe = partial(_describe, samples.metadata)
+        encoder.add(
+            list(samples.keys),
+            samples.times.astype("<i8").tobytes(),
+            samples.values.astype("<f8").tobytes(),
+            b"" if samples.start_times is None else samples.start_times.astype("<i8").tobytes(),
+            (samples.histograms.places.tolist(), samples.histograms.packed),
+            (samples.exemplars.places.tolist(), samples.exemplars.packed),
+        )
+    pieces, symbol_count = [encoder.finish()], len(encoder.symbols)
     for part in parts:
-        if part.template is not None and part.columns is not None:
-            pieces.append(part.template.fill(part.columns, len(symbols)))
-            symbols += part.template.symbols
-    numbers: dict[str, int] = {"": 0}
-
-    def refer(text: str) -> int:
-        if text not in numbers:
-            numbers[text] = len(symbols)
-            symbols.append(text)
-        return numbers[text]
-
-    def references(labels: Labels) -> list[int]:
-        return [refer(text) for pair in labels for text in pair]
-
-    for part in parts:
-        for single in part.singles:
-            message = V2["TimeSeries"](labels_refs=references(single.labels))
-            _fill(message, single, lambda labels: {"labels_refs": references(labels)})
-            about = single.metadata
-            message.metadata.type = TYPES.index(about.type) if about.type in TYPES else 0
-            message.metadata.help_ref, message.metadata.unit_ref = refer(about.help), refer(about.unit)
-            pieces.append(length_delimited(b"\x2a", message.SerializeToString()))
-    return encode_symbols(symbols) + b"".join(pieces)
+        if part.template is not None:
+            pieces += encode_symbols(part.template.symbols), part.template.fill(part.columns, symbol_count)
+            symbol_count += len(part.template.symbols)
+    return pack(b"".join(pieces))
 
 
-def _fill(message: Any, single: UntemplatedSeries, labelled: Callable[[Labels], dict[str, Any]]) -> None:
-    """Write a series' sample or histogram, and its exemplars, into a protobuf ``TimeSeries`` message.
-
-    ``labelled`` converts an exemplar's labels to the fields that the protocol version uses for them.
-    """
-    if isinstance(single.value, Histogram):
-        target = message.histograms.add()
-        to_message(single.value, single.time, target)
-    else:
-        target = message.samples.add(value=single.value, timestamp=single.time)
-    if single.start_time and hasattr(target, "start_timestamp"):
-        target.start_timestamp = single.start_time
-    for exemplar in single.exemplars:
-        message.exemplars.add(value=exemplar.value, timestamp=exemplar.time, **labelled(exemplar.labels))
+def _keyed(singles: Sequence[UntemplatedSeries]) -> KeyedSamples:
+    samples = [Sample(one.labels, one.time, one.value, one.start_time, tuple(one.exemplars)) for one in singles]
+    return replace(KeyedSamples.of(samples), metadata={dict(one.labels).get(NAME, ""): one.metadata for one in singles})

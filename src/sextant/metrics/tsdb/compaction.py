@@ -233,7 +233,8 @@ class Compactor:
                 self.problem = f"the head cannot be written to a block: {exc}"
                 raise
             self.problem = ""
-            exemplars, metadata = self._writer.exemplars.all(), dict(self._writer.metadata)
+            exemplars = await asyncio.to_thread(self._writer.exemplars.all)
+            metadata = dict(self._writer.metadata)
             await asyncio.to_thread(checkpoint.save, self._checkpoint_path, exemplars, metadata)
             self.older = tuple(sealed_head for sealed_head in self.older if sealed_head is not sealed)
             self._drop_wal(sealed)

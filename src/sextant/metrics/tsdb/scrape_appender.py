@@ -1,6 +1,7 @@
 """The scrape appender, which stores each scrape as one row of the target's column block in the head."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
+from dataclasses import replace
 from typing import Final
 
 import numpy as np
@@ -13,8 +14,9 @@ from sextant.metrics.tsdb.core.shapes import Refs
 from sextant.metrics.tsdb.head.column_block import ColumnBlock
 from sextant.metrics.tsdb.head.head import NEVER, Head
 from sextant.metrics.tsdb.writer import Writer
+from sextant.prometheus._columns.columns import NO_EXEMPLARS, NO_HISTOGRAMS, ExemplarColumns, HistogramColumns
+from sextant.prometheus._columns.keys import encode_key
 from sextant.prometheus.model.batch import Batch, ExplicitTimes, Metadata, indexes_in
-from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels
 
 _NO_TIMES: Final = ExplicitTimes.of({})
@@ -44,6 +46,9 @@ class ScrapeAppender:
         """The indexes of the last batch's samples that were refused. Its stale markers count after its series."""
         self._preregistered: tuple[Head, dict[int, int]] | None = None
         """References of pre-registered series, by the ``id`` of their labels."""
+        self._keys: dict[int, bytes] = {}
+        """The encoded labels of the series that have had exemplars, by their reference in the current head."""
+        self._new_exemplars = NO_EXEMPLARS
 
     def expect(self, series: Sequence[Labels]) -> None:
         """Create in advance the head series that the next scrape batch will contain."""
@@ -71,11 +76,21 @@ class ScrapeAppender:
             if explicit:
                 self._write_samples(batch, explicit.places, explicit.times, ())
             self._write_row(batch, self._assign_columns(explicit.places, len(stale_refs)), stale_refs)
-        for series_index, exemplars in batch.exemplars.items():
-            self._writer.add_exemplars(batch.series[series_index], exemplars)
+        self._new_exemplars = self._write_exemplars(batch) if batch.exemplars else NO_EXEMPLARS
         return new_series
 
+    def _write_exemplars(self, batch: Batch) -> ExemplarColumns:
+        """Append a batch's exemplars, and return those that are new."""
+        exemplars = ExemplarColumns.of(batch.exemplars)
+        refs = self._refs[exemplars.places].tolist()
+        for ref, place in zip(refs, exemplars.places.tolist(), strict=True):
+            if ref not in self._keys:
+                self._keys[ref] = encode_key(batch.series[place])
+        return self._writer.add_exemplar_columns([self._keys[ref] for ref in refs], exemplars).new_exemplars
+
     def accepted(self, batch: Batch) -> Batch:
+        if batch.exemplars:
+            batch = replace(batch, exemplars=self._new_exemplars)
         if not (refused := self._refused):
             return batch
         accepted_indexes = [series_index for series_index in range(len(batch.series)) if series_index not in refused]
@@ -100,7 +115,7 @@ class ScrapeAppender:
             and not (batch.vanished or batch.histograms)
             and len(batch.values) == len(column_block.refs)
         ):
-            row, histograms = np.ascontiguousarray(batch.values, np.float64), batch.histograms
+            row, histograms = np.ascontiguousarray(batch.values, np.float64), NO_HISTOGRAMS
         else:
             columns = self._row_indexes if self._columns is None else self._columns
             stale_columns = columns[:0]
@@ -110,11 +125,8 @@ class ScrapeAppender:
                 stale_columns = self._columns_of(column_block, stale_refs)
             row = np.full(len(column_block.refs), ABSENT)
             row[columns] = batch.values[self._row_indexes]
-            histograms = {
-                int(columns[row_index]): histogram
-                for row_index, histogram in _select_histograms(batch.histograms, self._row_indexes).items()
-            }
-            row[list(histograms)] = ABSENT
+            histograms = HistogramColumns.of(batch.histograms).among(self._row_indexes).moved(columns)
+            row[histograms.places] = ABSENT
             row[stale_columns] = STALE
         self._writer.add_row(column_block, batch.time, row, histograms)
         self._last_time = batch.time
@@ -132,7 +144,7 @@ class ScrapeAppender:
             times = np.concatenate((times, np.full(len(vanished), batch.time)))
             values = np.concatenate((values, np.full(len(vanished), STALE)))
         for sample_index, refusal in self._writer.add_samples(
-            refs, times, values, _select_histograms(batch.histograms, series_indexes)
+            refs, times, values, HistogramColumns.of(batch.histograms).among(series_indexes)
         ).items():
             self._writer.refused_in_scrapes[refusal] += sample_index < len(series_indexes)
             self._refused.add(
@@ -177,6 +189,7 @@ class ScrapeAppender:
                 new_series = len(set(series).difference(self._series)) if self._series else len(series)
                 refs = self._resolve(series)
             self._column_block = None
+            self._keys = {}
         else:
             refs = self._resolve(series)
             new_series = len(refs) - int(np.isin(refs, self._refs, assume_unique=True).sum())
@@ -225,14 +238,3 @@ def _has_mostly_ended(column_block: ColumnBlock, refs: Refs, stale_count: int) -
     """Whether a new column block for the series ``refs`` and some stale markers would be less than half as wide."""
     new_count = int(np.isin(refs, column_block.refs, assume_unique=True, invert=True).sum())
     return len(column_block.refs) + new_count > 2 * (len(refs) + stale_count) + 64
-
-
-def _select_histograms(histograms: Mapping[int, Histogram], series_indexes: NDArray[np.intp]) -> dict[int, Histogram]:
-    """Return the histograms of the series at ``series_indexes``, by their index in that array."""
-    if not histograms:
-        return {}
-    return {
-        new_index: histograms[series_index]
-        for new_index, series_index in enumerate(series_indexes.tolist())
-        if series_index in histograms
-    }

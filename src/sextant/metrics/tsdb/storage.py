@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from secrets import token_hex
@@ -11,7 +12,7 @@ from typing import Final
 from sextant.foundation.component import Host, Status
 from sextant.foundation.files import LockFile, make_dir
 from sextant.foundation.memory import trim_heap
-from sextant.metrics.model.keyed import KeyedSamples
+from sextant.metrics.model.keyed import AppendOutcome, KeyedSamples
 from sextant.metrics.model.storage import Refusal, Sample
 from sextant.metrics.tsdb.appender import append
 from sextant.metrics.tsdb.compaction import Compactor
@@ -160,7 +161,8 @@ class Storage(Querier):
             self._has_imported = True
 
     def _restore(self, exemplars: Sequence[tuple[Labels, Exemplar]], metadata: Mapping[str, Metadata]) -> None:
-        self.exemplars.add(sorted(exemplars, key=lambda entry: entry[1].time))
+        distinct = dict.fromkeys(exemplars)  # the checkpoint also has the first exemplars of the next WAL file
+        self.exemplars.add(sorted(distinct, key=lambda entry: entry[1].time))
         for metric, metric_metadata in metadata.items():
             self._writer.metadata.setdefault(metric, metric_metadata)
 
@@ -231,9 +233,15 @@ class Storage(Querier):
         return append(self._writer, samples)
 
     def append_keyed(self, samples: KeyedSamples) -> list[tuple[Sample, Refusal]]:
+        return self.append_batch(samples).refused(samples)
+
+    def append_batch(self, samples: KeyedSamples) -> AppendOutcome:
         refs = self._writer.register_keys(samples.keys, samples.labels_of, keeps_objects=samples.holds_labels)
-        refusals = self._writer.add_samples(refs, samples.times, samples.values, {})
-        return [(samples.sample(index), reason) for index, reason in refusals.items()]
+        refusals = self._writer.add_samples(refs, samples.times, samples.values, samples.histograms)
+        if not samples.exemplars:
+            return AppendOutcome(refusals, samples.exemplars)
+        keys = samples.encoded_labels(samples.exemplars.places.tolist())
+        return replace(self._writer.add_exemplar_columns(keys, samples.exemplars), refusals=refusals)
 
     def set_metadata(self, metric: str, metadata: Metadata) -> None:
         self._writer.set_metadata(metric, metadata)

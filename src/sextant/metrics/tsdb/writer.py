@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from sextant.metrics.model.keyed import AppendOutcome
 from sextant.metrics.model.samples import ABSENT
 from sextant.metrics.model.storage import Refusal
 from sextant.metrics.tsdb.core.errors import LimitError
@@ -22,6 +23,11 @@ from sextant.metrics.tsdb.head.index import UNKNOWN, NewSeries
 from sextant.metrics.tsdb.head.last_timestamps import LastSampleLookup
 from sextant.metrics.tsdb.wal import records
 from sextant.metrics.tsdb.wal.log import WalWriter
+from sextant.prometheus._columns.columns import (
+    ExemplarColumns,
+    HistogramColumns,
+)
+from sextant.prometheus._columns.keys import decode_key, decode_keys, encode_key
 from sextant.prometheus.model.batch import Exemplar, Metadata
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels
@@ -122,10 +128,12 @@ class Writer:
         refs: Refs = np.fromiter(map(refs_by_key.get, keys, repeat(UNKNOWN)), np.int32, len(keys))
         missing = np.flatnonzero(refs == UNKNOWN).tolist()
         if missing:
-            new_keys = dict.fromkeys(keys[index] for index in missing)
-            new_refs = self.register([labels_of(key) for key in new_keys], keeps_objects=keeps_objects)
+            missing_keys = [keys[index] for index in missing]
+            new_keys = list(dict.fromkeys(missing_keys))
+            series = decode_keys(new_keys) if labels_of is decode_key else list(map(labels_of, new_keys))
+            new_refs = self.register(series, keeps_objects=keeps_objects)
             refs_by_key.update(zip(new_keys, new_refs.tolist(), strict=True))
-            refs[missing] = [refs_by_key[keys[index]] for index in missing]
+            refs[missing] = new_refs if len(new_keys) == len(missing) else [refs_by_key[key] for key in missing_keys]
         return refs
 
     def move(self, before: Head, refs: Refs, series: Sequence[Labels]) -> Refs:
@@ -189,7 +197,9 @@ class Writer:
         """
         if not len(refs):
             return {}
-        samples = _Samples(refs, np.asarray(times, np.int64), np.asarray(values, np.float64))
+        histograms = HistogramColumns.of(histograms)
+        samples = _Samples(refs, np.asarray(times, np.int64), np.array(values, np.float64))
+        samples.values[histograms.places] = ABSENT
         min_valid_time = self._min_valid_time()
         last_times, last_values = self._predecessors(samples, max(int(samples.times.min()), min_valid_time))
         is_accepted = (samples.times > last_times) & (samples.times >= min_valid_time)
@@ -197,7 +207,7 @@ class Writer:
         late: list[int] = []
         if not is_accepted.all():
             is_repeated = (samples.times == last_times) & (samples.values.view(np.int64) == last_values.view(np.int64))
-            is_repeated[list(histograms)] = False
+            is_repeated[histograms.places] = False
             irregular_refs = refs[~(is_accepted | is_repeated)]
             if len(irregular_refs):
                 indexes = np.flatnonzero(np.isin(refs, irregular_refs))
@@ -224,7 +234,7 @@ class Writer:
     def _check_each(
         self,
         samples: _Samples,
-        histograms: Mapping[int, Histogram],
+        histograms: HistogramColumns,
         indexes: NDArray[np.intp],
         last_times: Times,
         last_values: Values,
@@ -248,7 +258,7 @@ class Writer:
                 newest[ref] = time, value
                 in_order.append(index)
             elif time == last_time:
-                if not self._is_repeated(ref, value, last_value, histograms.get(index)):
+                if not self._is_repeated(ref, value, last_value, histograms.packed_at(index)):
                     refusals[index] = Refusal.DUPLICATE
             elif (reason := self._late_refusal(time)) is not None:
                 refusals[index] = reason
@@ -276,18 +286,13 @@ class Writer:
         return times, values
 
     def _append_accepted(
-        self, samples: _Samples, histograms: Mapping[int, Histogram], accepted: NDArray[np.intp], late: Sequence[int]
+        self, samples: _Samples, histograms: HistogramColumns, accepted: NDArray[np.intp], late: Sequence[int]
     ) -> None:
         """Append the samples at the ascending indexes ``accepted``. Those at ``late`` are out of order."""
         refs, times, values = samples.refs[accepted], samples.times[accepted], samples.values[accepted]
-        accepted_histograms = (
-            {new: histograms[old] for new, old in enumerate(accepted.tolist()) if old in histograms}
-            if histograms
-            else {}
-        )
-        self.head.last_histograms.forget(np.delete(refs, list(accepted_histograms)) if accepted_histograms else refs)
+        accepted_histograms = histograms if len(accepted) == len(samples.refs) else histograms.among(accepted)
+        self.head.last_histograms.forget(np.delete(refs, accepted_histograms.places) if accepted_histograms else refs)
         if accepted_histograms:
-            values[list(accepted_histograms)] = ABSENT
             accepted_histograms = self.head.last_histograms.with_hints(
                 refs, accepted_histograms, set(np.searchsorted(accepted, late).tolist())
             )
@@ -295,7 +300,7 @@ class Writer:
         self.head.add_loose(refs, times, values, accepted_histograms)
         self._record_appended(len(accepted), int(times.max()))
 
-    def _is_repeated(self, ref: int, value: float, last_value: float, histogram: Histogram | None) -> bool:
+    def _is_repeated(self, ref: int, value: float, last_value: float, histogram: bytes | None) -> bool:
         if histogram is None:
             return value == last_value or (value != value and last_value != last_value)  # noqa: PLR0124 - NaN
         return self.head.last_histograms.is_last(ref, histogram)
@@ -329,10 +334,19 @@ class Writer:
             self.head.delete(deleted_refs, start, last)
 
     def add_exemplars(self, series: Labels, exemplars: Sequence[Exemplar]) -> None:
-        new = self.exemplars.new_ones(series, exemplars)
+        self.add_exemplar_columns([encode_key(series)] * len(exemplars), ExemplarColumns.of({0: exemplars}))
+
+    def add_exemplar_columns(self, keys: list[bytes], exemplars: ExemplarColumns) -> AppendOutcome:
+        """Append those exemplars that are new. ``keys`` has the encoded labels of each one's series."""
+        if not (exemplars and self.exemplars.is_enabled):
+            return AppendOutcome({}, exemplars)
+        rows, late_rows, invalid = self.exemplars.sift(keys, exemplars.packed, self.options.out_of_order_window)
+        new_keys, new = [keys[row] for row in rows], [exemplars.packed[row] for row in rows]
         if new:
-            self._write(records.exemplars_record(new))
-            self.exemplars.add(new)
+            self._write(records.packed_exemplars_record(new_keys, new))
+            self.exemplars.add_packed(new_keys, new)
+        places = exemplars.places
+        return AppendOutcome({}, ExemplarColumns.in_order(places[rows], new), places[late_rows].tolist(), invalid)
 
     def set_metadata(self, metric: str, metadata: Metadata) -> None:
         if self.metadata.get(metric) == metadata or (

@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
+from itertools import chain
 from typing import Final, Self, TypeVar
 
 import numpy as np
@@ -77,22 +78,40 @@ class _Columns(Mapping[int, _T]):
     def in_order(cls, places: Sequence[int] | NDArray[np.integer], packed: list[bytes]) -> Self:
         """Make columns from values in any order, leaving out those whose place is negative."""
         indexes = np.asarray(places, np.int64)
-        if not packed or (indexes[0] >= 0 and (indexes[1:] >= indexes[:-1]).all()):
-            return cls(indexes, packed)
-        order = indexes.argsort(kind="stable")[np.count_nonzero(indexes < 0) :]
-        return cls(indexes[order], [packed[row] for row in order.tolist()])
+        columns = cls._sorted(indexes, packed)
+        dropped = np.count_nonzero(indexes < 0)
+        return cls(columns.places[dropped:], columns.packed[dropped:]) if dropped else columns
+
+    @classmethod
+    def _sorted(cls, places: NDArray[np.int64], packed: list[bytes]) -> Self:
+        if not np.count_nonzero(places[1:] < places[:-1]):
+            return cls(places, packed)
+        order = places.argsort(kind="stable")
+        return cls(places[order], [packed[row] for row in order.tolist()])
 
     def moved(self, new_places: NDArray[np.integer]) -> Self:
         """Move the values of each sample ``i`` to ``new_places[i]``, or drop them if that is negative."""
         return self.in_order(new_places[self.places], self.packed) if self.packed else self
 
     def among(self, taken: NDArray[np.integer]) -> Self:
-        """Return the values of the samples at the ascending indexes ``taken``, by their index in ``taken``."""
+        """Return the values of the samples at the indexes ``taken``, by their index in ``taken``."""
         if not self.packed:
             return self
-        found = taken.searchsorted(self.places)
-        is_taken = np.append(taken, -1)[found] == self.places
-        return self.in_order(np.where(is_taken, found, -1), self.packed)
+        firsts = self.places.searchsorted(taken)
+        counts = self.places.searchsorted(taken, side="right") - firsts
+        places = np.arange(len(taken)).repeat(counts)
+        rows = np.arange(len(places)) + (firsts + counts - counts.cumsum()).repeat(counts)
+        return type(self)(places, [self.packed[row] for row in rows.tolist()])
+
+    def rows(self, rows: list[int]) -> Self:
+        """Return the values at these indexes of the columns."""
+        return self._sorted(self.places[rows], [self.packed[row] for row in rows])
+
+    @classmethod
+    def joined(cls, parts: Sequence[Self]) -> Self:
+        """Merge the values of one or more columns whose places refer to the same samples."""
+        packed = list(chain.from_iterable(part.packed for part in parts))
+        return cls._sorted(np.concatenate([part.places for part in parts]), packed)
 
     @cached_property
     def _last_rows(self) -> dict[int, int]:
@@ -120,7 +139,7 @@ class HistogramColumns(_Columns[Histogram]):
             return NO_HISTOGRAMS
         if isinstance(histograms, HistogramColumns):
             return histograms
-        return cls.in_order(list(histograms), list(map(pack_histogram, histograms.values())))
+        return cls._sorted(np.array(list(histograms), np.int64), list(map(pack_histogram, histograms.values())))
 
     def packed_at(self, place: int) -> bytes | None:
         row = self._last_rows.get(place)

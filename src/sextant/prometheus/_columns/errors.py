@@ -1,4 +1,4 @@
-"""The errors of building native histograms."""
+"""The errors of decoding into columns."""
 
 
 class HistogramError(ValueError):
@@ -7,3 +7,7 @@ class HistogramError(ValueError):
 
 class BucketLimitError(HistogramError):
     """A native histogram has too many buckets even at the lowest resolution."""
+
+
+class ExpansionError(ValueError):
+    """A request repeats long labels or symbols so often that it would take too much memory."""

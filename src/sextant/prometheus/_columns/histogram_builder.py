@@ -13,7 +13,8 @@ from librt.vecs import append, vec
 from mypy_extensions import i64
 
 from sextant.prometheus._columns.errors import BucketLimitError, HistogramError
-from sextant.wire._protobuf.reader import MAX_I64, next_field, read_i64, unsigned_float, unzigzag
+from sextant.prometheus._columns.write_fields import SPAN_LENGTH, SPAN_OFFSET
+from sextant.wire._protobuf.reader import MAX_I64, checked_field, read_i64, unsigned_float, unzigzag
 
 _CUSTOM_BUCKETS: Final = -53
 _COARSEST: Final = -4
@@ -23,8 +24,6 @@ _MAX_INDEX: Final = 0x7FFF_FFFF
 _LOW_32_BITS: Final = 0xFFFF_FFFF
 _LARGEST_EXACT: Final = 9007199254740992.0
 """2**53, up to which floats hold every integer."""
-_SPAN_OFFSET: Final = 0x08
-_SPAN_LENGTH: Final = 0x10
 _NEGATIVE_BUCKET: Final = "histogram has a bucket whose observation count is negative"
 
 
@@ -66,10 +65,10 @@ class Buckets:
         offset: i64 = 0
         length: i64 = 0
         while at < end:
-            tag, start, at = next_field(data, at, end)
-            if tag == _SPAN_OFFSET:
+            tag, start, at = checked_field(data, at, end)
+            if tag == SPAN_OFFSET:
                 offset, at = read_i64(data, start, at)
-            elif tag == _SPAN_LENGTH:
+            elif tag == SPAN_LENGTH:
                 length, at = read_i64(data, start, at)
         self.add_span(unzigzag(offset & _LOW_32_BITS), length & _LOW_32_BITS)
 

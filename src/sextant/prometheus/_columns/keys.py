@@ -49,3 +49,22 @@ def decode_key(key: bytes) -> tuple[Any, ...]:
         name_start, name_end, value_start, at = next_label(key, at)
         pairs.append((key[name_start:name_end].decode(), key[value_start:at].decode()))
     return tuple(pairs)
+
+
+def decode_keys(keys: list[bytes]) -> list[Any]:
+    """Return the ``Labels`` of many keys. They share equal pairs, each of which is decoded once."""
+    known: dict[bytes, object] = {}
+    label_sets: list[Any] = []
+    for key in keys:
+        pairs: list[object] = []
+        at: i64 = 0
+        while at < len(key):
+            end = read_delimited(key, at + 1, len(key))[1]
+            label = key[at:end]
+            pair = known.get(label)
+            if pair is None:
+                pair = known[label] = decode_key(label)[0]
+            pairs.append(pair)
+            at = end
+        label_sets.append(tuple(pairs))
+    return label_sets

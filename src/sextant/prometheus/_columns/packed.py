@@ -31,7 +31,7 @@ EXEMPLAR_UNTIMED_AT: Final = 8
 EXEMPLAR_VALUE_AT: Final = 9
 EXEMPLAR_LABELS_AT: Final = 17
 
-_STALE_BITS: Final = 0x7FF0_0000_0000_0002
+_STALE_BITS: Final[i64] = 0x7FF0_0000_0000_0002
 
 
 def bucket_offsets(histogram: bytes) -> tuple[i64, i64, i64]:
@@ -66,3 +66,7 @@ def with_scrape_time(exemplars: list[bytes], time: i64) -> list[bytes]:
     out.append(1)
     prefix = out.getvalue()
     return [exemplar if read_i64_le(exemplar, 0) else prefix + exemplar[EXEMPLAR_VALUE_AT:] for exemplar in exemplars]
+
+
+def exemplar_time(exemplar: bytes) -> i64:
+    return read_i64_le(exemplar, 0)

@@ -165,6 +165,16 @@ def next_field(data: bytes, at: i64, end: i64) -> tuple[i64, i64, i64]:
     return tag, at, skip(data, tag, at, end)
 
 
+def checked_field(data: bytes, at: i64, end: i64) -> tuple[i64, i64, i64]:
+    """Read as ``next_field`` does, but refuse an impossible field number, an overlong varint, and a group."""
+    tag, start, at = next_field(data, at, end)
+    if tag < 8 or tag > 0xFFFF_FFFF or (tag & 7 == VARINT and at - start > 10):
+        raise DecodeError(_CORRUPT)
+    if tag & 7 == _GROUP_START:
+        raise DecodeError("Error parsing message: proto3 has no groups")
+    return tag, start, at
+
+
 def find_message(data: bytes, wanted: i64, at: i64, end: i64) -> tuple[bytes, i64, i64]:
     """Return the bytes that hold a singular message field, and its start and end in them. A missing one is empty.
 

@@ -4,11 +4,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from sextant.compat.sample_objects import read_v1, read_v2
 from sextant.foundation.clock import SystemClock
 from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.remote.compression import pack
-from sextant.metrics.remote.write_handler import WriteReceiver, read_v1, read_v2
+from sextant.metrics.remote.write_handler import WriteReceiver
 from sextant.prometheus.model.batch import Exemplar
 from sextant.prometheus.model.labels import labels_of
 from sextant.prometheus.prompb import V1, V2

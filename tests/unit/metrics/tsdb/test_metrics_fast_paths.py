@@ -6,12 +6,12 @@ import struct
 import numpy as np
 import pytest
 
+from sextant.compat.sample_objects import read_v1
 from sextant.foundation.clock import SystemClock
 from sextant.metrics.model.samples import STALE, is_absent
 from sextant.metrics.model.storage import Sample
 from sextant.metrics.remote.compression import pack
-from sextant.metrics.remote.write_columns import ColumnarRequest
-from sextant.metrics.remote.write_handler import WriteReceiver, read_v1
+from sextant.metrics.remote.write_handler import WriteReceiver
 from sextant.metrics.tsdb import Options
 from sextant.metrics.tsdb.head import sample_buffer
 from sextant.prometheus.model.batch import Batch
@@ -71,21 +71,21 @@ async def post(receiver: WriteReceiver, body: bytes):
 
 
 @pytest.mark.parametrize("window", [0, 60_000])
-async def test_remote_write_stores_the_same_by_both_decoders(open_storage, tmp_path, monkeypatch, window) -> None:
+async def test_remote_write_stores_the_same_from_columns_and_from_objects(
+    open_storage, tmp_path, monkeypatch, window
+) -> None:
     monkeypatch.setattr(sample_buffer, "FULL_RUN", 64)
     chance, options = random.Random(window), Options(retention_time=0, out_of_order_window=window)
     async with open_storage(options) as fast, open_storage(options, directory=tmp_path / "general") as general:
-        receivers, plain = [WriteReceiver(storage, SystemClock()) for storage in (fast, general)], 0
+        receivers = [WriteReceiver(storage, SystemClock()) for storage in (fast, general)]
         for step in range(120):
             entries = [random_entry(chance, NOW + step * 10) for _ in range(chance.randrange(14))]
             body = V1["WriteRequest"](timeseries=entries, metadata=[{"metric_family_name": "x"}]).SerializeToString()
-            plain += len(ColumnarRequest(body, 2 * NOW).plain().keys)
             replies = await post(receivers[0], body), receivers[1].store(read_v1(body), tells_counts=False)
             assert sorted(replies[0].body.splitlines()) == sorted(replies[1].body.splitlines())
             if step == 60:
                 await fast.write_blocks()
                 await general.write_blocks()
-        assert plain > 500
         assert stored(fast) == stored(general)
         assert fast.exemplars.all() == general.exemplars.all() != []
         assert fast.metadata().keys() == {"x"}

@@ -10,9 +10,13 @@ from numpy.typing import NDArray
 
 from sextant.metrics.model.arrays import run_starts, sorted_unique
 from sextant.metrics.model.samples import ABSENT, SeriesGroup, is_absent
-from sextant.metrics.tsdb.core.counter_resets import rechecked
+from sextant.metrics.tsdb._packed import hints
+from sextant.metrics.tsdb.core.counter_resets import rechecked_columns
 from sextant.metrics.tsdb.core.series_set import Histograms, Piece, Source, Times, Values
 from sextant.metrics.tsdb.core.shapes import Refs, fingerprints, mix
+from sextant.prometheus._columns.columns import (
+    HistogramColumns,
+)
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels, Matcher
 
@@ -223,23 +227,24 @@ def _read_group(parts: Sequence[_Part], series_ids: NDArray[np.intp]) -> MergedG
         return _without_empty(_merge_overlapping(parts[::-1], series_ids))
     part_samples = [part.read(series_ids) for part in sorted_parts]
     values = np.concatenate([part_values for part_values, _ in part_samples], axis=1)
-    histograms: dict[int, dict[int, Histogram]] = {}
+    fragments: dict[int, list[HistogramColumns]] = {}
     time_offset = 0
     for part, (_, part_histograms) in zip(sorted_parts, part_samples, strict=True):
         for row, by_time in part_histograms.items():
-            _extend_histograms(
-                histograms.setdefault(row, {}),
-                {time_offset + time_index: value for time_index, value in by_time.items()},
-            )
+            _extend_histograms(fragments.setdefault(row, []), HistogramColumns.of(by_time), time_offset)
         time_offset += len(part.piece.times)
+    histograms = {row: HistogramColumns.joined(own) for row, own in fragments.items() if own}
     return _without_empty(MergedGroup(series_ids, times, values, histograms))
 
 
-def _extend_histograms(histograms: dict[int, Histogram], later: dict[int, Histogram]) -> None:
-    """Append later histograms to a series, rechecking the reset hint at the boundary."""
-    boundary = (next(reversed(histograms)), min(later)) if histograms and later else ()
-    histograms.update(sorted(later.items()))
-    histograms.update(rechecked({time_index: histograms[time_index] for time_index in boundary}))
+def _extend_histograms(fragments: list[HistogramColumns], later: HistogramColumns, time_offset: int) -> None:
+    """Append later histograms to those of a series, rechecking the reset hint at the boundary."""
+    if not later:
+        return
+    packed = later.packed.copy()
+    if fragments:
+        _, packed[0] = hints.rechecked([fragments[-1].packed[-1], packed[0]])
+    fragments.append(HistogramColumns(later.places + time_offset, packed))
 
 
 def _merge_overlapping(parts: Sequence[_Part], series_ids: NDArray[np.intp]) -> MergedGroup:
@@ -249,7 +254,7 @@ def _merge_overlapping(parts: Sequence[_Part], series_ids: NDArray[np.intp]) -> 
     """
     times = np.unique(np.concatenate([part.piece.times for part in parts]))
     values = np.full((len(series_ids), len(times)), ABSENT)
-    histograms: dict[int, dict[int, Histogram]] = {}
+    histograms: dict[int, dict[int, bytes]] = {}
     for part in parts:
         part_values, part_histograms = part.read(series_ids)
         time_indexes = np.searchsorted(times, part.piece.times)
@@ -259,12 +264,12 @@ def _merge_overlapping(parts: Sequence[_Part], series_ids: NDArray[np.intp]) -> 
                 by_time.pop(time_index, None)
         values[:, time_indexes] = np.where(is_present, part_values, values[:, time_indexes])
         for row, by_part_time in part_histograms.items():
-            for time_index, histogram in by_part_time.items():
-                histograms.setdefault(row, {})[int(time_indexes[time_index])] = histogram
-                values[row, time_indexes[time_index]] = ABSENT
-    return MergedGroup(
-        series_ids, times, values, {row: rechecked(series_histograms) for row, series_histograms in histograms.items()}
-    )
+            columns = HistogramColumns.of(by_part_time)
+            places = time_indexes[columns.places]
+            histograms.setdefault(row, {}).update(zip(places.tolist(), columns.packed, strict=True))
+            values[row, places] = ABSENT
+    merged = {row: HistogramColumns.in_order(list(own), list(own.values())) for row, own in histograms.items()}
+    return MergedGroup(series_ids, times, values, {row: rechecked_columns(own) for row, own in merged.items()})
 
 
 def _without_empty(group: MergedGroup) -> MergedGroup:

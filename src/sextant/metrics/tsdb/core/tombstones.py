@@ -7,9 +7,12 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.model.samples import ABSENT
-from sextant.metrics.tsdb.core.counter_resets import rechecked
+from sextant.metrics.tsdb.core.counter_resets import rechecked_columns
 from sextant.metrics.tsdb.core.series_set import Histograms, Piece, Times, Values
 from sextant.metrics.tsdb.core.shapes import Refs
+from sextant.prometheus._columns.columns import (
+    HistogramColumns,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,20 +44,16 @@ class MaskedPiece:
     def read(self, member_indexes: NDArray[np.intp]) -> tuple[Values, Histograms]:
         values, histograms = self.piece.read(member_indexes)
         values = np.array(values)
-        remaining = {row: dict(by_time) for row, by_time in histograms.items()}
+        remaining = {row: HistogramColumns.of(by_time) for row, by_time in histograms.items()}
         for deletion in self.deletions:
             first = int(np.searchsorted(self.times, deletion.start))
             last = int(np.searchsorted(self.times, deletion.end, side="right"))
             deleted_rows = np.flatnonzero(np.isin(self.refs[member_indexes], deletion.refs))
             values[deleted_rows, first:last] = ABSENT
             for row in set(deleted_rows.tolist()) & remaining.keys():
-                remaining[row] = rechecked(
-                    {
-                        time_index: value
-                        for time_index, value in remaining[row].items()
-                        if not first <= time_index < last
-                    }
-                )
+                places = remaining[row].places
+                kept = np.flatnonzero((places < first) | (places >= last))
+                remaining[row] = rechecked_columns(remaining[row].rows(kept.tolist()))
         return values, {row: by_time for row, by_time in remaining.items() if by_time}
 
 

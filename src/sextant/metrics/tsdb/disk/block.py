@@ -16,6 +16,7 @@ from numpy.typing import NDArray
 from sextant.foundation.files import write_atomic
 from sextant.metrics.model.arrays import ranges, run_starts
 from sextant.metrics.model.samples import ABSENT
+from sextant.metrics.tsdb._packed.tables import packed_rows
 from sextant.metrics.tsdb.core.errors import Corruption, CorruptionError
 from sextant.metrics.tsdb.core.postings import MatcherCache, ShapeView, label_names, label_values, metric_name, select
 from sextant.metrics.tsdb.core.series_set import (
@@ -38,7 +39,9 @@ from sextant.metrics.tsdb.disk.meta import read_meta
 from sextant.metrics.tsdb.disk.sections import Sections, check_head, map_file
 from sextant.metrics.tsdb.disk.segment_reader import BlockSegmentReader, DecodedColumns
 from sextant.metrics.tsdb.wal.records import pack_numbers, unpack_numbers
-from sextant.prometheus.model.histogram import Histogram
+from sextant.prometheus._columns.columns import (
+    HistogramColumns,
+)
 from sextant.prometheus.model.labels import NAME, Labels, Matcher
 
 TOMBSTONES: Final = "tombstones"
@@ -366,15 +369,16 @@ class Block:
 
     def _read_histograms(
         self, columns: NDArray[np.intp], first: int, last: int
-    ) -> Iterator[tuple[int, dict[int, Histogram]]]:
+    ) -> Iterator[tuple[int, HistogramColumns]]:
         for row, (offset, size) in self._histogram_pages(columns).items():
             page = self._page(offset, size)
-            decoded = pages.decode_histograms(page) if page is not None else {}
-            in_window = {
-                time_index - first: value for time_index, value in decoded.items() if first <= time_index < last
-            }
+            in_window = []
+            for time_indexes, table in pages.decode_histogram_tables(page) if page is not None else ():
+                rows = slice(*time_indexes.searchsorted((first, last)))
+                if rows.start < rows.stop:
+                    in_window.append(HistogramColumns(time_indexes[rows] - first, packed_rows(table.take(rows))))
             if in_window:
-                yield row, in_window
+                yield row, HistogramColumns.joined(in_window)
 
     def _page(self, offset: int, size: int) -> memoryview | None:
         """Read a page of the samples file and verify its checksum.

@@ -6,7 +6,6 @@ A page holds the samples of several series with the same timestamps, one series 
 import struct
 from collections.abc import Mapping
 from enum import IntEnum
-from itertools import groupby
 from typing import Any, Final
 
 import msgspec
@@ -16,8 +15,12 @@ from numpy.typing import NDArray
 from sextant.foundation.native import missing_instructions
 from sextant.metrics.model.histogram_table import FIRST_BUCKET, BucketSchema, HistogramTable
 from sextant.metrics.model.samples import ABSENT, ABSENT_BITS, STALE, STALE_BITS
+from sextant.metrics.tsdb._packed.tables import consecutive_tables
 from sextant.metrics.tsdb.core.series_set import Times, Values
 from sextant.metrics.tsdb.disk import portable_pco
+from sextant.prometheus._columns.columns import (
+    HistogramColumns,
+)
 from sextant.prometheus.model.histogram import Histogram
 
 _RUNS_PCODEC: Final = not missing_instructions()
@@ -169,11 +172,13 @@ def encode_histograms(histograms: Mapping[int, Histogram], level: int) -> bytes:
     on.
     """
     runs = []
-    for schema, members in groupby(sorted(histograms.items()), key=lambda item: BucketSchema.of(item[1])):
-        time_indexes, run = zip(*members, strict=True)
-        table = HistogramTable.of(run)
-        positions, values = pack(np.array(time_indexes, np.uint32), level), encode_values(table.numbers.T, level)
-        runs.append((tuple(schema), table.positive, table.negative, len(run), positions, table.hints.tobytes(), values))
+    columns = HistogramColumns.of(histograms)
+    end = 0
+    for table in consecutive_tables(columns.packed):
+        start, end = end, end + len(table)
+        positions = pack(columns.places[start:end].astype(np.uint32), level)
+        hints, values = table.hints.tobytes(), encode_values(table.numbers.T, level)
+        runs.append((tuple(table.schema), table.positive, table.negative, len(table), positions, hints, values))
     return msgspec.msgpack.encode(runs)
 
 

@@ -22,6 +22,9 @@ from sextant.metrics.tsdb.core.series_set import (
 )
 from sextant.metrics.tsdb.core.shapes import Refs, grown
 from sextant.metrics.tsdb.head.histogram_tables import HistogramTables, SeriesTable
+from sextant.prometheus._columns.columns import (
+    HistogramColumns,
+)
 from sextant.prometheus.model.histogram import Histogram
 
 KEY_ROWS: Final = 16
@@ -48,9 +51,9 @@ class ColumnBlock:
         self.count = 0
         self._times: Times = np.zeros(_FIRST_ROWS, np.int64)
         self._time_view = self._times.data  # bisecting it is much faster than a call of numpy
-        # Shape (scrapes, series), with spare capacity in both. Histograms are keyed by column, then by row.
+        # Shape (scrapes, series), with spare capacity in both. Packed histograms are keyed by column, then by row.
         self._values: Values = np.empty((_FIRST_ROWS, len(refs)))
-        self._histograms: dict[int, dict[int, Histogram]] = {}
+        self._histograms: dict[int, dict[int, bytes]] = {}
         self._tables = HistogramTables()
 
     @property
@@ -89,7 +92,8 @@ class ColumnBlock:
         self._times[row] = time
         self._values[row, : len(values)] = values
         self._values[row, len(values) :] = ABSENT
-        for column, histogram in histograms.items():
+        columns = HistogramColumns.of(histograms)
+        for column, histogram in zip(columns.places.tolist(), columns.packed, strict=True):
             self._histograms.setdefault(column, {})[row] = histogram
         self.count = row + 1
 
@@ -144,7 +148,7 @@ class ColumnBlock:
     def histogram_tables(self, column: int) -> Sequence[SeriesTable]:
         """Return the native histograms of a series, with their row indexes."""
         by_row = self._histograms.get(column)
-        return self._tables.by_schema(column, by_row) if by_row else ()
+        return self._tables.of_packed(column, by_row) if by_row else ()
 
     def read(self, columns: NDArray[np.intp], first: int, last: int) -> tuple[Values, Histograms]:
         """Read the series at ``columns``, from row ``first`` up to but excluding ``last``.
@@ -157,9 +161,8 @@ class ColumnBlock:
         histograms = {}
         for index, column in enumerate(columns.tolist()):
             by_row = self._histograms.get(column)
-            if by_row:
-                in_window = {row - first: value for row, value in list(by_row.items()) if first <= row < last}
-                histograms.update({index: in_window} if in_window else {})
+            if by_row and (rows := [row for row in range(first, last) if row in by_row]):
+                histograms[index] = HistogramColumns(np.array(rows) - first, [by_row[row] for row in rows])
         return values, histograms
 
 

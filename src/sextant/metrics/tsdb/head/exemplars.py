@@ -1,8 +1,12 @@
 """The in-memory exemplar storage."""
 
-from collections import deque
+import threading
 from collections.abc import Sequence
 
+from sextant.metrics.tsdb._packed.exemplar_ring import ExemplarRing, by_series
+from sextant.prometheus._columns.columns import packed_exemplar, unpack_exemplar
+from sextant.prometheus._columns.keys import decode_key, encode_key
+from sextant.prometheus._columns.packed import exemplar_time
 from sextant.prometheus.model.batch import Exemplar
 from sextant.prometheus.model.labels import Labels, Matcher, matches_all
 
@@ -11,35 +15,48 @@ class Exemplars:
     """A circular buffer of exemplars. One thread writes; others may read."""
 
     def __init__(self, limit: int) -> None:
-        self._ring: deque[tuple[Labels, Exemplar]] = deque(maxlen=limit)
-        self._newest: dict[Labels, Exemplar] = {}
+        self._ring = ExemplarRing(limit)
+        self._lock = threading.Lock()
 
     def __len__(self) -> int:
-        return len(self._ring)
+        return len(self._ring.keys)
+
+    @property
+    def is_enabled(self) -> bool:
+        return self._ring.limit > 0
+
+    def sift(self, keys: list[bytes], exemplars: list[bytes], window: int) -> tuple[list[int], list[int], int]:
+        """Check packed exemplars, each with the key of its series, as ``ExemplarRing.sift`` does."""
+        return self._ring.sift(keys, exemplars, window)
 
     def new_ones(self, series: Labels, exemplars: Sequence[Exemplar]) -> list[tuple[Labels, Exemplar]]:
         """Filter out exemplars that are already stored, as targets repeat an exemplar until they have a newer one."""
-        if not self._ring.maxlen:
-            return []
-        newest = self._newest.get(series)
-        return [(series, exemplar) for exemplar in exemplars if newest is None or exemplar.time > newest.time]
+        rows, _, _ = self.sift([encode_key(series)] * len(exemplars), list(map(packed_exemplar, exemplars)), 0)
+        return [(series, exemplars[row]) for row in rows] if self.is_enabled else []
 
     def add(self, exemplars: Sequence[tuple[Labels, Exemplar]]) -> None:
-        for series, exemplar in exemplars:
-            if len(self._ring) == self._ring.maxlen:
-                evicted_series, evicted = self._ring.popleft()
-                if self._newest.get(evicted_series) is evicted:
-                    del self._newest[evicted_series]
-            self._ring.append((series, exemplar))
-            self._newest[series] = exemplar
+        kept = exemplars[-self._ring.limit :]
+        self.add_packed([encode_key(series) for series, _ in kept], [packed_exemplar(one) for _, one in kept])
+
+    def add_packed(self, keys: list[bytes], exemplars: list[bytes]) -> None:
+        with self._lock:
+            self._ring.add(keys, exemplars)
 
     def resize(self, limit: int) -> None:
         """Change the buffer's capacity."""
-        self._ring = deque(self._ring, limit)
-        self._newest = dict(self._ring)
+        if limit != self._ring.limit:
+            ring = ExemplarRing(limit)
+            ring.add(*self._snapshot())
+            self._ring = ring
+
+    def _snapshot(self) -> tuple[list[bytes], list[bytes]]:
+        with self._lock:
+            return self._ring.in_order()
 
     def all(self) -> list[tuple[Labels, Exemplar]]:
-        return list(self._ring)
+        keys, exemplars = self._snapshot()
+        labels = {key: decode_key(key) for key in set(keys)}
+        return [(labels[key], unpack_exemplar(exemplar)) for key, exemplar in zip(keys, exemplars, strict=True)]
 
     def select(
         self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int
@@ -48,9 +65,9 @@ class Exemplars:
 
         They are grouped by series, in time order.
         """
-        by_series: dict[Labels, list[Exemplar]] = {}
-        for series, exemplar in self._ring.copy():
-            if start <= exemplar.time <= end:
-                by_series.setdefault(series, []).append(exemplar)
-        matching = [series for series in by_series if any(matches_all(matchers, series) for matchers in matcher_sets)]
-        return [(series, sorted(by_series[series], key=lambda exemplar: exemplar.time)) for series in sorted(matching)]
+        groups = {decode_key(key): own for key, own in by_series(*self._snapshot(), start, end).items()}
+        matching = [series for series in groups if any(matches_all(matchers, series) for matchers in matcher_sets)]
+        return [
+            (series, list(map(unpack_exemplar, sorted(groups[series], key=exemplar_time))))
+            for series in sorted(matching)
+        ]

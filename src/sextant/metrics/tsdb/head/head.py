@@ -26,6 +26,9 @@ from sextant.metrics.tsdb.head.column_block import ColumnBlock, HeadColumnReader
 from sextant.metrics.tsdb.head.column_index import ColumnIndex
 from sextant.metrics.tsdb.head.index import HeadIndex
 from sextant.metrics.tsdb.head.sample_buffer import SampleBuffer
+from sextant.prometheus._columns.columns import (
+    HistogramColumns,
+)
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels, Matcher
 
@@ -93,6 +96,7 @@ class Head:
     def add_row(
         self, column_block: ColumnBlock, time: int, values: Values, histograms: Mapping[int, Histogram]
     ) -> None:
+        histograms = HistogramColumns.of(histograms)
         column_block.append(time, values, histograms)
         self._note_histograms(column_block.refs, histograms)
         self.sample_count += len(values)
@@ -115,6 +119,7 @@ class Head:
         is_newest = times == self._last_buffered_times[refs]
         self._last_buffered_values[refs[is_newest]] = values[is_newest]
         self._sequence += 1
+        histograms = HistogramColumns.of(histograms)
         self.loose.add(refs, times, values, histograms)
         self._note_histograms(refs, histograms)
         self.sample_count += len(refs)
@@ -123,8 +128,8 @@ class Head:
     def delete(self, refs: Refs, start: int, end: int) -> None:
         self.deletions = (*self.deletions, Tombstone(refs, start, end))
 
-    def _note_histograms(self, refs: Refs, histograms: Mapping[int, Histogram]) -> None:
-        if histograms and (new := set(map(refs.item, histograms)) - self._histogram_refs):
+    def _note_histograms(self, refs: Refs, histograms: HistogramColumns) -> None:
+        if histograms and (new := set(refs[histograms.places].tolist()) - self._histogram_refs):
             self._histogram_refs |= new
             self.index.touch(np.fromiter(new, np.int32))
 

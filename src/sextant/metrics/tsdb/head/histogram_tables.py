@@ -2,17 +2,38 @@
 
 from bisect import bisect_left
 from collections.abc import Mapping, Sequence
-from typing import Final, NamedTuple
+from itertools import pairwise
+from typing import Any, Final, NamedTuple, cast
 
 import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.model.histogram_table import BucketSchema, HistogramTable, widened
+from sextant.metrics.tsdb._packed.matrices import bucket_indexes, schema_edges
+from sextant.metrics.tsdb._packed.tables import schema_of, table_of
 from sextant.metrics.tsdb.core.series_set import HistogramFragment, Times
+from sextant.prometheus._columns.columns import (
+    pack_histogram,
+    unpack_histogram,
+)
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram
 
 _BUCKETS_AT_ONCE: Final = 8
 """Tables get columns for this many adjacent buckets at once, so that they seldom grow and similar series are alike."""
+
+
+class _Unpacked(Sequence[Histogram]):
+    """Packed histograms, as objects that are made on access."""
+
+    def __init__(self, packed: list[bytes]) -> None:
+        self.packed = packed
+
+    def __getitem__(self, index: Any) -> Any:
+        found = self.packed[index]
+        return unpack_histogram(found) if isinstance(found, bytes) else list(map(unpack_histogram, found))
+
+    def __len__(self) -> int:
+        return len(self.packed)
 
 
 class SeriesTable(NamedTuple):
@@ -20,7 +41,7 @@ class SeriesTable(NamedTuple):
 
     positions: NDArray[np.int64]
     """In ascending order."""
-    histograms: list[Histogram]
+    histograms: Sequence[Histogram]
     table: HistogramTable
 
     def rows(self, start: int, stop: int) -> slice | None:
@@ -37,42 +58,50 @@ class HistogramTables:
     """The tables of each queried series, so that a histogram is converted only once. Any thread may use it."""
 
     def __init__(self) -> None:
-        self._by_series: dict[int, tuple[list[Histogram], Sequence[SeriesTable]]] = {}
+        self._by_series: dict[int, tuple[list[bytes], Sequence[SeriesTable]]] = {}
         """The converted histograms in the order of their arrival, and their tables."""
 
     def by_schema(self, series: int, by_position: Mapping[int, Histogram]) -> Sequence[SeriesTable]:
         """Return the tables of a series that has the histograms ``by_position``, from which none is ever removed."""
+        return self.of_packed(series, dict(zip(by_position, map(pack_histogram, by_position.values()), strict=True)))
+
+    def of_packed(self, series: int, by_position: Mapping[int, bytes]) -> Sequence[SeriesTable]:
+        """Do the same as ``by_schema``, for packed histograms."""
         histograms = list(by_position.values())  # the writer may be adding to it
         converted, tables = self._by_series.get(series) or ([], ())
         if histograms == converted:
             return tables
         if histograms[: len(converted)] != converted:
             converted, tables = [], ()
-        added: dict[BucketSchema, dict[int, Histogram]] = {}
-        for position, histogram in zip(list(by_position)[len(converted) :], histograms[len(converted) :], strict=False):
-            added.setdefault(BucketSchema.of(histogram), {})[position] = histogram
+        positions, new = list(by_position)[len(converted) :], histograms[len(converted) :]
+        added: dict[BucketSchema, dict[int, bytes]] = {}
+        for start, end in pairwise(schema_edges(new)):
+            added.setdefault(schema_of(new[start]), {}).update(zip(positions[start:end], new[start:end], strict=True))
         known = {table.table.schema: table for table in tables}
-        tables = list((known | {schema: _extended(known.get(schema), own) for schema, own in added.items()}).values())
+        known |= {schema: _extended(known.get(schema), schema, own) for schema, own in added.items()}
+        tables = list(known.values())
         self._by_series[series] = histograms, tables
         return tables
 
 
-def _extended(known: SeriesTable | None, added: dict[int, Histogram]) -> SeriesTable:
+def _extended(known: SeriesTable | None, schema: BucketSchema, added: dict[int, bytes]) -> SeriesTable:
+    earlier = cast("_Unpacked", known.histograms).packed if known else []
     if known is not None and min(added) < known.positions.item(-1):  # a late sample
-        return _extended(None, dict(zip(known.positions.tolist(), known.histograms, strict=True)) | added)
+        return _extended(None, schema, dict(zip(known.positions.tolist(), earlier, strict=True)) | added)
     positions = sorted(added)
     histograms = [added[position] for position in positions]
-    size = 1 if histograms[0].schema == CUSTOM_BUCKETS else _BUCKETS_AT_ONCE
-    positive = _buckets(known.table.positive if known else (), [histogram.positive for histogram in histograms], size)
-    negative = _buckets(known.table.negative if known else (), [histogram.negative for histogram in histograms], size)
-    table = HistogramTable.with_buckets(histograms, positive, negative)
+    size = 1 if schema.schema == CUSTOM_BUCKETS else _BUCKETS_AT_ONCE
+    added_positive, added_negative = bucket_indexes(histograms)
+    positive = _buckets(known.table.positive if known else (), added_positive, size)
+    negative = _buckets(known.table.negative if known else (), added_negative, size)
+    table = table_of(histograms, schema, positive, negative)
     if known is None:
-        return SeriesTable(np.array(positions, np.int64), histograms, table)
+        return SeriesTable(np.array(positions, np.int64), _Unpacked(histograms), table)
     table = widened([known.table, table], positive, negative)
-    return SeriesTable(np.concatenate((known.positions, positions)), known.histograms + histograms, table)
+    return SeriesTable(np.concatenate((known.positions, positions)), _Unpacked(earlier + histograms), table)
 
 
-def _buckets(known: tuple[int, ...], sides: list[Mapping[int, float]], size: int) -> tuple[int, ...]:
-    """Return the bucket indexes ``known`` and those of ``sides``, in aligned runs of ``size``."""
-    starts = {index - index % size for index in set().union(*sides).difference(known)}
+def _buckets(known: tuple[int, ...], added: set[int], size: int) -> tuple[int, ...]:
+    """Return the bucket indexes ``known`` and ``added``, in aligned runs of ``size``."""
+    starts = {index - index % size for index in added.difference(known)}
     return tuple(sorted(set(known).union(*(range(start, start + size) for start in starts)))) if starts else known

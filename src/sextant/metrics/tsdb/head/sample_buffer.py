@@ -10,10 +10,15 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.metrics.model.arrays import ranges
-from sextant.metrics.tsdb.core.counter_resets import rechecked
+from sextant.metrics.tsdb.core.counter_resets import rechecked_columns
 from sextant.metrics.tsdb.core.series_set import HistogramFragment, Histograms, Piece, SeriesSlice, Times, Values
 from sextant.metrics.tsdb.core.shapes import Refs, mix
 from sextant.metrics.tsdb.head.histogram_tables import HistogramTables
+from sextant.prometheus._columns.columns import (
+    HistogramColumns,
+    pack_histogram,
+    unpack_histogram,
+)
 from sextant.prometheus.model.histogram import Histogram
 
 FULL_RUN: Final = 1 << 19
@@ -99,6 +104,32 @@ def _sorted(refs: Refs, times: Times, values: Values) -> Run:
     return Run(refs[is_last], times[is_last], values[order[is_last]])
 
 
+class _BufferedHistograms(Mapping[tuple[int, int], Histogram]):
+    """A view by series reference and timestamp of the packed histograms in ``by_series``."""
+
+    def __init__(self, by_series: dict[int, dict[int, bytes]]) -> None:
+        self.by_series = by_series
+
+    @classmethod
+    def of(cls, histograms: Mapping[tuple[int, int], Histogram]) -> "_BufferedHistograms":
+        if isinstance(histograms, _BufferedHistograms):
+            return histograms
+        by_series: dict[int, dict[int, bytes]] = {}
+        for (ref, time), histogram in histograms.items():
+            by_series.setdefault(ref, {})[time] = pack_histogram(histogram)
+        return cls(by_series)
+
+    def __getitem__(self, key: tuple[int, int]) -> Histogram:
+        ref, time = key
+        return unpack_histogram(self.by_series[ref][time])
+
+    def __iter__(self) -> Iterator[tuple[int, int]]:
+        return ((ref, time) for ref, by_time in self.by_series.items() for time in by_time)
+
+    def __len__(self) -> int:
+        return sum(map(len, self.by_series.values()))
+
+
 @dataclass(frozen=True, slots=True)
 class BufferPiece:
     """A reader for series in the head's sample buffer that have identical timestamps."""
@@ -112,17 +143,16 @@ class BufferPiece:
     def read(self, member_indexes: NDArray[np.intp]) -> tuple[Values, Histograms]:
         firsts = self.firsts[member_indexes]
         values = self.run.values[firsts[:, None] + np.arange(len(self.times))]
-        if not self.histograms:
+        by_series = _BufferedHistograms.of(self.histograms).by_series
+        if not by_series:
             return values, {}
         histograms = {}
         times = self.times.tolist()
         for row, ref in enumerate(self.run.refs[firsts].tolist()):
-            by_time = {
-                time_index: self.histograms[ref, time]
-                for time_index, time in enumerate(times)
-                if (ref, time) in self.histograms
-            }
-            histograms.update({row: rechecked(by_time)} if by_time else {})
+            by_time = by_series.get(ref)
+            if by_time and (places := [place for place, time in enumerate(times) if time in by_time]):
+                packed = [by_time[times[place]] for place in places]
+                histograms[row] = rechecked_columns(HistogramColumns(places, packed))
         return values, histograms
 
 
@@ -159,9 +189,8 @@ class SampleBuffer:
 
         Each is full or at least twice as long as the next, so a sample is re-sorted only a few times.
         """
-        self._histograms: dict[tuple[int, int], Histogram] = {}
-        self._by_series: dict[int, dict[int, Histogram]] = {}
-        """The same histograms, by series reference and then by timestamp."""
+        self._by_series: dict[int, dict[int, bytes]] = {}
+        """The packed histograms, by series reference and then by timestamp."""
         self._tables = HistogramTables()
 
     def add(self, refs: Refs, times: Times, values: Values, histograms: Mapping[int, Histogram]) -> None:
@@ -169,9 +198,10 @@ class SampleBuffer:
 
         ``histograms`` is keyed by index into these arrays.
         """
-        for index, histogram in histograms.items():
-            self._histograms[int(refs[index]), int(times[index])] = histogram
-            self._by_series.setdefault(int(refs[index]), {})[int(times[index])] = histogram
+        if columns := HistogramColumns.of(histograms):
+            places = columns.places
+            for ref, time, histogram in zip(refs[places].tolist(), times[places].tolist(), columns.packed, strict=True):
+                self._by_series.setdefault(ref, {})[time] = histogram
         self.count += len(refs)
         new_run = Run(refs.copy(), times.astype(np.int64), values.astype(np.float64))
         runs = [
@@ -215,9 +245,9 @@ class SampleBuffer:
         """Yield the native histograms of the series ``refs`` in the time range, as ``ColumnReader.histograms`` does."""
         for member, ref in enumerate(refs.tolist()) if self._by_series else ():
             if by_time := self._by_series.get(ref):
-                for table in self._tables.by_schema(ref, by_time):
+                for table in self._tables.of_packed(ref, by_time):
                     if rows := table.rows(start, end + 1):
                         yield member, table.fragment(rows, table.positions[rows])
 
     def pieces(self, wanted: Refs, start: int, end: int) -> Iterator[Piece]:
-        yield from pieces_of(self.of(wanted, start, end), wanted, self._histograms)
+        yield from pieces_of(self.of(wanted, start, end), wanted, _BufferedHistograms(self._by_series))

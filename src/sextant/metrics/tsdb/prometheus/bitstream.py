@@ -85,6 +85,10 @@ class BitWriter:
             self.put((1 << (size_index + 2)) - 2, size_index + 2)
         self.put(number, SIZES[size_index])
 
+    @property
+    def bit_count(self) -> int:
+        return sum(count for _, count in self._fields)
+
     def bytes(self) -> builtins.bytes:
         number, count = 0, 0
         for value, bits in self._fields:

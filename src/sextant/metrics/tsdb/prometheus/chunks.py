@@ -1,6 +1,6 @@
 """Bulk decoding of Prometheus chunks of any encoding."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Final
@@ -8,11 +8,16 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from sextant.metrics.model.samples import STALE
+from sextant.metrics.tsdb._packed.chunk_decoder import decode_chunk
 from sextant.metrics.tsdb.core.series_set import Times, Values
 from sextant.metrics.tsdb.core.shapes import Refs
-from sextant.metrics.tsdb.prometheus.histograms import decode_histograms
 from sextant.metrics.tsdb.prometheus.parallel_bitstreams import PADDING
 from sextant.metrics.tsdb.prometheus.xor_reader import decode_xor, decode_xor2
+from sextant.prometheus._columns.columns import (
+    NO_HISTOGRAMS,
+    HistogramColumns,
+)
 from sextant.prometheus.model.histogram import Histogram
 
 OUT_OF_ORDER: Final = 0x80
@@ -37,7 +42,7 @@ class Samples:
     refs: Refs = field(default_factory=lambda: np.zeros(0, np.int32))
     times: Times = field(default_factory=lambda: np.zeros(0, np.int64))
     values: Values = field(default_factory=lambda: np.zeros(0))
-    histograms: dict[int, Histogram] = field(default_factory=dict)
+    histograms: Mapping[int, Histogram] = field(default_factory=dict)
 
 
 def decode_chunks(chunks: Sequence[tuple[int, int, memoryview]]) -> Samples:
@@ -48,7 +53,7 @@ def decode_chunks(chunks: Sequence[tuple[int, int, memoryview]]) -> Samples:
 
     """
     parts: list[tuple[Refs, Times, Values]] = []
-    histograms: dict[int, Histogram] = {}
+    histograms = [NO_HISTOGRAMS]
     by_kind: dict[Encoding, list[tuple[int, memoryview]]] = {}
     for ref, encoding, data in chunks:
         by_kind.setdefault(Encoding(encoding & ~OUT_OF_ORDER), []).append((ref, data))
@@ -61,20 +66,16 @@ def decode_chunks(chunks: Sequence[tuple[int, int, memoryview]]) -> Samples:
         has_start_times = kind in (Encoding.HISTOGRAM_ST, Encoding.FLOAT_HISTOGRAM_ST)
         is_float = kind in (Encoding.FLOAT_HISTOGRAM, Encoding.FLOAT_HISTOGRAM_ST)
         for ref, data in series_chunks:
-            samples = decode_histograms(data, has_start_times=has_start_times, is_float=is_float)
-            values = np.zeros(len(samples))
-            for index, (_, value) in enumerate(samples):
-                if isinstance(value, Histogram):
-                    histograms[sample_count + index] = value
-                else:
-                    values[index] = value
-            times = np.array([time for time, _ in samples], np.int64)
-            parts.append((np.full(len(samples), ref, np.int32), times, values))
-            sample_count += len(samples)
+            own_times, packed = decode_chunk(bytes(data), has_start_times=has_start_times, is_float=is_float)
+            is_histogram = np.fromiter(map(bool, packed), np.bool_, len(packed))
+            histograms.append(HistogramColumns(is_histogram.nonzero()[0] + sample_count, list(filter(None, packed))))
+            values = np.where(is_histogram, 0.0, STALE)
+            parts.append((np.full(len(packed), ref, np.int32), np.array(own_times, np.int64), values))
+            sample_count += len(packed)
     if not parts:
         return Samples()
     refs, times, floats = (np.concatenate(columns) for columns in zip(*parts, strict=True))
-    return Samples(refs, times, floats, histograms)
+    return Samples(refs, times, floats, HistogramColumns.joined(histograms))
 
 
 def _decode_float_chunks(kind: Encoding, chunks: Sequence[tuple[int, memoryview]]) -> tuple[Refs, Times, Values]:

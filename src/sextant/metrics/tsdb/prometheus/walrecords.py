@@ -2,7 +2,7 @@
 
 import struct
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from enum import IntEnum
 from itertools import accumulate, islice
 from typing import Final
@@ -21,6 +21,7 @@ from sextant.metrics.tsdb.prometheus.blockfiles import PART_CHUNKS
 from sextant.metrics.tsdb.prometheus.chunks import decode_chunks
 from sextant.metrics.tsdb.prometheus.decoding import Decoder
 from sextant.metrics.tsdb.prometheus.samplerecords import SampleHeaderDecoder, decode_samples, decode_samples_2
+from sextant.prometheus._columns.columns import HistogramColumns
 from sextant.prometheus.model.batch import Exemplar, Metadata
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, CounterResetHint, Histogram
 from sextant.prometheus.model.labels import NAME, Labels
@@ -206,7 +207,7 @@ class WalReplayer:
         return self.head.labels(np.array([ref], np.int32))[0] if ref > UNKNOWN else ()
 
     def _add_samples(
-        self, wal_refs: NDArray[np.int64], times: Times, values: Values, histograms: dict[int, Histogram]
+        self, wal_refs: NDArray[np.int64], times: Times, values: Values, histograms: Mapping[int, Histogram]
     ) -> None:
         """Add samples to the head. ``wal_refs`` are the WAL's series references, parallel to ``times`` and ``values``.
 
@@ -219,8 +220,7 @@ class WalReplayer:
         if orphans := np.count_nonzero(is_valid & (refs == UNKNOWN)):
             self._report(f"{orphans} samples belong to series that are not in the log")
         accepted = np.flatnonzero(is_valid & (refs > UNKNOWN))
-        if histograms:
-            histograms = {new: histograms[old] for new, old in enumerate(accepted.tolist()) if old in histograms}
+        histograms = HistogramColumns.of(histograms).among(accepted)
         if len(accepted) < len(refs):
             refs, times, values = refs[accepted], times[accepted], values[accepted]
         if histograms:

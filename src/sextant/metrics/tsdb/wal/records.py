@@ -1,6 +1,6 @@
 """WAL records: MessagePack arrays whose first item is the record type."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from enum import IntEnum
 from typing import Any, Final
 
@@ -9,9 +9,11 @@ import numpy as np
 from cramjam import lz4
 from numpy.typing import NDArray
 
+from sextant.metrics.tsdb._packed.messagepack import exemplars_value, histograms_value
 from sextant.metrics.tsdb.core.series_set import Times, Values
 from sextant.metrics.tsdb.core.shapes import Refs
 from sextant.metrics.tsdb.head.index import NewSeries
+from sextant.prometheus._columns.columns import HistogramColumns
 from sextant.prometheus.model.batch import Exemplar, Metadata
 from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.model.labels import Labels
@@ -91,7 +93,7 @@ def row_record(
     """
     bits = values.view(np.uint64)
     packed = pack_numbers(bits if key is None else bits ^ key.view(np.uint64))
-    return _encode((Kind.ROW, column_block, number, time, len(values), packed, plain_histograms(histograms)))
+    return _encode((Kind.ROW, column_block, number, time, len(values), packed, _encoded_histograms(histograms)))
 
 
 def samples_record(refs: Refs, times: Times, values: Values, histograms: Mapping[int, Histogram]) -> bytes:
@@ -102,7 +104,7 @@ def samples_record(refs: Refs, times: Times, values: Values, histograms: Mapping
             pack_numbers(refs),
             pack_numbers(times),
             pack_numbers(values),
-            plain_histograms(histograms),
+            _encoded_histograms(histograms),
         )
     )
 
@@ -115,10 +117,8 @@ def metadata_record(metric: str, metadata: Metadata) -> bytes:
     return _encode((Kind.METADATA, metric, metadata.type, metadata.help, metadata.unit))
 
 
-def exemplars_record(exemplars: Sequence[tuple[Labels, Exemplar]]) -> bytes:
-    return _encode(
-        (Kind.EXEMPLARS, [(series, exemplar.labels, exemplar.value, exemplar.time) for series, exemplar in exemplars])
-    )
+def packed_exemplars_record(keys: list[bytes], exemplars: list[bytes]) -> bytes:
+    return _encode((Kind.EXEMPLARS, msgspec.Raw(exemplars_value(keys, exemplars))))
 
 
 def read_exemplars(plain: list[Any]) -> list[tuple[Labels, Exemplar]]:
@@ -129,21 +129,9 @@ def _labels(pairs: list[Any]) -> Labels:
     return tuple((name, value) for name, value in pairs)
 
 
-def plain_histograms(histograms: Mapping[int, Histogram]) -> dict[int, tuple[Any, ...]]:
-    return {
-        index: (
-            histogram.schema,
-            histogram.count,
-            histogram.sum,
-            histogram.zero_threshold,
-            histogram.zero_count,
-            dict(histogram.positive),
-            dict(histogram.negative),
-            histogram.custom_values,
-            int(histogram.reset_hint),
-        )
-        for index, histogram in histograms.items()
-    }
+def _encoded_histograms(histograms: Mapping[int, Histogram]) -> msgspec.Raw:
+    columns = HistogramColumns.of(histograms)
+    return msgspec.Raw(histograms_value(columns.places.tolist(), columns.packed))
 
 
 def read_histograms(plain: Mapping[int, Any]) -> dict[int, Histogram]:

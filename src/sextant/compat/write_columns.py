@@ -1,4 +1,4 @@
-"""The fast path for decoding remote write 1.0 requests.
+"""The fast path with which earlier releases decoded remote write 1.0 requests.
 
 Prometheus and its agents send each sample as a ``TimeSeries`` of its own: the labels, then one float sample. The
 samples of such entries are decoded as arrays, and the encoded labels serve as the series' key without being decoded.

@@ -1,0 +1,1 @@
+"""The parts of the remote write receiver that the remote read client shares."""
