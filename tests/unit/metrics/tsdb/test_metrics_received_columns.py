@@ -1,0 +1,116 @@
+"""Received histograms, exemplars and start times on their way through the storage and its wrappers."""
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+
+from sextant.foundation.clock import SystemClock
+from sextant.metrics.config.document import parse
+from sextant.metrics.created_timestamps import ZeroingStorage
+from sextant.metrics.model.keyed import KeyedSamples
+from sextant.metrics.model.storage import Refusal, Sample
+from sextant.metrics.remote._requests.decoding import decode_request
+from sextant.metrics.remote.compression import pack, unpack
+from sextant.metrics.remote.fanout import FanoutStorage
+from sextant.metrics.remote.queue_manager import QueueManager
+from sextant.metrics.remote.write_batches import request_body
+from sextant.metrics.remote.write_handler import WriteReceiver
+from sextant.metrics.tsdb import Options
+from sextant.metrics.tsdb.disk import pages
+from sextant.prometheus._columns.columns import ExemplarColumns
+from sextant.prometheus.model.batch import Batch, Exemplar
+from sextant.prometheus.model.histogram import Histogram
+from sextant.prometheus.prompb import V2
+from sextant.wire.http.messages import Headers, Peer, Request
+
+NOW = 1_700_000_000_000
+X, Y = (("__name__", "x"),), (("__name__", "y"),)
+HISTOGRAM = Histogram(3, 2.0, 1.5, positive={-(2**30): 1.0, 2**30: 1.0})
+
+
+async def post(storage, symbols, entries):
+    async def pieces():
+        yield pack(V2["Request"](symbols=symbols, timeseries=entries).SerializeToString())
+
+    headers = Headers({"content-type": "application/x-protobuf;proto=io.prometheus.write.v2.Request"})
+    return await WriteReceiver(storage, SystemClock())(Request("POST", "/", "", headers, Peer("test"), pieces()))
+
+
+def exemplar(time, value=1.0):
+    return Exemplar((("trace_id", "a"),), value, time)
+
+
+@pytest.mark.parametrize(
+    "entries",
+    [
+        [{"labels_refs": [1, 2], "samples": [{}]}] * 200,
+        [{"labels_refs": [1, 2] * 200}],
+        [{"labels_refs": [1, 2], "samples": [{}] * 2000}],
+        [{"labels_refs": [1, 2], "exemplars": [{}] * 200}],
+        [{"labels_refs": [1, 3], "exemplars": [{"labels_refs": [3, 2]}] * 200}],
+        [{"labels_refs": [1, 3 + name], "samples": [{}], "metadata": {"help_ref": 2}} for name in range(200)],
+    ],
+    ids=["series", "labels", "samples", "exemplars", "exemplar labels", "help"],
+)
+async def test_a_long_symbol_that_is_used_too_often_gets_413(storage, entries):
+    reply = await post(storage, ["", "__name__", "x" * 2**19, *map(str, range(200))], entries)
+    assert reply.status == 413
+    assert storage.series([[]], 0, NOW) == []
+
+
+async def test_a_huge_span_and_a_wrong_count_are_refused(storage):
+    histograms = [{"positive_spans": [{"length": 2**31 - 1}]}, {"count_int": 2, "zero_count_int": 1}]
+    reply = await post(storage, ["", "__name__", "x"], [{"labels_refs": [1, 2], "histograms": histograms}])
+    assert reply.status == 400
+    assert b"spans need 2147483647 buckets" in reply.body
+    assert b"1 observations found in buckets, but the Count field is 2" in reply.body
+
+
+def test_histograms_that_share_no_buckets_make_no_quadratic_page():
+    histograms = {at: Histogram(positive=dict.fromkeys(range(at * 9, at * 9 + 5), 1.0)) for at in range(400)}
+    page = memoryview(pages.encode_histograms(histograms, 1))
+    assert sum(table.size for _, table in pages.decode_histogram_tables(page)) < 400 * 2000 / 3
+    assert pages.decode_histograms(page) == histograms
+
+
+async def test_late_exemplars_within_the_window_are_stored_once(open_storage):
+    async with open_storage(Options(out_of_order_window=100)) as storage:
+        for step, age in enumerate([0, 50, 50, 100]):
+            outcome = storage.append_batch(KeyedSamples.of([Sample(X, NOW + step, 1.0, 0, (exemplar(NOW - age),))]))
+            assert list(outcome.late_exemplars) == [0] * (age == 100)
+        assert storage.select_exemplars([()], 0, NOW) == [(X, [exemplar(NOW - 50), exemplar(NOW)])]
+
+
+async def test_a_scraped_exemplar_without_a_time_is_stored_and_passed_on_once(storage):
+    target, passed_on = storage.target(()), []
+    for time, value in enumerate([1.0, 1.0, 2.0], NOW):
+        batch = Batch(time, (X,), np.ones(1), exemplars=ExemplarColumns.of({0: [exemplar(0, value)]}).scraped_at(time))
+        target.write(batch)
+        passed_on += target.accepted(batch).exemplars.get(0, ())
+    assert passed_on == [one for _, one in storage.exemplars.all()] == [exemplar(NOW), exemplar(NOW + 2, 2.0)]
+
+
+async def test_start_times_become_zeros_and_refusals_keep_their_places(storage):
+    samples = [Sample(X, NOW, 5.0, NOW - 9, (exemplar(NOW),)), Sample(Y, NOW, HISTOGRAM, NOW - 9), Sample(X, NOW, 6.0)]
+    outcome = ZeroingStorage(storage).append_batch(KeyedSamples.of(samples))
+    assert outcome.refusals == {2: Refusal.SUPERSEDED}
+    assert outcome.new_exemplars == {0: (exemplar(NOW),)}
+    (group,) = storage.select([], 0, NOW)
+    assert group.times.tolist() == [NOW - 9, NOW]
+    assert group.values[0].tolist() == [0, 5]
+    assert [one.positive for one in group.histograms[1].values()] == [{}, HISTOGRAM.positive]
+
+
+async def test_what_is_accepted_of_a_batch_is_relabelled_and_queued(storage):
+    rules = "write_relabel_configs: [{source_labels: [__name__], regex: y, action: drop}]"
+    entry = f"url: 'http://unused.test', send_exemplars: true, send_native_histograms: true, {rules}"
+    queue = QueueManager(parse(f"remote_write: [{{{entry}}}]").remote_write[0], {"site": "a"}, SystemClock())
+    fanout = FanoutStorage(storage)
+    fanout.listeners.append(queue)
+    sent = [Sample(X, NOW, 1.0, 7), Sample(X, NOW + 1, HISTOGRAM, 7, (exemplar(NOW),))]
+    fanout.append_batch(KeyedSamples.of([Sample(Y, NOW, 1.0), sent[0], Sample(X, NOW - 1, 2.0), sent[1]]))
+    body = unpack(request_body(queue._shards.take(100).parts, is_second=True))
+    await queue.stop(0)
+    found = decode_request(body, is_second=True).samples.decoded()
+    assert found == [replace(sample, labels=(*X, ("site", "a"))) for sample in sent]
