@@ -241,7 +241,7 @@ class HistogramBuilder:
         self._check_counts()
         if self.schema > self._finest:
             self._reduce(self.schema - self._finest)
-        while self._max_buckets and len(self.positive.counts) + len(self.negative.counts) > self._max_buckets:
+        while self._max_buckets and self.positive.filled_length() + self.negative.filled_length() > self._max_buckets:
             if self.schema <= _COARSEST:
                 raise BucketLimitError("histogram bucket limit exceeded")
             self._reduce(1)
