@@ -34,7 +34,7 @@ from sextant.wire.http.memory import PIPE_BYTES, raw_pair
 from sextant.wire.http.outbound import WriteBuffer
 from sextant.wire.http.raw import RawConnection
 from sextant.wire.http.server import HttpServer, TCPListener
-from sextant.wire.http.ws import WebSocketCore
+from sextant.wire.http.ws import WebSocketCore, new_key
 from tests.support.waits import until
 from tests.unit.wire import test_wire_spdy as spdy
 
@@ -83,7 +83,7 @@ class Hops:
 
         async def node(request):
             if request.is_websocket:
-                return await relay_websocket(url, V5, V5, has_input=has_input)
+                return await relay_websocket(url, V5, V5, answers_close=request.answers_close)
             return await relay_spdy(request, url)
 
         if hop == "runtime":
@@ -186,24 +186,54 @@ async def test_a_server_stops_although_its_client_has_not_read_the_end(hops, hop
 
 
 @HOPS
-@pytest.mark.parametrize("answers", [True, False])
-async def test_a_client_may_wait_for_the_server_to_close(hops, hop, answers):
-    """RFC 6455 tells a client to wait. curl with upgrade headers does so without answering the close frame."""
-    client, path = await hops.reach(hop, has_input=answers)
+async def test_a_client_may_answer_and_wait_for_the_server_to_close(hops, hop):
+    client, path = await hops.reach(hop)
     connection = await client.websocket(path, subprotocols=[V5])
-    await hops.finish(LONG if answers else b"hi")
-    while answers and await connection.receive() is not None:
+    await hops.finish(LONG)
+    while await connection.receive() is not None:
         pass
-    reading = asyncio.create_task(read_all(connection._raw))
-    await until(reading.done)
-    assert answers or STATUS in reading.result()
+    assert await read_all(connection._raw) == b""
     await connection.close()
     await until(lambda: not hops.connections())
 
 
+async def foreign_upgrade(client, path):
+    headers = {"version": "13", "key": new_key(), "protocol": V5}
+    fields = [(f"sec-websocket-{name}", value) for name, value in headers.items()]
+    _, raw = await client.upgrade("GET", path, headers=[("upgrade", "websocket"), *fields])
+    return raw
+
+
+@HOPS
+@pytest.mark.parametrize("has_input", [True, False])
+async def test_a_client_that_only_reads_gets_all_output_and_then_the_end(hops, hop, has_input):
+    """curl with upgrade headers never answers the close frame."""
+    raw = await foreign_upgrade(*await hops.reach(hop, has_input=has_input))
+    await hops.finish(LONG)
+    await settle()
+    reading = asyncio.create_task(read_all(raw))
+    await until(reading.done)
+    (*output, status, _close), _ = core(is_client=True).receive(reading.result())
+    assert (b"".join(message[1:] for message in output), status) == (LONG, STATUS)
+    await raw.close()
+
+
+@HOPS
+async def test_any_client_that_has_sent_a_frame_is_waited_for(hops, hop):
+    raw = await foreign_upgrade(*await hops.reach(hop))
+    connection = websocket.WebSocketStream(raw, core(is_client=True), V5)
+    await connection.send(b"\x00early")
+    assert await hops.stdin.read() == b"early"
+    await hops.finish(b"hi")
+    await settle()
+    (served,) = hops.servers[-1]._state.connections
+    assert not served._transport.is_closing()
+    assert await outcome(connection) == (CODE, b"hi")
+
+
 @HOPS
 @pytest.mark.parametrize(("has_input", "size"), [(True, 2), (False, 100_000)])
-async def test_a_silent_client_is_waited_for_while_a_reset_could_lose_output(hops, hop, has_input, size):
+async def test_our_client_is_waited_for_although_it_is_silent(hops, hop, has_input, size):
     client, path = await hops.reach(hop, has_input=has_input)
     connection = await client.websocket(path, subprotocols=[V5])
     await hops.finish(LONG[:size])

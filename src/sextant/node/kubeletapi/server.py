@@ -188,9 +188,9 @@ class KubeletServer:
             raise RequestError(400, f"no known subprotocol in {offered} (known: {', '.join(CHANNEL_PROTOCOLS)})")
         dialect = Subprotocol(protocol)
         url = await self._cri.streaming_url(verb.title(), body)
-        has_input = body["stdin"] or body["tty"]
+        translations = (dialect.to_runtime, dialect.to_client)
         return await relay_websocket(
-            url, protocol, dialect.runtime_protocol, dialect.to_runtime, dialect.to_client, has_input=has_input
+            url, protocol, dialect.runtime_protocol, *translations, answers_close=request.answers_close
         )
 
     # ----------------------------------------------------------------------------------------------------- port-forward

@@ -65,7 +65,7 @@ async def _closing(client: HttpClient, relay: Awaitable[None]) -> None:
 
 
 async def relay_websocket(
-    url: str, protocol: str, far_protocol: str, *translations: Translation, has_input: bool = True
+    url: str, protocol: str, far_protocol: str, *translations: Translation, answers_close: bool = True
 ) -> Reply:
     """Proxy a client's WebSocket to the runtime's streaming ``url``.
 
@@ -78,7 +78,7 @@ async def relay_websocket(
         lambda near: _closing(client, pump(near, far, *translations)),
         protocol,
         patience_seconds=SESSION_PATIENCE_SECONDS,
-        has_input=has_input,
+        answers_close=answers_close,
     )
 
 

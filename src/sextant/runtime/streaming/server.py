@@ -110,8 +110,9 @@ class StreamingServer:
             )
         ports = [int(p) for key in ("port", "ports") for text in request.query().get(key, []) for p in text.split(",")]
         serve = partial(self._over_channels, kind, {**message, "queryPorts": ports})
-        has_input = kind == "portforward" or bool(message.get("stdin") or message.get("tty"))
-        return WebSocketResponse(serve, protocol, patience_seconds=SESSION_PATIENCE_SECONDS, has_input=has_input)
+        return WebSocketResponse(
+            serve, protocol, patience_seconds=SESSION_PATIENCE_SECONDS, answers_close=request.answers_close
+        )
 
     async def _over_spdy(self, kind: str, message: Message, carrier: spdy_transports.SpdyTransport) -> None:
         if kind == "portforward":

@@ -130,7 +130,7 @@ async def serve_websocket(
     passed to ``failed`` for logging. ``message_limit`` is the maximum size of a received message, in bytes.
     """
     core = ws.WebSocketCore(is_client=False, message_limit=message_limit)
-    socket = WebSocketStream(raw, core, reply.subprotocol, reply.patience_seconds, has_input=reply.has_input)
+    socket = WebSocketStream(raw, core, reply.subprotocol, reply.patience_seconds, answers_close=reply.answers_close)
     try:
         await reply.serve(socket)
     except asyncio.CancelledError:
@@ -159,6 +159,7 @@ async def open_websocket(
         ("connection", "Upgrade"),
         ("sec-websocket-version", "13"),
         ("sec-websocket-key", key),
+        ("sextant-answers-close", "true"),
     ]
     if offered:
         fields.append(("sec-websocket-protocol", ", ".join(offered)))

@@ -179,8 +179,8 @@ class WebSocketResponse:
     headers: list[tuple[str, str]] = field(default_factory=list)
     patience_seconds: float = 0.0
     """As in ``UpgradeResponse``. The peer also has this long to answer the close frame."""
-    has_input: bool = True
-    """Whether the peer may send messages. If not, a short output needs no patience."""
+    answers_close: bool = True
+    """Whether the peer is known to answer the close frame. If not, its first frame makes that known."""
 
 
 @dataclass(slots=True)
@@ -262,6 +262,11 @@ class Request:
     @property
     def is_websocket(self) -> bool:
         return self.headers.get("upgrade").lower() == "websocket"
+
+    @property
+    def answers_close(self) -> bool:
+        """Whether the client has promised to answer WebSocket's close frame, as Sextant's client does."""
+        return "sextant-answers-close" in self.headers
 
     @property
     def websocket_protocols(self) -> list[str]:

@@ -8,7 +8,6 @@ from sextant.wire.http.messages import RawStream
 from sextant.wire.http.raw import is_being_cancelled
 from sextant.wire.http.ws import Closed, WebSocketCore
 
-_ONE_READ_BYTES = 64 * 1024
 CLOSE_SECONDS = 2.0
 GOODBYE_SECONDS = 0.2
 
@@ -27,11 +26,10 @@ class WebSocketStream:
         subprotocol: str,
         patience_seconds: float = 0.0,
         *,
-        has_input: bool = True,
+        answers_close: bool = True,
     ) -> None:
         self._patience_seconds = patience_seconds
-        self._may_peer_write = has_input
-        self._sent_bytes = 0
+        self._answers_close = answers_close
         self._raw = raw
         self._core = core
         self._subprotocol = subprotocol
@@ -59,9 +57,7 @@ class WebSocketStream:
     async def send(self, message: bytes | str) -> None:
         if self._closed is not None or not self._core.may_send:
             raise ConnectionResetError("the WebSocket is closed")
-        frame = self._core.send(message)
-        self._sent_bytes += len(frame)
-        await self._raw.write(frame)
+        await self._raw.write(self._core.send(message))
 
     async def close(self, code: int = 1000, reason: str = "") -> None:
         """Send a close frame, wait for the peer's, and close the connection. Idempotent.
@@ -82,11 +78,10 @@ class WebSocketStream:
     def _seconds_to_answer(self) -> float:
         """Return how long the peer has for its close frame.
 
-        A peer that only reads may never answer, and wait for the connection's end, as curl does. It is not
-        kept waiting if one read gives it all the output: a reset could then take nothing away.
+        A peer that has never sent a frame may not speak WebSocket, and wait for the connection's end, as curl with
+        upgrade headers does. The connection still stays open until all output is sent.
         """
-        is_safe = not self._may_peer_write and self._sent_bytes <= _ONE_READ_BYTES
-        if is_safe or is_being_cancelled():
+        if not self._answers_close or is_being_cancelled():
             return CLOSE_SECONDS
         return max(CLOSE_SECONDS, self._patience_seconds)
 
@@ -114,7 +109,7 @@ class WebSocketStream:
         if not data:
             self._closed = Closed(1006, "")
             return
-        self._may_peer_write = True
+        self._answers_close = True
         events, reply = self._core.receive(data)
         for event in events:
             if isinstance(event, Closed):
