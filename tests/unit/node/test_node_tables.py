@@ -13,7 +13,7 @@ from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
-from sextant.foundation import nftables, programs
+from sextant.foundation import _nftables_seal, nftables, programs
 from sextant.foundation.clock import VirtualClock
 from sextant.node.net import network, policies, policyrules, tunnel
 from sextant.runtime.net import bridge
@@ -53,6 +53,8 @@ class Machine:
 async def machine(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Machine]:
     machine = Machine()
     monkeypatch.setattr(nftables, "_subscribe", lambda: None)
+    for module in (nftables, _nftables_seal):  # the real kernel has these tables after `make up`
+        monkeypatch.setattr(module, "query", lambda *_: [])
     for module in (programs, bridge):
         monkeypatch.setattr(module, "run_program", machine.run)
     yield machine
