@@ -10,7 +10,7 @@ from typing import Final, final
 from google.protobuf.message import DecodeError
 from librt.strings import BytesWriter, read_f64_le, read_i64_le, write_f64_le, write_i64_le
 from librt.vecs import append, vec
-from mypy_extensions import i64
+from mypy_extensions import i64, mypyc_attr
 
 from sextant.prometheus._columns.errors import BucketLimitError, HistogramError
 from sextant.prometheus._columns.write_fields import SPAN_LENGTH, SPAN_OFFSET
@@ -28,6 +28,7 @@ _NEGATIVE_BUCKET: Final = "histogram has a bucket whose observation count is neg
 
 
 @final
+@mypyc_attr(acyclic=True)
 class Buckets:
     """The positive or the negative buckets of the histogram that is being built."""
 
@@ -188,6 +189,7 @@ class Buckets:
 
 
 @final
+@mypyc_attr(acyclic=True)
 class HistogramBuilder:
     """Builds one histogram after another: call ``reset``, set the fields, and call ``finish``.
 

@@ -7,7 +7,7 @@ from typing import Final, final
 
 from librt.strings import BytesWriter, read_i64_le
 from librt.vecs import append, vec
-from mypy_extensions import i64
+from mypy_extensions import i64, mypyc_attr
 
 from sextant.prometheus._columns import write_fields as fields
 from sextant.prometheus._columns.errors import ExpansionError
@@ -26,6 +26,7 @@ _LOW_32_BITS: Final = 0xFFFF_FFFF
 
 
 @final
+@mypyc_attr(acyclic=True)
 class LabelReader:
     """Reads the labels of the series and the exemplars of one request, within a ``budget`` of bytes."""
 

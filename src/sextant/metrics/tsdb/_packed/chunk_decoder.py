@@ -10,7 +10,7 @@ from typing import Final, final
 
 from librt.strings import BytesWriter, read_i64_be, write_f64_le, write_i64_le
 from librt.vecs import vec
-from mypy_extensions import i64
+from mypy_extensions import i64, mypyc_attr
 
 from sextant.metrics.tsdb._packed.matrices import from_matrix
 from sextant.prometheus._columns.columns import pack_histogram
@@ -31,6 +31,7 @@ _FIRST_BUCKET: Final = 4
 
 
 @final
+@mypyc_attr(acyclic=True)
 class _Bits:
     """Reads bits, the highest first."""
 
@@ -75,6 +76,7 @@ class _Bits:
 
 
 @final
+@mypyc_attr(acyclic=True)
 class _Numbers:
     """The numbers of the current sample, floats as their bits, and the state for reading the next."""
 
