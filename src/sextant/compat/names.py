@@ -629,7 +629,6 @@ RENAMED: dict[str, str] = {
     "sextant.telemetry.receivers.pod_logs.formats:ERROR": "sextant.foundation._loglines.levels:ERROR",
     "sextant.telemetry.receivers.pod_logs.formats:FATAL": "sextant.foundation._loglines.levels:FATAL",
     "sextant.telemetry.receivers.pod_logs.formats:WARN": "sextant.foundation._loglines.levels:WARN",
-    "sextant.telemetry.receivers.prometheus.points:MOST_BUCKETS": "MAX_BUCKETS",
     "sextant.telemetry.receivers.prometheus.receiver:MOST_WAITING": "MAX_WAITING",
     "sextant.telemetry.receivers.prometheus.receiver:TargetWriter": "TargetAppender",
     "sextant.telemetry.receivers.prometheus.target_allocator:Allocation": "TargetAllocatorClient",

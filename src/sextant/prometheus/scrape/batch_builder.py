@@ -1,14 +1,13 @@
 """Builds a target's batches: scraped samples, report series such as ``up``, and stale markers, without duplicates."""
 
-from bisect import bisect
-from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Sequence
 from itertools import compress
 from typing import TypeVar
 
 import numpy as np
 
-from sextant.prometheus.model.batch import Batch, Exemplar, ExplicitTimes, concatenated, indexes_in
+from sextant.prometheus._columns.columns import ExemplarColumns
+from sextant.prometheus.model.batch import Batch, ExplicitTimes, concatenated, indexes_in
 from sextant.prometheus.model.labels import Labels
 from sextant.prometheus.textparse.columns import Columns
 
@@ -91,16 +90,17 @@ class BatchBuilder:
         if self._left:
             present = set(layout.series)
             vanished = [*vanished, *(labels for labels in self._left if labels not in present)]
-        values = np.concatenate((columns.values, report))
+        if layout.taken is not None:
+            columns = columns.among(layout.taken, layout.series[: len(layout.taken)])
         return Batch(
             time,
             layout.series,
-            values if layout.taken is None else values[layout.taken],
+            np.concatenate((columns.values, report)),
             vanished,
-            layout.by_series(columns.histograms),
-            columns.times if layout.taken is None else ExplicitTimes.of(columns.times).among(layout.taken),
-            layout.by_series(columns.start_times),
-            layout.by_series(_with_times(columns.exemplars, time)),
+            columns.histograms,
+            columns.times,
+            columns.start_times,
+            ExemplarColumns.of(columns.exemplars).scraped_at(time),
         )
 
     def empty(self, time: int, report: Sequence[float]) -> Batch:
@@ -161,16 +161,11 @@ class _Layout:
         self.clashing = [exposed[place] for place in self._clashes]
         self.taken = None
         if self._clashes:
-            self.taken = np.delete(np.arange(len(exposed) + len(reports)), self._clashes)
+            self.taken = np.delete(np.arange(len(exposed)), self._clashes)
             exposed = list(exposed)
             for place in reversed(self._clashes):
                 del exposed[place]
         self.series = concatenated(exposed, reports)
-
-    def by_series(self, items: Mapping[int, T]) -> Mapping[int, T]:
-        if not (clashes := self._clashes):
-            return items
-        return {place - bisect(clashes, place): item for place, item in items.items() if place not in clashes}
 
 
 def missing(old: Sequence[Labels], new: Sequence[Labels]) -> Sequence[Labels]:
@@ -178,27 +173,6 @@ def missing(old: Sequence[Labels], new: Sequence[Labels]) -> Sequence[Labels]:
     return [old[index] for index in np.flatnonzero(indexes_in(new, old) < 0).tolist()]
 
 
-def _with_times(exemplars: Mapping[int, Sequence[Exemplar]], time: int) -> Mapping[int, Sequence[Exemplar]]:
-    return {
-        place: [found if found.time else replace(found, time=time) for found in items]
-        for place, items in exemplars.items()
-    }
-
-
 def without(columns: Columns, places: set[int]) -> Columns:
     """Return the scraped samples without those at the indexes ``places``."""
-    kept = [place for place in range(len(columns.series)) if place not in places]
-    index = {place: new for new, place in enumerate(kept)}
-
-    def moved(items: Mapping[int, T]) -> Mapping[int, T]:
-        return {index[place]: item for place, item in items.items() if place in index}
-
-    return replace(
-        columns,
-        series=tuple(columns.series[place] for place in kept),
-        values=columns.values[kept],
-        histograms=moved(columns.histograms),
-        times=moved(columns.times),
-        start_times=moved(columns.start_times),
-        exemplars=moved(columns.exemplars),
-    )
+    return columns.without(list(places))

@@ -15,8 +15,8 @@ from sextant.foundation.errors import SextantError, one_sentence
 from sextant.prometheus.httpclient.errors import BodyTooLargeError
 from sextant.prometheus.model.batch import Batch, ExplicitTimes, Metadata, PreregisteringSink, TargetSink
 from sextant.prometheus.scrape import report
-from sextant.prometheus.scrape.batch_builder import BatchBuilder, without
-from sextant.prometheus.scrape.bucket_limit import finest_schema, limited
+from sextant.prometheus.scrape.batch_builder import BatchBuilder
+from sextant.prometheus.scrape.bucket_limit import finest_schema
 from sextant.prometheus.scrape.config import ScrapeConfig
 from sextant.prometheus.scrape.metric_relabeling import SampleAdmission
 from sextant.prometheus.scrape.metrics import ScrapeMetrics
@@ -109,11 +109,12 @@ class ScrapeLoop:
             custom_buckets=target.flag(CONVERT_CLASSIC),
             type_labels=options.type_labels,
             keep_classic=target.flag(KEEP_CLASSIC),
+            finest_schema=finest_schema(job.native_histogram_min_bucket_factor),
+            bucket_limit=job.native_histogram_bucket_limit,
         )
         self._extra = (float(target.timeout), float(job.sample_limit)) if job.extra_scrape_metrics else None
         reports = report.series(target.labels, has_extra=self._extra is not None)
         self._batcher = BatchBuilder(reports, track_times=job.track_timestamps_staleness)
-        self._finest = finest_schema(job.native_histogram_min_bucket_factor)
         self._content_type = ""
         self._media_type = ""
         self._max_samples = 0 if "sample_limit" in job.lifted_limits else options.max_samples
@@ -227,9 +228,6 @@ class ScrapeLoop:
             await time_slice.next()
         outcome.scraped, outcome.kept = columns.scraped, columns.kept
         self._admit.trim(columns.kept)
-        if columns.histograms:
-            limit, finest = self._job.native_histogram_bucket_limit, self._finest
-            columns.histograms = {at: limited(found, limit, finest) for at, found in columns.histograms.items()}
         return columns
 
     def _reader_for(self, fetched: ScrapeResponse) -> Reader:
@@ -310,7 +308,6 @@ class ScrapeLoop:
         if not self._job.honor_timestamps:
             columns.times = {}
             return columns
-        latest = time + AHEAD_MILLISECONDS
-        if ExplicitTimes.of(columns.times).times.max() <= latest:
-            return columns
-        return without(columns, {place for place, found in columns.times.items() if found > latest})
+        explicit = ExplicitTimes.of(columns.times)
+        too_late = explicit.places[explicit.times > time + AHEAD_MILLISECONDS]
+        return columns.without(too_late) if len(too_late) else columns

@@ -101,6 +101,7 @@ class ScrapePool:
         self._is_over = False
         self._built: dict[tuple[str, str], _Built] = {}
         self._scraped: dict[Target, _Scraped] = {}
+        self._discovered: dict[Labels, Discovered] = {}
         self._stopped: dict[Labels, list[_Scraped]] = {}
         """Stopped scrape loops whose series are not stale yet, by target labels. A new loop takes them over."""
         self._given: list[_Scraped] = []
@@ -111,6 +112,10 @@ class ScrapePool:
     @property
     def active(self) -> list[ActiveTarget]:
         return [ActiveTarget(target, item.discovered, item.loop.state) for target, item in self._scraped.items()]
+
+    def discovered(self, labels: Labels) -> Discovered | None:
+        """Return the labels before relabeling of the active target that has ``labels`` after it, if there is one."""
+        return self._discovered.get(labels)
 
     @property
     def dropped(self) -> Sequence[Discovered]:
@@ -235,6 +240,7 @@ class ScrapePool:
                 self._scraped[target] = self._begin(target, discovered)
             else:
                 known.discovered = discovered
+        self._discovered = {target.labels: item.discovered for target, item in reversed(self._scraped.items())}
         limit = self.job.target_limit
         is_beyond = bool(limit) and len(wanted) > limit
         self._around.options.metrics.beyond_target_limit += is_beyond

@@ -9,10 +9,13 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
 
-import numpy as np
+from librt.vecs import vec
 
-from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, CounterResetHint, Histogram
+from sextant.prometheus._columns.columns import unpack_histogram
+from sextant.prometheus._columns.histogram_builder import HistogramBuilder
+from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 from sextant.prometheus.model.labels import NAME, Labels
+from sextant.prometheus.textparse._decoding.custom_buckets import from_samples, set_custom_buckets
 from sextant.prometheus.textparse.columns import Admission, Floats
 
 COUNTING_TYPES: Final = frozenset({"counter", "histogram", "summary"})
@@ -54,7 +57,7 @@ Entry = Labels | None | Part
 
 @dataclass(frozen=True, slots=True)
 class Grouping:
-    """Options for handling ``_created`` series, classic histograms, and type and unit labels."""
+    """Options for handling ``_created`` series, histograms, and type and unit labels."""
 
     start_times: bool = False
     """Use ``_created`` series as start timestamps instead of storing them."""
@@ -64,6 +67,10 @@ class Grouping:
     """Also keep the classic series of converted histograms."""
     type_labels: bool = False
     """Add the type and the unit of its family to each series."""
+    finest_schema: int = 52
+    """Lower the resolution of native histograms to this schema."""
+    bucket_limit: int = 0
+    """Lower it further until they have at most so many buckets. 0 means no limit."""
 
     @property
     def is_needed(self) -> bool:
@@ -146,10 +153,12 @@ class ClassicHistogram:
     count: int | None = None
 
     def convert(self, values: Floats) -> Histogram | None:
-        bounds = sorted(self.buckets)
-        cumulative = values[[self.buckets[bound] for bound in bounds]].tolist()
-        count = None if self.count is None else float(values[self.count])
-        return with_custom_buckets(bounds, cumulative, count, 0.0 if self.sum is None else float(values[self.sum]))
+        packed = from_samples(HistogramBuilder(), self, values.astype("<f8").tobytes())
+        return unpack_histogram(packed) if packed else None
+
+    @property
+    def places(self) -> list[int]:
+        return [place for place in (self.count, self.sum, *self.buckets.values()) if place is not None]
 
 
 def with_custom_buckets(
@@ -164,19 +173,12 @@ def with_custom_buckets(
         if not cumulative:
             return None
         count = cumulative[-1]
-    if not bounds or bounds[-1] != math.inf:
-        bounds, cumulative = [*bounds, math.inf], [*cumulative, count]
-    counts = np.diff(np.array([0.0, *cumulative]))
-    if not (counts >= 0).all() or cumulative[-1] != count:
+    builder = HistogramBuilder()
+    if not set_custom_buckets(builder, vec[float](bounds), vec[float](cumulative), count):
         return None
-    return Histogram(
-        schema=CUSTOM_BUCKETS,
-        count=count,
-        sum=total,
-        positive={index: value for index, value in enumerate(counts.tolist()) if value},
-        custom_values=tuple(bounds[:-1]),
-        reset_hint=CounterResetHint.GAUGE if is_gauge else CounterResetHint.UNKNOWN,
-    )
+    builder.sum = total
+    builder.reset_hint = CounterResetHint.GAUGE if is_gauge else CounterResetHint.UNKNOWN
+    return unpack_histogram(builder.finish())
 
 
 @dataclass(slots=True)
@@ -186,34 +188,35 @@ class Relations:
     histograms: list[ClassicHistogram] = field(default_factory=list)
     births: dict[int, int] = field(default_factory=dict)
     """Maps a sample's index to the index of its ``_created`` sample."""
+    converted_lines: int = 0
+    converted_groups: int = 0
+    """How many samples are parts of converted histograms, and of how many, including those that relabeling drops."""
 
     @classmethod
     def of(cls, entries: Sequence[Entry]) -> "Relations":
-        relations = cls()
-        created: dict[int, int] = {}
-        histograms: dict[int, ClassicHistogram] = {}
-        parts = [(place, entry) for place, entry in enumerate(entries) if isinstance(entry, Part)]
-        for place, part in parts:
-            identity = id(part.group)
-            if part.role is Role.CREATED:
-                created[identity] = place
-            elif part.role is not Role.MEMBER and part.group.histogram is not None:
-                if identity not in histograms:
-                    histograms[identity] = ClassicHistogram(part.group.histogram)
-                _add(histograms[identity], part, place)
-        relations.histograms = list(histograms.values())
-        relations.births = {
-            place: created[id(part.group)]
-            for place, part in parts
-            if part.role is not Role.CREATED and id(part.group) in created
+        created: dict[Group, int] = {}
+        histograms: dict[Group, ClassicHistogram] = {}
+        lines = 0
+        member, birth, bucket = Role.MEMBER, Role.CREATED, Role.BUCKET  # an enum's attributes are slow to get
+        for place, part in enumerate(entries):
+            if type(part) is not Part or part.role is member:
+                continue
+            if part.role is birth:
+                created[part.group] = place
+                continue
+            lines += 1
+            histogram = histograms.get(part.group)
+            if histogram is None:
+                histogram = histograms[part.group] = ClassicHistogram(part.group.histogram or ())
+            if part.role is bucket:
+                histogram.buckets.setdefault(part.bound, place)
+            elif part.role is Role.SUM:
+                histogram.sum = place
+            else:
+                histogram.count = place
+        births = {
+            place: created[part.group]
+            for place, part in enumerate(entries if created else ())
+            if type(part) is Part and part.role is not birth and part.group in created
         }
-        return relations
-
-
-def _add(histogram: ClassicHistogram, part: Part, place: int) -> None:
-    if part.role is Role.BUCKET:
-        histogram.buckets.setdefault(part.bound, place)
-    elif part.role is Role.SUM:
-        histogram.sum = place
-    else:
-        histogram.count = place
+        return cls([histogram for histogram in histograms.values() if histogram.labels], births, lines, len(histograms))

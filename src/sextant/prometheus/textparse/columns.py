@@ -1,7 +1,7 @@
 """The columnar result of parsing an exposition, the reader interface, and deduplication of samples."""
 
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import compress
 from typing import Protocol, cast
@@ -10,7 +10,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sextant.foundation.errors import SextantError
-from sextant.prometheus.model.batch import Exemplar, Metadata, SeriesTuple, identities
+from sextant.prometheus._columns.columns import ExemplarColumns, HistogramColumns
+from sextant.prometheus.model.batch import Exemplar, ExplicitTimes, Metadata, SeriesTuple, identities
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import Labels, labels_of
 
@@ -87,6 +88,27 @@ class Columns:
     @property
     def repeated(self) -> int:
         return self.kept - len(self.series)
+
+    def among(self, taken: Integers | None, series: Sequence[Labels]) -> "Columns":
+        """Return the samples at the ascending indexes ``taken``, whose labels are ``series``. None takes all."""
+        if taken is None:
+            return self if series is self.series else replace(self, series=series)
+        return replace(
+            self,
+            series=series,
+            values=self.values[taken],
+            histograms=HistogramColumns.of(self.histograms).among(taken),
+            times=ExplicitTimes.of(self.times).among(taken) if self.times else {},
+            start_times=ExplicitTimes.of(self.start_times).among(taken) if self.start_times else {},
+            exemplars=ExemplarColumns.of(self.exemplars).among(taken),
+        )
+
+    def without(self, places: Sequence[int] | Integers) -> "Columns":
+        """Return the samples except those at the indexes ``places``."""
+        is_taken = np.ones(len(self.series), np.bool_)
+        is_taken[np.asarray(places, np.int64)] = False
+        series = SeriesTuple.of(compress(self.series, is_taken.tolist()), identities(self.series)[is_taken])
+        return self.among(np.flatnonzero(is_taken), series)
 
 
 Reading = Generator[None, None, Columns]

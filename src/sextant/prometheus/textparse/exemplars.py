@@ -5,13 +5,37 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
+import numpy as np
+
+from sextant.prometheus._columns.columns import ExemplarColumns
 from sextant.prometheus.model.batch import Exemplar
+from sextant.prometheus.textparse._decoding.exemplars import ExemplarLines
 from sextant.prometheus.textparse.columns import ExpositionError
-from sextant.prometheus.textparse.numbers import number
+from sextant.prometheus.textparse.dialects import OPENMETRICS
+from sextant.prometheus.textparse.numbers import number, read_numbers
 from sextant.prometheus.textparse.series_parser import parse_labels, shown
 
 _EXEMPLAR: Final = re.compile(rb'(\{(?:[^"{}]|"(?:[^"\\]|\\.)*+"|(?!))*+\}) ([^ ]+)(?: ([^ ]+))?', re.DOTALL)
 _MARK: Final = b" # "
+
+
+def read_exemplars(text: bytes) -> tuple[bytes, ExemplarColumns]:
+    """Split value lines into the text without exemplars, and the parsed exemplars by line number.
+
+    Raises:
+        ExpositionError: an exemplar is malformed.
+
+    """
+    lines = ExemplarLines()
+    numbers = read_numbers(lines.numbers.getvalue(), len(lines.keys)) if lines.split(text) else None
+    if numbers is None or not OPENMETRICS.takes_times(numbers.times):
+        parse_exemplars(exemplars_apart(text)[1], {})  # raises an error that names the exemplar
+        raise ExpositionError("invalid exemplar timestamp: out of range")
+    times = np.zeros(len(lines.keys), "<i8")
+    if numbers.times is not None:
+        times[numbers.stamped] = numbers.times * 1000
+    packed = lines.packed(numbers.values.astype("<f8").tobytes(), times.tobytes())
+    return lines.samples.getvalue(), ExemplarColumns(np.frombuffer(lines.places.getvalue(), "<i8"), packed)
 
 
 def exemplars_apart(text: bytes) -> tuple[bytes, dict[int, bytes]]:

@@ -8,7 +8,8 @@ from typing import Final
 
 import numpy as np
 
-from sextant.prometheus.model.batch import Exemplar, Metadata
+from sextant.prometheus._columns.columns import ExemplarColumns
+from sextant.prometheus.model.batch import Metadata
 from sextant.prometheus.model.labels import NAME, Labels
 from sextant.prometheus.textparse.classic import Entry, Grouper, Grouping
 from sextant.prometheus.textparse.columns import (
@@ -20,7 +21,7 @@ from sextant.prometheus.textparse.columns import (
     max_entries,
 )
 from sextant.prometheus.textparse.dialects import Dialect, ends_in_quotes, escape_line_breaks
-from sextant.prometheus.textparse.exemplars import exemplars_apart, parse_exemplars
+from sextant.prometheus.textparse.exemplars import read_exemplars
 from sextant.prometheus.textparse.label_floats import with_plain_bounds
 from sextant.prometheus.textparse.layout import Layout, Samples
 from sextant.prometheus.textparse.line_cache import LineMatcher, Lines, Mask, Piece, join, pieces, value_places
@@ -33,6 +34,8 @@ LINES_BETWEEN_PAUSES: Final = 500
 _REMARK: Final = re.compile(rb"\n(?=[ \t\r]*[#\n])")
 _LIKELY_HEAD: Final = re.compile(rb"(?:(.*\} |[^ \n]*+ )[^ \t{\n])?.*\n")
 """Matches any line, and guesses the text before its value. A guess that is in the scrape cache is right."""
+_LIKELY_HEAD_BEFORE_EXEMPLAR: Final = re.compile(rb"(?:([^#\n]*\} |[^ \n]*+ )[^ \t{\n])?.*\n")
+"""A slower guess that is not misled by the braces of an exemplar."""
 _UNKNOWN: Final[Labels] = (("", ""),)
 """Stands for the entry of a line that is not in the scrape cache."""
 
@@ -61,8 +64,6 @@ class TextReader:
     _families: dict[str, Metadata]
     _types: dict[str, str]
     """The declared type of each metric family."""
-    _exemplars: dict[bytes, Exemplar]
-    """The previous scrape's exemplars by their text, since most repeat over many scrapes."""
 
     def __init__(
         self,
@@ -76,7 +77,7 @@ class TextReader:
         self._dialect = dialect
         self._admit: Admission = admit or AdmitAll()
         self._limit = sample_limit
-        chosen = grouping or Grouping()
+        chosen = self._grouping = grouping or Grouping()
         self._has_type_labels = chosen.type_labels
         self._is_countable = keeps_all and sample_limit > 0 and not chosen.is_needed
         """Whether the number of kept samples can be computed from the number of lines."""
@@ -99,7 +100,6 @@ class TextReader:
     def _read_content(self, content: bytes) -> Reading:
         samples = Samples()
         follower = LineMatcher(self._lines)
-        exemplars: dict[bytes, Exemplar] = {}
         try:
             for piece in pieces(content):
                 places = self._lines.values_in(piece, follower.line)
@@ -112,7 +112,7 @@ class TextReader:
                     self._check_limit(follower.admitted, content)
                 else:
                     follower.follow(len(piece))
-                self._read_values(piece, places, samples, exemplars)
+                self._read_values(piece, places, samples)
                 yield
             if follower.has_changed:
                 self._lines = follower.lines()
@@ -120,9 +120,8 @@ class TextReader:
                 if len(self._known) > 2 * len(self._lines.entries) + 1000:
                     self._evict()
             self._check_limit(self._layout.kept, content)
-            return self._layout.columns(samples)
+            return self._layout.columns(samples, self._grouping)
         finally:
-            self._exemplars = exemplars
             if max(len(self._known), len(self._families)) > 2 * (len(self._lines) + follower.read) + 1000:
                 self._forget()
 
@@ -141,7 +140,6 @@ class TextReader:
         self._known = {}
         self._families = {}
         self._types = {}
-        self._exemplars = {}
         if self._grouper is not None:
             self._grouper.clear()
 
@@ -168,7 +166,8 @@ class TextReader:
     def _read_lines(self, piece: Piece, samples: Samples) -> Generator[None, None, Lines[Entry]]:
         """Look up the lines of a chunk that differs from the previous scrape. Only uncached lines are parsed."""
         text = piece.data.tobytes()
-        heads: list[bytes] = _LIKELY_HEAD.findall(text)
+        has_exemplars = self._dialect.has_exemplars and b" # {" in text
+        heads: list[bytes] = (_LIKELY_HEAD_BEFORE_EXEMPLAR if has_exemplars else _LIKELY_HEAD).findall(text)
         entries = list(map(self._known.get, heads, repeat(_UNKNOWN)))
         uncached = np.flatnonzero(np.frombuffer(bytes(map(is_, entries, repeat(_UNKNOWN))), np.bool_))
         are_samples = np.ones(len(heads), np.bool_)
@@ -230,17 +229,13 @@ class TextReader:
         if new != old or found.family not in self._families:
             self._families[found.family] = samples.metadata[found.family] = new
 
-    def _read_values(
-        self, piece: Piece, places: Mask | None, samples: Samples, exemplars: dict[bytes, Exemplar]
-    ) -> None:
+    def _read_values(self, piece: Piece, places: Mask | None, samples: Samples) -> None:
         if places is None:
             raise self._malformed(piece)
         text = piece.data[places].tobytes()
         if self._dialect.has_exemplars and b"#" in text:
-            text, texts = exemplars_apart(text)
-            found = parse_exemplars(texts, self._exemplars)
-            samples.add_exemplars(found)
-            exemplars.update(zip(texts.values(), found.values(), strict=True))
+            text, exemplars = read_exemplars(text)
+            samples.exemplar_columns.append(ExemplarColumns(exemplars.places + samples.count, exemplars.packed))
         numbers = read_numbers(text, text.count(b"\n"))
         if numbers is None or not self._dialect.takes_times(numbers.times):
             raise self._malformed(piece)

@@ -1,9 +1,18 @@
 """What a scraper reads of ``/federate`` is what was stored."""
 
+import math
+import random
+
+import pytest
+
 from sextant.foundation.clock import SystemClock, VirtualClock
+from sextant.foundation.go.floats import format_general
 from sextant.foundation.lifecycle import running
 from sextant.metrics.memory import MemoryStorage
+from sextant.metrics.model.samples import STALE
 from sextant.metrics.model.storage import Sample
+from sextant.metrics.tsdb import Storage
+from sextant.metrics.web._federation.encoders import format_float
 from sextant.metrics.web.federation import Federation
 from sextant.prometheus.httpclient.client import WebClient
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram
@@ -20,10 +29,11 @@ VALUES = {
 }
 
 
-async def federated(accept):
-    storage = MemoryStorage()
-    storage.append([Sample((("__name__", name),), 1000, value) for name, value in VALUES.items()])
-    server = HttpServer(Federation(storage, dict, 300_000, VirtualClock(2.0)), [TCPListener("127.0.0.1", 0)])
+async def federated(accept, storage=None, now=2.0):
+    if storage is None:
+        storage = MemoryStorage()
+        storage.append([Sample((("__name__", name),), 1000, value) for name, value in VALUES.items()])
+    server = HttpServer(Federation(storage, dict, 300_000, VirtualClock(now)), [TCPListener("127.0.0.1", 0)])
     client = WebClient(ScrapeConfig().http, SystemClock(), "test")
     async with running({"server": server}):
         url = f"http://127.0.0.1:{server.addresses[0][1]}/?" + "&".join(f"match[]={name}" for name in VALUES)
@@ -49,3 +59,26 @@ async def test_custom_buckets_travel_as_text_too():
         "# TYPE plain untyped",
         'plain{instance=""} 7 1000',
     ]
+
+
+@pytest.mark.slow
+async def test_series_that_change_their_type_or_end_have_their_newest_sample(tmp_path):
+    rng, storage, newest = random.Random(1), Storage(tmp_path), {}
+    now = int(SystemClock().now())
+    others = Histogram(1, 4.0, 1.0, 0.5, 1.0, {0: 1.0, 1: 1.0}, {3: 1.0}), Histogram(-2, 1.0, 1.0, positive={7: 1.0})
+    async with running({"storage": storage}):
+        for time in range(now * 1000 - 3, now * 1000):
+            for number in rng.sample(range(200), 150):
+                labels = (("__name__", "native"), ("n", str(number)))
+                newest[labels] = time, rng.choice([rng.random(), STALE, VALUES["native"], *others])
+                assert not storage.append([Sample(labels, *newest[labels])])
+        found = read(ProtobufReader(), await federated(PROTOBUF, storage, now))
+    samples = [(found.times[at], found.histograms.get(at, value)) for at, value in enumerate(found.values)]
+    expected = sorted((labels, sample) for labels, sample in newest.items() if sample[1] is not STALE)
+    assert list(zip(found.series, samples, strict=True)) == expected
+
+
+def test_floats_are_written_as_prometheus_writes_them():
+    values = [digits * 10.0**power for digits in (1, -1, 1.5, -math.pi) for power in range(-8, 23)]
+    for value in (*values, 0.0, 999999.5, math.nan, math.inf, -math.inf):
+        assert format_float(value) == format_general(value)

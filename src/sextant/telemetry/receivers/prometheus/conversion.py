@@ -1,36 +1,29 @@
 """Converts one target's scrape batches to OTLP metrics."""
 
-from collections.abc import Callable, Mapping
-from typing import Any, Final
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final
 
-from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, MetricsData
+import numpy as np
+from librt.strings import BytesWriter
+from opentelemetry.proto.metrics.v1.metrics_pb2 import Metric, MetricsData, ScopeMetrics
 
 from sextant.foundation._timeslices import with_checkpoints
-from sextant.prometheus.model.batch import Batch, Metadata
-from sextant.prometheus.model.histogram import CUSTOM_BUCKETS
+from sextant.prometheus._columns.columns import ExemplarColumns, HistogramColumns
+from sextant.prometheus.model.batch import Batch, ExplicitTimes, Metadata
 from sextant.prometheus.model.labels import Labels
-from sextant.telemetry.receivers.prometheus.layout import SCOPE, Family, Layout, Planner, Scope
+from sextant.telemetry.component import Payload, Signal
+from sextant.telemetry.pdata.wire_writer import write_key_value
+from sextant.telemetry.receivers.prometheus._otlp.grouping import SCOPE_PREFIX, SUM, Family, Grouper, forms_of
+from sextant.telemetry.receivers.prometheus._otlp.writer import MetricWriter, PackedColumn
 from sextant.telemetry.receivers.prometheus.names import trimmed, unit_symbol
-from sextant.telemetry.receivers.prometheus.points import (
-    Scrape,
-    Writer,
-    add_counted,
-    add_exponential,
-    add_histogram,
-    add_number,
-    add_summary,
-)
 from sextant.telemetry.receivers.prometheus.resource import resource_attributes
+from sextant.wire._protobuf.writer import write_bytes
 
 _SCOPE_NAME: Final = "github.com/open-telemetry/opentelemetry-collector-contrib/receiver/prometheusreceiver"
-_CUMULATIVE: Final = AggregationTemporality.AGGREGATION_TEMPORALITY_CUMULATIVE
-_WRITERS: Final[Mapping[str, Writer]] = {
-    "gauge": add_number,
-    "sum": add_counted,
-    "summary": add_summary,
-    "histogram": add_histogram,
-    "exponential_histogram": add_exponential,
-}
+_RESOURCE_METRICS: Final = 0x0A
+_RESOURCE: Final = 0x0A
+_ATTRIBUTE: Final = 0x0A
+_SCOPE_METRICS: Final = 0x12
 
 
 class Conversion:
@@ -47,84 +40,113 @@ class Conversion:
         *,
         trims_suffixes: bool,
     ) -> None:
-        self._planner = Planner(labels, external)
+        self._grouper = Grouper(labels, external)
         self._discovered = discovered
         self._trims_suffixes = trims_suffixes
         self._new_metadata: dict[str, Metadata] = {}
-        self._series: Any = None
-        self._forms: tuple[frozenset[int], frozenset[int]] = (frozenset(), frozenset())
-        self._layout = Layout()
-        self._native: list[set[Labels]] = [set(), set()]
-        """The last batch's native histograms, exponential and with custom buckets: a stale marker has no type."""
+        self._series: Sequence[Labels] = ()
+        self._forms = b""
+        """The last batch's series, and for each the kind of its native histogram, or 0."""
+        self._is_arranged = False
+        """Whether ``_resources`` has exactly those series."""
+        self._resources: dict[tuple[str, str], dict[Labels, list[Family]]] = {}
+        """The metrics by job and instance, and then by scope."""
 
     def set_metadata(self, metric: str, metadata: Metadata) -> None:
         """Update a metric's metadata. A conversion that is under way in time slices keeps the earlier one."""
         self._new_metadata[metric] = metadata
 
-    def _adopt_metadata(self) -> None:
-        new, self._new_metadata = self._new_metadata, {}
-        if not new.items() <= self._planner.metadata.items():
-            self._planner.metadata |= new
-            self._series = None
-
     def metrics(self, batch: Batch) -> MetricsData:
-        """Convert one scrape's batch of samples, including its stale markers, to OTLP metrics."""
-        self._adopt_metadata()
-        custom = frozenset(at for at, one in batch.histograms.items() if one.schema == CUSTOM_BUCKETS)
-        forms = (frozenset(batch.histograms) - custom, custom)
-        if batch.vanished:
-            stale = list(enumerate(batch.vanished, len(batch.series)))
-            with_stale = [
-                form | {at for at, labels in stale if labels in before}
-                for form, before in zip(forms, self._native, strict=True)
-            ]
-            layout = self._planner.layout([*batch.series, *batch.vanished], *with_stale)
-        else:
-            if self._series is not batch.series or self._forms != forms:
-                self._layout = self._planner.layout(batch.series, *forms)
-                self._series, self._forms = batch.series, forms
-            layout = self._layout
-        self._native = [{batch.series[at] for at in form} for form in forms]
-        values = batch.values.tolist() + [float("nan")] * len(batch.vanished)
-        return self._message(layout, Scrape(batch, values, len(batch.series)))
+        """Return ``payload`` as a decoded message."""
+        return MetricsData.FromString(self.payload(batch).data)
 
-    def _message(self, layout: Layout, scrape: Scrape) -> MetricsData:
-        message = MetricsData()
-        for (job, instance), scopes in layout.families.items():
-            resource = message.resource_metrics.add()
-            attributes = resource_attributes(job, instance, self._discovered())
-            for key, value in (attributes | layout.targets.get((job, instance), {})).items():
-                resource.resource.attributes.add(key=key).value.string_value = value
-            for scope, families in scopes.items():
-                target = resource.scope_metrics.add()
-                _describe_scope(target, scope)
-                for family in families.values():
-                    self._add_metric(target.metrics, family, scrape)
-        return message
+    def payload(self, batch: Batch) -> Payload:
+        """Convert one scrape's batch of samples, including its stale markers, to encoded OTLP metrics."""
+        metadata, self._new_metadata = self._new_metadata, {}
+        if metadata and self._grouper.update_metadata(metadata):
+            self._is_arranged = False
+        histograms = HistogramColumns.of(batch.histograms)
+        forms = np.zeros(len(batch.series), np.uint8)
+        forms[histograms.places] = np.frombuffer(forms_of(histograms.packed), np.uint8)
+        self._arrange(batch, forms.tobytes())
+        count = len(batch.series) + len(batch.vanished)
+        writer = MetricWriter(
+            batch.values.astype("<f8").tobytes(),
+            _time_column(batch.times, batch.time, count),
+            _time_column(batch.start_times, 0, count),
+            _packed_column(histograms, count),
+            _packed_column(ExemplarColumns.of(batch.exemplars), count),
+        )
+        out, discovered = BytesWriter(), self._discovered()
+        for owner, scopes in with_checkpoints(self._resources.items()):
+            attributes = resource_attributes(*owner, discovered) | self._grouper.target_info.get(owner, {})
+            write_bytes(out, _RESOURCE_METRICS, _resource_metrics(attributes, scopes, writer))
+        return Payload(Signal.METRICS, [out.getvalue()], counts=[writer.point_count])
 
-    def _add_metric(self, metrics: Any, family: Family, scrape: Scrape) -> None:
-        """Append a metric family as an OTLP metric, unless it has no valid data points."""
-        metric = metrics.add(description=family.metadata.help, unit=unit_symbol(family.metadata.unit))
-        is_sum = family.kind == "sum"
-        metric.name = trimmed(family.name, family.metadata.unit, is_sum=is_sum) if self._trims_suffixes else family.name
-        metric.metadata.add(key="prometheus.type").value.string_value = family.metadata.type
-        data = getattr(metric, family.kind)
-        data.SetInParent()
-        if family.kind in ("sum", "histogram", "exponential_histogram"):
-            data.aggregation_temporality = _CUMULATIVE
-        if is_sum:
-            data.is_monotonic = family.metadata.type == "counter"
-        write = _WRITERS[family.kind]
-        for group in with_checkpoints(family.groups.values()):
-            write(data.data_points, group, scrape)
-        if not data.data_points:
-            del metrics[-1]
+    def _arrange(self, batch: Batch, forms: bytes) -> None:
+        """Group the series of a batch and its stale markers, unless they are those of the last one."""
+        if self._is_arranged and batch.series is self._series and forms == self._forms and not batch.vanished:
+            return
+        self._is_arranged = False
+        self._grouper.arrange([*batch.series, *batch.vanished], forms + self._last_forms(batch.vanished))
+        self._resources = {}
+        for family in with_checkpoints(self._grouper.families, every=64):
+            family.header = family.header or self._header(family)
+            self._resources.setdefault(family.owner, {}).setdefault(family.scope, []).append(family)
+        self._series, self._forms, self._is_arranged = batch.series, forms, not batch.vanished
+
+    def _last_forms(self, vanished: Sequence[Labels]) -> bytes:
+        """Return the forms that series had in the last batch, since a stale marker has no type."""
+        if not vanished:
+            return b""
+        places = np.flatnonzero(np.frombuffer(self._forms, np.uint8)).tolist()
+        native = {self._series[place]: self._forms[place] for place in places}
+        return bytes(native.get(labels, 0) for labels in vanished)
+
+    def _header(self, family: Family) -> bytes:
+        metadata = family.metadata
+        name = trimmed(family.name, metadata.unit, is_sum=family.kind == SUM) if self._trims_suffixes else family.name
+        metric = Metric(name=name, description=metadata.help, unit=unit_symbol(metadata.unit))
+        metric.metadata.add(key="prometheus.type").value.string_value = metadata.type
+        return metric.SerializeToString()
 
 
-def _describe_scope(target: Any, scope: Scope) -> None:
-    labels = {name.removeprefix(SCOPE): value for name, value in scope}
+def _time_column(times: Mapping[int, int], default: int, count: int) -> bytes:
+    column = np.full(count, default, "<i8")
+    if times:
+        explicit = ExplicitTimes.of(times)
+        column[explicit.places] = explicit.times
+    return column.tobytes()
+
+
+def _packed_column(columns: HistogramColumns | ExemplarColumns, count: int) -> PackedColumn:
+    if not columns:
+        return PackedColumn([], b"")
+    return PackedColumn(columns.packed, columns.places.searchsorted(np.arange(count + 1)).astype("<i8").tobytes())
+
+
+def _resource_metrics(
+    attributes: Mapping[str, str], scopes: Mapping[Labels, list[Family]], writer: MetricWriter
+) -> bytes:
+    out, resource = BytesWriter(), BytesWriter()
+    for key, value in attributes.items():
+        write_key_value(resource, _ATTRIBUTE, key, value)
+    write_bytes(out, _RESOURCE, resource.getvalue())
+    for scope, families in scopes.items():
+        metrics = BytesWriter()
+        metrics.write(_scope_fields(scope))
+        for family in families:
+            writer.write(metrics, family)
+        write_bytes(out, _SCOPE_METRICS, metrics.getvalue())
+    return out.getvalue()
+
+
+def _scope_fields(scope: Labels) -> bytes:
+    target = ScopeMetrics()
+    labels = {name.removeprefix(SCOPE_PREFIX): value for name, value in scope}
     target.scope.name = labels.pop("name", "" if scope else _SCOPE_NAME)
     target.scope.version = labels.pop("version", "")
     target.schema_url = labels.pop("schema_url", "")
     for key, value in labels.items():
         target.scope.attributes.add(key=key).value.string_value = value
+    return target.SerializeToString()

@@ -1,5 +1,6 @@
 """Translates Prometheus units and metric names to OpenTelemetry's."""
 
+from collections.abc import Mapping
 from typing import Final
 
 from sextant.prometheus.model.batch import Metadata
@@ -33,6 +34,24 @@ def without_suffix(name: str) -> str:
         if name.endswith(suffix) and name != suffix:
             return name.removesuffix(suffix)
     return name
+
+
+def family_of(name: str, metadata: Mapping[str, Metadata]) -> tuple[Metadata, str, str]:
+    """Return a series' metadata, the name that the metadata is stored under, and the OTLP metric name."""
+    if name in OWN:
+        return OWN[name], name, name
+    if name in metadata:
+        return metadata[name], name, name
+    base = without_suffix(name)
+    found = metadata.get(base)
+    if found is None:
+        total = metadata.get(f"{base}_total")
+        if total is not None and name.endswith("_created"):
+            return total, base, f"{base}_total"
+        return Metadata(), name, name
+    if found.type == "counter":
+        return found, base, f"{base}_total" if name.endswith("_created") else name
+    return found, base, base
 
 
 def trimmed(name: str, unit: str, *, is_sum: bool) -> str:

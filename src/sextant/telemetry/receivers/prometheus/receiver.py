@@ -13,7 +13,7 @@ from sextant.prometheus.model.labels import Labels
 from sextant.prometheus.scrape.loop import Options
 from sextant.prometheus.scrape.manager import ScrapeManager
 from sextant.telemetry._slicing import Sliced
-from sextant.telemetry.component import Consumer, Payload, Settings, Signal
+from sextant.telemetry.component import Consumer, Settings, Signal
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
 from sextant.telemetry.receivers.prometheus.config import PrometheusReceiverConfig, jobs_of, part_of
 from sextant.telemetry.receivers.prometheus.conversion import Conversion
@@ -79,15 +79,13 @@ class PrometheusReceiver(Sliced):
             await self._deliver(conversion, batch, is_long=False)
 
     async def _deliver(self, conversion: Conversion, batch: Batch, *, is_long: bool) -> None:
-        message = await self._run_stateless(partial(conversion.metrics, batch), is_long=is_long)
-        payload = Payload.of(Signal.METRICS, message)
+        payload = await self._run_stateless(partial(conversion.payload, batch), is_long=is_long)
         await self._counters.deliver(self._outlet(self._next), payload, "Scraped metrics were refused")
 
     def _discovered(self, labels: Labels) -> Mapping[str, str]:
         for pool in self._manager.pools.values():
-            for active in pool.active:
-                if active.target.labels == labels:
-                    return active.discovered
+            if (discovered := pool.discovered(labels)) is not None:
+                return discovered
         return {}
 
     def _on_failure(self, error: BaseException) -> None:

@@ -1,4 +1,7 @@
-"""Groups scraped series into OTLP data points. The grouping is reused while the series stay the same."""
+"""Groups scraped series into OTLP data points. The grouping is reused while the series stay the same.
+
+Only the callers of earlier releases use this module.
+"""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -9,7 +12,7 @@ from opentelemetry.proto.common.v1.common_pb2 import KeyValue
 from sextant.foundation._timeslices import with_checkpoints
 from sextant.prometheus.model.batch import Metadata
 from sextant.prometheus.model.labels import Labels
-from sextant.telemetry.receivers.prometheus.names import OWN, without_suffix
+from sextant.telemetry.receivers.prometheus.names import family_of
 
 SCOPE: Final = "otel_scope_"
 _IDENTIFYING: Final = frozenset(("__name__", "job", "instance"))
@@ -99,7 +102,7 @@ class Planner:
     def _place(
         self, families: dict[tuple[str, str], Family], name: str, values: Mapping[str, str], place: int, form: str
     ) -> None:
-        metadata, base, shown = self._described(name)
+        metadata, base, shown = family_of(name, self.metadata)
         kind = form or _KINDS.get(metadata.type, "gauge")
         family = families.get((shown, kind))
         if family is None:
@@ -115,23 +118,6 @@ class Planner:
         if group is None:
             group = family.groups[key] = Group([_pair(*pair) for pair in key])
         _add(group, family, name, place, values.get(boundary, "") if boundary else None)
-
-    def _described(self, name: str) -> tuple[Metadata, str, str]:
-        """Return a series' metadata, the name that the metadata is stored under, and the OTLP metric name."""
-        if name in OWN:
-            return OWN[name], name, name
-        if name in self.metadata:
-            return self.metadata[name], name, name
-        base = without_suffix(name)
-        found = self.metadata.get(base)
-        if found is None:
-            total = self.metadata.get(f"{base}_total")
-            if total is not None and name.endswith("_created"):
-                return total, base, f"{base}_total"
-            return Metadata(), name, name
-        if found.type == "counter":
-            return found, base, f"{base}_total" if name.endswith("_created") else name
-        return found, base, base
 
 
 def _add(group: Group, family: Family, name: str, place: int, boundary: str | None) -> None:

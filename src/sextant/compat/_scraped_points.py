@@ -1,4 +1,7 @@
-"""Builds OTLP data points from scraped samples."""
+"""Builds OTLP data points from scraped samples.
+
+Only the callers of earlier releases use this module.
+"""
 
 import math
 from collections.abc import Callable, Iterable
@@ -7,15 +10,16 @@ from typing import Any, Final
 
 from opentelemetry.proto.metrics.v1.metrics_pb2 import DataPointFlags
 
+from sextant.compat._scraped_layout import Group
 from sextant.prometheus.model.batch import Batch, Exemplar
 from sextant.prometheus.model.histogram import Histogram
-from sextant.telemetry.receivers.prometheus.layout import Group
 
 _NO_VALUE: Final = DataPointFlags.DATA_POINT_FLAGS_NO_RECORDED_VALUE_MASK
 _MILLISECOND: Final = 1_000_000
 _IDS: Final = {"trace_id": 16, "span_id": 8}
 MAX_BUCKETS: Final = 100_000
 """Maximum number of buckets in an exponential histogram, including empty ones in between."""
+MOST_BUCKETS: Final = MAX_BUCKETS
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,7 @@
-"""Splits a protobuf scrape response into size-limited chunks, as decoding can take 50 times the input's memory."""
+"""Splits a protobuf scrape response into size-limited chunks, as decoding can take 50 times the input's memory.
+
+Only the callers of earlier releases use this module.
+"""
 
 from collections.abc import Iterator
 from typing import Final

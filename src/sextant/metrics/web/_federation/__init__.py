@@ -1,0 +1,1 @@
+"""The parts of ``/federate``: reading the newest samples, and encoding them."""

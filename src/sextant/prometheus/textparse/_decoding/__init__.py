@@ -1,0 +1,1 @@
+"""The parsers' loops over bytes. The modules are meant to be compiled by mypyc, and also run as they are."""
