@@ -8,10 +8,10 @@ from mypy_extensions import i64
 from sextant.prometheus._columns.histogram_builder import Buckets, HistogramBuilder
 from sextant.prometheus._otlp.points import HISTOGRAM, Point, read_sint32
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS
-from sextant.wire._protobuf.reader import next_field, read_i64, read_uint64
+from sextant.wire._protobuf.reader import next_field, read_i64
 from sextant.wire._protobuf.writer import varint_size, write_bytes, write_header, write_int, write_varint
 
-ZERO_THRESHOLD: Final = 1e-128
+_ZERO_THRESHOLD: Final = 1e-128
 _COARSEST: Final = -4
 _FINEST: Final = 8
 _MAX_STEPS: Final = 40
@@ -69,7 +69,7 @@ class Packer:
             builder.positive.start_at(0)
         else:
             builder.schema = schema_of(point) + _steps(point)  # the builder merges the buckets
-            builder.zero_threshold = ZERO_THRESHOLD
+            builder.zero_threshold = _ZERO_THRESHOLD
             builder.zero_count = float(point.zero_count)
             _fill(builder.positive, point.positive)
             _fill(builder.negative, point.negative)
@@ -127,9 +127,9 @@ class Spans:
             index += 1
         self._finish()
 
-    def write_custom(self, point: Point) -> None:
-        for index in range(len(point.counts) // 8):
-            self._add(index, read_uint64(point.counts, 8 * index))
+    def write_custom(self, counts: list[int]) -> None:
+        for index, count in enumerate(counts):
+            self._add(index, count)
         self._finish()
 
     def _add(self, index: i64, count: int) -> None:

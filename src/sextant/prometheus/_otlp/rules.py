@@ -99,6 +99,8 @@ class SampleRules(Rules, Protocol):
     """The name of the metric ``target_info``."""
     repeats_info: bool
     """Whether a resource that occurs twice in a request gets two equal samples of it."""
+    has_exemplars_on_all_sums: bool
+    """If not, only monotonic sums keep theirs."""
     has_classic_histograms: bool
     has_custom_buckets: bool
     """Whether explicit buckets become a native histogram. That does not exclude a classic one."""

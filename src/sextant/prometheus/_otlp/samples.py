@@ -9,7 +9,6 @@ from typing import Final, final
 from librt.strings import BytesWriter, read_f64_le, write_f64_le, write_i64_le
 from mypy_extensions import i64
 
-from sextant.prometheus._columns.errors import HistogramError
 from sextant.prometheus._columns.packed import pack_exemplar
 from sextant.prometheus._otlp.points import EXPONENTIAL, GAUGE, HISTOGRAM, SUM, SUMMARY, Exemplar, Point
 from sextant.prometheus._otlp.rules import Descriptor, ExpansionError, SampleRules
@@ -24,6 +23,7 @@ STALE: Final[float] = struct.unpack(">d", bytes.fromhex("7ff0000000000002"))[0]
 ITEM_BYTES: Final = 200
 """What a sample, an exemplar or an error counts against the limit of a request, beside its labels."""
 _BUCKET_BYTES: Final = 32
+_LABEL_BYTES: Final = 16
 _KEY_OVERHEAD: Final = 64
 _NO_TIME: Final = 1 << 60
 _INFO: Final = Metadata("gauge", "Target metadata")
@@ -94,11 +94,12 @@ class Samples:
         return [pack_exemplar(key_of(one.labels()), one.value, one.time // MILLISECOND) for one in self.exemplars]
 
     def _add_metric(self, metric: Metric) -> None:
-        """Add a metric's points up to the first that cannot be translated. All count for ``target_info``."""
+        """Add a metric's points. Even those that cannot be translated count for ``target_info``."""
         self._spend(ITEM_BYTES)
         family = self._family = metric.family
-        problem = family.problem
-        if not problem:
+        if family.problem:
+            self._report(f'metric "{family.descriptor.name}": {family.problem}')
+        else:
             self.metadata[family.name] = family.metadata
         for point in self._walk.points(metric):
             self._time = point.time // MILLISECOND
@@ -106,16 +107,12 @@ class Samples:
             self._is_stale = point.is_stale
             self._earliest = min(self._earliest, self._time)
             self._latest = max(self._latest, self._time)
-            if problem:
+            if family.problem:
                 continue
             try:
                 self._add_point(metric, point)
-            except HistogramError as invalid:  # it costs only this point
-                self._report(f'metric "{family.descriptor.name}": invalid native histogram: {invalid}')
             except ValueError as error:
-                problem = str(error)
-        if problem:
-            self._report(f'metric "{family.descriptor.name}": {problem}')
+                self._report(f'metric "{family.descriptor.name}": {error}')
 
     def _add_point(self, metric: Metric, point: Point) -> None:
         if point.type == SUMMARY:
@@ -129,13 +126,18 @@ class Samples:
             self._add_native(self._key(metric, point), point)
         else:
             self._add(self._key(metric, point), point.value)
-            if point.type == SUM:
+            if point.exemplar_count and self._keeps_exemplars(metric.family):
                 self._add_exemplars(point)
 
+    def _keeps_exemplars(self, numbers: Family) -> bool:
+        return numbers.descriptor.is_monotonic or (numbers.type == SUM and self._rules.has_exemplars_on_all_sums)
+
     def _labels(self, metric: Metric, point: Point) -> dict[str, str]:
-        labels = self._walk.labels(self._rules, point.attributes(), metric.target.labels, metric.origin.labels)
+        shared = metric.target.labels
+        # Shared labels cost time even if they are empty or the point is refused.
+        self._spend(_LABEL_BYTES * (len(shared.attributes) + len(shared.defaults) + len(metric.origin.labels)))
+        labels = self._walk.labels(self._rules, point.attributes(), shared, metric.origin.labels)
         labels[NAME] = metric.family.name
-        self._spend(len(labels))  # empty ones cost time, too
         return labels
 
     def _key(self, metric: Metric, point: Point) -> bytes:

@@ -1,20 +1,21 @@
 """Encodes ``Samples`` as requests of remote write 1.0 or 2.0, each of about a given size."""
 
+import math
 from collections.abc import Iterator
 from typing import Final, final
 
-from librt.strings import BytesWriter, read_i64_le
+from librt.strings import BytesWriter, read_f64_le, read_i64_le
 from mypy_extensions import i64
 
 from sextant.foundation._timeslices import checkpoint
 from sextant.prometheus._columns.keys import next_label, write_label
-from sextant.prometheus._otlp.histograms import ZERO_THRESHOLD, Spans, schema_of, wrapped, zigzag
-from sextant.prometheus._otlp.points import HISTOGRAM, Exemplar, Point
+from sextant.prometheus._otlp.histograms import Spans, schema_of, wrapped, zigzag
+from sextant.prometheus._otlp.points import GAUGE, HISTOGRAM, SUM, Exemplar, Point
 from sextant.prometheus._otlp.samples import MILLISECOND, STALE, Samples
 from sextant.prometheus._otlp.walk import Family
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS
 from sextant.prometheus.prompb import TYPES
-from sextant.wire._protobuf.reader import is_at, read_delimited
+from sextant.wire._protobuf.reader import is_at, read_delimited, read_uint64
 from sextant.wire._protobuf.writer import (
     varint_size,
     write_bytes,
@@ -26,7 +27,6 @@ from sextant.wire._protobuf.writer import (
     write_varint,
 )
 
-_STALE_BITS: Final = 0x7FF0_0000_0000_0002
 _SERIES_BETWEEN_CHECKPOINTS: Final = 512
 
 # The tags of the messages in ``prompb``.
@@ -69,19 +69,32 @@ _HISTOGRAM_START: Final = 0x88
 def encode_histogram(point: Point) -> bytes:
     """Return a data point as a ``prompb.Histogram`` without times."""
     out = BytesWriter()
-    write_int(out, _COUNT, wrapped(_STALE_BITS if point.is_stale else point.count))
     write_double(out, _SUM, STALE if point.is_stale else point.value)
+    write_int(out, _SCHEMA, zigzag(CUSTOM_BUCKETS if point.type == HISTOGRAM else schema_of(point)))
+    write_double(out, _ZERO_THRESHOLD, point.zero_threshold)
+    if point.is_stale:
+        return out.getvalue()
     write_int(out, _ZERO_COUNT, wrapped(point.zero_count))
     if point.type == HISTOGRAM:
-        write_int(out, _SCHEMA, zigzag(CUSTOM_BUCKETS))
-        Spans(out, _POSITIVE_SPAN, _POSITIVE_DELTAS).write_custom(point)
-        write_bytes(out, _CUSTOM_VALUES, point.bounds)
+        _write_custom(out, point)
     else:
-        write_int(out, _SCHEMA, zigzag(schema_of(point)))
-        write_double(out, _ZERO_THRESHOLD, point.zero_threshold or ZERO_THRESHOLD)
+        write_int(out, _COUNT, wrapped(point.count))
         Spans(out, _NEGATIVE_SPAN, _NEGATIVE_DELTAS).write_exponential(point, point.negative)
         Spans(out, _POSITIVE_SPAN, _POSITIVE_DELTAS).write_exponential(point, point.positive)
     return out.getvalue()
+
+
+def _write_custom(out: BytesWriter, point: Point) -> None:
+    """Write explicit buckets so that they add up to the count: the one for +Inf takes what the others lack."""
+    end = 0
+    while end < len(point.bounds) and read_f64_le(point.bounds, end) != math.inf:
+        end += 8
+    counts = [read_uint64(point.counts, at) if at < len(point.counts) else 0 for at in range(0, end + 8, 8)]
+    total = sum(counts)
+    counts[-1] += max(0, point.count - total)
+    write_int(out, _COUNT, wrapped(max(point.count, total)))
+    Spans(out, _POSITIVE_SPAN, _POSITIVE_DELTAS).write_custom(counts)
+    write_bytes(out, _CUSTOM_VALUES, point.bounds[:end])
 
 
 @final
@@ -255,9 +268,10 @@ class _Symbols:
 
     def exemplar(self, exemplar: Exemplar) -> bytes:
         references = BytesWriter()
-        for name, value in exemplar.labels().items():
+        labels = exemplar.labels()
+        for name in sorted(labels):
             write_varint(references, self._number(name.encode()))
-            write_varint(references, self._number(value.encode()))
+            write_varint(references, self._number(labels[name].encode()))
         out = BytesWriter()
         write_bytes(out, _V2_LABELS, references.getvalue())
         write_double(out, _EXEMPLAR_VALUE, exemplar.value)
@@ -286,7 +300,8 @@ def requests_v2(samples: Samples, max_bytes: int) -> list[bytes]:
         family = samples.families[first]
         entry.truncate(0)
         write_bytes(entry, _V2_LABELS, symbols.labels(samples.keys[first]))
-        series.write_samples(entry, first, _V2_HISTOGRAM, family.metadata.type != "gauge")
+        has_start = family.type not in (GAUGE, SUM) or family.descriptor.is_monotonic
+        series.write_samples(entry, first, _V2_HISTOGRAM, has_start)
         if series.exemplars and first in series.exemplars:
             for exemplar in series.exemplars[first]:
                 write_bytes(entry, _V2_EXEMPLAR, symbols.exemplar(exemplar))

@@ -97,9 +97,9 @@ class Translation:
         return found
 
 
-def unit_name(unit: str) -> str:
+def unit_name(unit: str, *, escapes: bool = True) -> str:
     """Translate an OTLP unit to its Prometheus form: ``By/s`` becomes ``bytes_per_second``."""
-    parts = filter(None, map(_clean, _unit_parts(unit)))
+    parts = filter(None, map(_clean, _unit_parts(unit)) if escapes else _unit_parts(unit))
     return "_".join(parts).removeprefix("_").removesuffix("_")
 
 

@@ -177,3 +177,31 @@ async def test_refusals(status: int, kind: type[Exception]) -> None:
 def test_wrong_configurations(config: str, message: str) -> None:
     with pytest.raises(InvalidError, match=message):
         configured("telemetry.exporter", "prometheus_remote_write", config)
+
+
+async def test_labels_collide_as_in_the_collector() -> None:
+    attributes = {"a.b": "1", "a_b": "1", "c.d": "", "c_d": "2", "job": "own", "otel_scope_name": "own", "region": ""}
+    resource = {"service.name": "", "service.namespace": "web"}
+    (request,) = await written([total(1, attributes=attributes)], "external_labels: {region: north}", resource)
+    assert list(shown(request)) == ["http_requests_total a_b=1 c_d=2 job=own otel_scope_name=own region=north"]
+
+
+async def test_a_bad_point_costs_no_other_and_the_zero_threshold_is_kept() -> None:
+    data = {"aggregation_temporality": 2, "data_points": [{"scale": -5}, {"scale": 1, "sum": 0.0}]}
+    (request,) = await written([{"name": "wait", "exponential_histogram": data}])
+    assert [(one.schema, one.zero_threshold) for one in request.timeseries[0].histograms] == [(1, 0)]
+
+
+async def test_custom_buckets_add_up_to_their_count() -> None:
+    point = {"count": 5, "sum": 1.0, "explicit_bounds": [1, float("inf")], "bucket_counts": [2]}
+    metric = {"name": "wait", "histogram": {"aggregation_temporality": 2, "data_points": [point]}}
+    (request,) = await written([metric], f"{PLAIN}\nconvert_explicit_histograms_to_nhcb: true")
+    (native,) = request.timeseries[0].histograms
+    assert (native.count_int, list(native.custom_values), list(native.positive_deltas)) == (5, [1], [2, 1])
+
+
+async def test_a_scraped_type_is_restored() -> None:
+    data = {"aggregation_temporality": 2, "data_points": [{"as_int": 1}]}
+    metric = {"name": "build_info", "metadata": {"prometheus.type": "info"}, "sum": data}
+    (request,) = await written([metric], f"{PLAIN}\nprotobuf_message: io.prometheus.write.v2.Request")
+    assert request.timeseries[0].metadata.type == 6

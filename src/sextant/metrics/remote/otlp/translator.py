@@ -59,6 +59,7 @@ class _Rules:
 
     info_name = "target_info"
     repeats_info = False
+    has_exemplars_on_all_sums = True
 
     def __init__(self, settings: Otlp) -> None:
         self.has_custom_buckets = settings.convert_histograms_to_nhcb
