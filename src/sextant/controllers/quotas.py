@@ -22,8 +22,8 @@ from sextant.foundation.clock import polling
 from sextant.foundation.jsonio import JSONObject
 
 Kind = tuple[str, str]
-# Per kind and key of an object: billionths, by a resource's name and the format that they are written in.
-_Usage = IncrementalSum[tuple[Kind, str], tuple[str, str]]
+_Part = tuple[Kind, str]
+"""An object's kind and key."""
 
 # How often kinds are counted whose changes are not watched.
 RECOUNT_SECONDS = 30.0
@@ -32,6 +32,15 @@ _SETTLE_SECONDS = 0.5
 _ZERO = Quantity.of(0)
 # The fields of a claim's status that decide its usage and its scopes.
 _CLAIM_STATUS = ("allocatedResources", "currentVolumeAttributesClassName", "modifyVolumeStatus")
+
+
+class _Usage(IncrementalSum[_Part, tuple[str, str]]):
+    """A quota's usage in billionths, by a resource's name and the format that it is written in."""
+
+    def __init__(self, basis: object, parts: Iterable[_Part]) -> None:
+        super().__init__(basis, parts)
+        self.expiries: dict[_Part, float] = {}
+        """When each deleted pod stops counting. Until then it is recounted only if it changes."""
 
 
 class ResourceQuotaController:
@@ -114,15 +123,16 @@ class ResourceQuotaController:
                 for kind, store in self._stores.items()
                 for obj in store.by_index("namespace", namespace)
             ]
-            usage = self._usage[key_of(quota)] = IncrementalSum(basis, parts)
-        now, next_expiry = self._client.clock.now(), math.inf
-        for kind, key in list(usage.stale):
+            usage = self._usage[key_of(quota)] = _Usage(basis, parts)
+        now = self._client.clock.now()
+        expired = {part for part, expiry in usage.expiries.items() if expiry <= now}
+        for kind, key in usage.stale | expired:
             changed = self._stores[kind].get(key)
             usage.put((kind, key), _charges(quota["spec"], kind, changed, now))
+            usage.expiries.pop((kind, key), None)
             if changed is not None and now < (expiry := usage_expiry(*kind, changed)) < math.inf:
-                usage.stale.add((kind, key))
-                next_expiry = min(next_expiry, expiry)
-        return usage, next_expiry
+                usage.expiries[kind, key] = expiry
+        return usage, min(usage.expiries.values(), default=math.inf)
 
     async def _counted(self, kind: Kind, namespace: str) -> ResourceList:
         """Ask the API server how many objects of ``kind``, a (group, plural) pair, a namespace has.

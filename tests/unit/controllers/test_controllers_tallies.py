@@ -137,6 +137,27 @@ def test_the_status_from_a_count_of_all_nodes():
     }
 
 
+async def test_a_terminating_pod_is_not_recounted_for_each_change_of_another(world, monkeypatch):
+    async def uses(pods):
+        return (await world.get(r.RESOURCEQUOTAS, "q", NAMESPACE))["status"].get("used") == {"pods": pods}
+
+    async def leave_alone(_pod):
+        pass
+
+    monkeypatch.setattr(world.kubelet, "_sync", leave_alone)
+    for pod, grace_seconds in (("slow", 600), ("quick", 1)):
+        spec = template()["spec"] | {"nodeName": "n", "terminationGracePeriodSeconds": grace_seconds}
+        await world.client.create(r.PODS, {"metadata": {"name": pod}, "spec": spec}, NAMESPACE)
+    await world.client.delete(r.PODS, "slow", NAMESPACE)
+    await world.client.create(r.RESOURCEQUOTAS, {"metadata": {"name": "q"}, "spec": {"hard": {"pods": "9"}}}, NAMESPACE)
+    await world.until(lambda: uses("2"))
+    counted, usage_of = [], quotas.usage_of
+    monkeypatch.setattr(quotas, "usage_of", lambda *what: counted.append(name(what[2])) or usage_of(*what))
+    await world.client.delete(r.PODS, "quick", NAMESPACE)
+    await world.until(lambda: uses("1"))  # when its grace period is over
+    assert counted.count("slow") <= 1  # its own deletion may have been seen late
+
+
 def test_a_quota_counts_the_claims_of_a_class():
     assert counted_kind("gold.storageclass.storage.k8s.io/persistentvolumeclaims") == ("", "persistentvolumeclaims")
 
