@@ -11,6 +11,7 @@ from typing import Any
 
 from sextant.api.featuregates import DISABLED_FIELDS
 from sextant.apimachinery import meta
+from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.protobuf.fields import META, fields_of, is_plain_list, message_of, resolve
 from sextant.apimachinery.quantity import Quantity
 from sextant.foundation.jsonio import JSONObject
@@ -78,12 +79,14 @@ class _Struct:
     def normalize_each(self, value: Any) -> None:
         if isinstance(value, list):
             for item in value:
+                count_step()
                 self.normalize(item)
         else:
             self.normalize(value)
 
     def normalize_map(self, entries: JSONObject) -> JSONObject:
         for entry in entries.values():
+            count_step()
             self.normalize(entry)
         return entries
 

@@ -5,6 +5,7 @@ Upstream has ``equality.Semantic.DeepEqual``. Here one side takes the other's sp
 
 from typing import Any
 
+from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.quantity import Quantity, QuantityError
 from sextant.apimachinery.schema import Schema
 
@@ -21,6 +22,7 @@ def respelled(old: Any, new: Any, schema: Schema | None) -> Any:
     if isinstance(old, dict):
         out = dict(old)
         for name, value in old.items():
+            count_step()
             if value != new.get(name):
                 out[name] = respelled(value, new.get(name), schema.child(name))
         return out

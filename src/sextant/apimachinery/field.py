@@ -7,6 +7,7 @@ from typing import Any
 
 import orjson
 
+from sextant.apimachinery._steps import count_step
 from sextant.foundation.go.floats import format_general
 from sextant.foundation.go.quoting import quote
 
@@ -66,9 +67,11 @@ class Path:
         return path
 
     def index(self, position: int) -> "Path":
+        count_step()  # every kind's validation comes here for each item, and to `key` for each entry
         return Path(f"{self._text}[{position}]")
 
     def key(self, key: str) -> "Path":
+        count_step()
         return Path(f"{self._text}[{key}]")
 
     def __str__(self) -> str:
@@ -104,6 +107,7 @@ class FieldError:
     @property
     def body(self) -> str:
         """Return the error message without the field path, as used in a Status's ``details.causes[].message``."""
+        count_step()
         text = _TITLES.get(self.type, self.type)
         if self.type not in _WITHOUT_VALUE and self.bad_value is not OMITTED:
             text = f"{text}: {format_value(self.bad_value)}"

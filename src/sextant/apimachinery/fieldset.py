@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import orjson
 
+from sextant.apimachinery._steps import count_step, sorted_keys
 from sextant.apimachinery.meta import DEEPEST
 from sextant.foundation.go.quoting import quote
 
@@ -66,6 +67,7 @@ def from_paths(*paths: tuple[str, ...]) -> FieldSet:
 def iterate(root: FieldSet) -> Iterator[tuple[str, ...]]:
     """Yield the paths of all members, a parent before its children."""
     for element, node in root.items():
+        count_step()
         if element != SELF:
             if is_member(node):
                 yield (element,)
@@ -74,6 +76,7 @@ def iterate(root: FieldSet) -> Iterator[tuple[str, ...]]:
 
 
 def path_text(path: tuple[str, ...]) -> str:
+    count_step()
     return "".join(element_text(element) for element in path)
 
 
@@ -99,6 +102,7 @@ def _union(left: FieldSet, right: FieldSet) -> FieldSet:
         return left if SELF in left else {SELF: {}, **left}
     out = dict(left)
     for element, node in right.items():
+        count_step()
         found = out.get(element)
         out[element] = node if found is None else _union(found, node)
     return out
@@ -114,6 +118,7 @@ def difference(left: FieldSet, right: FieldSet) -> FieldSet:
 def _minus(left: FieldSet, right: FieldSet) -> FieldSet:
     kept: FieldSet = {}
     for element, node in left.items():
+        count_step()
         other = right.get(element)
         if element == SELF:
             continue
@@ -136,6 +141,7 @@ def _node(children: FieldSet, *, member: bool) -> FieldSet | None:
 def intersection(left: FieldSet, right: FieldSet) -> FieldSet:
     kept: FieldSet = {}
     for element, node in left.items():
+        count_step()
         other = right.get(element)
         if other is not None and element != SELF:
             both = _node(intersection(node, other), member=is_member(node) and is_member(other))
@@ -167,6 +173,7 @@ def only_trees(root: FieldSet, paths: list[tuple[str, ...]]) -> FieldSet:
     """Return the members on the way to the given paths, and their descendants. ``ANY`` stands for any element."""
     kept: FieldSet = {}
     for element, node in root.items():
+        count_step()
         rests = [path[1:] for path in paths if path[0] in (element, ANY)]
         if rests and element != SELF:
             found = _node(only_trees(node, rests), member=is_member(node)) if all(rests) else node
@@ -179,13 +186,20 @@ def ordered(root: FieldSet) -> FieldSet:
     """Return a field set in canonical order: ``.``, then fields, keys and values, each sorted as text."""
     out, previous, is_sorted = root, "", True
     for element, node in root.items():
+        count_step()
         is_sorted = is_sorted and previous <= element
         previous = element
         if node and (found := ordered(node)) is not node:
             if out is root:
                 out = dict(root)
             out[element] = found
-    return out if is_sorted else {element: out[element] for element in sorted(out)}
+    if is_sorted:
+        return out
+    reordered: FieldSet = {}
+    for element in sorted_keys(out):
+        count_step()
+        reordered[element] = out[element]
+    return reordered
 
 
 def encode(root: FieldSet) -> bytes:
@@ -212,6 +226,7 @@ def check(fields: Any, depth: int = 0) -> FieldSet:
         return fields
     out: FieldSet = {}
     for element, node in fields.items():
+        count_step()
         plain = element[:2] == "f:" or element == SELF
         canonical = element if plain else _canonical(element)
         if canonical is not None:
@@ -222,6 +237,7 @@ def check(fields: Any, depth: int = 0) -> FieldSet:
 def _is_canonical(fields: FieldSet, depth: int) -> bool:
     """Whether ``check`` has nothing to change or refuse, as in every set that the server has stored."""
     for element, node in fields.items():
+        count_step()
         if not isinstance(node, dict) or depth > DEEPEST:
             return False
         if element == SELF:

@@ -14,6 +14,7 @@ import orjson
 
 from sextant.apimachinery import fieldset, meta, status, typed
 from sextant.apimachinery._owner_versions import Versions
+from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.fieldset import FieldSet, FieldSetError
 from sextant.apimachinery.meta import clone
 from sextant.apimachinery.schema import Schema
@@ -563,12 +564,12 @@ def _conflict_status(conflicts: dict[ManagerKey, FieldSet]) -> status.StatusErro
     if len(causes) == 1:
         name, paths = listed[0]
         return status.apply_conflict(causes, f"Apply failed with 1 conflict: conflict with {name}: {paths[0]}")
-    lines = [line for name, paths in listed for line in (f"conflicts with {name}:", *(f"- {path}" for path in paths))]
-    text = "\n".join(lines)
+    text = "\n".join("\n- ".join([f"conflicts with {name}:", *paths]) for name, paths in listed)
     return status.apply_conflict(causes, f"Apply failed with {len(causes)} conflicts: {text}")
 
 
 def _members_first(path: tuple[str, ...]) -> tuple[tuple[str, ...], str]:
+    count_step()
     return path[:-1], path[-1]
 
 

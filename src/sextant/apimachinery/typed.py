@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 import orjson
 
 from sextant.apimachinery import fieldset
+from sextant.apimachinery._steps import count_step, sorted_keys
 from sextant.apimachinery.fieldset import SELF, FieldSet, element_text, key_element, value_element
 from sextant.apimachinery.meta import DEEPEST
 from sextant.apimachinery.schema import Schema
@@ -91,6 +92,7 @@ def item_element(item: Any, schema: Schema) -> str:
 
     ``schema`` is the schema of the list.
     """
+    count_step()
     if schema.list_type == "set":
         if isinstance(item, list):
             raise TypedError([": not supported: associative list with lists as elements"])
@@ -127,6 +129,7 @@ def _key_default(schema: Schema, name: str) -> Any:
 
 
 def _check(depth: int) -> None:
+    count_step()
     if depth > DEEPEST:
         raise TypedError([f"exceeded max depth of {DEEPEST}"])
 
@@ -172,6 +175,7 @@ def _map_problems(value: JSONObject, schema: Schema, depth: int, *, is_open: boo
     problems: list[str] = []
     declared, additional = schema.properties, schema.additional
     for key, item in value.items():
+        count_step()
         child = declared.get(key, additional)
         if child is None:
             if declared and not is_open and not schema.node.get("additionalProperties"):
@@ -187,6 +191,7 @@ def _list_problems(value: list[Any], schema: Schema, depth: int, *, is_open: boo
     problems: list[str] = []
     seen: set[str] = set()
     for position, item in enumerate(value):
+        count_step()
         try:
             element = f"i:{position}" if is_atomic_list(schema) else item_element(item, schema)
         except TypedError as error:
@@ -213,6 +218,7 @@ def _map_fields(value: JSONObject, schema: Schema | None, depth: int) -> FieldSe
     out: FieldSet = {}
     declared = schema.properties if schema is not None else {}
     for key, item in value.items():
+        count_step()
         if type(item) in _SCALARS:
             out[f"f:{key}"] = {}
             continue
@@ -240,6 +246,7 @@ def with_nulls(value: Any, schema: Schema | None) -> Any:
     """Return a stored object with the nulls that Go writes for unset fields."""
     if schema is None or not isinstance(value, dict):
         return value
+    count_step()
     out = dict(value)
     structs = schema.struct_fields
     for key in value:
@@ -253,6 +260,7 @@ def with_nulls(value: Any, schema: Schema | None) -> Any:
 
 def present(fields: FieldSet, value: Any, schema: Schema | None) -> FieldSet:
     """Return the ``fields`` that ``value`` really has, without the nulls that a comparison assumes."""
+    count_step()
     if isinstance(value, list) and schema is not None and fields:
         parts = {element: items[0] for element, items in _by_element(value, schema).items()}
     elif isinstance(value, dict) and fields:
@@ -318,12 +326,14 @@ def _parts(value: Any, schema: Schema | None, depth: int) -> FieldSet | None:
 def _compare_maps(old: JSONObject, new: JSONObject, schema: Schema | None, depth: int) -> _Nodes:
     parts = []
     for key, before in old.items():
+        count_step()
         after = new.get(key, _MISSING)
         if before is after or (before == after and type(before) is type(after)):
             continue
         child = child_of(schema, key)
         parts.append((f"f:{key}", _compare(before, _there(after, key, child, schema), child, depth + 1)))
     for key, after in new.items():
+        count_step()
         if key not in old:
             child = child_of(schema, key)
             parts.append((_field_element(key), _compare(_there(_MISSING, key, child, schema), after, child, depth + 1)))
@@ -345,6 +355,7 @@ def _gather(parts: list[tuple[str, _Nodes]]) -> _Nodes:
     modified: FieldSet = {}
     added: FieldSet = {}
     for element, (lost, changed, gained) in parts:
+        count_step()
         if lost is not None:
             removed[element] = lost
         if changed is not None:
@@ -392,7 +403,8 @@ def _whole(value: Any, schema: Schema | None, depth: int) -> FieldSet:
         _check(depth + 1)
         member: FieldSet = {}
         out: FieldSet = {SELF: member}
-        for key in sorted(value):  # which saves `fieldset.ordered` a copy
+        for key in sorted_keys(value):  # which saves `fieldset.ordered` a copy
+            count_step()
             item = value[key]
             node = _whole(item, child_of(schema, key), depth + 1) if isinstance(item, (dict, list)) else member
             out[_field_element(key)] = node
@@ -417,6 +429,7 @@ def merge(live: Any, applied: Any, schema: Schema | None, depth: int = 0) -> Any
     if isinstance(live, dict) and isinstance(applied, dict) and (live or applied) and not is_atomic_map(schema):
         out = dict(live)
         for key, item in applied.items():
+            count_step()
             plain = type(item) in _SCALARS or key not in live
             out[key] = item if plain else merge(live[key], item, child_of(schema, key), depth + 1)
         return out
@@ -448,6 +461,7 @@ def _merge_lists(live: list[Any], applied: list[Any], schema: Schema, depth: int
         out.append(theirs[element] if before is None else merge(before, theirs[element], schema.items, depth + 1))
 
     while i < len(left) or j < len(right):
+        count_step()
         wanted = shared[at] if at < len(shared) else None
         if i < len(left) and j < len(right) and left[i] == right[j]:
             take(right[j])
@@ -495,6 +509,7 @@ def _remove_fields(
 ) -> JSONObject:
     kept: JSONObject = {}
     for key, item in value.items():
+        count_step()
         node = gone.get(f"f:{key}")
         if node is None:
             kept[key] = item
@@ -524,6 +539,7 @@ def with_named_fields(root: FieldSet, schema: Schema | None) -> FieldSet:
     """Return the field set with every schema-declared field that is an ancestor of a member added as a member."""
     out: FieldSet = {}
     for element, node in root.items():
+        count_step()
         if element == SELF or not node:
             out[element] = node
             continue
@@ -539,6 +555,7 @@ def reconciled(root: FieldSet, schema: Schema | None) -> FieldSet:
     """Adjust a field set to schema changes: children of a now atomic field are replaced by the field itself."""
     out = root
     for element, node in root.items():
+        count_step()
         if not node or element == SELF:
             continue
         child = _child_by_element(schema, element)

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from sextant.apimachinery import field
+from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.field import FieldError, Path
 from sextant.apimachinery.gvk import parse_api_version
 from sextant.foundation.go.quoting import quote
@@ -165,6 +166,7 @@ def invalid_each(path: Path, value: Any, problems: Iterable[str]) -> list[FieldE
 def validate_labels(labels: Mapping[str, str], path: Path) -> list[FieldError]:
     errors = []
     for key, value in labels.items():
+        count_step()
         errors += invalid_each(path, key, qualified_name(key))
         errors += invalid_each(path, value, label_value(value))
     return errors

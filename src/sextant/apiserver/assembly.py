@@ -359,7 +359,15 @@ class ControlPlaneFeatures:
         Discovery(served, lambda: _address(server)).install(server.routes)
         narrow = server.emulation.without_absent if server.emulation else None
         version = server.config.profile.git_version
-        OpenAPI(served, custom.openapi, version, narrow, freeze=custom.frozen_openapi).install(server.routes)
+        openapi = OpenAPI(
+            served,
+            custom.openapi,
+            version,
+            narrow,
+            freeze=custom.frozen_openapi,
+            freeze_outlines=custom.frozen_outlines,
+        )
+        openapi.install(server.routes)
 
 
 def _with_credentials(webhooks: WebhookDispatcher, plugin: str, config: AdmissionConfig) -> WebhookDispatcher:

@@ -176,20 +176,22 @@ def sorted_with_checkpoints(
     return list(with_checkpoints(islice(merged, limit), CHEAP_ITEMS))
 
 
-async def run_in_slices(function: Callable[[], _T], *, is_repeatable: bool, seconds: float = SLICE_SECONDS) -> _T:
+async def run_in_slices(
+    function: Callable[[], _T], *, is_repeatable: bool, seconds: float = SLICE_SECONDS, clock: Clock | None = None
+) -> _T:
     """Run a synchronous function that calls ``checkpoint()``, and let other tasks run at those calls.
 
     A thread serves as a stack that can be suspended. The loop stands still while it runs, so no locks are needed,
     and none may be held at a checkpoint. To spare small work the thread, a function that ``is_repeatable`` is first
     called directly, and **started again** if it outlasts one slice.
 
-    Cancellation unwinds the function from its checkpoint.
+    Cancellation unwinds the function from its checkpoint. ``clock`` is as for a ``TimeSlice``.
     Keep users' code out of it: what that holds, such as an SQLite connection, may be bound to its thread.
     """
-    piece = TimeSlice(seconds=seconds)
+    piece = TimeSlice(clock, seconds=seconds)
     if is_repeatable:
         outer = _THREAD.job
-        _THREAD.job = (TimeSlice(), _abandon)
+        _THREAD.job = (TimeSlice(clock), _abandon)
         try:
             return function()
         except _Abandoned:

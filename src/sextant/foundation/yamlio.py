@@ -7,6 +7,7 @@ only JSON's types, without shared sub-objects: an alias yields a copy.
 
 import re
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import yaml
@@ -268,12 +269,20 @@ def _key_text(value: Any) -> str:
 class _Dumper(yaml.CSafeDumper):
     """A YAML dumper that quotes the strings which go-yaml would resolve to another type."""
 
+    def __init__(self, stream: Any, checkpoint: Callable[[], None] | None = None, **options: Any) -> None:
+        super().__init__(stream, **options)
+        self._checkpoint = checkpoint
+
     def resolve(self, kind: Any, value: Any, implicit: Any) -> Any:
+        if self._checkpoint is not None:
+            self._checkpoint()
         if kind is yaml.ScalarNode and implicit[0]:
             return _tag(value)
         return super().resolve(kind, value, implicit)
 
     def ignore_aliases(self, data: Any) -> bool:  # noqa: ARG002 - every object is written in full
+        if self._checkpoint is not None:
+            self._checkpoint()
         return True
 
 
@@ -317,18 +326,18 @@ _Dumper.add_representer(str, _represent_str)
 _Dumper.add_representer(float, _represent_float)
 
 
-def dump(value: Any, *, sort_keys: bool = True) -> str:
-    """Return ``value`` as one YAML document, as kubectl prints it. Keys are sorted unless ``sort_keys`` is false."""
-    return _emit([value], sort_keys=sort_keys)
+def dump(value: Any, *, sort_keys: bool = True, checkpoint: Callable[[], None] | None = None) -> str:
+    """Return ``value`` as one YAML document, as kubectl prints it.
+
+    Keys are sorted unless ``sort_keys`` is false. ``checkpoint`` is called between nodes.
+    """
+    dumper: Any = partial(_Dumper, checkpoint=checkpoint)
+    text: str = yaml.dump(
+        value, Dumper=dumper, default_flow_style=False, sort_keys=sort_keys, allow_unicode=True, width=2**31 - 1
+    )
+    return text.removesuffix("...\n")
 
 
 def dump_all(values: list[Any]) -> str:
     """Write a stream of documents with ``---`` between them."""
-    return "---\n".join(_emit([value]) for value in values)
-
-
-def _emit(values: list[Any], *, sort_keys: bool = True) -> str:
-    text: str = yaml.dump_all(
-        values, Dumper=_Dumper, default_flow_style=False, sort_keys=sort_keys, allow_unicode=True, width=2**31 - 1
-    )
-    return text.removesuffix("...\n")
+    return "---\n".join(dump(value) for value in values)

@@ -11,6 +11,7 @@ from typing import Any, Final
 import orjson
 
 from sextant.api.changes import FieldChange
+from sextant.apimachinery._steps import count_step
 from sextant.foundation._secrets import (
     PRIVATE_KEY,
     is_secret_name,
@@ -122,6 +123,7 @@ def _leaves(path: str, old: Any, new: Any, *, is_marked: bool, name: str = "") -
 def _members(path: str, old: JSONObject, new: JSONObject, *, is_marked: bool, name: str) -> Iterator[_Leaf]:
     has_secret = "Secret" in (old.get("kind"), new.get("kind"))  # a manifest inside a custom resource
     for key in {**old, **new}:
+        count_step()
         before, after = old.get(key, _ABSENT), new.get(key, _ABSENT)
         if before != after:
             inner = f"{path}.{key}".removeprefix(".") if _is_plain(key) else f"{path}[{_quoted(key)}]"
@@ -137,6 +139,7 @@ def _items(path: str, old: list[JSONObject], new: list[JSONObject], *, is_marked
         {item["name"] if is_named else str(index): item for index, item in enumerate(items)} for items in (old, new)
     )
     for key in {**before, **after}:
+        count_step()
         if before.get(key) != after.get(key):
             pair = [_without_name(side.get(key)) if is_named else side.get(key, _ABSENT) for side in (before, after)]
             name = str((after.get(key) or before.get(key) or {}).get("name", ""))

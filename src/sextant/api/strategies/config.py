@@ -13,6 +13,7 @@ from sextant.api.hostports import POLICY_NAME, POLICY_NAMESPACE, PortPolicy
 from sextant.api.strategies.generic import METADATA, Strategy, unchanged
 from sextant.api.strategies.trust import key_pair_problem
 from sextant.apimachinery import field, meta
+from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.field import Path
 from sextant.apimachinery.validation import config_map_key, invalid_each
 from sextant.wire.egress import ALLOW_LIST_NAME, ALLOW_LIST_NAMESPACE, allow_list_warnings
@@ -55,6 +56,7 @@ def _check_frozen(new: JSONObject, old: JSONObject, names: tuple[str, ...]) -> l
 
 
 def _decoded_length(text: str) -> int:
+    count_step()
     return len(text) * 3 // 4 - text.count("=", -2)
 
 
@@ -83,7 +85,7 @@ class ConfigMapStrategy(Strategy):
         errors += [field.invalid(Path("data").key(key), key, text) for key in obj.get("data") or {} if key in binary]
         if _is_port_policy(obj):  # ignoring a limit would let every namespace publish
             errors += [field.forbidden(Path("binaryData").key(key), _NOT_TEXT) for key in binary]
-        size = sum(len(value.encode()) for value in (obj.get("data") or {}).values())
+        size = len("".join((obj.get("data") or {}).values()).encode())
         size += sum(_decoded_length(value) for value in binary.values())
         return [*errors, field.too_long(_ROOT, "", MAX_BYTES)] if size > MAX_BYTES else errors
 

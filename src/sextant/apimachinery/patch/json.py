@@ -11,6 +11,7 @@ from typing import Any
 
 import orjson
 
+from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.meta import DEEPEST, clone, is_nested_deeper
 from sextant.apimachinery.patch.errors import PatchError, PatchKind, check_nesting
 from sextant.apimachinery.patch.merge import differs
@@ -36,6 +37,7 @@ def apply(doc: Any, ops: Any) -> Any:
             raise PatchError(f"error decoding patch: the {name} of an operation must be a string")
     root, carried = [clone(doc)], 0
     for op in ops:
+        count_step()
         run = _operation(op)
         if op["op"] in {"copy", "move"}:
             carried += _check_carried(root, op)

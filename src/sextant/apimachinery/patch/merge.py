@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.meta import clone
 from sextant.apimachinery.patch.errors import PatchError, check_nesting
 from sextant.foundation.jsonio import JSONObject
@@ -20,6 +21,7 @@ def apply(doc: JSONObject, patch: Any) -> JSONObject:
 
 def _merge(target: JSONObject, patch: JSONObject) -> None:
     for key, value in patch.items():
+        count_step()
         if value is None:
             target.pop(key, None)
         elif isinstance(value, dict):

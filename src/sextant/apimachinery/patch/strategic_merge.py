@@ -7,6 +7,7 @@ The directives are ``$patch`` (replace, delete), ``$retainKeys``, ``$deleteFromP
 from typing import Any, NamedTuple
 
 from sextant.apimachinery._go_values import go_format
+from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.meta import clone
 from sextant.apimachinery.patch.errors import PatchError, PatchKind, check_nesting
 from sextant.apimachinery.patch.ordering import identity, normalize_order, positions
@@ -63,6 +64,7 @@ def _merge_map(original: JSONObject, patch: JSONObject, schema: Schema | None) -
         _retain(original, patch, patch.pop(_RETAIN))
     _merge_ordered_lists(original, patch, schema)
     for key, value in patch.items():
+        count_step()
         if key.startswith(_DELETE_PRIMITIVES):
             _delete_primitives(original, key.removeprefix(_DELETE_PRIMITIVES), value)
         elif value is not None and type(value) is type(original.get(key)):
@@ -171,6 +173,7 @@ def _take_special(
     """
     kept, changes, replaced = original, [], False
     for item in patch:
+        count_step()
         match item.get(_PATCH):
             case None:
                 changes.append(item)
@@ -190,6 +193,7 @@ def _merge_items(original: list[JSONObject], patch: list[JSONObject], rules: _Li
     merged = list(original)
     places = positions(merged, rules.key)
     for change in patch:
+        count_step()
         _key_of(change, rules.key)
         value = identity(change, rules.key)
         if value in places:

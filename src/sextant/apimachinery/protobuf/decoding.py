@@ -12,6 +12,7 @@ from typing import Any
 import orjson
 
 from sextant.apimachinery import meta
+from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.protobuf.fields import (
     MAGIC,
     MAX_DEPTH,
@@ -61,6 +62,7 @@ def _fields(data: Any) -> list[tuple[int, Any]]:
     found: list[tuple[int, Any]] = []
     position = 0
     while position < len(message):
+        count_step()
         number, value, position = _field(message, position)
         found.append((number, value))
     return found
@@ -137,6 +139,7 @@ class _Struct(_Type):
         document: JSONObject = {}
         position = 0
         while position < len(data):
+            count_step()
             number, value, position = _field(data, position)
             reader = self._readers.get(number)
             if reader is not None:

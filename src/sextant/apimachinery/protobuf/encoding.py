@@ -17,6 +17,7 @@ import orjson
 from librt.strings import BytesWriter
 
 from sextant.apimachinery import meta
+from sextant.apimachinery._steps import count_step, sorted_keys
 from sextant.apimachinery.protobuf._crd_schemas import SCHEMA_MESSAGES, well_typed
 from sextant.apimachinery.protobuf._framing import as_item, envelope, event_frame
 from sextant.apimachinery.protobuf.fields import Field, fields_of, is_plain_list, message_of, resolve
@@ -140,10 +141,12 @@ class _FieldWriter:
             out.write(_remembered(self, text) if len(text) <= _REMEMBERED_BYTES else self.encode_text(text))
         elif self._is_map:
             entries: JSONObject = value
-            for key in sorted(entries):
+            for key in sorted_keys(entries):
+                count_step()
                 _write_field(out, self._tag, self._entry(key, entries[key]))
         elif self._is_repeated:
             for item in value:
+                count_step()
                 _write_field(out, self._tag, self._element(item))
         else:
             contents = self._type.encode(value)

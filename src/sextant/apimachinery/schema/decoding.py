@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 from mypy_extensions import mypyc_attr
 
 from sextant.apimachinery import meta
+from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.field import format_float
 from sextant.apimachinery.quantity import Quantity, QuantityError
 from sextant.apimachinery.schema.navigation import SchemaNode
@@ -177,6 +178,7 @@ class _Walker:
         problems: Problems = []
         dropped: list[object] = []
         for key, item in value.items():
+            count_step()
             step = self._steps.get(key) or self._field_step(key)
             if step is None:
                 problems.append((f".{key}", None))
@@ -207,6 +209,7 @@ class _Walker:
         problems: Problems = []
         step = self._element_step()
         for position, item in enumerate(value):
+            count_step()
             if step.plain is type(item):
                 continue
             if item is None:

@@ -8,6 +8,7 @@ import copy
 from collections.abc import Callable
 from typing import Any
 
+from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.schema.navigation import SchemaNode
 from sextant.foundation.jsonio import JSONObject
 
@@ -42,6 +43,7 @@ def build_defaulter(schema: SchemaNode) -> Defaulter:
                 if key not in value:
                     value[key] = copy.deepcopy(fallback) if type(fallback) in _CONTAINERS else fallback
             for key, item in value.items():
+                count_step()
                 if type(item) in _CONTAINERS and (child := properties.get(key, additional)) is not None:
                     child.defaulter(item)
         elif type(value) is list and items is not None:
@@ -68,6 +70,7 @@ def _drop_nulls(value: JSONObject, schema: SchemaNode, refused: frozenset[str]) 
 
 def _default_items(value: list[Any], items: SchemaNode) -> None:
     for position, item in enumerate(value):
+        count_step()
         if item is None and items.has_default and not items.is_nullable:
             value[position] = copy.deepcopy(items.node["default"])
         elif type(item) in _CONTAINERS:
@@ -108,6 +111,7 @@ def _object_pruner(schema: SchemaNode, *, remove: bool, root: bool) -> Callable[
         found: list[str] | None = None
         unknown: list[str] | None = None
         for key, item in value.items():
+            count_step()
             child = children.get(key, missing)
             if child is missing:
                 child = additional
@@ -141,6 +145,7 @@ def _prune_items(value: list[Any], items: SchemaNode | None, *, remove: bool, ke
         return None
     found: list[str] | None = None
     for position, item in enumerate(value):
+        count_step()
         if type(item) in _CONTAINERS:
             inner = _prune_unknown(item, remove=remove) if items is None else _inner(items, item, remove=remove)
             if inner:

@@ -6,6 +6,7 @@ from typing import Any
 import orjson
 
 from sextant.apimachinery import field
+from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.field import FieldError
 
 Problem = tuple[str, Callable[[str], FieldError]]
@@ -16,6 +17,7 @@ def _duplicates(keys: list[Any]) -> list[int]:
     seen: dict[bytes, int] = {}
     found = []
     for position, key in enumerate(keys):
+        count_step()
         identity = orjson.dumps(key, option=orjson.OPT_SORT_KEYS)
         seen[identity] = seen.get(identity, 0) + 1
         if seen[identity] == 2:
@@ -41,6 +43,7 @@ def list_map_problems(keys: tuple[str, ...]) -> Callable[[list[Any]], list[Probl
 
     def check(value: list[Any]) -> list[Problem] | None:
         for position, item in enumerate(value):
+            count_step()
             if item is not None and not isinstance(item, dict):
                 return [_not_object(position, item)]
         found = [{key: item[key] for key in keys if key in item} if item else {} for item in value]

@@ -12,6 +12,7 @@ from typing import Any
 import orjson
 
 from sextant.apimachinery import field
+from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.field import FieldError, Path
 from sextant.apimachinery.schema.formats import compile_pattern, string_format
 from sextant.apimachinery.schema.navigation import SchemaNode
@@ -263,6 +264,7 @@ def _items_rule(items: SchemaNode) -> Rule:
     def check(value: list[Any]) -> list[Problem] | None:
         found: list[Problem] | None = None
         for position, item in enumerate(value):
+            count_step()
             if type(item) is plain:
                 continue
             inner = items.validator(item)
@@ -312,6 +314,7 @@ def _properties_rule(schema: SchemaNode) -> Rule:
     def check(value: "JSONObject") -> list[Problem] | None:
         found: list[Problem] | None = None
         for key, item in value.items():
+            count_step()
             if plain.get(key) is type(item):
                 continue
             child = children.get(key)

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple, Protocol, TypeVar, cast
 
 from sextant.apimachinery import meta, status
 from sextant.apimachinery.gvk import GroupResource
+from sextant.apiserver.objects._slicer import AT_ONCE, Slicer
 from sextant.apiserver.objects.deletion import with_grace_period
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.persistence.fencing import Reservation
@@ -54,6 +55,7 @@ class AdmissionRequest:
     """Callbacks that receive the response to the request, including error responses."""
     reservations: list[Reservation] = field(default_factory=list)
     """Reservations, such as quota, that must still hold when the object is written to a shared store."""
+    slicer: Slicer = AT_ONCE
 
     @property
     def subject(self) -> JSONObject:
@@ -303,4 +305,5 @@ class RequestHooks:
             options=self._options,
             audit_annotations=self._ctx.audit_annotations,
             on_reply=self._ctx.on_reply,
+            slicer=self._ctx.slicer,
         )

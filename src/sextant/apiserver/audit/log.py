@@ -39,7 +39,7 @@ class AuditLog:
         self._clock = clock
         self._file = self._open()
 
-    def write(self, line: bytes) -> None:
+    def write(self, line: bytes | bytearray) -> None:
         if self._file.closed:
             return
         _EVENTS.inc()

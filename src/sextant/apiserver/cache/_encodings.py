@@ -91,7 +91,8 @@ class EncodingCache:
             data = entries.get(stored)
             if data is None:
                 data = encode(stored)
-                if self._current(stored.key) is stored and not self._is_closed:
+                is_new = stored not in entries  # a large object is encoded in slices, maybe by two requests
+                if is_new and self._current(stored.key) is stored and not self._is_closed:
                     self._budget.admit(representation, stored, data)
             return data
 

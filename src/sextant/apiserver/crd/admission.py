@@ -10,7 +10,7 @@ from sextant.apimachinery.status import StatusError, bad_request, invalid, metho
 from sextant.apiserver.admission.chain import CREATE, UPDATE, AdmissionRequest, BasePlugin
 from sextant.apiserver.crd import definition, validation
 from sextant.apiserver.crd.controller import CRDController
-from sextant.apiserver.objects._large_writes import LARGE_BYTES
+from sextant.apiserver.objects._slicer import LARGE_BYTES
 from sextant.foundation._timeslices import run_in_slices
 
 

@@ -94,6 +94,10 @@ class CRDController:
         """Return an ``openapi`` that later changes to CRDs do not affect."""
         return partial(_schema_in, dict(self._versions))
 
+    def frozen_outlines(self) -> Callable[[Resource], JSONObject | None]:
+        """Like ``frozen_openapi``, but it returns each version's ``outline``."""
+        return partial(_schema_in, dict(self._versions), as_outline=True)
+
     def scale_paths(self, resource: Resource) -> JSONObject | None:
         """Return the JSON paths of a custom resource's scale subresource, or None if it has none."""
         return self._scales.get((resource.group, resource.version, resource.plural))
@@ -270,6 +274,10 @@ async def _delete(store: ResourceStore, item: JSONObject) -> None:
         await store.delete(meta.namespace(item), meta.name(item))
 
 
-def _schema_in(versions: dict[tuple[str, str, str], CompiledVersion], resource: Resource) -> JSONObject | None:
+def _schema_in(
+    versions: dict[tuple[str, str, str], CompiledVersion], resource: Resource, *, as_outline: bool = False
+) -> JSONObject | None:
     compiled = versions.get((resource.group, resource.version, resource.plural))
-    return compiled.raw if compiled is not None else None
+    if compiled is None:
+        return None
+    return compiled.outline() if as_outline else compiled.raw

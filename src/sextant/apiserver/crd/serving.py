@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
+import msgspec
 import orjson
 
 from sextant.api import _tekton, schemas
@@ -26,11 +27,14 @@ from sextant.apiserver.objects.builder import ResourceBuilder
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.persistence.versionview import Converter
 from sextant.apiserver.webhooks.calls import WebhookClient
+from sextant.foundation._timeslices import checkpoint
 from sextant.foundation.jsonio import JSONObject
 
 _VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "update", "watch")
 _SUBRESOURCE_VERBS = ("get", "patch", "update")
+_DECOMPRESSED_AT_ONCE_BYTES = 64 * 1024
 _MAX_REPLICAS = 2**31 - 1
+_MEMBERS = msgspec.json.Decoder(dict[str, msgspec.Raw] | None)
 _OBJECT_META = {"$ref": f"{schemas.REF_PREFIX}io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"}
 
 
@@ -77,6 +81,11 @@ def _text(found: list[Any]) -> str:
     return str(value)
 
 
+def _members(text: bytearray | msgspec.Raw) -> dict[str, msgspec.Raw]:
+    """Split the JSON of an object into its members, without parsing them."""
+    return _MEMBERS.decode(text) or {}
+
+
 class CompiledVersion:
     """The schema of one CRD version. It is kept compressed and compiled on first use, as most are never used."""
 
@@ -91,6 +100,23 @@ class CompiledVersion:
         """Return a copy of the schema as written in the CRD."""
         schema: JSONObject = orjson.loads(zlib.decompress(self._compressed))
         return schema
+
+    def outline(self) -> JSONObject:
+        """Like ``raw``, but the schemas of the properties, nearly all of it, stay JSON text: ``orjson.Fragment``."""
+        decompressor, text = zlib.decompressobj(), bytearray()
+        rest = self._compressed
+        while not decompressor.eof:
+            text += decompressor.decompress(rest, _DECOMPRESSED_AT_ONCE_BYTES)
+            rest = decompressor.unconsumed_tail
+            checkpoint()
+        outline: JSONObject = {}
+        for keyword, value in _members(text).items():
+            checkpoint()
+            if keyword == "properties":
+                outline[keyword] = {name: orjson.Fragment(bytes(part)) for name, part in _members(value).items()}
+            else:
+                outline[keyword] = orjson.loads(bytes(value))
+        return outline
 
     def schema(self) -> Schema:
         if self._compiled is None:

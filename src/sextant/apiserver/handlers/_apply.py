@@ -16,7 +16,6 @@ from sextant.apimachinery.typed import TypedError, equal
 from sextant.apiserver.handlers import patch_errors
 from sextant.apiserver.handlers.options import HandlerDependencies
 from sextant.apiserver.objects._conversions import with_versions
-from sextant.apiserver.objects._large_writes import end_stage
 from sextant.apiserver.objects.contract import Transform
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.persistence.encoded import copy
@@ -39,14 +38,14 @@ async def applying(
     """Return the function that applies the document in ``body`` to the live object, or to none."""
     media_type = "application/json" if body.lstrip()[:1] == b"{" else "application/yaml"
     document, duplicates = await parse_in_slices(ctx, body, media_type)
-    await end_stage(body, ctx.clock)
-    if meta.is_nested_deeper(document):
+    if await ctx.slicer.run(meta.is_nested_deeper, document):
         raise status.bad_request(f"exceeded max depth of {meta.DEEPEST}")
     applied = _of_kind(document, registered)
     complaints = [f'duplicate field "{path}"' for path in duplicates]
     if not environment.strict_apply and ctx.param("fieldValidation") != "Strict":
         decoded = copy(applied)
-        if unknown := clean(decoded, registered)[0]:
+        unknown, _ = await ctx.slicer.run(clean, decoded, registered)
+        if unknown:
             applied = decoded
             complaints += [f'unknown field "{path}"' for path in unknown]
     apply_field_validation(ctx, complaints)
@@ -70,15 +69,14 @@ async def applying(
             leaves_null=environment.apply_leaves_null,
             is_obsolete=partial(_is_obsolete, registered) if registered.typed else None,
         )
-        new = await with_versions(rules.conversions, apply)
-        await end_stage(body, ctx.clock)
+        new = await with_versions(rules.conversions, apply, ctx.slicer)
         if old is None:
             _require_no_uid(ctx, registered, applied)
         elif registered.other_schemas:
             _check_managers_versions(old, new, ctx.param("fieldManager"), registered.other_schemas)
         is_canonical = registered.typed and not ctx.info.subresource  # the store has given ``old`` its defaults
         if old is None or not is_canonical or not _differs_only_in_owners(new, old):
-            _decode(new, applied, registered)
+            await ctx.slicer.run(_decode, new, applied, registered)
         return new
 
     return transform

@@ -6,10 +6,12 @@ fails, the transport breaks the reply off.
 """
 
 from collections.abc import AsyncGenerator
+from functools import partial
 from typing import Final, NamedTuple
 
 import orjson
 
+from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.protobuf import encode_message
 from sextant.apimachinery.protobuf._framing import ENVELOPE_END, list_start
 from sextant.apimachinery.protobuf.fields import META
@@ -18,6 +20,7 @@ from sextant.apiserver.cache._encodings import Encode
 from sextant.apiserver.cache.reader import ListResult
 from sextant.apiserver.handlers._items import json_item, protobuf_item, row_item
 from sextant.apiserver.handlers.encoders import META_VERSION
+from sextant.apiserver.objects._slicer import LARGE_BYTES, Slicer
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.persistence._bulk import exceeds
 from sextant.apiserver.persistence.encoded import StoredObject, without_type
@@ -26,6 +29,7 @@ from sextant.apiserver.request.context import RequestContext
 from sextant.apiserver.request.negotiation import JSON, PROTOBUF, YAML, ResponseFormat, document_reply, wants_pretty
 from sextant.foundation import yamlio
 from sextant.foundation._timeslices import TimeSlice
+from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Response
 
@@ -48,16 +52,17 @@ async def list_reply(
     if not listed.items:
         return document_reply(ctx, empty, accepted)
     is_large = exceeds(listed.items, STREAMED_BYTES)
-    time_slice = TimeSlice(ctx.clock)
     if is_large:
-        await time_slice.wait()
+        await TimeSlice(ctx.clock).wait()
+        if ctx.on_large_list is not None:
+            await ctx.on_large_list(empty, map(_json_encoder(ctx, registered, accepted, include), listed.items))
     if accepted.media_type == PROTOBUF:
         encode = protobuf_item(registered, is_partial=bool(accepted.transform))
-        layout = await _protobuf_layout(empty, encode, listed.items, time_slice)
+        layout = await _protobuf_layout(empty, encode, listed.items, ctx.clock)
     else:
         lay_out = _yaml_layout if accepted.media_type == YAML else _pretty_layout if wants_pretty(ctx) else _json_layout
         layout = lay_out(empty, _json_encoder(ctx, registered, accepted, include))
-    pieces = _pieces(layout, listed.items, time_slice)
+    pieces = _pieces(layout, listed.items, ctx.clock)
     reply = Response(200, [("content-type", accepted.content_type)])
     if is_large and may_stream(ctx):
         stream(ctx, reply, pieces)
@@ -85,7 +90,7 @@ def _json_encoder(
     if accepted.transform == "Table":
         return row_item(registered, include, ctx.clock.now())
     encode = json_item(registered, is_partial=bool(accepted.transform))
-    is_plain = accepted.content_type == JSON and not wants_pretty(ctx)
+    is_plain = accepted.content_type == PROTOBUF or (accepted.content_type == JSON and not wants_pretty(ctx))
     if is_plain and registered.typed and PROTOBUF in ctx.request.headers.get("accept"):
         # Go's typed clients, which offer protobuf, compare items with objects whose kind their decoder has cleared.
         return lambda stored: without_type(encode(stored))
@@ -107,30 +112,33 @@ def _pretty_layout(empty: JSONObject, encode: Encode) -> _Layout:
 
 def _yaml_layout(empty: JSONObject, encode: Encode) -> _Layout:
     def entry(stored: StoredObject) -> bytes:
-        return yamlio.dump([orjson.loads(encode(stored))]).encode()
+        return yamlio.dump([orjson.loads(encode(stored))], checkpoint=count_step).encode()
 
     member = next(reversed(empty))
     before, _, after = yamlio.dump(empty).partition(f"\n{member}: []\n")
     return _Layout(f"{before}\n{member}:\n".encode(), entry, b"", after.encode())
 
 
-async def _protobuf_layout(
-    empty: JSONObject, encode: Encode, items: list[StoredObject], time_slice: TimeSlice
-) -> _Layout:
+async def _protobuf_layout(empty: JSONObject, encode: Encode, items: list[StoredObject], clock: Clock) -> _Layout:
     """The start holds the length of all items. Those that the encoding cache has no room for are encoded twice."""
-    size = 0
+    size, time_slice = 0, TimeSlice(clock)
     for item in items:
         if time_slice.is_used_up():
             await time_slice.wait()
-        size += len(encode(item))
+        data = encode(item) if len(item.value) <= LARGE_BYTES else await _in_slices(encode, item, clock)
+        size += len(data)
     metadata = encode_message(f"{META}ListMeta", empty["metadata"])
     return _Layout(list_start(empty["apiVersion"], empty["kind"], metadata, size), encode, b"", ENVELOPE_END)
 
 
-async def _pieces(layout: _Layout, items: list[StoredObject], time_slice: TimeSlice) -> AsyncGenerator[bytes]:
+async def _in_slices(encode: Encode, item: StoredObject, clock: Clock) -> bytes:
+    return await Slicer(clock, item.value).run_repeatable(partial(encode, item))
+
+
+async def _pieces(layout: _Layout, items: list[StoredObject], clock: Clock) -> AsyncGenerator[bytes]:
     start, encode, separator, end = layout
-    remaining = iter(items)
-    parts = [start + encode(next(remaining))]
+    remaining, time_slice = iter(items), TimeSlice(clock)
+    parts = [start + await _in_slices(encode, next(remaining), clock)]
     size = len(parts[0])
     for item in remaining:
         if size >= PIECE_BYTES:
@@ -138,7 +146,7 @@ async def _pieces(layout: _Layout, items: list[StoredObject], time_slice: TimeSl
             parts, size = [b""], 0  # the next piece begins with a separator
         if time_slice.is_used_up():
             await time_slice.wait()
-        data = encode(item)
+        data = encode(item) if len(item.value) <= LARGE_BYTES else await _in_slices(encode, item, clock)
         parts.append(data)
         size += len(data)
     parts[-1] += end

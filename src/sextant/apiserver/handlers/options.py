@@ -98,6 +98,7 @@ def write_options(
         field_manager=manager_of(ctx),
         admission=environment.admission.hooks(ctx, registered, dry_run=dry_run, options=reviewed_options(ctx)),
         warn=ctx.warn,
+        slicer=ctx.slicer,
     )
 
 

@@ -5,11 +5,13 @@ The patch is applied to the live object as the client sees it, and again when so
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import orjson
 
 from sextant.apimachinery import field, meta, status, typed
+from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.gvk import GroupKind
 from sextant.apimachinery.patch import PatchError
 from sextant.apimachinery.patch import json as json_patch
@@ -21,7 +23,6 @@ from sextant.apiserver.handlers._apply import applying
 from sextant.apiserver.handlers.options import HandlerDependencies, write_options
 from sextant.apiserver.handlers.read import transformed
 from sextant.apiserver.handlers.write import check_name
-from sextant.apiserver.objects._large_writes import end_stage, staged
 from sextant.apiserver.objects.contract import Transform
 from sextant.apiserver.objects.metadata import check_namespace
 from sextant.apiserver.objects.resources import RegisteredResource
@@ -38,6 +39,7 @@ from sextant.apiserver.request.body import (
 from sextant.apiserver.request.context import RequestContext
 from sextant.apiserver.request.negotiation import form_of
 from sextant.foundation import jsonio
+from sextant.foundation._timeslices import checkpoint
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Response
 
@@ -63,8 +65,7 @@ async def patch(ctx: RequestContext, registered: RegisteredResource, environment
             raise status.unsupported_media_type(accepted=accepted_types(registered)[:-1])
         patched = await applying(ctx, registered, schema, environment, body)
     else:
-        patched = _patching(ctx, registered, body, media_type)
-    await end_stage(body, ctx.clock)
+        patched = await ctx.slicer.run(_patching, ctx, registered, body, media_type)
 
     async def transform(old: JSONObject | None) -> JSONObject:
         new = await patched(old)
@@ -77,9 +78,9 @@ async def patch(ctx: RequestContext, registered: RegisteredResource, environment
         transform,
         subresource=ctx.info.subresource,
         allow_create=is_apply and not ctx.info.subresource,
-        options=staged(options, body, ctx.clock),
+        options=options,
     )
-    return transformed(ctx, registered, written.object, accepted, 201 if written.created else 200)
+    return await ctx.slicer.run(transformed, ctx, registered, written.object, accepted, 201 if written.created else 200)
 
 
 def accepted_types(registered: RegisteredResource) -> tuple[str, ...]:
@@ -118,7 +119,7 @@ def _check_identity(ctx: RequestContext, registered: RegisteredResource, new: JS
 
 def _patching(ctx: RequestContext, registered: RegisteredResource, body: bytes, media_type: str) -> Transform:
     try:
-        document, duplicates = jsonio.loads_strict(body)
+        document, duplicates = jsonio.loads_strict(body, checkpoint=checkpoint)
     except jsonio.JSONError as exc:
         raise status.bad_request(f"error decoding patch: {exc}") from exc
     complaints = [f'duplicate field "{path}"' for path in duplicates]
@@ -130,7 +131,7 @@ def _patching(ctx: RequestContext, registered: RegisteredResource, body: bytes, 
         shown = patch_errors.go_format(document) if is_strategic else orjson.dumps(new).decode()
         return patch_errors.invalid_result_error(shown, problem)
 
-    async def transform(old: JSONObject | None) -> JSONObject:
+    def transform(old: JSONObject | None) -> JSONObject:
         assert old is not None, "only apply creates"
         try:
             new = _patch_of(media_type, document, registered)(old)
@@ -153,7 +154,7 @@ def _patching(ctx: RequestContext, registered: RegisteredResource, body: bytes, 
         fill_defaults(new, registered)
         return new
 
-    return transform
+    return partial(ctx.slicer.run, transform)
 
 
 def _unknown_operands(operations: Any) -> Iterator[str]:
@@ -177,6 +178,7 @@ def _patch_of(media_type: str, document: Any, registered: RegisteredResource) ->
 
 def _without_nulls_in_lists(value: Any) -> Any:
     """Kubernetes' merge patch drops the null fields of a list's items, which RFC 7386 keeps."""
+    count_step()
     if isinstance(value, dict):
         return {key: _without_nulls_in_lists(item) for key, item in value.items()}
     return jsonio.without_nulls(value)

@@ -1,5 +1,7 @@
 """The get and list verbs. Stored bytes are sent without re-encoding when the client wants full objects as JSON."""
 
+from functools import partial
+
 import orjson
 
 from sextant.apimachinery import meta, status
@@ -10,7 +12,15 @@ from sextant.apiserver.handlers.encoders import TableEncoder
 from sextant.apiserver.handlers.options import list_options
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.request.context import RequestContext
-from sextant.apiserver.request.negotiation import JSON, PROTOBUF, ResponseFormat, document_reply, form_of, wants_pretty
+from sextant.apiserver.request.negotiation import (
+    JSON,
+    PROTOBUF,
+    YAML,
+    ResponseFormat,
+    document_reply,
+    form_of,
+    wants_pretty,
+)
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Response
 
@@ -22,11 +32,14 @@ async def get(ctx: RequestContext, registered: RegisteredResource) -> Response:
     )
     if _is_plain(ctx, accepted):
         return Response(200, [("content-type", JSON)], found.json(registered.api_version) + b"\n")
+    ctx.slicer.meet(found.value, as_yaml=accepted.media_type == YAML)
     if accepted.content_type == PROTOBUF and registered.store.view.is_plain:
-        item = protobuf_item(registered, is_partial=False)(registered.store.kind.cache.shared(found))
+        encode = protobuf_item(registered, is_partial=False)
+        item = await ctx.slicer.run_repeatable(partial(encode, registered.store.kind.cache.shared(found)))
         body = envelope(registered.api_version, registered.resource.kind, item)
         return Response(200, [("content-type", PROTOBUF)], body)
-    return transformed(ctx, registered, orjson.loads(found.json(registered.api_version)), accepted)
+    obj = orjson.loads(found.json(registered.api_version))
+    return await ctx.slicer.run(transformed, ctx, registered, obj, accepted)
 
 
 async def list_(ctx: RequestContext, registered: RegisteredResource) -> Response:

@@ -7,7 +7,6 @@ from sextant.apimachinery import meta, status
 from sextant.apiserver.handlers.cohorts import Cohort, StagedAdmission
 from sextant.apiserver.handlers.options import HandlerDependencies, write_options
 from sextant.apiserver.handlers.read import transformed
-from sextant.apiserver.objects._large_writes import end_stage, staged
 from sextant.apiserver.objects.metadata import check_namespace, check_uid
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.persistence.encoded import copy
@@ -27,13 +26,11 @@ async def create(ctx: RequestContext, registered: RegisteredResource, environmen
         accepted = form_of(ctx, registered)
         options = write_options(ctx, registered, environment, "CreateOptions")
         obj = await read_resource(ctx, registered)
-        await end_stage(ctx.body, ctx.clock)
-        fill_defaults(obj, registered)
+        await ctx.slicer.run(fill_defaults, obj, registered)
         await cohort.end_stage()
         options = dataclasses.replace(options, admission=StagedAdmission(options.admission, cohort))
-        options = staged(options, ctx.body, ctx.clock)
         stored = await registered.store.create(obj, namespace=ctx.info.namespace, options=options)
-    return transformed(ctx, registered, stored, accepted, 201)
+    return await ctx.slicer.run(transformed, ctx, registered, stored, accepted, 201)
 
 
 async def update(ctx: RequestContext, registered: RegisteredResource, environment: HandlerDependencies) -> Response:
@@ -44,8 +41,7 @@ async def update(ctx: RequestContext, registered: RegisteredResource, environmen
     accepted = form_of(ctx, registered)
     options = write_options(ctx, registered, environment, "UpdateOptions")
     obj = await read_resource(ctx, registered)
-    await end_stage(ctx.body, ctx.clock)
-    fill_defaults(obj, registered)
+    await ctx.slicer.run(fill_defaults, obj, registered)
     obj.setdefault("metadata", {})
     check_name(obj, ctx.info.name)
     check_namespace(obj, namespaced=registered.resource.namespaced, namespace=ctx.info.namespace)
@@ -67,9 +63,9 @@ async def update(ctx: RequestContext, registered: RegisteredResource, environmen
         replace,
         subresource=ctx.info.subresource,
         allow_create=may_create or is_conflict_if_missing,
-        options=staged(options, ctx.body, ctx.clock),
+        options=options,
     )
-    return transformed(ctx, registered, written.object, accepted, 201 if written.created else 200)
+    return await ctx.slicer.run(transformed, ctx, registered, written.object, accepted, 201 if written.created else 200)
 
 
 def check_name(obj: JSONObject, name: str) -> None:

@@ -17,6 +17,7 @@ from sextant.api.changes import Change, Gap
 from sextant.apimachinery import meta
 from sextant.apiserver.history.archive import Archive, ArchiveError, Position
 from sextant.apiserver.history.records import Author, Write, is_churn, record_of
+from sextant.apiserver.objects._slicer import Slicer
 from sextant.apiserver.objects.verbs import Commit
 from sextant.apiserver.request.body import manager_of
 from sextant.apiserver.request.context import ApiHandler, RequestContext
@@ -215,8 +216,10 @@ async def _records(writes: Sequence[Write], clock: Clock, per_turn: int) -> list
     for index, write in enumerate(writes):
         if index % per_turn == 0:
             await clock.sleep(0)
+        slicer = Slicer(clock, write.commit.old or b"")
+        slicer.meet(write.commit.new or b"")
         try:
-            change = record_of(write)
+            change = await slicer.run(record_of, write)
         except Exception:  # noqa: BLE001 - no object, however odd, may end the API server's background task
             _log.exception("the change of %r is not archived", write.commit.key)
         else:

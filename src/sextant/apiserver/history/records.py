@@ -9,6 +9,7 @@ from sextant.api._workloads.diff import diff, mask
 from sextant.api.changes import Change, EventSummary, Operation
 from sextant.apimachinery import meta
 from sextant.apiserver.objects.verbs import Commit
+from sextant.foundation._timeslices import with_checkpoints
 from sextant.foundation.jsonio import JSONObject
 
 _CONTROL_PLANE: Final = (
@@ -68,7 +69,7 @@ def is_churn(commit: Commit, author: Author) -> bool:
 def record_of(write: Write) -> Change | None:
     """Return the record of a write; None if it changed only the status or system metadata."""
     commit, author = write.commit, write.author
-    old, new = (orjson.loads(value) if value else None for value in (commit.old, commit.new))
+    old, new = (orjson.loads(value) if value else None for value in with_checkpoints((commit.old, commit.new)))
     obj: JSONObject = new or old or {}
     if (commit.resource.group, commit.resource.plural) in _EVENTS:
         return _event(write, obj)

@@ -10,6 +10,7 @@ import orjson
 
 from sextant.apimachinery._owner_versions import Versions
 from sextant.apimachinery.schema import Schema
+from sextant.apiserver.objects._slicer import AT_ONCE, Slicer
 from sextant.foundation.jsonio import JSONObject
 
 _Result = TypeVar("_Result")
@@ -26,10 +27,12 @@ class _NotConvertedError(Exception):
     """Its arguments are an encoded object and the version in which it is needed."""
 
 
-async def with_versions(conversions: Conversions | None, work: Callable[..., _Result]) -> _Result:
+async def with_versions(
+    conversions: Conversions | None, work: Callable[..., _Result], slicer: Slicer = AT_ONCE
+) -> _Result:
     """Return ``work(versions=...)``, which must have no effect before its last conversion."""
     if conversions is None:
-        return work()
+        return await slicer.run(work)
     known: dict[tuple[bytes, str], JSONObject] = {}
 
     def convert(obj: JSONObject, version: str) -> JSONObject:
@@ -42,7 +45,7 @@ async def with_versions(conversions: Conversions | None, work: Callable[..., _Re
 
     while True:
         try:
-            return work(versions=Versions(conversions.schemas, convert))
+            return await slicer.run(work, versions=Versions(conversions.schemas, convert))
         except _NotConvertedError as missing:
             encoded, wanted = missing.args
         known[encoded, wanted] = await conversions.convert(orjson.loads(encoded), wanted)

@@ -6,6 +6,7 @@ import orjson
 
 from sextant.apimachinery.fieldset import FieldSetError
 from sextant.apimachinery.managedfields import decode_managers
+from sextant.foundation._timeslices import checkpoint
 from sextant.foundation.jsonio import JSONObject
 
 
@@ -52,7 +53,9 @@ def says_the_same(new: bytes, old: bytes) -> bool:
 
 def _without_times(value: bytes) -> JSONObject:
     document: JSONObject = orjson.loads(value)
+    checkpoint()
     entries = document["metadata"].get("managedFields")
     if entries:
         document["metadata"]["managedFields"] = _timeless(entries)
+    checkpoint()
     return document

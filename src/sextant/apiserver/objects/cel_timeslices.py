@@ -4,18 +4,22 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from sextant.apimachinery.cel.evaluation import AFTER_SLICE
+from sextant.apiserver.objects._slicer import AT_ONCE, Slicer
 from sextant.foundation import _timeslices
 
 Result = TypeVar("Result")
 
 
-async def run_in_slices(work: Callable[[], Result]) -> Result:
+async def run_in_slices(work: Callable[[], Result], slicer: Slicer = AT_ONCE) -> Result:
     """Run ``work``, a function that evaluates CEL, yielding to the event loop every few milliseconds.
 
-    ``work`` must be safe to start twice, because the first attempt is aborted after one slice.
+    ``work`` must be safe to start twice, because the first attempt is aborted after one slice. The request's
+    ``slicer`` suspends it in walks over a large object too.
     """
     token = AFTER_SLICE.set(_timeslices.checkpoint)
     try:
+        if slicer.is_large:
+            return await slicer.run(work)
         return await _timeslices.run_in_slices(work, is_repeatable=True)
     finally:
         AFTER_SLICE.reset(token)

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from sextant.apiserver.cache.listing import ListOptions
+from sextant.apiserver.objects._slicer import AT_ONCE, Slicer
 from sextant.apiserver.persistence.fencing import Reservation
 from sextant.foundation.jsonio import JSONObject
 
@@ -49,6 +50,7 @@ class WriteOptions:
     field_manager: str = ""
     admission: AdmissionHooks = ADMIT_NOTHING
     warn: Callable[[str], None] = lambda _text: None
+    slicer: Slicer = AT_ONCE
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,7 @@ counterpart: apiserver/pkg/registry/generic/registry.Store.
 """
 
 import asyncio
+import dataclasses
 import random
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
@@ -25,8 +26,8 @@ from sextant.apiserver.objects import _empty_fields, _owners, deletion
 from sextant.apiserver.objects import metadata as objectmeta
 from sextant.apiserver.objects._conversions import with_versions
 from sextant.apiserver.objects._kind_rules import NO_HOOKS, Expressions, KindRules, WriteHooks, restrict, violations
-from sextant.apiserver.objects._large_writes import end_stage, staged
 from sextant.apiserver.objects._observations import Observation, SpecObservation
+from sextant.apiserver.objects._slicer import AT_ONCE, LARGE_BYTES, Slicer
 from sextant.apiserver.objects.cel_timeslices import run_in_slices
 from sextant.apiserver.objects.contract import (
     DeleteOptions,
@@ -185,7 +186,7 @@ class GenericStore:
         allocated = await rules.hooks.begin(obj, None, dry_run=options.dry_run)
         written = False
         try:
-            await self._validate(obj, None, "")
+            await self._validate(obj, None, "", options.slicer)
             self._warn(rules.strategy.warnings(obj), options)
             _empty_fields.show(empty)
             charged = await options.admission.validate(obj, None)
@@ -244,16 +245,20 @@ class GenericStore:
             found = await self.kind.objects.get_for_update(key)
             if found is None:
                 return await self._upsert(namespace, name, transform, options, allow_create=allow_create)
+            if len(found.value) > LARGE_BYTES and options.slicer is AT_ONCE:
+                options = dataclasses.replace(options, slicer=Slicer(self._clock))
+            slicer = options.slicer
+            slicer.meet(found.value)
             old = await self.view.load(found)
             with self.rules.updating(old):
                 if self.rules.canonicalize is not None and subresource not in {"status", "binding"}:
-                    self.rules.canonicalize(old)
+                    await slicer.run(self.rules.canonicalize, old)
                     draft = copy(old)
                 else:
+                    await slicer.pause()
                     draft = await self.view.load(found)  # parsing alone is cheaper than copying
-                await end_stage(found.value, self._clock)
+                await slicer.pause()
                 new = await transform(draft)
-                options = staged(options, found.value, self._clock)
                 written = await self._replace(found, old, new, subresource, options)
             if written is not None:
                 return written
@@ -280,9 +285,9 @@ class GenericStore:
         objectmeta.check_uid(new, old, rules.group_resource)
         await self._mutate_update(new, old, subresource, options)
         empty = _empty_fields.take(new, rules.zero_object())
-        compared = (
-            old if rules.validate_schema or _is_pod_report(rules, subresource) else respelled(old, new, rules.schema())
-        )
+        compared = old
+        if not rules.validate_schema and not _is_pod_report(rules, subresource):
+            compared = await options.slicer.run(respelled, old, new, rules.schema())
         rules.strategy.set_timestamps(new, old, start)
         self._prepare_update(new, compared, subresource)
         allocated = None
@@ -290,12 +295,13 @@ class GenericStore:
             allocated = await rules.hooks.begin(new, old, dry_run=options.dry_run)
         happened = False
         try:
-            await self._validate(new, compared, subresource)
+            await self._validate(new, compared, subresource, options.slicer)
             if not subresource:
                 self._warn(rules.strategy.warnings_on_update(new, old), options)
             elif subresource == "status":
                 self._warn(rules.strategy.warnings_on_status_update(new), options)
             _owners.keep_times_if_unchanged(new, compared)
+            await options.slicer.pause()
             _empty_fields.show([] if subresource else empty)
             charged = await options.admission.validate(new, old)
             _empty_fields.hide(empty)
@@ -330,7 +336,7 @@ class GenericStore:
         self.rules.strategy.default_for_storage(new)
         value = await self.view.dump(new, self.kind.storage_version)
         revision: int | None = found.revision
-        is_same = value == found.value or _owners.says_the_same(value, found.value)
+        is_same = value == found.value or await options.slicer.run(_owners.says_the_same, value, found.value)
         if is_same and not await self.kind.objects.is_stale(found.key):
             return WriteResult(await self.view.load(found))
 
@@ -452,9 +458,9 @@ class GenericStore:
             reset_fields=self.rules.reset_fields(subresource),
         )
         try:
-            await with_versions(self.rules.conversions if old else None, track)
+            await with_versions(self.rules.conversions if old else None, track, options.slicer)
         except status.StatusError:  # as upstream, a failed conversion of this kind does not fail an update
-            track()
+            await options.slicer.run(track)
 
     async def _mutate(self, new: JSONObject, old: JSONObject | None, options: WriteOptions) -> None:
         entries = new["metadata"].get("managedFields")
@@ -462,11 +468,11 @@ class GenericStore:
         _owners.restore_if_malformed(new, entries, options.warn)
         objectmeta.deduplicate_owners(new, options.warn)
 
-    async def _validate(self, new: JSONObject, old: JSONObject | None, subresource: str) -> None:
+    async def _validate(self, new: JSONObject, old: JSONObject | None, subresource: str, slicer: Slicer) -> None:
         check = partial(violations, self.rules, new, old, subresource)
-        errors = check() if self.rules.expressions is None else await run_in_slices(check)
+        errors = await (slicer.run(check) if self.rules.expressions is None else run_in_slices(check, slicer))
         if errors:
-            raise status.invalid(self.rules.group_kind, meta.name(new), errors)
+            raise await slicer.run(status.invalid, self.rules.group_kind, meta.name(new), errors)
 
     def _warn(self, warnings: Iterable[str], options: WriteOptions) -> None:
         for text in warnings:

@@ -5,6 +5,7 @@ Documents are rendered in time slices, from a snapshot of what is served, since 
 
 import asyncio
 import hashlib
+import io
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
@@ -43,6 +44,7 @@ class _Snapshot:
     generation: int
     versions: list[ServedVersion]
     custom_schema: CustomSchema
+    outline: CustomSchema
     hashes: dict[str, tuple[str, ServedVersion]]
     rendered: dict[str, _Rendered]
 
@@ -58,16 +60,19 @@ class OpenAPI:
         narrow: Callable[[str, JSONObject], JSONObject] | None = None,
         *,
         freeze: Callable[[], CustomSchema] | None = None,
+        freeze_outlines: Callable[[], CustomSchema] | None = None,
     ) -> None:
         """``narrow`` is given each definition with its name, and returns what to publish of it.
 
         ``freeze`` is for schemas that change: it returns a ``custom_schema`` that keeps its present answers.
+        ``freeze_outlines`` may leave the schemas of properties as ``orjson.Fragment``, which version 3 only copies.
         """
         self._narrow = narrow
         self._served = served
         self._freeze = freeze or (lambda: custom_schema)
+        self._freeze_outlines = freeze_outlines or self._freeze
         self._version = version
-        self._snapshot = _Snapshot(-1, [], custom_schema, {}, {})
+        self._snapshot = _Snapshot(-1, [], custom_schema, custom_schema, {}, {})
         self._turn = asyncio.Lock()  # so that concurrent first readers share the work
 
     def install(self, routes: Routes) -> None:
@@ -91,7 +96,7 @@ class OpenAPI:
         if asked and asked != digest:
             # The client knows an older root document: what it asks for is now found elsewhere.
             return Response(301, [("Location", _url(wanted, digest)), ("Content-Length", "0")])
-        rendered = await self._once(snapshot, digest, partial(self._render, digest, served, snapshot.custom_schema))
+        rendered = await self._once(snapshot, digest, partial(self._render, digest, served, snapshot.outline))
         reply = cached_reply(context.request, rendered.body, JSON, rendered.etag)
         reply.headers.append(("Cache-Control", "public, immutable" if asked else "no-cache, private"))
         return reply
@@ -114,16 +119,16 @@ class OpenAPI:
         return self._snapshot
 
     def _take_snapshot(self) -> _Snapshot:
-        generation, custom_schema = self._served.generation, self._freeze()
+        generation, custom_schema, outline = self._served.generation, self._freeze(), self._freeze_outlines()
         versions = [version for group in self._served.groups() for version in group.versions]
         hashes = {
-            group_path(version.group, version.version): (self._digest(version, custom_schema), version)
+            group_path(version.group, version.version): (self._digest(version, outline), version)
             for version in versions
             if version.delegate is None or version.delegate.openapi_v3
         }
         current = {digest for digest, _ in hashes.values()}
         rendered = {key: value for key, value in self._snapshot.rendered.items() if key in current}
-        return _Snapshot(generation, versions, custom_schema, hashes, rendered)
+        return _Snapshot(generation, versions, custom_schema, outline, hashes, rendered)
 
     async def _once(self, snapshot: _Snapshot, key: str, render: Callable[[], _Rendered]) -> _Rendered:
         if key not in snapshot.rendered:
@@ -141,7 +146,7 @@ class OpenAPI:
             checkpoint()
             custom = custom_schema(resource)
             if custom is not None:
-                made_from.append(orjson.dumps(custom, option=orjson.OPT_SORT_KEYS).decode())
+                made_from.append(etag_of(orjson.dumps(custom, option=orjson.OPT_SORT_KEYS)))
         return hashlib.sha256("\n".join(made_from).encode()).hexdigest().upper()
 
     def _render(self, digest: str, served: ServedVersion, custom_schema: CustomSchema) -> _Rendered:
@@ -150,7 +155,7 @@ class OpenAPI:
         described = [describe(resource, custom_schema(resource)) for resource in served.resources]
         document = document_v3(described, custom_schema, self._version)
         self._narrow_all(document["components"]["schemas"])
-        body = b"".join(_json_pieces(document, 3))
+        body = _json(document, 3)
         return _Rendered(body, f'"{digest}"')
 
     def _narrow_all(self, definitions: JSONObject) -> None:
@@ -162,7 +167,7 @@ class OpenAPI:
     def _render_v2(self, media_type: str, snapshot: _Snapshot) -> _Rendered:
         custom_schema = snapshot.custom_schema
         resources = (resource for version in snapshot.versions for resource in version.resources)
-        described = [describe(resource, custom_schema(resource)) for resource in resources]
+        described = [describe(resource, snapshot.outline(resource)) for resource in resources]
         document = document_v2(described, custom_schema, self._version)
         self._narrow_all(document["definitions"])
         for delegate in (version.delegate for version in snapshot.versions):
@@ -170,15 +175,21 @@ class OpenAPI:
                 part = orjson.loads(delegate.openapi_v2)
                 # Our own definitions win: no extension can redefine a built-in kind.
                 document |= {key: part[key] | document[key] for key in ("paths", "definitions")}
-        body = encode_v2(document) if media_type == PROTOBUF_V2_ANSWERED else b"".join(_json_pieces(document, 2))
+        body = encode_v2(document) if media_type == PROTOBUF_V2_ANSWERED else _json(document, 2)
         return _Rendered(body, etag_of(body))
+
+
+def _json(document: JSONObject, levels: int) -> bytes:
+    text = io.BytesIO()  # unlike a join, it copies between the checkpoints
+    text.writelines(_json_pieces(document, levels))
+    return text.getvalue()
 
 
 def _json_pieces(value: Any, levels: int) -> Iterator[bytes]:
     """Yield the JSON of ``value``, with a checkpoint at each member of its outer ``levels`` of objects."""
     if not (levels and value and isinstance(value, dict)):
         checkpoint()
-        yield bytes(memoryview(orjson.dumps(value)))  # orjson's result keeps a much larger buffer
+        yield orjson.dumps(value)
         return
     for position, (key, member) in enumerate(value.items()):
         yield b"%b%b:" % (b"," if position else b"{", orjson.dumps(key))

@@ -59,7 +59,7 @@ class MutatingPolicies(BasePlugin):
         before = await self._dispatcher.versions.convert(request.new, request.registered, invocation.registered)
         assert before is not None
         variables = await self._dispatcher.values(invocation, request, before)
-        new = await run_in_slices(lambda: _after_policy(invocation, before, variables))
+        new = await run_in_slices(lambda: _after_policy(invocation, before, variables), request.slicer)
         if new == before:
             return False
         await replace_object(request, new, invocation.registered, self._dispatcher.versions)

@@ -9,6 +9,7 @@ import orjson
 
 from sextant.api import schemas, zerovalues
 from sextant.apimachinery import field, status
+from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.gvk import GroupKind, format_api_version, parse_api_version
 from sextant.apimachinery.managedfields import track_update
 from sextant.apimachinery.meta import rfc3339
@@ -16,6 +17,7 @@ from sextant.apimachinery.protobuf import MEDIA_TYPE, ProtobufError, decode_enve
 from sextant.apimachinery.protobuf.fields import message_of
 from sextant.apimachinery.schema import DecodeError, NestingError, Schema, compile_schema
 from sextant.apiserver.objects import _empty_fields
+from sextant.apiserver.objects._slicer import LARGE_YAML_BYTES
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.request.context import RequestContext
 from sextant.foundation import jsonio, yamlio
@@ -32,7 +34,6 @@ ACCEPTED_TYPES = (*JSON_TYPES, *YAML_TYPES, *PROTOBUF_TYPES)
 # A body may have more unknown fields than anybody reads.
 MAX_COMPLAINTS = 100
 _SHOWN_BYTES = 30
-_YAML_AT_ONCE_BYTES = 8 * 1024
 _DIRECTIVES = ("Ignore", "Warn", "Strict", "")
 _VERSION_KIND = (
     'struct { APIVersion string "json:\\"apiVersion,omitempty\\""; Kind string "json:\\"kind,omitempty\\"" }'
@@ -50,6 +51,7 @@ async def read_body(ctx: RequestContext, limit: int = MAX_BODY_BYTES) -> bytes:
         ctx.body = await ctx.request.body(limit)
     except BodyTooLargeError as exc:
         raise status.request_entity_too_large(f"limit is {limit}") from exc
+    ctx.slicer.meet(ctx.body)
     return ctx.body
 
 
@@ -69,7 +71,7 @@ def parse(body: bytes, media_type: str, accepted: tuple[str, ...] = ACCEPTED_TYP
         if not body.strip():
             raise status.bad_request("couldn't get version/kind; json parse error: unexpected end of JSON input")
         try:
-            return jsonio.loads_strict(body)
+            return jsonio.loads_strict(body, checkpoint=checkpoint)
         except jsonio.JSONError as exc:
             raise status.bad_request(f"couldn't get version/kind; json parse error: {exc}") from exc
     if media_type in YAML_TYPES:
@@ -87,13 +89,14 @@ def parse(body: bytes, media_type: str, accepted: tuple[str, ...] = ACCEPTED_TYP
 
 
 async def parse_in_slices(ctx: RequestContext, body: bytes, media_type: str) -> tuple[Any, list[str]]:
-    """Like ``parse``, but other requests run while large YAML is parsed, which is far slower than JSON."""
-    if len(body) <= _YAML_AT_ONCE_BYTES or media_type not in YAML_TYPES:
-        return parse(body, media_type)
+    """Like ``parse``, but other requests run while a large body is parsed. YAML is slow, so less of it is large."""
+    if len(body) <= LARGE_YAML_BYTES or media_type not in YAML_TYPES:
+        return await ctx.slicer.run(parse, body, media_type)
     ctx.body_as_json = b""
     document, duplicates = await run_in_slices(partial(parse, body, media_type), is_repeatable=True)
     with suppress(orjson.JSONEncodeError):  # it is nested too deeply for the audit log too
         ctx.body_as_json = orjson.dumps(document)
+    ctx.slicer.meet(ctx.body_as_json)  # aliases may have enlarged it
     return document, duplicates
 
 
@@ -163,7 +166,7 @@ async def read_resource(ctx: RequestContext, registered: RegisteredResource) -> 
     prefix = f"{resource.kind} in version {quote(resource.version)} cannot be handled as a {resource.kind}: "
     if ctx.info.verb == "update":
         keep_reset_of_owners(obj, registered)
-    unknown, errors = clean(obj, registered)
+    unknown, errors = await ctx.slicer.run(clean, obj, registered)
     if errors:
         raise status.bad_request(prefix + errors[0].message)
     apply_field_validation(ctx, [*(f'unknown field "{path}"' for path in unknown), *complaints], prefix)
@@ -227,9 +230,11 @@ def _null_fields(value: Any, schema: Schema) -> Iterator[tuple[JSONObject, str]]
     """Yield each declared field that is null, as its object and name. Go types such as ObjectMeta take any null."""
     if isinstance(value, list) and schema.items is not None:
         for item in value:
+            count_step()
             yield from _null_fields(item, schema.items)
     elif isinstance(value, dict) and not schema.type_name:
         for name, item in value.items():
+            count_step()
             if item is None:
                 yield value, name
             elif (child := schema.properties.get(name, schema.additional)) is not None:

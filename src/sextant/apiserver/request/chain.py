@@ -73,23 +73,32 @@ class HandlerChain:
         began = self._clock.monotonic()
         ctx = self._context(request)
         try:
-            reply = await self._limited(ctx, began)
-        except StatusError as exc:
-            await _hear_out(request)
-            reply = status_reply(ctx, exc)
+            reply = await self._reply(ctx, began)
+            for callback in ctx.before_reply:
+                await callback(reply)
         except asyncio.CancelledError:  # the client has left; its write may have happened, and belongs in the audit log
+            if ctx.transfer is not None:
+                ctx.transfer.end()
             self._dress(ctx, Response(_CLIENT_CLOSED))
             raise
-        except StoreError as exc:
-            logger.warning("the store refused method=%s path=%s error=%s", request.method, request.path, exc)
-            reply = status_reply(ctx, status.internal(str(exc)))
-        except Exception:
-            logger.exception("request failed method=%s path=%s audit=%s", request.method, request.path, ctx.audit_id)
-            reply = status_reply(ctx, status.internal("the server could not complete the request"))
         self._dress(ctx, reply)
         code = reply.status if isinstance(reply, Response) else 200
         ctx.finish_with(partial(self._count, ctx, code, began))
         return reply
+
+    async def _reply(self, ctx: RequestContext, began: float) -> Reply:
+        request = ctx.request
+        try:
+            return await self._limited(ctx, began)
+        except StatusError as exc:
+            await _hear_out(request)
+            return await ctx.slicer.run(status_reply, ctx, exc)
+        except StoreError as exc:
+            logger.warning("the store refused method=%s path=%s error=%s", request.method, request.path, exc)
+            return status_reply(ctx, status.internal(str(exc)))
+        except Exception:
+            logger.exception("request failed method=%s path=%s audit=%s", request.method, request.path, ctx.audit_id)
+            return status_reply(ctx, status.internal("the server could not complete the request"))
 
     def _count(self, ctx: RequestContext, code: int, began: float) -> None:
         if ctx.transfer is not None and ctx.transfer.has_expired:

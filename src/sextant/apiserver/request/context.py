@@ -1,12 +1,14 @@
 """The per-request context passed along the handler chain."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 
+from sextant.apiserver.objects._slicer import Slicer
 from sextant.apiserver.request._transfer import Transfer
 from sextant.apiserver.request.path import RequestInfo
 from sextant.apiserver.request.user import UserInfo
 from sextant.foundation.clock import Clock
+from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Reply, Request
 
 # Of one reply. Each becomes a header, and looking for one among them costs time: a body decides how many there are.
@@ -40,6 +42,14 @@ class RequestContext:
     """The body of a streamed list."""
     body_as_json: bytes | None = None
     """The JSON of a large YAML body, which spares the audit log parsing it again. Empty if it has none."""
+    before_reply: list[Callable[[Reply], Awaitable[None]]] = field(default_factory=list)
+    """Callbacks that do the long part of an ``on_reply``'s work. They are skipped if the client has left."""
+    on_large_list: Callable[[JSONObject, Iterable[bytes]], Awaitable[None]] | None = None
+    """Receives a list that is too large to be read back from the reply: as if empty, and the JSON of its items."""
+    slicer: Slicer = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.slicer = Slicer(self.clock)
 
     def finish_with(self, callback: Callable[[], object]) -> None:
         """After the handler: call ``callback`` now, or when a streamed list has been sent."""

@@ -7,6 +7,7 @@ import orjson
 from isal import igzip
 
 from sextant.apimachinery import status
+from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.protobuf import MEDIA_TYPE, encode_envelope
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.request.context import RequestContext
@@ -100,7 +101,8 @@ def document_reply(ctx: RequestContext, obj: JSONObject, accepted: ResponseForma
     if accepted.media_type == PROTOBUF:
         return Response(code, [("content-type", accepted.content_type)], encode_envelope(obj))
     if accepted.media_type == YAML:
-        return Response(code, [("content-type", accepted.content_type)], yamlio.dump(obj).encode())
+        text = yamlio.dump(obj, checkpoint=count_step)
+        return Response(code, [("content-type", accepted.content_type)], text.encode())
     option = orjson.OPT_INDENT_2 if wants_pretty(ctx) else None
     return Response(code, [("content-type", accepted.content_type)], orjson.dumps(obj, option=option) + b"\n")
 

@@ -210,7 +210,7 @@ class MutatingWebhooks(BasePlugin):
                 f"operation"
             )
             raise status.internal(text)
-        changed = _patched(seen.new, operations, seen.registered)
+        changed = await request.slicer.run(_patched, seen.new, operations, seen.registered)
         if changed == seen.new:
             return False
         await replace_object(request, changed, seen.registered, self._webhooks.versions)
