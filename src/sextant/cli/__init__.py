@@ -31,6 +31,10 @@ def launch() -> None:
         from sextant.foundation._platform.text import use_utf8_streams
 
         use_utf8_streams()
+    elif "SEXTANT_CONFINE_AS" not in os.environ:  # ``main`` confines a process
+        from sextant.cli._tools import run_tool_if_named
+
+        run_tool_if_named()
     from sextant.cli.main import main
 
     main()

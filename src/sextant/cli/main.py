@@ -14,6 +14,7 @@ import click
 from sextant import __version__
 from sextant.cli import pace_collector
 from sextant.cli._linux_only import PORTABLE_VERBS, check_verb, is_linux, is_windows, require_linux, way_to_linux
+from sextant.cli._tools import OWN_NAMES
 from sextant.cli.lazy import LazyGroup
 from sextant.cli.options import global_options
 from sextant.cli.output import show
@@ -98,7 +99,6 @@ KUBECTL_VERBS = frozenset(
 )  # fmt: skip
 """Verbs that are passed to the real kubectl."""
 _COMPOSE_VERBS = ("ps", "restart", "kill")
-OWN_NAMES = frozenset({"sextant", "sextant.exe", "__main__.py"})
 COMMANDS = {name: entry for group in GROUPS.values() for name, entry in group.items()}
 
 

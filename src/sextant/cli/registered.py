@@ -11,6 +11,7 @@ from typing import Annotated, Any, get_args, get_origin
 import click
 import msgspec
 
+from sextant.cli._tools import serve_systems
 from sextant.cli.runoptions import config_option, kubeconfig_option, log_format_option, log_level_option
 from sextant.cluster.installed import installed
 from sextant.cluster.layout import Layout, default_data_dir
@@ -53,8 +54,6 @@ class ProgramCommand(click.Command):
         return args
 
     def invoke(self, ctx: click.Context) -> int:
-        from sextant.cluster.serve import serve_systems
-
         return self._program(ctx.args, serve_systems)
 
 

@@ -8,8 +8,11 @@ The dependency stays at the top of the file, where type checkers and the import 
         x509 = DeferredModule("cryptography.x509")
 """
 
+from collections.abc import Callable, Iterator, Mapping
 from importlib import import_module
-from typing import Any
+from typing import Any, TypeVar
+
+_T = TypeVar("_T")
 
 
 class DeferredModule:
@@ -22,3 +25,39 @@ class DeferredModule:
         module = import_module(self.__name__)
         self.__dict__ = vars(module)  # later reads are as fast as the module's own, and see its changes
         return getattr(module, attribute)
+
+
+class DeferredValues(Mapping[str, _T]):
+    """A table whose values are costly to make, such as classes. Each is made once, when it is first read."""
+
+    def __init__(self, makers: Mapping[str, Callable[[], _T]]) -> None:
+        self._makers = makers
+        self._made: dict[str, _T] = {}
+
+    def __getitem__(self, key: str) -> _T:
+        if key not in self._made:
+            self._made.setdefault(key, self._makers[key]())  # another thread may have been quicker
+        return self._made[key]
+
+    def __contains__(self, key: object) -> bool:
+        return key in self._makers
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._makers)
+
+    def __len__(self) -> int:
+        return len(self._makers)
+
+
+def deferred_exports(package: str, homes: Mapping[str, str]) -> Callable[[str], Any]:
+    """Return the ``__getattr__`` of a package that imports a name on its first use, from its module in ``homes``.
+
+    Python runs a package's ``__init__`` before any of its modules, so what that imports delays all of them.
+    """
+
+    def export(name: str) -> Any:
+        if name not in homes:
+            raise AttributeError(f"module {package!r} has no attribute {name!r}")
+        return getattr(import_module(homes[name], package), name)
+
+    return export

@@ -3,14 +3,24 @@
 Kinds are plain strings (``"system"``, ``"snapshotter"``, ``"telemetry.receiver"``); none is hard-coded here.
 """
 
-from collections.abc import Callable, Mapping
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum
 from importlib import import_module
-from importlib.metadata import entry_points
-from typing import Any, Generic, TypeVar
+from importlib.machinery import PathFinder
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.errors import SextantError
+
+if TYPE_CHECKING:
+    from importlib import metadata
+else:
+    metadata = DeferredModule("importlib.metadata")
+
 
 ENTRY_POINT_GROUP = "sextant.factories"
 
@@ -57,7 +67,9 @@ class Registry:
 
     def load_entry_points(self, group: str = ENTRY_POINT_GROUP) -> None:
         """Register the factories of installed third-party packages, from entry points named ``kind/type``."""
-        for point in entry_points(group=group):
+        if not _may_have_entry_points(group):
+            return
+        for point in metadata.entry_points(group=group):
             kind, separator, type_ = point.name.rpartition("/")
             if not separator:
                 raise RegistryError(f"entry point {point.name!r} of group {group!r} is not named 'kind/type'")
@@ -86,6 +98,27 @@ class Registry:
         if not self.types(kind):
             return f"unknown kind: {kind!r} (valid values: {self.kinds()})"
         return f"unknown {kind}: {type_!r} (valid values: {self.types(kind)})"
+
+
+def _may_have_entry_points(group: str) -> bool:
+    """Whether it is worth asking ``importlib.metadata``, whose import alone takes a fifth of a short command.
+
+    It is not if all packages lie in plain directories, and none of their ``entry_points.txt`` mentions the group.
+    """
+    if any(finder is not PathFinder and hasattr(finder, "find_distributions") for finder in sys.meta_path):
+        return True
+    try:
+        return any(group.encode() in text for directory in sys.path for text in _entry_point_files(directory))
+    except OSError:  # such as a zip file
+        return True
+
+
+def _entry_point_files(directory: str) -> Iterator[bytes]:
+    with suppress(FileNotFoundError):
+        for package in Path(directory).iterdir():
+            if package.name.lower().endswith(("dist-info", "egg-info")):
+                with suppress(FileNotFoundError, NotADirectoryError):
+                    yield (package / "entry_points.txt").read_bytes()
 
 
 def _load(kind: str, type_: str, target: str) -> Factory[Any, Any]:

@@ -3,18 +3,13 @@
 ``Database`` reads stored samples without a server.
 """
 
-from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
+
+from sextant.foundation.deferred import deferred_exports
 
 if TYPE_CHECKING:
     from sextant.metrics.database import Answer as Answer
     from sextant.metrics.database import Database as Database
 
 __all__ = ["Answer", "Database"]
-
-
-def __getattr__(name: str) -> Any:
-    # loaded on first use: few who import a part of the system read its files
-    if name not in __all__:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(import_module(f"{__name__}.database"), name)
+__getattr__ = deferred_exports(__name__, dict.fromkeys(__all__, ".database"))

@@ -4,18 +4,24 @@ Regular expressions use RE2 syntax and are fully anchored; a dot also matches a 
 ``model/relabel``.
 """
 
-import hashlib
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import ClassVar, Final
+from typing import TYPE_CHECKING, ClassVar, Final
 
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.go.casing import to_lower, to_upper
 from sextant.foundation.regex import PatternError, Regex
 from sextant.prometheus.config.fields import ALWAYS, HIDDEN, KNOWN, Settings, SettingsError, Unsigned
 from sextant.prometheus.config.scalars import quoted
 from sextant.prometheus.model.names import ValidationScheme
+
+if TYPE_CHECKING:
+    import hashlib
+else:
+    hashlib = DeferredModule("hashlib")
+
 
 _LEGACY_TEMPLATE: Final = re.compile(r"(?:[a-zA-Z_]|\$(?:\{\w+\}|\w+))(?:\w|\$(?:\{\w+\}|\w+))*", re.ASCII)
 

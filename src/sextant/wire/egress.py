@@ -5,7 +5,6 @@ for server-side request forgery: the host's files, its loopback and link-local a
 administrator allows them. A connection is made to the very address that was checked, so DNS cannot change it between.
 """
 
-import asyncio
 import os
 import re
 import socket
@@ -13,12 +12,21 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 from pathlib import Path
-from typing import Final, Literal, Self
+from typing import TYPE_CHECKING, Final, Literal, Self
 from urllib.parse import unquote, urlsplit
 
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.errors import SextantError
-from sextant.wire.dialer import look_up
 from sextant.wire.urls import join_host_port
+
+if TYPE_CHECKING:
+    import asyncio
+
+    from sextant.wire import dialer
+else:  # reading a configuration needs the policy, but no connection
+    asyncio = DeferredModule("asyncio")
+    dialer = DeferredModule("sextant.wire.dialer")
+
 
 Address = IPv4Address | IPv6Address
 
@@ -294,4 +302,4 @@ async def _look_up(host: str, port: int) -> list[str]:
         return ["127.0.0.1", "::1"]
     if (address := parse_address(host)) is not None:
         return [host if ":" in host else str(address)]
-    return await look_up(host, port)
+    return await dialer.look_up(host, port)

@@ -168,8 +168,8 @@ def up(data_dir: Path, detach: bool, install: bool, supervise: bool, ha: bool = 
       sextant up --data-dir ./c --port 7443 --no-node   a second cluster, apart from the first
       sextant up --detach --ha --advertise-address 192.0.2.1   the first of several control planes
     """
+    from sextant.cli._tools import OWN_NAMES
     from sextant.cli.commands.snapshot import finish_interrupted
-    from sextant.cli.main import OWN_NAMES
     from sextant.cluster.supervision import startup
     from sextant.cluster.supervision._handover import follow_journal
 

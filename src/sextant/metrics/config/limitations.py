@@ -1,8 +1,9 @@
 """The valid settings of a ``prometheus.yml`` that will not work. ``promtool`` and the server both report them."""
 
 from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING
 
-from sextant.foundation.extras import missing_extra
+from sextant.foundation.deferred import DeferredModule
 from sextant.metrics.config.document import Config
 from sextant.metrics.config.sections import RemoteWrite
 from sextant.prometheus.config.decode import DiscoveryConfigs
@@ -11,6 +12,12 @@ from sextant.prometheus.discovery.catalog import discovery_problem
 from sextant.prometheus.discovery.settings import KubernetesDiscovery
 from sextant.prometheus.scrape.config import ScrapeConfig
 from sextant.prometheus.textparse.formats import Protocol
+
+if TYPE_CHECKING:
+    from sextant.foundation import extras
+else:
+    extras = DeferredModule("sextant.foundation.extras")
+
 
 _USE_A_PROXY = "use a proxy that signs requests"
 
@@ -50,7 +57,7 @@ def signing_problem(writer: RemoteWrite) -> str:
     for name in ("azuread", "google_iam"):
         if getattr(writer, name) is not None:
             return f"{name} is not supported; {_USE_A_PROXY}"
-    if writer.sigv4 is not None and (missing := missing_extra("aws")):
+    if writer.sigv4 is not None and (missing := extras.missing_extra("aws")):
         return f"sigv4 {missing}"
     return ""
 

@@ -4,7 +4,9 @@
 render it.
 """
 
-from sextant.metrics.promql.engine import Engine
+from typing import TYPE_CHECKING
+
+from sextant.foundation.deferred import deferred_exports
 from sextant.metrics.promql.syntax.ast import Expr, value_type
 from sextant.metrics.promql.syntax.ast_json import parse_tree
 from sextant.metrics.promql.syntax.errors import (
@@ -17,8 +19,17 @@ from sextant.metrics.promql.syntax.errors import (
 from sextant.metrics.promql.syntax.functions import ValueType
 from sextant.metrics.promql.syntax.parser import EVERYTHING, ParserOptions, parse, parse_selector
 from sextant.metrics.promql.syntax.prettier import format_query
-from sextant.metrics.promql.values.result import Result
-from sextant.metrics.promql.values.source import Limits, Options
+
+if TYPE_CHECKING:
+    from sextant.metrics.promql.engine import Engine
+    from sextant.metrics.promql.values.result import Result
+    from sextant.metrics.promql.values.source import Limits, Options
+else:  # the parser needs neither the engine nor numpy
+    __getattr__ = deferred_exports(
+        __name__,
+        {"Engine": ".engine", "Result": ".values.result", "Limits": ".values.source", "Options": ".values.source"},
+    )
+
 
 __all__ = [
     "EVERYTHING",

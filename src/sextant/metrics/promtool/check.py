@@ -1,28 +1,39 @@
 """``promtool check config``, ``web-config``, ``metrics`` and ``service-discovery``."""
 
-import asyncio
 import os
 from collections.abc import Iterator, Sequence
 from glob import glob
 from pathlib import Path
-from typing import BinaryIO, TextIO
+from typing import TYPE_CHECKING, BinaryIO, TextIO
 
-import orjson
-
-from sextant.foundation.clock import SystemClock
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.errors import SextantError
 from sextant.foundation.registry import Registry
 from sextant.metrics.config.document import Config, all_scrape_configs, read
 from sextant.metrics.config.limitations import config_warnings
-from sextant.metrics.config.web import read_web_config
-from sextant.metrics.promtool.lint import families, problems
 from sextant.metrics.rules.check import FAILURE, LINT_FAILURE, SUCCESS, CheckOptions, check_rules
 from sextant.prometheus.config.fields import SettingsError
-from sextant.prometheus.discovery.manager import DiscoveryManager
 from sextant.prometheus.discovery.target_group import TargetGroup
-from sextant.prometheus.discovery.target_group_json import TargetListError, read_groups
 from sextant.prometheus.scrape.config import ScrapeConfig
 from sextant.prometheus.scrape.targets import TargetError, discovered_labels, make_target
+
+if TYPE_CHECKING:
+    import asyncio
+
+    import orjson
+
+    from sextant.foundation import clock as clocks
+    from sextant.metrics.config import web
+    from sextant.metrics.promtool import lint
+    from sextant.prometheus.discovery import manager, target_group_json
+else:
+    asyncio = DeferredModule("asyncio")
+    orjson = DeferredModule("orjson")
+    target_group_json = DeferredModule("sextant.prometheus.discovery.target_group_json")
+    clocks = DeferredModule("sextant.foundation.clock")
+    web = DeferredModule("sextant.metrics.config.web")
+    lint = DeferredModule("sextant.metrics.promtool.lint")
+    manager = DeferredModule("sextant.prometheus.discovery.manager")
 
 
 def check_config(
@@ -100,12 +111,12 @@ def _check_target_files(job: ScrapeConfig, output: TextIO) -> None:
             output.write(f'  WARNING: file "{pattern}" for file_sd in scrape job "{job.job_name}" does not exist\n')
         for path in paths:
             try:
-                for group in read_groups(
+                for group in target_group_json.read_groups(
                     path.read_bytes(), is_yaml=path.suffix.lower() != ".json", source=str, labels={}
                 ):
                     for target in group.targets:
                         make_target(job, discovered_labels(job, group, target))
-            except (TargetListError, TargetError) as error:
+            except (target_group_json.TargetListError, TargetError) as error:
                 raise SextantError(f'checking SD file "{path}": {error}') from error
 
 
@@ -115,14 +126,14 @@ def check_metrics(source: BinaryIO, output: TextIO, errors: TextIO, *, is_extend
     ``has_lint`` reports lint problems, and ``is_extended`` prints the cardinality of each metric.
     """
     try:
-        found = families(source.read())
+        found = lint.families(source.read())
     except SextantError as error:
         errors.write(f"error while linting: {error}\n")
         return FAILURE
     told = [
         f"{family.name} {problem}\n"
         for family in sorted(found, key=lambda one: one.name)
-        for problem in sorted(problems(family))
+        for problem in sorted(lint.problems(family))
     ]
     if has_lint:
         errors.write("".join(told))
@@ -164,12 +175,12 @@ def check_discovery(
 
 async def _found(job: ScrapeConfig, registry: Registry, seconds: float) -> list[tuple[TargetGroup, dict[str, str]]]:
     groups: dict[tuple[str, str], TargetGroup] = {}
-    clock = SystemClock()
+    clock = clocks.SystemClock()
 
     def take(origin: str, changed: Sequence[TargetGroup]) -> None:
         groups.update({(origin, group.source): group for group in changed})
 
-    finder = DiscoveryManager(job.job_name, job.discovery, registry, clock, take)
+    finder = manager.DiscoveryManager(job.job_name, job.discovery, registry, clock, take)
     finder.start()
     is_static = set(job.discovery.by_key) <= {"static_configs"}
     await clock.sleep(0 if is_static else seconds)
@@ -191,7 +202,7 @@ def check_web_config(names: Sequence[str], output: TextIO) -> int:
     code = SUCCESS
     for name in names:
         try:
-            read_web_config(Path(name))
+            web.read_web_config(Path(name))
         except SettingsError as error:
             output.write(f"{name} FAILED: {error.__cause__}\n")
             code = FAILURE

@@ -4,31 +4,33 @@ import sys
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.errors import SextantError
 from sextant.foundation.frontend import Serve
 from sextant.foundation.registry import Deps, Factory, Registry
 from sextant.metrics.promql import ParserOptions, format_query, parse
 from sextant.metrics.promql.syntax.editing import with_matcher, without_matcher
-from sextant.metrics.promtool import tsdb
-from sextant.metrics.promtool.check import check_config, check_discovery, check_metrics, check_web_config
 from sextant.metrics.promtool.command_line import Command, Defaults, ParsedArguments, UsageError, read_line
 from sextant.metrics.promtool.server_commands import AT_URL, seconds_of, server_at, server_commands
-from sextant.metrics.promtool.tsdb_analyze import analyze
-from sextant.metrics.promtool.tsdb_bench import bench_write
-from sextant.metrics.promtool.tsdb_blocks import (
-    compatible_duration,
-    create_blocks_from_openmetrics,
-    create_blocks_from_rules,
-    create_blocks_from_storage,
-)
 from sextant.metrics.rules.check import CheckOptions, check_rules
-from sextant.metrics.rules.unittest_command import RunOptions, run_tests
-from sextant.metrics.web.status import PROMETHEUS_VERSION
 from sextant.prometheus.httpclient.errors import RequestError
+from sextant.prometheus.httpclient.user_agent import PROMETHEUS_VERSION
 from sextant.prometheus.model.durations import parse_duration
 from sextant.prometheus.model.labels import MatchOp
+
+if TYPE_CHECKING:
+    from sextant.metrics.promtool import check, tsdb, tsdb_analyze, tsdb_bench, tsdb_blocks
+    from sextant.metrics.rules import unittest_command
+else:
+    check = DeferredModule("sextant.metrics.promtool.check")
+    tsdb = DeferredModule("sextant.metrics.promtool.tsdb")
+    tsdb_analyze = DeferredModule("sextant.metrics.promtool.tsdb_analyze")
+    tsdb_bench = DeferredModule("sextant.metrics.promtool.tsdb_bench")
+    tsdb_blocks = DeferredModule("sextant.metrics.promtool.tsdb_blocks")
+    unittest_command = DeferredModule("sextant.metrics.rules.unittest_command")
+
 
 _COMMON: Final[dict[str, str | bool]] = {"experimental": False, "enable-feature": "", "help": False, "version": False}
 _LINT: Final[dict[str, str | bool]] = {"lint": "duplicate-rules", "lint-fatal": False, "ignore-unknown-fields": False}
@@ -117,7 +119,7 @@ class Promtool:
             Command(
                 "check web-config",
                 "Check if the web config files are valid or not.",
-                lambda line: check_web_config(line.arguments, sys.stderr),
+                lambda line: check.check_web_config(line.arguments, sys.stderr),
                 ("web-config-files...",),
             ),
             Command(
@@ -131,14 +133,16 @@ class Promtool:
 
     def _check_discovery(self, line: ParsedArguments) -> int:
         seconds = parse_duration(line.text("timeout")) / 1000
-        return check_discovery(line.argument(0), line.argument(1), seconds, self._registry, sys.stdout, sys.stderr)
+        return check.check_discovery(
+            line.argument(0), line.argument(1), seconds, self._registry, sys.stdout, sys.stderr
+        )
 
     def _check_config(self, line: ParsedArguments) -> int:
         missing = next((name for name in line.arguments if not Path(name).exists()), None)
         if missing is not None:
             sys.stderr.write(f"promtool: error: path '{missing}' does not exist, try --help\n")
             return 1
-        return check_config(
+        return check.check_config(
             line.arguments,
             self._registry,
             _options(line),
@@ -163,7 +167,7 @@ def _storage() -> tuple[Command, ...]:
         Command(
             "tsdb analyze",
             "Analyze churn, label pair cardinality and compaction efficiency.",
-            lambda line: analyze(
+            lambda line: tsdb_analyze.analyze(
                 line.argument(0, "data/"),
                 line.argument(1),
                 limit=int(line.text("limit")),
@@ -204,7 +208,7 @@ def _backfills() -> tuple[Command, ...]:
         command(
             "tsdb create-blocks-from openmetrics",
             "Import samples from OpenMetrics input and produce TSDB blocks.",
-            lambda line: create_blocks_from_openmetrics(
+            lambda line: tsdb_blocks.create_blocks_from_openmetrics(
                 line.argument(0), line.argument(1, "data/"), labels=dict(line.pairs("label")), **_block_options(line)
             ),
             ("input file", "output directory?"),
@@ -220,7 +224,9 @@ def _backfills() -> tuple[Command, ...]:
         command(
             "tsdb create-blocks-from sextant",
             "Write a Sextant data directory as blocks that Prometheus reads. (Sextant only.)",
-            lambda line: create_blocks_from_storage(line.argument(0), line.argument(1), **_block_options(line)),
+            lambda line: tsdb_blocks.create_blocks_from_storage(
+                line.argument(0), line.argument(1), **_block_options(line)
+            ),
             ("db path", "output directory"),
             common,
         ),
@@ -230,7 +236,7 @@ def _backfills() -> tuple[Command, ...]:
 def _block_options(line: ParsedArguments) -> dict[str, Any]:
     duration = parse_duration(line.text("max-block-duration"))
     if not duration or not line.is_on("allow-incompatible-block-duration"):
-        duration = compatible_duration(duration)
+        duration = tsdb_blocks.compatible_duration(duration)
     return {"duration": duration, "is_readable": line.is_on("human-readable"), "is_quiet": line.is_on("quiet")}
 
 
@@ -287,13 +293,13 @@ def _check_rules(line: ParsedArguments) -> int:
 
 def _check_metrics(line: ParsedArguments) -> int:
     has_lint = line.text("lint") != "none"
-    return check_metrics(
+    return check.check_metrics(
         sys.stdin.buffer, sys.stdout, sys.stderr, is_extended=line.is_on("extended"), has_lint=has_lint
     )
 
 
 def _test_rules(line: ParsedArguments) -> int:
-    options = RunOptions(
+    options = unittest_command.RunOptions(
         run=line.texts("run"),
         dialect=_dialect(line),
         removes_names_late="promql-delayed-name-removal" in line.words("enable-feature"),
@@ -302,14 +308,16 @@ def _test_rules(line: ParsedArguments) -> int:
         dumps_samples=line.is_on("debug"),
     )
     if not line.text("junit"):
-        return run_tests(line.arguments, options, sys.stdout, sys.stderr)
+        return unittest_command.run_tests(line.arguments, options, sys.stdout, sys.stderr)
     with Path(line.text("junit")).open("w") as report:
-        return run_tests(line.arguments, options, sys.stdout, sys.stderr, report)
+        return unittest_command.run_tests(line.arguments, options, sys.stdout, sys.stderr, report)
 
 
 def _bench(line: ParsedArguments) -> int:
     metrics, scrapes = int(line.text("metrics")), int(line.text("scrapes"))
-    return bench_write(line.argument(0, "20kseries.json"), output=line.text("out"), metrics=metrics, scrapes=scrapes)
+    return tsdb_bench.bench_write(
+        line.argument(0, "20kseries.json"), output=line.text("out"), metrics=metrics, scrapes=scrapes
+    )
 
 
 def _times(line: ParsedArguments) -> dict[str, Any]:
@@ -329,7 +337,7 @@ def _dump_openmetrics(line: ParsedArguments) -> int:
 
 def _backfill(line: ParsedArguments) -> int:
     line.require("start")
-    return create_blocks_from_rules(
+    return tsdb_blocks.create_blocks_from_rules(
         line.arguments,
         server_at(line.text("url"), line).range,
         start=seconds_of(line, "start"),

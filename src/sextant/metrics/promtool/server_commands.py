@@ -4,21 +4,31 @@ import sys
 from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
-import orjson
-
-from sextant.foundation.clock import SystemClock
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.errors import SextantError
 from sextant.metrics.promtool.command_line import Command, Defaults, ParsedArguments
-from sextant.metrics.promtool.push import FORMS, push
-from sextant.metrics.promtool.query import Server, braced, check_alive, result_text
-from sextant.metrics.promtool.query_analyze import bucket_report
-from sextant.metrics.web.form import parse_time
 from sextant.prometheus.config.decode import load
 from sextant.prometheus.config.fields import place_files
-from sextant.prometheus.config.http_client import HttpClient
 from sextant.prometheus.model.durations import parse_duration
+
+if TYPE_CHECKING:
+    import orjson
+
+    from sextant.foundation import clock
+    from sextant.metrics.promtool import push, query, query_analyze
+    from sextant.metrics.web import form
+    from sextant.prometheus.config import http_client
+else:
+    orjson = DeferredModule("orjson")
+    clock = DeferredModule("sextant.foundation.clock")
+    push = DeferredModule("sextant.metrics.promtool.push")
+    query = DeferredModule("sextant.metrics.promtool.query")
+    query_analyze = DeferredModule("sextant.metrics.promtool.query_analyze")
+    form = DeferredModule("sextant.metrics.web.form")
+    http_client = DeferredModule("sextant.prometheus.config.http_client")
+
 
 AT_URL: Final[Defaults] = {"url": "http://localhost:9090", "http.config.file": ""}
 _PUSH: Final[Defaults] = {
@@ -35,40 +45,40 @@ def server_commands() -> tuple[Command, ...]:
     def flags(names: str) -> Defaults:
         return {"format": "promql", "http.config.file": "", **dict.fromkeys(names.split(), "")}
 
-    query = partial(Command, short={"o": "format"})
+    command = partial(Command, short={"o": "format"})
     return (
         Command("check healthy", "Check if the Prometheus server is healthy.", _alive, flags=AT_URL),
         Command("check ready", "Check if the Prometheus server is ready.", _alive, flags=AT_URL),
-        query("query instant", "Run instant query.", _instant, ("server", "expr"), flags("time header")),
-        query("query range", "Run range query.", _range, ("server", "expr"), flags("start end step header")),
-        query("query series", "Run series query.", _series, ("server",), flags("start end match")),
-        query("query labels", "Run labels query.", _labels, ("server", "name"), flags("start end match")),
-        query("query analyze", "Analyze the use of buckets.", _analyze, (), flags("server type duration time match")),
+        command("query instant", "Run instant query.", _instant, ("server", "expr"), flags("time header")),
+        command("query range", "Run range query.", _range, ("server", "expr"), flags("start end step header")),
+        command("query series", "Run series query.", _series, ("server",), flags("start end match")),
+        command("query labels", "Run labels query.", _labels, ("server", "name"), flags("start end match")),
+        command("query analyze", "Analyze the use of buckets.", _analyze, (), flags("server type duration time match")),
         Command(
             "push metrics", "Push metrics by remote write.", _push, ("remote-write-url", "metric-files?..."), _PUSH
         ),
     )
 
 
-def server_at(url: str, line: ParsedArguments) -> Server:
-    settings = HttpClient()
+def server_at(url: str, line: ParsedArguments) -> "query.Server":
+    settings = http_client.HttpClient()
     if name := line.text("http.config.file"):
-        settings = place_files(load(Path(name).read_bytes(), HttpClient), str(Path(name).parent))
-    return Server(url, line.pairs("header"), settings, parse_duration(line.text("timeout") or "2m") / 1000)
+        settings = place_files(load(Path(name).read_bytes(), http_client.HttpClient), str(Path(name).parent))
+    return query.Server(url, line.pairs("header"), settings, parse_duration(line.text("timeout") or "2m") / 1000)
 
 
 def seconds_of(line: ParsedArguments, flag: str, default: float = 0.0) -> float:
     text = line.text(flag)
     if not text:
         return default
-    found = parse_time(text)
+    found = form.parse_time(text)
     if found is None:
         raise ValueError(f'error parsing {flag} time: cannot parse "{text}" to a valid timestamp')
     return found / 1000
 
 
 def _alive(line: ParsedArguments) -> int:
-    return check_alive(server_at(line.text("url"), line), line.command.words.split()[1], sys.stderr)
+    return query.check_alive(server_at(line.text("url"), line), line.command.words.split()[1], sys.stderr)
 
 
 def _ask(line: ParsedArguments, path: str, parameters: dict[str, Any]) -> Any:
@@ -83,19 +93,19 @@ def _print(line: ParsedArguments, document: object, texts: Iterable[str]) -> int
 
 
 def _instant(line: ParsedArguments) -> int:
-    data = _ask(line, "query", {"query": line.argument(1), "time": seconds_of(line, "time", SystemClock().now())})
-    return _print(line, data["result"], [result_text(data)])
+    data = _ask(line, "query", {"query": line.argument(1), "time": seconds_of(line, "time", clock.SystemClock().now())})
+    return _print(line, data["result"], [query.result_text(data)])
 
 
 def _range(line: ParsedArguments) -> int:
-    end = seconds_of(line, "end", SystemClock().now())
+    end = seconds_of(line, "end", clock.SystemClock().now())
     start = seconds_of(line, "start", end - 300)
     if start > end:
         raise ValueError("start time is not before end time")
     # as many steps as the original takes without a step
     step = parse_duration(line.text("step")) / 1000 if line.text("step") else max(int((end - start) // 250), 1)
     data = _ask(line, "query_range", {"query": line.argument(1), "start": start, "end": end, "step": step})
-    return _print(line, data["result"], [result_text(data)])
+    return _print(line, data["result"], [query.result_text(data)])
 
 
 def _span(line: ParsedArguments) -> dict[str, Any]:
@@ -106,7 +116,7 @@ def _span(line: ParsedArguments) -> dict[str, Any]:
 def _series(line: ParsedArguments) -> int:
     line.require("match")
     found = _ask(line, "series", _span(line))
-    return _print(line, found, map(braced, found))
+    return _print(line, found, map(query.braced, found))
 
 
 def _labels(line: ParsedArguments) -> int:
@@ -117,16 +127,17 @@ def _labels(line: ParsedArguments) -> int:
 def _analyze(line: ParsedArguments) -> int:
     line.require("server", "type", "match")
     line.choice("type", ("histogram",))
-    time, length = seconds_of(line, "time", SystemClock().now()), line.text("duration") or "1h"
+    time, length = seconds_of(line, "time", clock.SystemClock().now()), line.text("duration") or "1h"
     answers = (_ask(line, "query", {"query": f"{match}[{length}]", "time": time}) for match in line.texts("match"))
     sys.stdout.writelines(
-        f"{text}\n" for text in bucket_report([timeseries for data in answers for timeseries in data["result"]])
+        f"{text}\n"
+        for text in query_analyze.bucket_report([timeseries for data in answers for timeseries in data["result"]])
     )
     return 0
 
 
 def _push(line: ParsedArguments) -> int:
-    path, message = "/" + line.text("remote-write.path").lstrip("/"), line.choice("protobuf_message", FORMS)
+    path, message = "/" + line.text("remote-write.path").lstrip("/"), line.choice("protobuf_message", push.FORMS)
     server = server_at(line.argument(0).rstrip("/").removesuffix(path) + path, line)
     labels, code = dict(line.pairs("label")) or {"job": "promtool"}, 0
     for name in line.arguments[1:] or [""]:
@@ -134,7 +145,7 @@ def _push(line: ParsedArguments) -> int:
         sys.stdout.write(f"Parsing {what or 'standard input'}\n")
         try:
             text = Path(name).read_bytes() if name else sys.stdin.buffer.read()
-            push(server, text, labels, message, round(SystemClock().now() * 1000))
+            push.push(server, text, labels, message, round(clock.SystemClock().now() * 1000))
         except (SextantError, OSError) as error:
             sys.stderr.write(f"  FAILED: {error}\n")
             code = 1

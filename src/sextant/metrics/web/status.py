@@ -20,8 +20,9 @@ from sextant.metrics.tsdb.storage import Storage
 from sextant.metrics.web.form import FIRST, LAST, Form
 from sextant.metrics.web.responses import Answer, ApiError, ErrorType, invalid
 from sextant.metrics.web.state import moment
+from sextant.prometheus.httpclient import user_agent
 
-PROMETHEUS_VERSION: Final = "3.16.0"
+PROMETHEUS_VERSION: Final = user_agent.PROMETHEUS_VERSION
 """The Prometheus version whose API is implemented. Dashboards use it for feature detection."""
 _MOST_ROWS: Final = 10_000
 

@@ -1,16 +1,15 @@
 """Template functions: Go's built-in ones, and those that Prometheus adds."""
 
-import html
 import math
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from fractions import Fraction
 from ipaddress import ip_address
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote_plus, urlsplit
 
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.go.casing import to_lower, to_upper
 from sextant.foundation.go.floats import format_general
 from sextant.foundation.go.printf import go_float
@@ -20,6 +19,14 @@ from sextant.prometheus._templates.errors import CallError
 from sextant.prometheus._templates.printf import sprintf, text_of, type_name
 from sextant.prometheus.model.durations import parse_duration
 from sextant.prometheus.model.histogram import Histogram
+
+if TYPE_CHECKING:
+    import fractions
+    import html
+else:
+    html = DeferredModule("html")
+    fractions = DeferredModule("fractions")
+
 
 Function = Callable[..., Any]
 _LARGE: Final = ("k", "M", "G", "T", "P", "E", "Z", "Y")
@@ -119,7 +126,9 @@ def to_time(given: Any) -> datetime:
     if abs(value) > _LONGEST:
         text = format_general(value)
         raise CallError(f"{text} cannot be represented as a nanoseconds timestamp since it overflows int64")
-    return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=int(Fraction(int(value * 1e9), 1_000_000)))
+    return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(
+        milliseconds=int(fractions.Fraction(int(value * 1e9), 1_000_000))
+    )
 
 
 def humanize_timestamp(given: Any) -> str:

@@ -2,19 +2,25 @@
 
 import base64
 import binascii
-import logging
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from types import GenericAlias, NoneType
-from typing import Any, Final, TypeVar, get_args, get_origin
+from typing import TYPE_CHECKING, Any, Final, TypeVar, get_args, get_origin
 
 import yaml
 
 from sextant.foundation.decoding import UNSET, Decoder, Shape, Target, alternatives
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.yamlscalars import resolve_scalar
 from sextant.prometheus.config.fields import HIDDEN, FieldSpec, Settings, SettingsError, Unsigned, Unsigned64, declared
 from sextant.prometheus.config.scalars import FileName, Secret
+
+if TYPE_CHECKING:
+    import logging
+else:
+    logging = DeferredModule("logging")
+
 
 S = TypeVar("S", bound=Settings)
 

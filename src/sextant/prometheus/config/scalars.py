@@ -2,11 +2,17 @@
 
 import re
 from pathlib import PurePath
-from typing import Final
+from typing import TYPE_CHECKING, Final
 from urllib.parse import SplitResult, urlsplit, urlunsplit
 
-from sextant.foundation._secrets import split_login
+from sextant.foundation.deferred import DeferredModule
 from sextant.prometheus.model.durations import format_duration, parse_duration
+
+if TYPE_CHECKING:
+    from sextant.foundation import _secrets
+else:
+    _secrets = DeferredModule("sextant.foundation._secrets")
+
 
 HIDDEN: Final = "<secret>"
 
@@ -144,7 +150,7 @@ class Url(str):
 
 def without_password(text: str) -> str:
     """Redact whatever may be the password of a malformed URL: from the colon after the user to the last ``@``."""
-    scheme, login, host = split_login(text)
+    scheme, login, host = _secrets.split_login(text)
     user, colon, _ = login.partition(":")
     return f"{scheme}{user}:xxxxx@{host}" if colon else text
 

@@ -1,8 +1,10 @@
 """The available service discovery mechanisms and their configuration sections."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Any, Final
 
+from sextant.foundation.deferred import DeferredValues
 from sextant.foundation.errors import SextantError
 from sextant.foundation.registry import Registry
 from sextant.prometheus.config.decode import DiscoveryConfigs, Kinds
@@ -27,12 +29,14 @@ class UnsupportedDiscoveryError(SextantError):
 
 def sections(registry: Registry) -> Kinds:
     """Return each mechanism's configuration class by YAML key: ``static_configs``, ``http_sd_configs``, …"""
-    found: dict[str, type[Settings]] = {STATIC: StaticGroup}
-    found.update((f"{kind}{_SUFFIX}", settings) for kind, settings in KINDS.items())
-    for kind in registry.types(KIND):
-        settings: Any = registry.get(KIND, kind).default_config
-        found[f"{kind}{_SUFFIX}"] = settings
-    return found
+
+    def registered(kind: str) -> Any:
+        return registry.get(KIND, kind).default_config
+
+    makers: dict[str, Callable[[], type[Settings]]] = {STATIC: lambda: StaticGroup}
+    makers.update((f"{kind}{_SUFFIX}", partial(KINDS.__getitem__, kind)) for kind in KINDS)
+    makers.update((f"{kind}{_SUFFIX}", partial(registered, kind)) for kind in registry.types(KIND))
+    return DeferredValues(makers)  # a mechanism is imported only if a configuration has its section
 
 
 def static_groups(found: DiscoveryConfigs) -> list[StaticGroup]:

@@ -3,10 +3,12 @@
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
-from sextant.foundation.clock import Clock
 from sextant.wire.egress import EgressPolicy
+
+if TYPE_CHECKING:  # it imports asyncio, which reading a configuration does not need
+    from sextant.foundation.clock import Clock
 
 KIND: Final = "discovery"
 """The registry kind of service discovery factories."""
@@ -41,4 +43,4 @@ Publish = Callable[[Sequence[TargetGroup]], None]
 class Discoverer(Protocol):
     """Discovers targets until cancelled. It logs and retries transient errors; an exception ends the run."""
 
-    async def run(self, publish: Publish, clock: Clock) -> None: ...
+    async def run(self, publish: Publish, clock: "Clock") -> None: ...

@@ -5,8 +5,10 @@ Their configuration is parsed and validated, so that a file loads unchanged. A j
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, make_dataclass
+from functools import partial
 from typing import Any, Final, NamedTuple
 
+from sextant.foundation.deferred import DeferredValues
 from sextant.prometheus.config.fields import ALWAYS, INLINE, Settings, SettingsError
 from sextant.prometheus.config.http_client import TLS, HttpClient
 from sextant.prometheus.config.scalars import (
@@ -261,16 +263,13 @@ def _field(item: str) -> tuple[str, Any, Any]:
     return name, kind.type, field(default=kind.read(default))
 
 
-def _kinds() -> dict[str, type[UnsupportedDiscovery]]:
-    kinds: dict[str, type[UnsupportedDiscovery]] = {}
-    for line in _TABLE.strip().splitlines():
-        kind, _, items = line.partition(": ")
-        kinds[kind] = make_dataclass(
-            kind, [_field(item) for item in items.split()], bases=(UnsupportedDiscovery,), kw_only=True
-        )
-        kinds[kind].go_type = f"{kind}.plain"
-    return kinds
+def _settings_class(kind: str, items: str) -> type[UnsupportedDiscovery]:
+    fields = [_field(item) for item in items.split()]
+    made: type[UnsupportedDiscovery] = make_dataclass(kind, fields, bases=(UnsupportedDiscovery,), kw_only=True)
+    made.go_type = f"{kind}.plain"
+    return made
 
 
-KINDS: Final = _kinds()
+_ROWS: Final = [line.split(": ", 1) for line in _TABLE.strip().splitlines()]
+KINDS: Final = DeferredValues({kind: partial(_settings_class, kind, items) for kind, items in _ROWS})
 """Configuration classes by mechanism."""

@@ -2,13 +2,18 @@
 
 from collections.abc import Sequence
 from enum import StrEnum
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from sextant.prometheus.textparse.classic import Grouping
-from sextant.prometheus.textparse.columns import Admission, ExpositionError, Reader
-from sextant.prometheus.textparse.dialects import OPENMETRICS, TEXT
-from sextant.prometheus.textparse.protobuf import ProtobufReader
-from sextant.prometheus.textparse.text import TextReader
+from sextant.foundation.deferred import DeferredModule
+
+if TYPE_CHECKING:
+    from sextant.prometheus.textparse import classic, columns, dialects, protobuf, text
+else:  # a configuration needs only the names of the formats
+    classic = DeferredModule("sextant.prometheus.textparse.classic")
+    columns = DeferredModule("sextant.prometheus.textparse.columns")
+    dialects = DeferredModule("sextant.prometheus.textparse.dialects")
+    protobuf = DeferredModule("sextant.prometheus.textparse.protobuf")
+    text = DeferredModule("sextant.prometheus.textparse.text")
 
 
 class Protocol(StrEnum):
@@ -74,30 +79,32 @@ def media_type_of(content_type: str, fallback: Protocol | None) -> str:
     if fallback is not None:
         return fallback.media_type
     if not content_type:
-        raise ExpositionError(
+        raise columns.ExpositionError(
             "non-compliant scrape target sending blank Content-Type and no fallback_scrape_protocol specified for "
             "target"
         )
-    raise ExpositionError(
+    raise columns.ExpositionError(
         f'received unsupported Content-Type "{content_type}" and no fallback_scrape_protocol specified for target'
     )
 
 
 def reader_for(
     media_type: str,
-    admit: Admission | None = None,
+    admit: "columns.Admission | None" = None,
     *,
-    grouping: Grouping | None = None,
+    grouping: "classic.Grouping | None" = None,
     native_histograms: bool = True,
     sample_limit: int = 0,
     keeps_all: bool = False,
-) -> Reader:
+) -> "columns.Reader":
     """Create one target's parser for the protobuf, Prometheus text or OpenMetrics media type.
 
     ``admit`` relabels or drops each series, and ``keeps_all`` promises that it drops none. ``grouping`` says how to
     handle classic histograms and ``_created`` series. A ``sample_limit`` of 0 means no limit.
     """
     if media_type == Protocol.PROTOBUF.media_type:
-        return ProtobufReader(admit, grouping=grouping, native_histograms=native_histograms, sample_limit=sample_limit)
-    dialect = TEXT if media_type == Protocol.TEXT_0_0_4.media_type else OPENMETRICS
-    return TextReader(dialect, admit, grouping=grouping, sample_limit=sample_limit, keeps_all=keeps_all)
+        return protobuf.ProtobufReader(
+            admit, grouping=grouping, native_histograms=native_histograms, sample_limit=sample_limit
+        )
+    dialect = dialects.TEXT if media_type == Protocol.TEXT_0_0_4.media_type else dialects.OPENMETRICS
+    return text.TextReader(dialect, admit, grouping=grouping, sample_limit=sample_limit, keeps_all=keeps_all)
