@@ -36,8 +36,21 @@ UNUSED_SECONDS = 7 * 24 * 3600
 """An object file is deleted if it was last used this long before the newest one."""
 MODULES_PER_UNIT = 6
 """The C compiler reads a megabyte of headers for each translation unit, so modules share one."""
-QUICKER_GCC = ["-pipe", "-ftrack-macro-expansion=0", "--param=ggc-min-heapsize=262144"]
+QUICKER_GCC = ["-pipe", "-Wno-all", "-ftrack-macro-expansion=0", "--param=ggc-min-heapsize=262144"]
 """These shorten GCC's work, and leave its output as it is."""
+GCC_OPTIMIZATIONS = [
+    "-fvisibility=hidden",
+    "-fno-code-hoisting",
+    "-fno-gcse",
+    "-fno-inline-functions",
+    "-fno-ipa-icf",
+    "-fno-schedule-insns2",
+    "-fno-tree-pre",
+    "-fno-tree-vectorize",
+]
+"""Modules call each other directly. The passes take a quarter of GCC's time, on code that mostly calls CPython."""
+NOT_FOR_COMPILING = ("click", "cryptography", "dnspython", "lxml", "numpy", "pcodec", "pyjwt", "pynacl", "uvloop")
+"""Dependencies that take long to install and to type-check, and whose types mypyc has no special code for."""
 MODULE_BODY = re.compile(rb"^char CPyDef_\w+__top_level__\(void\) \{", re.MULTILINE)
 UNOPTIMIZED = rb'__attribute__((optimize("O0"))) \g<0>'
 """A module's body runs once, and bodies are a sixth of the C code."""
@@ -65,7 +78,8 @@ class NativeBuildHook(BuildHookInterface[Any]):
     def dependencies(self) -> list[str]:
         # the types of what the modules import decide what their code becomes
         tools = self.metadata.core.optional_dependencies["compile"]
-        return [*tools, *self.metadata.core.dependencies] if _is_wanted() else []
+        imported = [text for text in self.metadata.core.dependencies if not text.startswith(NOT_FOR_COMPILING)]
+        return [*tools, *imported] if _is_wanted() else []
 
     def _fetch_web_libraries(self) -> None:
         fetcher = runpy.run_path(str(Path(self.root, "scripts", "fetch_web_libraries.py")))
@@ -191,11 +205,12 @@ def _compile(modules: list[str]) -> dict[str, Path]:
     is_gcc = _is_gcc()
     library.sources = _translation_units(library.sources, is_gcc)
     if is_gcc:
-        library.extra_compile_args = [*library.extra_compile_args, *QUICKER_GCC]
+        library.extra_compile_args = [*library.extra_compile_args, *QUICKER_GCC, *GCC_OPTIMIZATIONS]
     headers = hashlib.sha256(b"".join(path.read_bytes() for path in sorted(WORK.rglob("*.h")))).digest()
     command = ParallelBuild(Distribution({"name": LIBRARY, "ext_modules": extensions}))
     command.build_lib, command.build_temp = str(WORK / "lib"), str(WORK / "objects")
     command.force = True  # times of files do not tell whether a library is of this build
+    command.parallel = True
     command.ensure_finalized()
     command.run()
     _prune(cache)
