@@ -1,6 +1,6 @@
 """Pretrained models from Hugging Face, and real inputs for them. This needs the ``bench`` extra.
 
-ResNet-18 is published as weights only, so the camera example builds its graph. Models are kept in ``build/models``.
+MobileNetV3 is published as weights only, so the camera example builds its graph. Models are kept in ``build/models``.
 """
 
 import codecs
@@ -19,29 +19,26 @@ from bench import CHECKOUT
 from sextant.addons.inference.tensors import Tensor
 from sextant.foundation.extras import import_extra
 
-RESNET, MINILM = "timm/resnet18.a1_in1k", "Xenova/all-MiniLM-L6-v2"
+SIDE = 224
+MINILM = "Xenova/all-MiniLM-L6-v2"
 BUILT = CHECKOUT / "build" / "models"
 PHOTOS = ("chelsea", "coffee", "rocket", "astronaut")
 """The colour photographs that come with scikit-image."""
-_BUILDER = CHECKOUT / "examples/camera-stage/resnet.py"
+_BUILDER = CHECKOUT / "examples/camera-stage/mobilenet.py"
 
 
 def download(repository: str, file: str) -> Path:
     return Path(import_extra("huggingface_hub", "bench").hf_hub_download(repository, file))
 
 
-def resnet(side: int, precision: str) -> Path:
-    """Return ResNet-18 for RGB bytes of the shape ``[N, side, side, 3]``, in FP32 or statically quantized to INT8."""
-    file = BUILT / f"resnet18-{side}-{precision}.onnx"
-    if not file.exists():
-        BUILT.mkdir(parents=True, exist_ok=True)
-        unfinished = file.with_suffix(".part")
-        builder = runpy.run_path(str(_BUILDER))
-        if precision == "FP32":
-            unfinished.write_bytes(builder["build"](download(RESNET, "model.safetensors"), side))
-        else:
-            builder["quantize"](resnet(side, "FP32"), unfinished, pictures(side, side, 16, seed=1))
-        unfinished.replace(file)
+@cache
+def mobilenet() -> Path:
+    """Return MobileNetV3-Small for RGB bytes of the shape ``[N, SIDE, SIDE, 3]``."""
+    builder = runpy.run_path(str(_BUILDER))
+    weights = download(builder["REPOSITORY"], "model.safetensors")
+    BUILT.mkdir(parents=True, exist_ok=True)
+    file = BUILT / "mobilenet.onnx"
+    file.write_bytes(builder["build"](weights))
     return file
 
 

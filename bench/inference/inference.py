@@ -1,6 +1,6 @@
 """The inference server in a process of its own, with pretrained models, beside bare onnxruntime.
 
-All rates are per CPU second, so they hold on a busy machine. The peer is a loop that runs the same requests one at a
+Requests are counted per CPU second, and frames by the clock. The peer is a loop that runs the same requests one at a
 time on one thread; the second peer runs them in batches of eight.
 """
 
@@ -9,7 +9,6 @@ import contextlib
 import json
 import os
 import shutil
-import socket
 import subprocess
 import sys
 import time
@@ -17,15 +16,15 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequen
 from dataclasses import dataclass, replace
 from itertools import cycle, islice
 from pathlib import Path
-from typing import Any
 
 import numpy as np
+import orjson
 import uvloop
 
 from bench import CHECKOUT, Result, Scenario
 from bench._machine import CLOCK, cpu_of, scratch
 from bench._peers import library
-from bench.inference._models import MINILM, download, pictures, resnet, sentences
+from bench.inference._models import MINILM, SIDE, download, mobilenet, pictures, sentences
 from sextant.addons.inference.messages import message
 from sextant.addons.inference.protocol.grpc import SERVICE
 from sextant.addons.inference.protocol.http import JSON_LENGTH
@@ -41,10 +40,19 @@ CLIENTS, BATCH, ROUNDS = 32, 8, 3
 ROUND_SECONDS = 0.6
 """The CPU time of each side in one round. The sides take turns, so that both meet the same neighbours."""
 WAYS = {"http": f"{CLIENTS} HTTP clients", "grpc": f"{CLIENTS} gRPC clients", "alone": "one HTTP client"}
-FRAMES, FRAME_RATE, CORES = 96, 300, 2
-CAMERA, CROPS = (320, 240), 24
-CAMERA_MODELS = ((224, "INT8"), (96, "INT8"), (64, "FP32"), (64, "INT8"))
-STAGED_MODELS = ((96, "INT8"), (64, "INT8"))
+CORES, CROPS = 2, 24
+WIDTH, HEIGHT = 320, 240
+"""The frames that the stage gets."""
+WARM_UP_SECONDS, COUNTED_SECONDS = 5, 60
+OFFERED_RATE = 400
+"""The camera's frames a second. The server drops those that it cannot take."""
+CAMERA = """
+import itertools, sys, time, numpy
+started = time.monotonic()
+for number, frame in enumerate(itertools.cycle(numpy.load("frames.npy"))):
+    time.sleep(max(0, started + number / int(sys.argv[1]) - time.monotonic()))
+    sys.stdout.buffer.write(frame)
+"""
 STAGE = CHECKOUT / "examples" / "camera-stage"
 
 Inputs = dict[str, Tensor]
@@ -209,14 +217,8 @@ async def served(
 
 
 def images() -> Iterator[Result]:
-    for side, precision, ways in (
-        (224, "FP32", ["http"]),
-        (96, "FP32", ["http"]),
-        (96, "INT8", ["http", "grpc", "alone"]),
-    ):
-        requests = [{"image": picture} for picture in pictures(side, side, BATCH)]
-        name, label = f"resnet18.{side}.{precision}", f"ResNet-18, {side} px, {precision}"
-        yield from uvloop.run(served(name, label, resnet(side, precision), requests, BATCH, ways))
+    requests = [{"image": picture} for picture in pictures(SIDE, SIDE, BATCH)]
+    yield from uvloop.run(served("mobilenet", "MobileNetV3", mobilenet(), requests, BATCH, list(WAYS)))
 
 
 def texts() -> Iterator[Result]:
@@ -227,80 +229,60 @@ def texts() -> Iterator[Result]:
     yield from uvloop.run(served("minilm.any-length", "MiniLM, mixed lengths", model, sentences(), 2 * BATCH, ["http"]))
 
 
-async def cpu_per_frame(model: Path, frames: Sequence[Tensor], stage: JSONObject | None) -> list[float]:
-    """Return, by round, the server's CPU seconds for a frame that comes over TCP and ends as a line in the results.
-
-    Frames are not paced, so that a busy machine drops none. Batches are the same as at the full frame rate, at which
-    eight frames arrive within the batcher's delay.
-    """
-    batching = f"max_batch_size: {BATCH} dynamic_batching {{max_queue_delay_microseconds: 30000}}"
-    with scratch() as root, socket.create_server(("127.0.0.1", 0)) as camera:
-        camera.setblocking(False)
-        (results := root / "results").touch()
-        source: JSONObject = {"model": "m", "shape": frames[0].shape, "results": str(results), "wasm": stage}
-        source |= {"command": ["bash", "-c", f"cat </dev/tcp/127.0.0.1/{camera.getsockname()[1]}"]}
-        source |= {"queue": FRAMES, "deadline_ms": 1e6, "silence_seconds": 0}
-        async with serving(root, model, batching, [source]) as server:
-            loop, sent, used = asyncio.get_running_loop(), 0, []
-            with (await loop.sock_accept(camera))[0] as connection:
-                for count in (4 * BATCH, *[FRAMES] * ROUNDS):
-                    began, sent = cpu_of(server.pid), sent + count
-                    await loop.sock_sendall(connection, b"".join(one.tobytes() for one in islice(cycle(frames), count)))
-                    while results.read_bytes().count(b"\n") < sent:
-                        assert not json.loads((await server.http.request("GET", "/figures")).body)["problems"]
-                        await CLOCK.sleep(0.5)
-                    used.append((cpu_of(server.pid) - began) / count)
-    return used[1:]
+async def classified(frames: Sequence[Tensor], stage: JSONObject | None) -> list[tuple[int, int]]:
+    """Return the frame's number and its class, for each result that the server wrote within the counted time."""
+    with scratch() as root:
+        np.save(root / "frames.npy", frames)
+        source: JSONObject = {"model": "m", "shape": frames[0].shape, "results": "results", "wasm": stage}
+        source |= {"command": [sys.executable, "-c", CAMERA, str(OFFERED_RATE)]}
+        source |= {"queue": 32, "deadline_ms": 1000, "results_max_bytes": 0}
+        async with serving(root, mobilenet(), "", [source]) as server:
+            start = CLOCK.now() + WARM_UP_SECONDS
+            await CLOCK.sleep(WARM_UP_SECONDS + COUNTED_SECONDS)
+            assert not json.loads((await server.http.request("GET", "/figures")).body)["problems"]
+        with (root / "results").open("rb") as lines:
+            counted = (one for one in map(orjson.loads, lines) if start <= one["time"] < start + COUNTED_SECONDS)
+            return [(one["frame"], top_class(one)) for one in counted]
 
 
-def camera_result(name: str, label: str, rounds: list[float], how: str) -> Result:
-    """Report the rate of two cores in the median round. A model holds the frame rate only if its worst round does."""
-    verdict = "holds" if FRAME_RATE * max(rounds) <= CORES else "misses"
-    times = ", ".join(f"{seconds * 1e3:.1f}" for seconds in sorted(rounds))
-    how = f"{times} ms of CPU a frame: {verdict} {FRAME_RATE} a second; {how}"
-    return Result(
-        name, CORES / float(np.median(rounds)), "frames/s", how, cpu_seconds_ours=sum(rounds) * FRAMES, label=label
-    )
+def top_class(line: JSONObject) -> int:
+    return int(line["result"]["class"] if "result" in line else np.argmax(line["outputs"]["logits"]))
 
 
-def classes(side: int, precision: str) -> Any:
-    requests = [{"image": picture} for picture in pictures(side, side, CROPS)]
-    return np.concatenate(Bare(resnet(side, precision), requests).expected).argmax(axis=1)
+def camera_results(name: str, label: str, frames: Sequence[Tensor], stage: JSONObject | None) -> Iterator[Result]:
+    requests = [{"image": picture} for picture in pictures(SIDE, SIDE, CROPS)]
+    expected = np.concatenate(Bare(mobilenet(), requests).expected).argmax(axis=1)
+    results = uvloop.run(classified(frames, stage))
+    how = f"counted for {COUNTED_SECONDS} s, of {OFFERED_RATE} a second"
+    yield Result(name, len(results) / COUNTED_SECONDS, "frames/s", how, label=label)
+    seen = {number % CROPS for number, _ in results}
+    wrong = {number % CROPS for number, found in results if found != expected[number % CROPS]}
+    label = "Its crops that always got the bare model's top class"
+    yield Result(f"{name}.same", len(seen - wrong), f"of {CROPS}", "beside onnxruntime", label=label)
 
 
 def camera() -> Iterator[Result]:
-    reference = classes(224, "FP32")
-    for side, precision in CAMERA_MODELS:
-        rounds = uvloop.run(cpu_per_frame(resnet(side, precision), pictures(side, side, BATCH), None))
-        name, same = f"camera.{side}.{precision}", int((classes(side, precision) == reference).sum())
-        yield camera_result(name, f"ResNet-18, {side} px, {precision}", rounds, "frames of the model's size")
-        yield Result(
-            f"{name}.same", same, f"of {CROPS}", "as 224 px in FP32", label="Its crops with the same top class"
-        )
+    yield from camera_results("camera", "MobileNetV3", pictures(SIDE, SIDE, CROPS), None)
 
 
 def staged() -> Iterator[Result]:
     go = shutil.which("go") or sys.exit("error: the WebAssembly stage is built with go, which is not installed")
+    margin = (WIDTH - HEIGHT) // 2
+    frames = [np.pad(crop, [(0, 0), (0, 0), (margin, margin), (0, 0)]) for crop in pictures(HEIGHT, HEIGHT, CROPS)]
     with scratch() as root:
-        build = [go, "build", "-buildvcs=false", "-buildmode=c-shared", "-o", str(root / "stage.wasm"), "."]
+        module = str(root / "stage.wasm")
+        build = [go, "build", "-buildvcs=false", "-buildmode=c-shared", "-o", module, "."]
         subprocess.run(build, check=True, cwd=STAGE, env=os.environ | {"GOOS": "wasip1", "GOARCH": "wasm"})
-        for side, precision in STAGED_MODELS:
-            arguments = list(map(str, ("m", *CAMERA, side)))
-            stage = {"module": str(root / "stage.wasm"), "args": arguments, "instances": CORES * BATCH}
-            frames = pictures(*CAMERA, BATCH)
-            rounds = uvloop.run(cpu_per_frame(resnet(side, precision), frames, stage | {"timeout_seconds": 600}))
-            label = f"ResNet-18, {side} px, {precision}, with the WebAssembly stage"
-            yield camera_result(
-                f"wasm.{side}.{precision}", label, rounds, "a Go module scales 320 x 240 and picks the class"
-            )
+        stage = {"module": module, "args": ["m", str(WIDTH), str(HEIGHT), str(SIDE)], "instances": 2 * CORES}
+        yield from camera_results("wasm", "MobileNetV3 with the WebAssembly stage", frames, stage)
 
 
 def scenarios() -> list[Scenario]:
     bare = library("onnxruntime")
     batched = replace(bare, name=f"batches of {BATCH} in onnxruntime")
     return [
-        Scenario("images", "ResNet-18 over HTTP and gRPC, beside bare onnxruntime", images, (bare,), batched),
+        Scenario("images", "MobileNetV3 over HTTP and gRPC, beside bare onnxruntime", images, (bare,), batched),
         Scenario("texts", "all-MiniLM-L6-v2 over HTTP and gRPC, beside bare onnxruntime", texts, (bare,), batched),
-        Scenario("camera", "the frames a second that two cores take through ResNet-18", camera),
+        Scenario("camera", "the frames a second that two cores take through MobileNetV3", camera),
         Scenario("wasm", "the same with a WebAssembly stage", staged),
     ]

@@ -1,4 +1,4 @@
-"""Classify a drawn camera's frames with ResNet-18 from Hugging Face, and print the rate."""
+"""Classify a drawn camera's frames with MobileNetV3 from Hugging Face, and print the rate."""
 
 import argparse
 import json
@@ -10,31 +10,30 @@ from itertools import islice
 from pathlib import Path
 
 import frames
+import mobilenet
 import numpy as np
-import resnet
 from huggingface_hub import hf_hub_download
 
-SIDE = 96
-MODEL = Path(__file__).resolve().parent / "models/classifier.onnx"
+SIDE = mobilenet.SIDE
+MODEL = Path(__file__).resolve().parent / "models/mobilenet.onnx"
 
 
-def make_model(scratch: Path) -> None:
-    print("downloading ResNet-18 (47 MB) and quantizing it", file=sys.stderr)
-    weights = Path(hf_hub_download("timm/resnet18.a1_in1k", "model.safetensors"))
-    (scratch / "full.onnx").write_bytes(resnet.build(weights, SIDE))
+def make_model() -> None:
+    print("downloading MobileNetV3-Small (10 MB)", file=sys.stderr)
+    weights = Path(hf_hub_download(mobilenet.REPOSITORY, "model.safetensors"))
     MODEL.parent.mkdir(exist_ok=True)
-    resnet.quantize(scratch / "full.onnx", MODEL.with_suffix(".part"), [frame[None] for frame in frames.draw(SIDE)])
+    MODEL.with_suffix(".part").write_bytes(mobilenet.build(weights))
     MODEL.with_suffix(".part").replace(MODEL)
 
 
 def classify(scratch: Path, rate: int, count: int, stage: Path | None) -> list[dict]:
     """Run the inference server until it has served ``count`` frames, and return their results."""
     camera = [sys.executable, frames.__file__, str(SIDE), str(rate)]
-    source = {"model": "classifier", "command": camera, "shape": [1, SIDE, SIDE, 3], "results": "/dev/stdout"}
+    source = {"model": "mobilenet", "command": camera, "shape": [1, SIDE, SIDE, 3], "results": "/dev/stdout"}
     source |= {"queue": 32, "deadline_ms": 1000}
     if stage:
-        source["wasm"] = {"module": str(stage.resolve()), "args": ["classifier", *[str(SIDE)] * 3], "instances": 2}
-    config = {"model_repository": str(MODEL.parent), "default_max_batch_size": 8, "http_port": 0, "grpc_port": 0}
+        source["wasm"] = {"module": str(stage.resolve()), "args": ["mobilenet", *[str(SIDE)] * 3], "instances": 2}
+    config = {"model_repository": str(MODEL.parent), "http_port": 0, "grpc_port": 0}
     (scratch / "config.yaml").write_text(json.dumps(config | {"sources": [source]}))
     command = [sys.executable, "-m", "sextant", "run", "inference", "--config=config.yaml", "--log-level=warning"]
     with subprocess.Popen(command, cwd=scratch, stdout=subprocess.PIPE) as server:
@@ -58,7 +57,7 @@ if options.rate < 1 or options.frames < 100:
 names = json.loads(Path(hf_hub_download("microsoft/resnet-50", "config.json")).read_text())["id2label"]  # ImageNet's
 with tempfile.TemporaryDirectory() as folder:
     if not MODEL.exists():
-        make_model(Path(folder))
+        make_model()
     results = classify(Path(folder), options.rate, options.frames, options.stage)
 
 classes = [one["result"]["class"] if options.stage else np.argmax(one["outputs"]["logits"]) for one in results]

@@ -1,10 +1,10 @@
 model_repository: models
 sources:
-  - model: classifier
+  - model: mobilenet
     command: [ffmpeg, -loglevel, error, -i, /dev/video0, -s, 320x240, -pix_fmt, rgb24, -f, rawvideo, "-"]
     shape: [240, 320, 3]
     results: results.jsonl
     wasm:
       module: stage.wasm
-      args: [classifier, "320", "240", "96", "0.5"]
+      args: [mobilenet, "320", "240", "224", "0.5"]
       instances: 2

@@ -20,6 +20,7 @@ var (
 	context             uint32
 	frame, picture      []byte
 	shape               []uint32
+	runs                []run
 	scores              = make([]float32, 1<<15)
 )
 
@@ -36,6 +37,7 @@ func init() {
 	}
 	frame, picture = make([]byte, width*height*3), make([]byte, side*side*3)
 	shape = []uint32{1, uint32(side), uint32(side), 3}
+	runs = planRuns()
 	var graph uint32
 	if loadByName(os.Args[1], &graph) != 0 || initExecutionContext(graph, &context) != 0 {
 		fail("the model " + os.Args[1] + " is not granted")
@@ -81,6 +83,23 @@ func processFrame(size uint32) uint32 {
 	return 0
 }
 
+// A run is a stretch of a row whose pixels are neighbours in both the frame and the picture. It counts bytes.
+type run struct{ from, to, size int }
+
+// planRuns returns the runs of a row. In WebAssembly, copying them is far quicker than a loop over pixels.
+func planRuns() (planned []run) {
+	square := min(width, height)
+	for x := range side {
+		from := 3 * (x * square / side)
+		if last := len(planned) - 1; last >= 0 && planned[last].from+planned[last].size == from {
+			planned[last].size += 3
+		} else {
+			planned = append(planned, run{from, 3 * x, 3})
+		}
+	}
+	return planned
+}
+
 // scale fills the picture with the nearest pixels of the frame's central square.
 func scale() {
 	square := min(width, height)
@@ -88,9 +107,8 @@ func scale() {
 	for y := range side {
 		source := frame[3*((top+y*square/side)*width+left):]
 		target := picture[3*y*side:]
-		for x := range side {
-			from := 3 * (x * square / side)
-			target[3*x], target[3*x+1], target[3*x+2] = source[from], source[from+1], source[from+2]
+		for _, one := range runs {
+			copy(target[one.to:], source[one.from:one.from+one.size])
 		}
 	}
 }

@@ -89,9 +89,9 @@ async def test_a_stage_in_go_scales_frames_and_reports_the_likely_classes(tmp_pa
     module, results = tmp_path / "stage.wasm", put(tmp_path / "results", b"")
     build = [peer("go"), "build", "-buildvcs=false", "-buildmode=c-shared", "-o", module, "."]
     subprocess.run(build, check=True, cwd=STAGE, env=os.environ | {"GOOS": "wasip1", "GOARCH": "wasm"})
-    brightest_colour = """(uint8[n, 96, 96, 3] x) => (float[n, 3] y)
+    brightest_colour = """(uint8[n, 224, 224, 3] x) => (float[n, 3] y)
         { f = Cast<to = 1>(x) y = ReduceMean<axes = [1, 2], keepdims = 0>(f) }"""
-    put(tmp_path / "models/classifier.onnx", model(brightest_colour))
+    put(tmp_path / "models/mobilenet.onnx", model(brightest_colour))
     red, green, blue, grey = b"\xff\0\0", b"\0\xff\0", b"\0\0\xff", b"\x80\x80\x80"
     frames = b"".join((red * 40 + centre * 240 + red * 40) * 240 for centre in (green, grey, blue))
     (source,) = msgspec.convert(yamlio.load((STAGE / "inference.yaml").read_bytes()), InferenceConfig).sources
