@@ -4,7 +4,7 @@ A package's public module with a ``scenarios()`` function is a group: ``python -
 A scenario yields results; each says how it was measured. Rates of this machine mean little elsewhere, ratios more.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -16,6 +16,7 @@ class Result:
     """One figure of ours and, where a peer could be run, of the peer; CPU seconds belong to the whole run.
 
     ``label`` names its row in the manual. A detail has none: it is printed and recorded, and not published.
+    ``failure`` says why a row is not valid. Such a row is recorded too, and the run ends with an error.
     """
 
     scenario: str
@@ -27,6 +28,7 @@ class Result:
     cpu_seconds_peer: float | None = None
     second_peer: float | None = None
     label: str = ""
+    failure: str = ""
 
     @property
     def ratio(self) -> float | None:
@@ -51,6 +53,7 @@ class Scenario:
     """Something to measure, by a name that is unique in its group. Its first labelled result is its headline.
 
     One that measures no time, not even CPU time, sets ``is_timed`` to False, and is recorded on a busy machine too.
+    One whose rows can run alone has ``run_rows``, which takes ``patterns`` of their names.
     """
 
     name: str
@@ -59,6 +62,11 @@ class Scenario:
     peers: tuple[Peer, ...] = ()
     second_peer: Peer | None = None
     is_timed: bool = True
+    run_rows: Callable[[Sequence[str]], Iterable[Result]] | None = None
+    patterns: tuple[str, ...] = ()
+
+    def results(self) -> Iterable[Result]:
+        return self.run_rows(self.patterns) if self.run_rows and self.patterns else self.run()
 
 
 class NotRecordedError(Exception):

@@ -1,6 +1,6 @@
 """``python -m bench [NAME ...] [--json]``: without a name, the list; NAME is a group, or ``group.scenario``.
 
-``all`` is every scenario that the manual publishes.
+``all`` is every scenario that the manual publishes. ``group.scenario.PATTERN,...`` selects rows of the matrix.
 """
 
 import argparse
@@ -8,6 +8,7 @@ import json
 import os
 import sys
 from collections.abc import Iterator
+from dataclasses import replace
 from importlib import import_module
 from pathlib import Path
 
@@ -32,8 +33,11 @@ def groups(wanted: list[str]) -> dict[str, list[Scenario]]:
 
 def select(known: dict[str, list[Scenario]], wanted: list[str]) -> Iterator[tuple[str, Scenario]]:
     for text in wanted:
-        group, _, name = text.partition(".")
+        group, _, rest = text.partition(".")
+        name, _, rows = rest.partition(".")
         found = [scenario for scenario in known.get(group, []) if not name or scenario.name == name]
+        if rows:
+            found = [replace(one, patterns=tuple(rows.split(","))) for one in found if one.run_rows]
         if not found:
             names = [f"{group}.{scenario.name}" for group, members in known.items() for scenario in members]
             sys.exit(f"error: unknown scenario {text!r} (valid values: {sorted([*known, *names])})")
@@ -55,6 +59,7 @@ def as_document(result: Result) -> dict[str, object]:
         "unit": result.unit,
         "cpu_seconds": {"ours": rounded(result.cpu_seconds_ours), "peer": rounded(result.cpu_seconds_peer)},
         "how": result.how,
+        "failure": result.failure,
         "code": code_form(),
     }
 
@@ -65,7 +70,7 @@ def as_row(result: Result) -> str:
     ratio = "-" if result.ratio is None else f"{result.ratio:.2f}"
     second = "-" if result.second_peer is None else f"{result.second_peer:,.4g}"
     figures = f"{result.ours:>12,.4g} {peer:>12} {ratio:>7} {second:>12}"
-    described = "; ".join(filter(None, (result.label, result.how)))
+    described = "; ".join(filter(None, (result.failure and f"FAILED: {result.failure}", result.label, result.how)))
     return f"{result.scenario:<28} {figures} {result.unit:<10} {cpu:>12}  {described}"
 
 
@@ -93,7 +98,10 @@ def main() -> None:
             for scenario in members:
                 print(f"{group}.{scenario.name:<24} {scenario.summary}")
         return
-    chosen = dict(select(known, wanted))
+    chosen: dict[str, Scenario] = {}
+    for name, scenario in select(known, wanted):
+        if chosen.setdefault(name, scenario).patterns != scenario.patterns:
+            sys.exit(f"error: {name} is named twice; separate its patterns with commas")
     is_timed = any(scenario.is_timed for scenario in chosen.values())
     recording = recorder(is_timed=is_timed) if arguments.record else None
     if not arguments.json:
@@ -106,7 +114,7 @@ def main() -> None:
 
     failures = run_all(chosen, show, recording)
     if recording:
-        print(f"recorded {len(chosen) - len(failures)} scenarios; `make docs` publishes them", file=sys.stderr)
+        print("`make docs` publishes what was recorded", file=sys.stderr)
     if failures:
         lines = [f"  {name}: {reason}" for name, reason in failures.items()]
         sys.exit("\n".join([f"error: {len(failures)} of {len(chosen)} scenarios failed:", *lines]))

@@ -3,6 +3,7 @@
 A block starts with ``<!-- KIND: GROUP.SCENARIO ... -->`` and ends with ``<!-- end -->``. One of ``results`` has a row
 for each labelled result. One of ``headlines`` has each scenario's first, and then the worst of all that are published.
 One of ``conditions`` names no scenario, and says on which machines and commits all were measured.
+One of ``matrix`` has the plot and the summary of the matrix. One of ``means`` names no scenario, and has its means.
 A block is left as it stands until all of its scenarios are recorded.
 """
 
@@ -10,12 +11,16 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 
 from bench import CHECKOUT, Result
+from bench._markdown import figure, table
 from bench._results import RESULTS, Run, read_runs
+from bench.matrix import _report as matrix
 
 PERFORMANCE = CHECKOUT / "docs" / "explanation" / "performance.md"
+PLOT = PERFORMANCE.with_name("matrix.svg")
 PAGES = (PERFORMANCE, CHECKOUT / "README.md")
 _BLOCK = re.compile(
-    r"(?P<start><!-- (?P<kind>results|headlines|conditions):(?P<names>[^>]*)-->\n).*?<!-- end -->", re.DOTALL
+    r"(?P<start><!-- (?P<kind>results|headlines|conditions|matrix|means):(?P<names>[^>]*)-->\n).*?<!-- end -->",
+    re.DOTALL,
 )
 
 
@@ -32,7 +37,7 @@ def filled(page: str, runs: Mapping[str, Run]) -> str:
     """Return the page with the figures of ``runs``, which are those of the published scenarios."""
 
     def fill(block: re.Match[str]) -> str:
-        names = block["names"].split()
+        names = list(matrix.TITLES) if block["kind"] == "means" else block["names"].split()
         if not runs.keys() >= set(names):
             return block[0]
         own = [runs[name] for name in names]
@@ -41,6 +46,10 @@ def filled(page: str, runs: Mapping[str, Run]) -> str:
                 text = _results(own)
             case "headlines":
                 text = _headlines(own, runs.values())
+            case "matrix":
+                text = f"![The ratio of each row]({PLOT.name})\n\n{matrix.summary(matrix_parts(runs))}"
+            case "means":
+                text = matrix.means(matrix_parts(runs))
             case _:
                 text = _conditions(runs)
         return f"{block['start']}\n{text}\n\n<!-- end -->"
@@ -53,6 +62,11 @@ def published_runs() -> dict[str, Run]:
     return {name: runs[name] for name in published() if name in runs}
 
 
+def matrix_parts(runs: Mapping[str, Run]) -> matrix.Parts:
+    """Return the results of the matrix, or none until all its parts are recorded."""
+    return {name: runs[name].results for name in matrix.TITLES} if runs.keys() >= matrix.TITLES.keys() else {}
+
+
 def _results(runs: Sequence[Run]) -> str:
     peers = {" and ".join(run.peers) for run in runs if run.peers}
     second = ", ".join(dict.fromkeys(name for run in runs for name in run.second_peer))
@@ -60,9 +74,9 @@ def _results(runs: Sequence[Run]) -> str:
     rows = [
         [
             one.label,
-            *(_figure(value, one.unit) for value in (one.ours, one.peer)),
-            _figure(one.ratio, "", digits=2),
-            _figure(one.second_peer, one.unit),
+            *(figure(value, one.unit) for value in (one.ours, one.peer)),
+            figure(one.ratio, "", digits=2),
+            figure(one.second_peer, one.unit),
         ]
         for run in runs
         for one in run.results
@@ -70,8 +84,8 @@ def _results(runs: Sequence[Run]) -> str:
     ]
     used = [column for column in zip(head, *rows, strict=True) if any(column[1:])]
     versions = dict.fromkeys(pair for run in runs for pair in (run.peers | run.second_peer).items())
-    table = _table(list(zip(*used, strict=True)))
-    return f"{table}\n\nCompared with {_named(versions, ', ')}." if versions else table
+    text = table(list(zip(*used, strict=True)))
+    return f"{text}\n\nCompared with {_named(versions, ', ')}." if versions else text
 
 
 def _headlines(runs: Sequence[Run], everything: Iterable[Run]) -> str:
@@ -83,7 +97,7 @@ def _headlines(runs: Sequence[Run], everything: Iterable[Run]) -> str:
         label = f"{one.label} (the worst benchmark)" if one is worst[0] else one.label
         rows.append([label, _named(run.peers.items(), " and "), _verdict(_advantage(one))])
     machines = dict.fromkeys(_machine(run) for run in [*runs, worst[1]])
-    return f"{_table(rows)}\n\nMeasured on {'; '.join(machines)}."
+    return f"{table(rows)}\n\nMeasured on {'; '.join(machines)}."
 
 
 def _advantage(result: Result) -> float:
@@ -92,7 +106,7 @@ def _advantage(result: Result) -> float:
 
 
 def _verdict(advantage: float) -> str:
-    times = _figure(max(advantage, 1 / advantage), "", digits=2)
+    times = figure(max(advantage, 1 / advantage), "", digits=2)
     return "level" if times == "1.0" else f"{times}\N{MULTIPLICATION SIGN} {'better' if advantage > 1 else 'worse'}"
 
 
@@ -129,26 +143,13 @@ def _named(versions: Iterable[tuple[str, str]], between: str) -> str:
     return between.join(f"{name} {version}" for name, version in versions)
 
 
-def _figure(value: float | None, unit: str, digits: int = 3) -> str:
-    """Round a measured value to significant digits, without an exponent. A count, which is an ``int``, stays exact."""
-    if value is None:
-        return ""
-    if isinstance(value, int) or value == 0:
-        return f"{value:,.0f} {unit}".strip()
-    places = digits - 1 - int(f"{value:.{digits - 1}e}".partition("e")[2])
-    return f"{round(value, places):,.{max(places, 0)}f} {unit}".strip()
-
-
-def _table(rows: Sequence[Sequence[str]]) -> str:
-    lines = [rows[0], ["---"] * len(rows[0]), *rows[1:]]
-    return "\n".join("| " + " | ".join(cell.replace("|", "\\|") for cell in line) + " |" for line in lines)
-
-
 def main() -> None:
     runs = published_runs()
     for page in PAGES:
         if (text := filled(page.read_text(), runs)) != page.read_text():
             page.write_text(text)
+    if parts := matrix_parts(runs):
+        PLOT.write_text(matrix.plot(parts))
     if waiting := [name for name in published() if name not in runs]:
         print(f"not recorded, so their tables stay as they are: {' '.join(waiting)}")
 

@@ -40,6 +40,11 @@ def _run(fields: dict[str, Any]) -> Run:
     return replace(Run(**fields), machine=Machine(**fields["machine"]), load=Load(**fields["load"]), results=results)
 
 
+def _given(fields: list[tuple[str, Any]]) -> dict[str, Any]:
+    """Leave out the figures that a result lacks, and an empty ``failure``."""
+    return {name: value for name, value in fields if value is not None and (value or name != "failure")}
+
+
 def write_runs(file: Path, runs: Mapping[str, Run]) -> None:
-    document = {"format": FORMAT, "scenarios": {name: asdict(runs[name]) for name in sorted(runs)}}
+    document = {"format": FORMAT, "scenarios": {name: asdict(runs[name], dict_factory=_given) for name in sorted(runs)}}
     write_atomic(file, json.dumps(document, indent=1, ensure_ascii=False, allow_nan=False) + "\n", 0o644)

@@ -150,7 +150,7 @@ class Server:
                 await CLOCK.sleep(pause)
 
 
-def _arguments(command: Sequence[str], data: Path, config: Path, address: str) -> list[str]:
+def server_arguments(command: Sequence[str], data: Path, config: Path, address: str) -> list[str]:
     if command == VICTORIA_METRICS:
         # Without its cache of results, a repeated query is evaluated again, as in the other two.
         flags = ["-search.disableCache", "-search.latencyOffset=1ms", "-loggerLevel=ERROR"]
@@ -166,7 +166,7 @@ async def serving(
     """Run a server until the block ends, then kill it."""
     address, file = f"127.0.0.1:{port or free_port()}", data.with_suffix(".yml")
     file.write_bytes(orjson.dumps(config))
-    process = await asyncio.create_subprocess_exec(*command, *_arguments(command, data, file, address), *flags)
+    process = await asyncio.create_subprocess_exec(*command, *server_arguments(command, data, file, address), *flags)
     server = Server(command, process.pid, f"http://{address}", HttpClient(f"http://{address}"))
     try:
         await server.until("vector(1)")

@@ -8,8 +8,9 @@ import pytest
 
 from bench import CHECKOUT, Result
 from bench._conditions import Load, Machine
-from bench._pages import PAGES, filled, named_in, published, published_runs
+from bench._pages import PAGES, PLOT, filled, matrix_parts, named_in, published, published_runs
 from bench._results import Run
+from bench.matrix._report import plot
 
 MACHINE = Machine("Example 9000", 2, 8, "6.12", "3.11.2")
 MACHINE_TEXT = "Example 9000, 2 cores, 8 GiB, Linux 6.12, Python 3.11.2"
@@ -47,9 +48,34 @@ def lines_of(marker, runs=RUNS):
 def test_the_figures_are_the_recorded_ones(page):
     text = page.read_text()
     assert len(named_in(text)) > 0
-    starts = sum(text.count(f"<!-- {kind}") for kind in ("results", "headlines", "conditions"))
+    starts = sum(text.count(f"<!-- {kind}") for kind in ("results", "headlines", "conditions", "matrix", "means"))
     assert starts == text.count("<!-- end -->")
     assert text == filled(text, published_runs()), "run `make docs`"
+
+
+def test_the_plot_is_that_of_the_recorded_matrix():
+    parts = matrix_parts(published_runs())
+    assert (PLOT.read_text() if PLOT.exists() else None) == (plot(parts) if parts else None), "run `make docs`"
+
+
+def test_the_matrix_has_geometric_means_without_failed_rows_and_names_those():
+    def row(name, ratio, failure=""):
+        return Result(name, ratio, "CPU ms", "", 1.0, failure=failure)
+
+    runs = {
+        "matrix.metrics": run({}, row("otlp-json/sum", 8.0), row("query/floats", 0.5)),
+        "matrix.promql": run({}, row("abs/floats", 0.25), row("abs/both", 0.01, "unequal output")),
+        "matrix.collector": run({}, row("otlp-json-in/logs", 2.0)),
+    }
+    assert lines_of("means:") == ["old"]
+    assert lines_of("means:", runs)[2:4] == [
+        "| Metrics in and out | 2 | 2.0 | 8.0 (`otlp-json/sum`) |",
+        "| PromQL | 1, and 1 failed | 0.25 | 0.25 (`abs/floats`) |",
+    ]
+    lines = lines_of(f"matrix: {' '.join(runs)}", runs)
+    assert "| Receiving OTLP as JSON, in either server | 2 | 4.0 | 8.0 (`otlp-json/sum`) |" in lines
+    assert lines[-1] == "Failed, or with unequal output: `abs/both`."
+    assert plot(matrix_parts(runs)).count("<circle") == 4
 
 
 def test_blocks_name_scenarios_that_exist_and_each_stands_once():

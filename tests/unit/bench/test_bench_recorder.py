@@ -80,6 +80,20 @@ def test_the_newest_run_of_each_scenario_is_kept_with_its_conditions(recorder):
     assert (run.machine.processor, run.machine.memory_gib) == ("Example 9000", 8)
 
 
+def test_a_failed_row_is_recorded_and_a_run_of_some_rows_replaces_only_those(recorder):
+    failed = replace(RESULT, scenario="get", failure="unequal output")
+    some = replace(PUT, run_rows=lambda names: [replace(RESULT, scenario=name) for name in names], patterns=("get",))
+    assert "need a whole run" in record(recorder, put=some)["put"]
+    assert record(recorder, put=replace(PUT, run=lambda: [failed, RESULT])) == {"put": "1 of 2 rows failed: get"}
+    assert read_runs(recorder.file)["put"].results == [failed, RESULT]
+    assert "need a whole run" in record(recorder, put=replace(some, peers=(Peer("etcd", lambda: "3.6.0"),)))["put"]
+    assert record(replace(recorder, commit="def"), put=some) == {}
+    run = read_runs(recorder.file)["put"]
+    renewed, kept = run.results
+    assert (run.commit, renewed.failure, kept) == ("abc", "", RESULT)
+    assert "commit def" in renewed.how
+
+
 def test_a_busy_machine_is_refused_before_the_measuring(recorder, proc):
     proc.loads = [0.5]
     assert "busy: other work takes 0.50 cores after 60 s" in record(recorder, put=replace(PUT, run=never))["put"]

@@ -1,0 +1,1 @@
+"""Every ordinary input of the metrics server and the collector, beside the originals."""

@@ -1,0 +1,164 @@
+"""OTLP requests of all signals, in both encodings. Every item has the attributes ``http.route`` and ``pod``."""
+
+import random
+from functools import cache, lru_cache
+from typing import Any
+
+import orjson
+from opentelemetry.proto.metrics.v1 import metrics_pb2
+
+from bench.matrix import _samples as samples
+from bench.matrix._samples import SHAPES, START, TRACKS, Shape, field
+from bench.telemetry import _pipelines
+from bench.telemetry._pipelines import ITEMS, UNNUMBERED, Pipeline
+from sextant.telemetry.pdata.otlp_json import to_json
+from sextant.telemetry.pdata.payload import MESSAGE_TYPES
+from sextant.telemetry.pdata.signal import Signal
+
+CONTENT_TYPES = {"proto": "application/x-protobuf", "json": "application/json"}
+METRIC_INPUTS = {
+    "gauge": SHAPES["gauges"],
+    "sum": SHAPES["floats"],
+    "histogram": SHAPES["classic"],
+    "exponential_histogram": SHAPES["native"],
+    "summary": SHAPES["summaries"],
+    "sum-exemplars": SHAPES["exemplars"],
+    "exponential_histogram-exemplars": SHAPES["native-exemplars"],
+    "sum-churn": SHAPES["churn"],
+}
+"""A name starts with that of the metric's type in OTLP."""
+_DATA = metrics_pb2.Metric.DESCRIPTOR.oneofs_by_name["data"]
+METRIC_TYPES = {one.name: one for one in _DATA.fields}
+_POD = {"k8s.namespace.name": "default", "k8s.pod.name": "shop"}
+_DELTA, _CUMULATIVE = 1, 2
+_SERVER, _CLIENT = 2, 3
+_VARIANTS = 4
+
+
+def signal_of(input_: str) -> Signal:
+    return Signal.METRICS if input_ in METRIC_INPUTS else Signal(input_)
+
+
+def request(input_: str, encoding: str, count: int, step: int, *, is_delta: bool = False, job: str = "shop") -> bytes:
+    """Encode ``count`` items of ``traces``, ``logs`` or one of ``METRIC_INPUTS``."""
+    if input_ in METRIC_INPUTS:
+        return _metrics(input_, encoding, count, step, is_delta, job)
+    number = b"%08x" % step
+    body = _unnumbered(Signal(input_), encoding, count, step % _VARIANTS).replace(UNNUMBERED, number)
+    return body.replace(UNNUMBERED.hex().encode() + b'"', number.hex().encode() + b'"')  # JSON's trace IDs
+
+
+def in_log_record(text: bytes) -> bytes:
+    message = MESSAGE_TYPES[Signal.LOGS]()
+    message.resource_logs.add().scope_logs.add().log_records.add(body={"string_value": text.decode()})
+    return _encoded(message, "proto")
+
+
+def _encoded(message: Any, encoding: str) -> bytes:
+    return to_json(message) if encoding == "json" else bytes(message.SerializeToString())
+
+
+def _put(owner: Any, attributes: dict[str, str]) -> None:
+    for key, value in attributes.items():
+        owner.attributes.add(key=key, value={"string_value": value})
+
+
+def _attributes(series: int) -> dict[str, str]:
+    return {name.replace("_", "."): value for name, value in samples.labels_of(series).items()}
+
+
+@cache
+def _unnumbered(signal: Signal, encoding: str, count: int, variant: int) -> bytes:
+    """Join requests of the ``telemetry`` benchmark, and add what some components look for."""
+    seeds = range(variant * count, variant * count + max(count // ITEMS, 2))
+    message = MESSAGE_TYPES[signal].FromString(b"".join(_pipelines.request(Pipeline("", {}, signal), n) for n in seeds))
+    chance = random.Random(variant)
+    for group in message.resource_spans if signal is Signal.TRACES else message.resource_logs:
+        _put(group.resource, _POD)
+        if signal is Signal.LOGS:
+            for record in group.scope_logs[0].log_records:
+                _put(record, _attributes(chance.randrange(500)))
+                record.trace_id = chance.randbytes(7) + b"-" + UNNUMBERED
+            continue
+        spans = group.scope_spans[0].spans
+        for client, server in zip(spans[::2], spans[1::2], strict=True):
+            client.kind, server.kind, server.parent_span_id = _CLIENT, _SERVER, client.span_id
+            _put(server.events.add(name="cache miss", time_unix_nano=server.start_time_unix_nano), {"cache": "items"})
+        for span in spans:
+            _put(span, {"pod": f"shop-{chance.randrange(20)}"})
+    return _encoded(message, encoding)
+
+
+@lru_cache(2000)
+def _metrics(input_: str, encoding: str, count: int, step: int, is_delta: bool, job: str) -> bytes:
+    type_, shape = input_.partition("-")[0], METRIC_INPUTS[input_]
+    tracks = _tracks(type_, shape, encoding, step, is_delta)
+    metrics = []
+    for number, series in enumerate(samples.by_metric(samples.series_at(step, count, shape))):
+        points = [(_labelled(type_, encoding, one), tracks[one % TRACKS]) for one in series]
+        metrics.append(_metric(f"requests.{number}", type_, encoding, is_delta, points))
+    group = metrics_pb2.ResourceMetrics()
+    _put(group.resource, {"service.name": job, "service.instance.id": "node-1", **_POD})
+    if encoding == "json":
+        scope = {"scope": {"name": "app"}, "metrics": [orjson.Fragment(metric) for metric in metrics]}
+        return orjson.dumps({"resourceMetrics": [orjson.loads(to_json(group)) | {"scopeMetrics": [scope]}]})
+    named = field(1, field(1, b"app"))
+    return field(1, group.SerializeToString() + field(2, named + b"".join(field(2, metric) for metric in metrics)))
+
+
+def _metric(name: str, type_: str, encoding: str, is_delta: bool, points: list[tuple[bytes, bytes]]) -> bytes:
+    """Encode a Metric. Each point comes in two halves: its attributes, and the rest."""
+    data = getattr(metrics_pb2.Metric(), type_)
+    if hasattr(data, "aggregation_temporality"):
+        data.aggregation_temporality = _DELTA if is_delta else _CUMULATIVE
+    if type_ == "sum":
+        data.is_monotonic = True
+    if encoding == "json":
+        joined = [orjson.Fragment(b"%b,%b" % (first[:-1], second[1:])) for first, second in points]
+        content = orjson.loads(to_json(data)) | {"dataPoints": joined}
+        return orjson.dumps({"name": name, METRIC_TYPES[type_].json_name: content})
+    body = b"".join(field(1, first + second) for first, second in points)
+    return field(1, name.encode()) + field(METRIC_TYPES[type_].number, body + data.SerializeToString())
+
+
+def _new_point(type_: str, **fields: Any) -> Any:
+    return getattr(metrics_pb2.Metric(), type_).data_points.add(**fields)
+
+
+@cache
+def _labelled(type_: str, encoding: str, series: int) -> bytes:
+    point = _new_point(type_)
+    _put(point, _attributes(series))
+    return _encoded(point, encoding)
+
+
+def _tracks(type_: str, shape: Shape, encoding: str, step: int, is_delta: bool) -> list[bytes]:
+    time = (START + step) * 10**9
+    start = time - 10**9 if is_delta else (START - 1) * 10**9
+    tracks = []
+    for track in range(TRACKS):
+        point = _new_point(type_, start_time_unix_nano=start, time_unix_nano=time, **_values(type_, step, track))
+        if shape.has_exemplars:
+            trace, value = bytes.fromhex(samples.trace_id(step, track)), samples.gauge_of(step, track)
+            point.exemplars.add(time_unix_nano=time, as_double=value, trace_id=trace, span_id=trace[8:])
+        tracks.append(_encoded(point, encoding))
+    return tracks
+
+
+def _values(type_: str, step: int, track: int) -> dict[str, Any]:
+    value, gauge = samples.value_of(step, track), samples.gauge_of(step, track)
+    match type_:
+        case "gauge":
+            return {"as_double": gauge}
+        case "sum":
+            return {"as_double": value}
+        case "summary":
+            quantiles = [{"quantile": quantile, "value": gauge * quantile} for quantile in samples.QUANTILES]
+            return {"count": int(value), "sum": value, "quantile_values": quantiles}
+        case "histogram":
+            counts = samples.classic_buckets_of(step, track)
+            return {"count": sum(counts), "sum": value, "bucket_counts": counts, "explicit_bounds": samples.BOUNDS}
+        case _:
+            counts = samples.buckets_of(step, track)
+            positive = {"offset": track % 5 - 8, "bucket_counts": counts}
+            return {"count": sum(counts), "sum": value, "scale": samples.SCHEMA, "positive": positive}

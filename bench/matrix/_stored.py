@@ -1,0 +1,76 @@
+"""The samples that queries read: 35 minutes from ten targets, each scraped at its own offset.
+
+Every seventh series has a counter reset. Of ``both``, the series with code 200 are floats, those with 404 are native
+histograms, and those with 500 turn from floats into histograms halfway.
+"""
+
+import contextlib
+import itertools
+from collections.abc import AsyncIterator, Iterator
+from functools import cache
+
+from bench.matrix import _samples as samples
+from bench.matrix._ingestion import WRITE
+from bench.matrix._remote_write import encode_labels, headers, sample
+from bench.matrix._runner import sized
+from bench.matrix._samples import BOUNDS, SHAPES, START, field
+from bench.matrix._servers import Pair, ask, metrics_servers
+from sextant.metrics.remote.compression import pack
+from sextant.prometheus.prompb import V1
+
+INTERVAL, SCRAPES = 15, 140
+END = START + INTERVAL * SCRAPES
+_TARGETS = 10
+_SERIES = {"floats": 1000, "histograms": 200, "both": 300, "churn": 200, "exemplars": 50}
+
+
+def window(step: int) -> dict[str, int]:
+    """Return a range query's 100 evaluation times, which move with each repetition."""
+    start = START + 300 + step * 7 % 300
+    return {"start": start, "end": start + 99 * INTERVAL, "step": INTERVAL}
+
+
+@contextlib.asynccontextmanager
+async def loaded_servers(*flags: str) -> AsyncIterator[Pair]:
+    async with metrics_servers(({}, {}), *flags) as servers:
+        for scrape in range(SCRAPES):
+            for server in servers:
+                await ask(server.client, WRITE, _request(scrape), headers("1.0"))
+        yield servers
+
+
+@cache
+def _request(scrape: int) -> bytes:
+    return pack(b"".join(field(1, series) for series in _series(scrape)))
+
+
+def _target(series: int) -> dict[str, str]:
+    return {"job": "shop", "instance": f"host-{series % _TARGETS}"}
+
+
+@cache
+def _labels(name: str, series: int, **more: str) -> bytes:
+    return encode_labels({"__name__": name, **samples.labels_of(series), **_target(series), **more})
+
+
+def _float(step: int, value: float) -> bytes:
+    return field(2, V1["Sample"](value=value, timestamp=(START + step) * 1000).SerializeToString())
+
+
+def _series(scrape: int) -> Iterator[bytes]:
+    first = scrape * INTERVAL
+    for name, count in _SERIES.items():
+        usual = SHAPES.get(name, SHAPES["floats"])
+        for series in samples.series_at(scrape // 3, sized(count), usual):
+            has_turned = (False, True, scrape >= SCRAPES // 2)[series % 3]
+            shape = SHAPES["native"] if name == "histograms" or (name == "both" and has_turned) else usual
+            reset_at = 0 if series % 7 else 400 + series % 1000
+            yield _labels(name, series) + sample("1.0", shape, first + series % _TARGETS, series, reset_at)
+    for series in range(sized(1000) // (len(BOUNDS) + 1)):
+        step = first + series % _TARGETS
+        counts = itertools.accumulate(samples.classic_buckets_of(step, series))
+        for bound, count in zip((*BOUNDS, "+Inf"), counts, strict=True):
+            yield _labels("classic_bucket", series, le=str(bound)) + _float(step, count)
+    for target in range(_TARGETS):
+        labels = {"__name__": "target_info", "zone": f"zone-{target % 3}", **_target(target)}
+        yield encode_labels(labels) + _float(first + target, 1)
