@@ -23,6 +23,17 @@ def _open_closed_streams() -> None:
             setattr(sys, name, stream)
 
 
+def _try_tools() -> None:
+    from sextant.cli._tools import run_tool_if_named
+
+    try:
+        run_tool_if_named()
+    except Exception as error:  # noqa: BLE001 - told to the user, like that of any command
+        from sextant.cli.main import _end_with
+
+        _end_with(error, sys.argv[1:])
+
+
 def launch() -> None:
     """Run the ``sextant`` command as the program of this process. The collector is paced before the first import."""
     pace_collector()
@@ -32,9 +43,7 @@ def launch() -> None:
 
         use_utf8_streams()
     elif "SEXTANT_CONFINE_AS" not in os.environ:  # ``main`` confines a process
-        from sextant.cli._tools import run_tool_if_named
-
-        run_tool_if_named()
+        _try_tools()
     from sextant.cli.main import main
 
     main()

@@ -37,10 +37,6 @@ def _run(name: str, arguments: list[str]) -> NoReturn:
         sys.exit(program(arguments, serve_systems))
     except KeyboardInterrupt:
         sys.exit(exit_codes.INTERRUPTED)
-    except Exception as error:  # noqa: BLE001 - told to the user
-        from sextant.cli.main import _end_with
-
-        _end_with(error, arguments)
 
 
 def serve_systems(systems: Mapping[str, Any], *, log_format: str = "text", level: str = "info") -> int:

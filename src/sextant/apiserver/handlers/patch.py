@@ -5,7 +5,6 @@ The patch is applied to the live object as the client sees it, and again when so
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
-from functools import partial
 from typing import Any
 
 import orjson
@@ -154,7 +153,7 @@ def _patching(ctx: RequestContext, registered: RegisteredResource, body: bytes, 
         fill_defaults(new, registered)
         return new
 
-    return partial(ctx.slicer.run, transform)
+    return lambda old: ctx.slicer.run(transform, old)
 
 
 def _unknown_operands(operations: Any) -> Iterator[str]:
