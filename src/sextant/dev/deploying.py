@@ -6,7 +6,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
 
-from sextant.api._projects import EXTERNAL_ANNOTATION
+from sextant.api._projects import EXTERNAL_ANNOTATION, MISSING_MOUNTS_ANNOTATION
 from sextant.api._workloads.rollout import condition, is_rolled_out
 from sextant.api._workloads.templates import pod_template
 from sextant.apimachinery import meta
@@ -141,6 +141,9 @@ class Deployer:
                 before = await self._applier.apply(resource, obj)
             before = await wake(self._client, resource, before)
         await self._write(resource, obj, before, applied)
+        if before and MISSING_MOUNTS_ANNOTATION in meta.annotations(before):  # the new version has been checked
+            patch = {"metadata": {"annotations": {MISSING_MOUNTS_ANNOTATION: None}}}
+            await self._client.patch(resource, name, patch, namespace)
 
     async def _write(
         self, resource: ResourceType, obj: JSONObject, before: JSONObject | None, applied: list[Applied]

@@ -5,7 +5,7 @@ import logging
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
-from sextant.api._projects import PROJECT_LABEL, ProjectService, State
+from sextant.api._projects import MISSING_MOUNTS_ANNOTATION, PROJECT_LABEL, ProjectService, State
 from sextant.api.docker_annotations import STOPPED
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import failure
@@ -52,6 +52,8 @@ async def act_on_service(request: Request, session: Session) -> Response:
     service = await _find_service(session.client, kind, namespace, name)
     if right := await _missing_right(session, service):
         raise failure(403, "Forbidden", f"to {action} {service.name}, you need the right to {right} in {namespace}")
+    if action != "stop" and (problem := meta.annotations(service.workload).get(MISSING_MOUNTS_ANNOTATION)):
+        raise failure(409, "Conflict", problem)
     # A page that is reloaded in the middle of a restart must not leave the service stopped.
     task = asyncio.create_task(_ACTIONS[action](session.client, service))
     session.actions.add(task)

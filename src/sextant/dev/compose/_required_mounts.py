@@ -38,6 +38,10 @@ def _create_folder(path: Path) -> None:
 
 def require_mounts_of_existing(model: Model, boundary: Boundary, services: Iterable[ProjectService]) -> None:
     """Raise if a service was created without such a mount, as releases up to 0.3.0 did after a warning."""
+    _refuse(problems_of_existing(model, boundary, services))
+
+
+def problems_of_existing(model: Model, boundary: Boundary, services: Iterable[ProjectService]) -> list[str]:
     problems = []
     for service in (service for service in services if service.name in model.document["services"]):
         container = service.workload["spec"]["template"]["spec"]["containers"][0]
@@ -47,7 +51,7 @@ def require_mounts_of_existing(model: Model, boundary: Boundary, services: Itera
             "then recreate it with 'up', and --allow-path for a path outside the project"
             for target in sorted(_targets_at_risk(model, boundary, service.name) - mounted)
         ]
-    _refuse(problems)
+    return problems
 
 
 def _targets_at_risk(model: Model, boundary: Boundary, key: str) -> set[str]:
