@@ -1,13 +1,15 @@
 """What containers without file sync write into their sources is set aside, however they end."""
 
 import shutil
+import signal
 
 import pytest
 
-from tests.e2e.test_e2e_compose_meaning import Folder
+from tests.e2e.test_e2e_compose_meaning import Folder, without_root
 from tests.e2e.test_e2e_dev_written_files import ELSEWHERE, FILES, cluster, deployed_by, run_unnoticed  # noqa: F401
+from tests.e2e.test_e2e_rootless import machine  # noqa: F401 - a fixture
 from tests.support import written_files
-from tests.support.clusters import needs_node
+from tests.support.clusters import Cluster, Lines, needs_node, until
 
 pytestmark = [*needs_node, pytest.mark.long, pytest.mark.timeout(900)]
 
@@ -35,6 +37,7 @@ def test_files_of_jobs_and_of_pods_deleted_by_hand_are_set_aside(cluster):  # no
     assert deployed.code == 0, deployed.err
     run_unnoticed(project, "written_files.py", "4", "100", namespace="other")
     project.sextant("delete", "pods", "--all", "-n", "other")
+    until(lambda: any(cluster.root.glob("*/runtime/salvage-v1/*/*/files")), 120)  # a pod may go before its containers
     again = project.dev("--once", "--no-instrument", "--yes")
     assert (again.code, written_files.lost(project.folder, written_files.generate(4, 100))) == (0, []), again.err
 
@@ -59,3 +62,57 @@ def test_files_of_a_container_that_keeps_none_outlast_a_stop_of_the_cluster(clus
     archived = dict(written_files.set_aside(project.folder))
     assert archived.keys() >= {"b.pdf", "db.sqlite3"}, deleted.err
     assert archived["b.pdf"].content == b"uploaded"
+
+
+@pytest.fixture(params=["privileged", without_root])
+def either_cluster(request):
+    if request.param == "privileged":
+        yield request.getfixturevalue("cluster")
+    else:
+        rootless = Cluster(*request.getfixturevalue("machine"))
+        yield rootless
+        rootless.stop()
+
+
+def test_files_outlast_a_rebuild_without_sync_and_an_eviction(either_cluster):
+    either_cluster.start("--only", "node")
+    server = SERVER.replace("image: notes", "image: notes, resources: {limits: {ephemeral-storage: 8Mi}}")
+    project = Folder(either_cluster, "notes", FILES | {"k8s/notes.yaml": server})
+
+    def archived():
+        return dict(written_files.set_aside(project.folder))
+
+    with either_cluster.running([*project.command, "--no-sync", "--no-instrument", "--yes"]) as dev:
+        progress = Lines(dev, dev.stderr)
+        until(lambda: any("watching for" in line or line.startswith("error") for line in progress.seen), 240)
+        run_unnoticed(project, "written_files.py", "6", "100", namespace="other")
+        project.edit("main.py", "v1", "v2")
+        until(lambda: any(line.startswith(("set aside", "warning: files")) for line in progress.seen), 120)
+        assert written_files.lost(project.folder, written_files.generate(6, 100)) == [], progress.seen
+        assert any(name.startswith(".git/") for name in archived())
+        dev.send_signal(signal.SIGINT)
+        dev.wait(120)
+    run_unnoticed(project, "-c", "open('film', 'w').write('x' * 9_000_000)", namespace="other")
+    until(lambda: "Evicted" in project.sextant("get", "pods", "-n", "other", "-o", "json").out, 180)
+    deleted = project.dev("--delete")
+    assert (deleted.code, len(archived()["film"].content)) == (0, 9_000_000), deleted.err
+
+
+def test_files_that_no_runtime_of_this_machine_salvages_are_fetched_or_keep_their_pod(cluster):  # noqa: F811
+    cluster.start("--only", "node")
+    (cluster.data_dir / "runtime/salvage-v1").rmdir()  # so dev reaches the node as it does another machine's
+    project = Folder(cluster, "notes", FILES | {"k8s/notes.yaml": SERVER, "k8s/job.yaml": JOB})
+    assert project.dev("--once", "--no-instrument", "--yes").code == 0
+    run_unnoticed(project, "written_files.py", "7", "100", namespace="other")
+    project.edit("main.py", "v1", "v2")
+    replaced = project.dev("--once", "--no-instrument", "--yes")
+    files = written_files.generate(7, 100)
+    assert (replaced.code, written_files.lost(project.folder, files)) == (0, []), replaced.err
+    others = dict(written_files.set_aside(project.folder)).keys() - files.keys()
+    assert others == {"init.py", "report.csv", "db.sqlite3", "db.sqlite3-wal"}, replaced.err
+
+    run_unnoticed(project, "-c", "import os; os.open('closed', os.O_CREAT, 0)", namespace="other")
+    refused = project.dev("--delete")
+    assert (refused.code, "MiB: closed" in refused.err) == (1, True), refused.err
+    run_unnoticed(project, "-c", "import os; os.unlink('closed')", namespace="other")
+    assert project.dev("--delete").code == 0

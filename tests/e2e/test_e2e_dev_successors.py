@@ -5,7 +5,7 @@ import signal
 import pytest
 
 from tests.e2e.test_e2e_compose_meaning import Folder
-from tests.e2e.test_e2e_dev_written_files import cluster  # noqa: F401 - a fixture
+from tests.e2e.test_e2e_dev_written_files import FLAGS, URL, cluster  # noqa: F401 - a fixture
 from tests.support.clusters import Lines, needs_node, until
 
 pytestmark = [*needs_node, pytest.mark.long, pytest.mark.timeout(900)]
@@ -39,6 +39,14 @@ class Notes(http.server.BaseHTTPRequestHandler):
 http.server.HTTPServer(("", 5091), Notes).serve_forever()
 """
 CRASH = "db.execute('drop table notes'); raise SystemExit(3)\n"
+FAREWELL = """\
+import http.server, pathlib, signal, sys
+def leave(*_):
+    pathlib.Path("v1.csv").write_text("x" * SIZE)
+    sys.exit()
+signal.signal(signal.SIGTERM, leave)
+http.server.HTTPServer(("", 5091), http.server.SimpleHTTPRequestHandler).serve_forever()
+"""
 
 
 def test_rows_keys_and_uploads_reach_each_next_container(cluster):  # noqa: F811
@@ -75,3 +83,41 @@ def test_rows_keys_and_uploads_reach_each_next_container(cluster):  # noqa: F811
     project.edit("app.py", CRASH, "")
     mended = project.dev("--once", "--no-instrument")
     assert (mended.code, project.ask(url)) == (0, "v3 a"), mended.err
+
+
+def test_data_that_builds_ignore_reaches_each_next_container(cluster):  # noqa: F811
+    cluster.start("--only", "node")
+    files = {"app.py": APP, "requirements.txt": "", ".dockerignore": "*.db\nuploads\nkeys", "uploads/own.pdf": ""}
+    project = Folder(cluster, "notes", files | {".sextant-files.yaml": "data: [keys]"})
+    project.once(*FLAGS)
+    project.ask(f"{URL}/add/a")
+    key = project.ask(f"{URL}/key")
+    project.edit("app.py", "v1", "v2")
+    project.once(*FLAGS)
+    assert (project.ask(f"{URL}/key"), project.ask(f"{URL}/add/b")) == (key, "v2 ab")
+    assert project.dev("--delete").code == 0
+    project.once(*FLAGS)
+    assert project.ask(URL) == "v2 ab"
+    assert not list(project.folder.rglob("*.from-container"))
+
+
+@pytest.mark.parametrize(("size", "rollouts"), [(3, 1), (9_000_000, 2)])
+def test_a_file_of_the_last_moment_reaches_the_successor(cluster, size, rollouts):  # noqa: F811
+    cluster.start("--only", "node")
+    project = Folder(cluster, "notes", {"app.py": FAREWELL.replace("SIZE", str(size)), "requirements.txt": ""})
+    project.once(*FLAGS)
+    project.edit("app.py", "v1", "v2")
+    replaced = project.dev("--once", *FLAGS)
+    assert (replaced.code, len(project.ask(f"{URL}/v1.csv"))) == (0, size), replaced.err
+    assert replaced.err.count("deploying") == rollouts
+
+
+def test_an_ignored_file_of_the_last_moment_reaches_a_watched_successor(cluster):  # noqa: F811
+    cluster.start("--only", "node")
+    files = {"app.py": FAREWELL.replace("SIZE", "3"), "requirements.txt": "", ".dockerignore": "*.csv"}
+    project = Folder(cluster, "notes", files)
+    project.once(*FLAGS)
+    project.edit("app.py", "v1", "v2")
+    with cluster.running([*project.command, *FLAGS]):
+        until((project.folder / "v1.csv").exists, 240)
+        until(lambda: project.ask(f"{URL}/v1.csv") == "xxx", 30)

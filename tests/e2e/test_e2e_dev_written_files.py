@@ -64,7 +64,8 @@ def test_any_file_outlasts_its_container_unless_the_user_gives_it_up(cluster):
     project.edit("main.py", "v1", "v2")
     replaced = project.dev("--once", *FLAGS)
     assert f"set aside in {project.folder}/.sextant-set-aside/v1-0001.tar" in replaced.err
-    assert project.ask(f"{URL}/add/a") == "v2 a", replaced.err
+    project.ask(f"{URL}/add/a")
+    assert until(lambda: project.ask(URL), 120) == "v2 a", replaced.err
     assert written_files.lost(project.folder, files) == []
 
     archived = written_files.set_aside(project.folder)
@@ -114,8 +115,10 @@ def test_any_file_outlasts_a_container_of_an_earlier_release(cluster, release_tr
     project = deployed_by(release_tree(role), cluster)
     files = write_any_files(project, seed=2)
     replaced = project.dev("--once", *FLAGS)
-    assert (replaced.code, project.ask(URL)) == (0, "v1 ab"), replaced.err
+    assert replaced.code == 0, replaced.err
+    assert until(lambda: project.ask(URL), 120) == "v1 ab"  # the Service may still lead to the frozen container
     assert written_files.lost(project.folder, files) == []
+    assert project.dev("--delete").code == 0  # only this waits for what the runtime salvages of that container
     assert {name for name, _ in written_files.set_aside(project.folder)} <= files.keys()
 
 

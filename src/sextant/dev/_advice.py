@@ -31,10 +31,10 @@ def replaced_images(project: Project) -> Iterator[str]:
 
 def uncopied_sources(release: Release, *, is_salvaged: bool = False) -> Iterator[str]:
     """Name the sources that run in a copy of their folder, but lack the supervisor that copies files back."""
-    fate = "into its sources is set aside after its pod's end" if is_salvaged else "may be deleted with its pod"
+    fate = "after its pod's end" if is_salvaged else "only before dev replaces or deletes its pod"
     for name, artifact in release.artifacts.items():
         if artifact.sources_path and name not in release.sync_tokens:
-            yield f"{name} runs without file sync, so what it writes {fate}"
+            yield f"{name} runs without file sync, so what it writes into its sources is set aside {fate}"
 
 
 def ignored_data(source: Source, unbuilt: Iterable[Path], mounted: Container[str]) -> Iterator[str]:

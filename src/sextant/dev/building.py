@@ -87,6 +87,8 @@ class Artifact:
     """Where the image runs a copy of the folder, if the project has no Dockerfile and is not compiled."""
     databases: dict[str, str] = field(default_factory=dict)
     """The digests of the SQLite databases in that copy."""
+    ignored_data: Snapshot = field(default_factory=dict)
+    """The files from earlier containers that the image has in spite of ``.dockerignore``."""
 
     @property
     def ports(self) -> list[int]:

@@ -271,10 +271,18 @@ class WatchLoop:
             return
         await self._pipeline.data.copy_ended(waits=False)
         await self._pipeline.salvaged.collect()
+        await self._pass_on_late_files()
         began = self._clock.monotonic()
         await self._pipeline.data.copy_running()
         ended = self._clock.monotonic()
         self._data_due = ended + max(_DATA_SECONDS, _IDLE_FACTOR * (ended - began))
+
+    async def _pass_on_late_files(self) -> None:
+        try:
+            for name in await self._pipeline.pass_on_late_files(self._release) if self._release else ():
+                self._edits[name].has_failed = True
+        except _FORESEEN as error:
+            self._progress(f"warning: files of ended pods wait for the next deployment: {one_sentence(error)}")
 
     def _copied(self, files: Snapshot) -> set[Path]:
         """Return those of the ``files`` that are as they came from a container."""

@@ -10,9 +10,10 @@ from pathlib import Path
 
 from sextant._diagnosis.sockets import Sockets, application_sockets
 from sextant.addons.instrumentation.distributions import JAVA
-from sextant.api._projects import EXTERNAL_ANNOTATION
-from sextant.api._workloads.rollout import find_problem
+from sextant.api._projects import EXTERNAL_ANNOTATION, REVISION_ANNOTATION
+from sextant.api._workloads.rollout import condition, find_problem
 from sextant.api._workloads.templates import pod_template
+from sextant.api.docker_annotations import annotation
 from sextant.api.pod_ports import FIRST_EPHEMERAL_PORT, TOOL_PORTS
 from sextant.client._projects import list_services
 from sextant.client.resources import DEPLOYMENTS, SERVICES
@@ -24,6 +25,7 @@ from sextant.dev._charts.generated import GeneratedValues
 from sextant.dev._charts.hooks import Hooks
 from sextant.dev._copy_back.application_data import ApplicationData
 from sextant.dev._copy_back.declarations import Declarations
+from sextant.dev._copy_back.fetched import FetchedFiles, keep_for_fetching
 from sextant.dev._copy_back.left_files import file_nodes
 from sextant.dev._copy_back.salvaged import SalvagedFiles
 from sextant.dev._copy_back.writers import Writer
@@ -38,9 +40,10 @@ from sextant.dev.building import Artifact, input_snapshot
 from sextant.dev.compose._required_mounts import require_mounts
 from sextant.dev.compose.completion import for_review
 from sextant.dev.debugging.session import DebugSession
-from sextant.dev.deploying import Applied, Deployer, is_pruned
+from sextant.dev.deploying import Applied, Deployer, is_pruned, revision_of
 from sextant.dev.errors import Cause, DevError, ending_with
 from sextant.dev.failures import diagnosis_lines, explain_failed_start, missing_image_hints
+from sextant.dev.filesync._late_files import sync_late_files
 from sextant.dev.instrumenting import Instrumenter
 from sextant.dev.listening import with_upstream
 from sextant.dev.localhost import may_listen_on_loopback
@@ -66,6 +69,8 @@ from sextant.dev.review import review
 from sextant.dev.rollout import Rollout
 from sextant.dev.target import Target
 from sextant.dev.upstreams import explain_missing_upstream
+from sextant.dev.watching import Snapshot
+from sextant.foundation._waiting import Patience
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building.cache import BuildCache
@@ -132,17 +137,22 @@ class Pipeline:
         self.options, self.target, self.client = options, target, client
         self.progress = cache.progress
         self.updates = UpdateRecorder(client, options, target.namespace)
-        self._builder = ReleaseBuilder(options, target, cache, self.updates)
+        copies_back = target.is_local and not options.trust.is_strict
+        self._builder = ReleaseBuilder(
+            options, target, cache, self.updates, adds_ignored_data=copies_back and not target.registry
+        )
         self._instrumenter = Instrumenter(target, client, cache, is_enabled=options.may_instrument)
         self._pulls = LoginPulls(NodeImageStore(target.layout), cache.access, cache.progress)
         self._deployer = Deployer(client, options.name, target.namespace)
-        copies_back = target.is_local and not options.trust.is_strict
         build_cache = target.layout.build_cache if copies_back else None
         self.data = ApplicationData(
             client, options.name, target.namespace, build_cache, self.progress, options.trust.confirm
         )
         layout = target.layout if target.is_local else None
         self.salvaged = SalvagedFiles(client, options.name, target.namespace, layout, self.progress)
+        self._fetched = FetchedFiles(
+            client, options.name, target.namespace, layout, self.progress, options.trust.confirm
+        )
         self._generated = GeneratedValues(client, self._deployer.discovery, options.name, target.namespace)
         self._told: set[str] = set()
         root, destination = target.layout.root, f"{target.config.server} {target.namespace}"
@@ -200,12 +210,53 @@ class Pipeline:
         outdated = []
         for name in sorted(sources & release.artifacts.keys()):
             artifact, mounted = release.artifacts[name], release.project.local_files[name]
-            files = await asyncio.to_thread(input_snapshot, artifact.source)
-            if files != artifact.snapshot or mounted.keys() != mounted_before.get(name, {}).keys():
+            files, built = await asyncio.to_thread(self._present_and_built, artifact)
+            if files != built or mounted.keys() != mounted_before.get(name, {}).keys():
                 outdated.append(name)
             self._warn_once(ignored_data(artifact.source, self.data.copied.keys() - files.keys(), mounted))
         if outdated:
             await self._builder.build(release, release, outdated)
+
+    def _present_and_built(self, artifact: Artifact) -> tuple[Snapshot, Snapshot]:
+        """Return the files that a build would get now, and those that the artifact has got."""
+        present = {**input_snapshot(artifact.source), **self._builder.ignored_data(artifact)}
+        return present, {**artifact.snapshot, **artifact.ignored_data}
+
+    async def pass_on_late_files(self, release: Release) -> set[str]:
+        """Sync what ended pods wrote after the build to their successors. Return the sources that need a rollout."""
+        late, self.data.late = self.data.late, set()
+        stale = set()
+        for name, artifact in release.artifacts.items() if late else ():
+            files, built = await asyncio.to_thread(self._present_and_built, artifact)
+            if self.options.may_sync:  # the watch loop syncs the others
+                files = await asyncio.to_thread(self._builder.ignored_data, artifact)
+            new = [file for file in late & files.keys() if artifact.sources_path and files[file] != built.get(file)]
+            if not await sync_late_files(self.client, self.options.name, release, name, new, self.progress):
+                stale.add(name)
+            elif new and not self.options.may_sync:
+                await self._wait_for_restart(release, name)
+        self.data.late_sources |= stale
+        return stale
+
+    async def _wait_for_restart(self, release: Release, name: str) -> None:
+        endpoint = next((one for one in release.endpoints if one.name == name), None)
+        patience = Patience(self.client.clock, self.options.timeout_seconds)
+        while endpoint and not await is_forwarded(endpoint.port, self.client.clock):
+            await patience.sleep_or_raise(DevError(f"{endpoint.url} does not reach {name} after its restart"))
+
+    async def run_once(self) -> Release:
+        """Like ``run`` and ``clean_up``, for a command that no watch loop follows."""
+        release = await self.run()
+        await self.clean_up(release)
+        if stale := await self.pass_on_late_files(release):
+            release = await self.run(release, stale)
+            await self.clean_up(release)
+        return release
+
+    @property
+    def _is_salvaged(self) -> bool:
+        """Whether all built containers run on runtimes of this machine that salvage files."""
+        return bool(self.salvaged.stores) and not self.target.registry
 
     async def _reread_local_files(self, release: Release) -> None:
         if self.data.copied:
@@ -258,8 +309,7 @@ class Pipeline:
         await self._remember(attempt, has_worked=True)
         self._warn_once(await hooks.delete_by_policy(release.applied, ()))
         if self.target.is_local and not last:
-            is_salvaged = bool(self.salvaged.stores) and not self.target.registry  # else other machines may run it
-            self._warn_once(uncopied_sources(release, is_salvaged=is_salvaged), "note")
+            self._warn_once(uncopied_sources(release, is_salvaged=self._is_salvaged), "note")
             self._warn_once(migration_commands(release.project, self.target.namespace), "note")
         for warning in () if last else unused_options(self.options, release):
             self.progress(f"warning: {warning}")
@@ -312,6 +362,7 @@ class Pipeline:
         Its record stays while it has volumes, uncopied files or its own namespace, so that the next run finds them.
         """
         await self.salvaged.request_existing()
+        await self._fetched.set_aside(lambda _: True)
         await self.data.hand_over(lambda _: True)
         await self._deployer.adopt_claims()
         record = await read_record(self.client, self.options.name, self.target.namespace)
@@ -519,6 +570,8 @@ class Pipeline:
         copies = (one for one in release.artifacts.values() if one.sources_path)
         if folders := {self.target.image_name(one.source.name, one.image): one.source.directory for one in copies}:
             await asyncio.to_thread(self.salvaged.request, objects, folders)
+            if self.target.is_local and not self._is_salvaged:
+                keep_for_fetching(objects, folders)
         return objects
 
     def _mark(self, release: Release, objects: list[JSONObject]) -> None:
@@ -543,6 +596,13 @@ class Pipeline:
         self._warn_once(queue.warnings(release.project.manifest_names))
         is_retry, is_new_run = attempt.is_retry, attempt.is_new_run and not attempt.has_applied
         await self._remember_file_nodes(attempt, objects)
+        staying = set(map(revision_of, objects)) - set(map(revision_of, repeated))
+
+        def is_ending(pod: JSONObject) -> bool:
+            is_retried = is_retry and not condition(pod, "Ready", "True")
+            return is_retried or annotation(pod, REVISION_ANNOTATION) not in staying
+
+        await self._fetched.set_aside(is_ending)
 
         async def apply(due: list[JSONObject]) -> list[Applied]:
             first = len(release.applied)

@@ -12,6 +12,8 @@ from itertools import takewhile
 from pathlib import Path
 
 from sextant.cluster.supervision import preflight
+from sextant.dev._copy_back import database_digests
+from sextant.dev._copy_back.ignored import ignored_layer, ignored_snapshot
 from sextant.dev._updates import UpdateRecorder
 from sextant.dev.building import (
     Artifact,
@@ -32,9 +34,12 @@ from sextant.dev.release import Release
 from sextant.dev.sandbox import BuildSandbox
 from sextant.dev.target import Target, explain_full_disk
 from sextant.dev.toolbox import find_busybox
+from sextant.dev.watching import Snapshot
+from sextant.images.building.builder import extend_image
 from sextant.images.building.cache import BuildCache
 from sextant.images.building.dockerfile import find_dockerfile
 from sextant.images.building.dockerfile_builders import find_builder
+from sextant.images.building.recipe import Recipe
 from sextant.images.building.steps import BuildError
 from sextant.images.errors import InvalidArgumentError
 
@@ -55,8 +60,15 @@ class ReleaseBuilder:
     """Builds the sources of one project, and reuses the images of those that did not change."""
 
     def __init__(
-        self, options: DevOptions, target: Target, cache: BuildCache, updates: UpdateRecorder | None = None
+        self,
+        options: DevOptions,
+        target: Target,
+        cache: BuildCache,
+        updates: UpdateRecorder | None = None,
+        *,
+        adds_ignored_data: bool = False,
     ) -> None:
+        self._adds_ignored_data = adds_ignored_data
         self.options, self.target, self.progress = options, target, cache.progress
         self._cache = cache
         self._updates = updates
@@ -121,16 +133,32 @@ class ReleaseBuilder:
             artifact = self._prepared[source.name] = await self._build_image([source], is_alone=True)
         return artifact
 
+    def ignored_data(self, artifact: Artifact) -> Snapshot:
+        """Return the ``ignored_data`` that a new build of an artifact's source would get."""
+        return ignored_snapshot(artifact.source.directory) if self._adds_ignored_data and artifact.sources_path else {}
+
+    def _is_current(self, artifact: Artifact) -> bool:
+        return artifact.snapshot == input_snapshot(artifact.source) and artifact.ignored_data == self.ignored_data(
+            artifact
+        )
+
+    def _with_ignored_data(self, artifact: Artifact) -> Artifact:
+        if not (files := self.ignored_data(artifact)):
+            return artifact
+        directory = artifact.source.directory
+        owner = int(artifact.process["User"].partition(":")[0])
+        layer = ignored_layer(directory, files, artifact.sources_path, owner)
+        image = extend_image(artifact.image, {"ignored data": layer}, Recipe())
+        databases = artifact.databases | database_digests(directory, files)
+        return replace(artifact, image=image, databases=databases, ignored_data=files)
+
     def _recorded(self, sources: list[Source]) -> contextlib.AbstractAsyncContextManager[None]:
         return self._updates.building(sources) if self._updates else contextlib.nullcontext()
 
     async def _build(self, sources: list[Source], *, is_alone: bool) -> list[Artifact]:
         """Build the one image of ``sources``, and deliver it under the name of each."""
         built = self._prepared.pop(sources[0].name, None)
-        if not built or (built.source, built.snapshot) != (
-            sources[0],
-            await asyncio.to_thread(input_snapshot, sources[0]),
-        ):
+        if not built or built.source != sources[0] or not await asyncio.to_thread(self._is_current, built):
             async with self._recorded(sources):
                 built = await self._build_image(sources, is_alone=is_alone)
         with explain_full_disk(self.target.layout):
@@ -162,6 +190,7 @@ class ReleaseBuilder:
                 async with self._turns[_build_files(first)], self._slots, cache.locked(is_shared=True):
                     self.progress(f"building {', '.join(source.name for source in sources)} from {first.kind.value}")
                     artifact = await build_artifact(first, self.options.build, cache, self._sandbox)
+                    artifact = await asyncio.to_thread(self._with_ignored_data, artifact)
                     return await self._with_supervisor(artifact)
         except BuildError as error:
             sample = uncopied_sample(first.directory) if re.search(r"\.env\b", str(error)) else ""

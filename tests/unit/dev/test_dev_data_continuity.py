@@ -6,12 +6,17 @@ from unittest.mock import Mock
 
 import pytest
 
+from sextant.cluster.layout import Layout
 from sextant.dev._advice import ignored_data
 from sextant.dev._copy_back import CopyBack, databases
 from sextant.dev._copy_back.declarations import FILE_NAME
+from sextant.dev._copy_back.ignored import ignored_snapshot
 from sextant.dev.filesync.planning import plan_files
 from sextant.dev.filesync.syncer import Syncer
 from sextant.dev.filesync.transfer import Container
+from sextant.dev.options import DevOptions
+from sextant.dev.pipeline import Pipeline
+from sextant.dev.target import Target
 from sextant.foundation.programs import find_program
 from tests.unit.dev.test_dev_copy_back import write
 from tests.unit.dev.test_dev_file_accounting import app  # noqa: F401 - a fixture
@@ -69,3 +74,17 @@ def test_data_that_the_build_ignores_is_named(tmp_path):
     write(tmp_path, {"notes.db": "", "a.key": "", "a.key.from-container": ""})
     (warning,) = ignored_data(Mock(directory=tmp_path), [*tmp_path.iterdir(), tmp_path / "deleted.db"], ["a.key"])
     assert warning.endswith("ignores: notes.db")
+
+
+async def test_ignored_files_go_only_from_a_container_and_only_into_a_local_image(app, tmp_path):  # noqa: F811
+    write(app.folder, {".dockerignore": "*.csv", "private.csv": "the user's own"})
+    write(app.copy, dict.fromkeys(["a.csv", "linked.csv", "b.pdf"], "new"))
+    await app.keep()
+    (app.folder / "linked.csv").unlink()
+    (app.folder / "linked.csv").symlink_to("private.csv")
+    assert list(ignored_snapshot(app.folder)) == [app.folder / "a.csv"]
+    artifact = Mock(source=Mock(directory=app.folder))
+    for place in ({}, {"registry": "registry.test"}, {"is_local": False}):
+        target = Target(Layout(tmp_path), Mock(), "default", **place)
+        pipeline = Pipeline(DevOptions(app.folder, "shop"), target, Mock(), Mock(root=tmp_path))
+        assert bool(pipeline._builder.ignored_data(artifact)) == (not place)

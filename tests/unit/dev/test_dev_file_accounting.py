@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import py_compile
 import sqlite3
 import subprocess
 from unittest.mock import AsyncMock, Mock
@@ -106,15 +107,16 @@ def test_a_wrong_declaration_is_refused(tmp_path, text):
         Declarations(tmp_path)
 
 
-async def test_dependencies_and_the_caches_of_the_projects_tools_are_not_kept(tmp_path):
+async def test_only_the_images_files_and_real_bytecode_go_without_a_declaration(tmp_path):
     app = Application(tmp_path).start_on({"node_modules/a/index.js": "built", "node_modules/b/index.js": "built"})
     write(app.folder, {"package.json": '{"dependencies": {"next": "15"}}', ".gitignore": "*", ".dockerignore": "*"})
-    write(app.copy, {".next/cache/a.pack": "new", "__pycache__/app.cpython-311.pyc": "new"})
+    py_compile.compile(app.copy / "app.py", app.copy / "__pycache__/app.cpython-311.pyc")
     assert (await app.keep()).notes == []
-    others = [".nuxt/a", "__pycache__/gone.cpython-311.pyc", "node_modules/b/index.js", "uploads/.next/a"]
-    write(app.copy, dict.fromkeys(others, "new"))
+    others = [".next/server/db.json", "__pycache__/app.cpython-312.pyc", "node_modules/b/index.js"]
+    write(app.copy, dict.fromkeys(others, "written by the application"))
+    py_compile.compile(app.copy / "app.py", app.copy / "__pycache__/gone.cpython-311.pyc")
     await app.keep()
-    assert app.archived() == others
+    assert app.archived() == sorted([*others, "__pycache__/gone.cpython-311.pyc"])
 
 
 async def test_only_a_header_makes_a_file_a_log(app):

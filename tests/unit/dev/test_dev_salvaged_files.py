@@ -1,7 +1,10 @@
 """The way of files from a removed container's layer to an archive, here with the native snapshotter."""
 
+import contextlib
 import hashlib
 import os
+import py_compile
+import sqlite3
 from unittest.mock import Mock
 
 import pytest
@@ -71,6 +74,26 @@ async def test_synced_files_mount_points_and_pipes_make_no_archive(job):
     (lists := job.app.parent / ".sextant/run").mkdir(parents=True)
     (lists / "settled").write_text(f"{hashlib.sha256(b'synced').hexdigest()}  /app/main.py\n")
     assert (await job.remove(), job.said) == ([], [])
+
+
+@pytest.mark.parametrize(("last_write", "archived"), [("", []), ("insert into notes values (1)", ["a.db", "a.db-wal"])])
+async def test_a_copied_database_is_set_aside_only_if_it_has_changed_since(job, last_write, archived):
+    with contextlib.closing(sqlite3.connect(job.app / "a.db")) as server:
+        server.executescript("pragma journal_mode=wal; create table notes (text)")
+        digests = {name: hashlib.sha256((job.app / name).read_bytes()).hexdigest() for name in ("a.db", "a.db-wal")}
+        (lists := job.app.parent / ".sextant/run").mkdir(parents=True)
+        (lists / "settled").write_text("".join(f"{digest}  /app/{name}\n" for name, digest in digests.items()))
+        server.executescript(last_write)
+        assert await job.remove() == archived
+
+
+@pytest.mark.parametrize("knows_module", ["runtime", "folder"])
+async def test_only_its_header_makes_a_file_bytecode(job, knows_module):
+    sources = job.folder if knows_module == "folder" else job.app
+    (sources / "tool.py").touch()
+    py_compile.compile(sources / "tool.py", job.app / "__pycache__/tool.cpython-311.pyc")
+    (job.app / "__pycache__/tool.cpython-312.pyc").write_text("an upload with such a name")
+    assert set(await job.remove()) - {"tool.py"} == {"__pycache__/tool.cpython-312.pyc"}
 
 
 async def test_a_link_does_not_lead_out_of_the_layer(job, tmp_path):

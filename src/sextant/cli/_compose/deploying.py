@@ -241,5 +241,4 @@ async def _deploy_folder(session: Session, flags: SimpleNamespace, *, watches: b
         if watches:
             await _ServiceWatch(pipeline).run()
         else:
-            await pipeline.clean_up(release := await pipeline.run())
-            announce(pipeline, release, lambda _: None)
+            announce(pipeline, await pipeline.run_once(), lambda _: None)

@@ -12,9 +12,11 @@ from sextant.cli._compose.errors import NO_FILE, RefusalError
 from sextant.cli._compose.lifecycle import application_data, save_unkept_files, stop_in_order
 from sextant.cli._compose.session import Container, Session, confirm, containers_of
 from sextant.cli.output import show
+from sextant.cli.trust import take_trust
 from sextant.client._apply.journal import wait_until_gone
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PODS
 from sextant.dev._copy_back import copy_scope
+from sextant.dev._copy_back.fetched import FetchedFiles
 from sextant.dev._copy_back.salvaged import SalvagedFiles
 from sextant.dev._external_claims import anonymous_in_use, possibly_external
 from sextant.dev._services.anonymous import leave_dangling
@@ -58,12 +60,14 @@ async def _take_down(session: Session, flags: SimpleNamespace) -> bool:
     one_offs = [one for one in one_offs if takes_orphans or one.replica.state is State.EXITED]
     salvaged = SalvagedFiles(session.client, *session.place, session.layout, lambda line: show(line, err=True))
     await salvaged.request_existing()
+    await _fetch_files(session, services)
     is_copied = await remove_containers(session, services, one_offs, flags.timeout)
     left = [service.name for service in await session.all_services()]
     left += [container.name for container in await session.one_offs()]
     if left and not flags.services:
         session.output.warn(f"{', '.join(left)} not removed: that takes --remove-orphans, or a service's --profile")
     elif not flags.services:
+        await _fetch_files(session, None)
         await application_data(session).hand_over(lambda writer: not writer.leaves_files)  # in other namespaces
         await Deployer(session.client, *session.place).prune((), everywhere=True)
     await (salvaged.collect() if left or flags.services else salvaged.collect_last())
@@ -72,6 +76,15 @@ async def _take_down(session: Session, flags: SimpleNamespace) -> bool:
     else:
         await leave_dangling(session.client, *session.place, anonymous_in_use(services))
     return is_copied
+
+
+async def _fetch_files(session: Session, services: Sequence[ProjectService] | None) -> None:
+    """Set aside what no runtime will salvage of some services, or with None of all the project's pods."""
+    uids = {meta.uid(replica.pod) for service in services or () for replica in service.replicas}
+    files = FetchedFiles(
+        session.client, *session.place, session.layout, partial(show, err=True), take_trust({}).confirm
+    )
+    await files.set_aside(lambda pod: services is None or meta.uid(pod) in uids)
 
 
 async def remove(session: Session, flags: SimpleNamespace) -> None:
@@ -89,6 +102,7 @@ async def remove(session: Session, flags: SimpleNamespace) -> None:
     if flags.force:
         show(question)
     if flags.force or await confirm(question):
+        await _fetch_files(session, stopped)
         is_copied = await remove_containers(session, stopped, [], None)
         anonymous = anonymous_in_use(stopped)
         if flags.volumes:

@@ -365,9 +365,8 @@ async def _run_once(pipeline: "Pipeline") -> None:
     from sextant.dev.loop import announce
 
     try:
-        release = await pipeline.run()
+        release = await pipeline.run_once()
     except FailedStartError as error:
         announce(pipeline, error.release, click.echo)
         raise
-    await pipeline.clean_up(release)
     announce(pipeline, release, click.echo)

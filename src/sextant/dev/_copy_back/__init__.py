@@ -9,7 +9,8 @@ A project without a Dockerfile is written to run in its folder, but runs in a co
 - It is *disposable* by the project's ``declarations``.
 
 A file for which that fails is *left behind*. ``application_data`` then keeps its container, unless the user objects.
-All this takes file sync's supervisor. Other containers' files are ``salvaged`` by the runtime, and only set aside.
+All this takes file sync's supervisor. Other containers' files are only set aside: ``salvaged`` by this machine's
+runtime, or else ``fetched``.
 
 A command's changes are found by digests before and after it. For the application's own, the container lists its
 *settled* versions: those of the image, of syncs and of earlier copies. The container is not trusted: it cannot write

@@ -7,6 +7,7 @@ import stat
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
+from sextant.cri._salvage import is_bytecode, module_of
 from sextant.dev._copy_back import databases, names
 from sextant.dev._copy_back.container import ContainerFiles, Digests, Listing
 from sextant.dev._copy_back.declarations import Declarations
@@ -51,7 +52,7 @@ class Accountant:
 
     def outcome(self, name: str, listing: Listing) -> Outcome:
         """Return what becomes of a file. Only the project's declarations can let it go."""
-        if self.declarations.is_disposable(name, listing.files):
+        if self.declarations.is_disposable(name):
             return Outcome.DISPOSABLE
         mode = listing.files[name].mode
         if stat.S_ISLNK(mode) or not mode & stat.S_IRUSR or not names.is_plain(name) or names.is_protected(name):
@@ -69,6 +70,7 @@ class Accountant:
         wanted = {Outcome.COPIED, Outcome.SET_ASIDE} if is_complete else {Outcome.COPIED}
         parts = await _database_parts(container, listing)
         outcomes = await asyncio.to_thread(self._outcomes, listing, parts)
+        outcomes |= dict.fromkeys(await _bytecode(container, listing, outcomes), Outcome.DISPOSABLE)
         groups = {name: _with_logs(name, parts) for name, outcome in outcomes.items() if outcome in wanted}
         versions = await _versions(container, listing, [part for group in groups.values() for part in group])
         items = []
@@ -79,7 +81,7 @@ class Accountant:
         gaps = {
             name: cause
             for name, cause in listing.gaps.items()
-            if not (self._is_in_volume(name) or self.declarations.is_disposable(name, ()))
+            if not (self._is_in_volume(name) or self.declarations.is_disposable(name))
         }
         return Survey(listing, items, gaps)
 
@@ -111,6 +113,12 @@ def _is_regular(name: str, listing: Listing) -> bool:
 
 def _with_logs(name: str, parts: Collection[str]) -> list[str]:
     return [name, *(name + suffix for suffix in databases.LOG_SUFFIXES if name + suffix in parts)]
+
+
+async def _bytecode(container: ContainerFiles, listing: Listing, files: Collection[str]) -> list[str]:
+    """Return those of the ``files`` that Python has compiled from a module beside them."""
+    cached = [name for name in files if module_of(name) in listing.files and _is_regular(name, listing)]
+    return [name for name, header in (await container.headers(cached)).items() if is_bytecode(header)]
 
 
 async def _database_parts(container: ContainerFiles, listing: Listing) -> set[str]:

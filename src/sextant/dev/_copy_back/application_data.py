@@ -39,14 +39,14 @@ from sextant.dev._copy_back.writers import (
     writers_of,
 )
 from sextant.dev.errors import DevError
-from sextant.dev.watching import snapshot_of_files
+from sextant.dev.watching import CONFLICT_SUFFIX, snapshot_of_files
 from sextant.foundation.clock import timeout
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError
 
-_FAILURES = (SextantError, OSError, TransportError, msgspec.DecodeError)
-_COPY_SECONDS = 300
+FAILURES = (SextantError, OSError, TransportError, msgspec.DecodeError)
+COPY_SECONDS = 300
 _ENDING_SECONDS = 10
 _POLL_SECONDS = 0.1
 _REMEDIES = f"To go on and lose them, list them under 'disposable' in {FILE_NAME}, or set SEXTANT_COPY_BACK=partial"
@@ -83,6 +83,10 @@ class ApplicationData:
         """The services that have been seen to have data."""
         self.copied: dict[Path, tuple[int, ...]] = {}
         """A snapshot of the files as they were written, which tells them from edits."""
+        self.late: set[Path] = set()
+        """The files that came from ended pods, and that the running containers may lack."""
+        self.late_sources: set[str] = set()
+        """The sources that are deployed again for such files. Their containers do not serve through a rollout."""
 
     async def copy_running(self) -> bool:
         """Copy from the containers that run, and return whether all has arrived. They keep it, so nothing is raised."""
@@ -91,7 +95,7 @@ class ApplicationData:
             for writer in await self._writers():
                 if writer.is_running and (copier := await self._copy_from(writer, writer.pod)):
                     is_complete &= not copier.left_behind
-        except _FAILURES as error:
+        except FAILURES as error:
             self._tell_once(f"warning: the application's data is not yet in the folder: {one_sentence(error)}")
             return False
         return is_complete
@@ -107,7 +111,7 @@ class ApplicationData:
         try:
             left, gaps = await self._left_files(waits=waits, is_removal=is_removal)
             settled = [await self._settle(holder, waits=waits, is_wanted=is_wanted) for holder, is_wanted in left]
-        except _FAILURES as error:
+        except FAILURES as error:
             settled, gaps = [], [one_sentence(error)]
         for gap in gaps:
             self._tell_once(f"warning: the files of ended pods, if any, are not copied, and stay on their node: {gap}")
@@ -168,7 +172,7 @@ class ApplicationData:
             is_rolled_back = any(one.created < writer.created for one in others)
             async with reader_of(self._client, writer.pod, writer.container, has_ended=True) as reader:
                 copier = await self._copy_from(writer, reader, Occasion.LAST, is_rolled_back=is_rolled_back)
-        except _FAILURES as error:
+        except FAILURES as error:
             failure = one_sentence(error)
         else:
             if copier is None:
@@ -177,8 +181,8 @@ class ApplicationData:
             if not copier.has_baseline:
                 self._tell(f"warning: {subject}, if anything, is lost: its node has not kept the files")
             elif copier.written and not failure and not is_rolled_back:
-                self._tell(f"note: {subject} is in the folder, and in other pods after the next sync or deployment")
-        if failure and not self._is_waived(writer, failure):
+                self._tell(f"note: {subject} is in the folder")
+        if failure and not _is_waived(writer.name, failure, self._tell):
             self._tell_kept(writer.pod, f"{failure}\n{_REMEDIES}")
             return False
         return True
@@ -216,7 +220,7 @@ class ApplicationData:
                     restarted = {meta.uid(replica.pod) for replica in service.current_replicas}
                     self._last_copies = {key: ok for key, ok in self._last_copies.items() if key[0] not in restarted}
                     await start_service(self._client, service)
-        except _FAILURES as error:
+        except FAILURES as error:
             self._tell(f"warning: {', '.join(sorted(stopped))} may still be stopped: {one_sentence(error)}")
 
     async def _writers(self) -> list[Writer]:
@@ -235,8 +239,8 @@ class ApplicationData:
         if not (writer.is_running or writer.keeps_files):
             self._tell_once(f"warning: what {writer.name} has written, if anything, was lost when its container ended")
             return False
-        if writer.is_running and writer.leaves_files:
-            with contextlib.suppress(*_FAILURES):  # it may just have ended; what else is wrong shows once it is stopped
+        if writer.is_running and writer.leaves_files and writer.source not in self.late_sources:
+            with contextlib.suppress(*FAILURES):  # it may just have ended; what else is wrong shows once it is stopped
                 copier = await self._copy_from(writer, writer.pod, Occasion.BEFORE_END)
                 return copier is not None and (copier.has_data or bool(copier.left_behind))
         return True
@@ -249,13 +253,11 @@ class ApplicationData:
             if copier is None:
                 return False
             failure = listed(copier.left_behind)
-        except _FAILURES as error:
+        except FAILURES as error:
             failure = one_sentence(error)
-        if not failure or self._is_waived(writer, failure):
-            return True
-        if self._confirm and await self._confirm(f"Files of {writer.name} are not saved: {failure}. Lose them?"):
-            return True
-        raise DevError(f"{writer.name} is kept, as its files are not copied to the folder: {failure}\n{_REMEDIES}")
+        if failure:
+            await require_consent(writer.name, failure, self._tell, self._confirm)
+        return True
 
     async def _halt(self, writer: Writer) -> contextlib.AbstractAsyncContextManager[JSONObject]:
         """End a container's writing, and return the pod by way of which its files are read."""
@@ -268,11 +270,6 @@ class ApplicationData:
             self._stopped.add(writer.name)
             await stop_service(self._client, writer.service)
         return reader_of(self._client, writer.pod, writer.container)
-
-    def _is_waived(self, writer: Writer, failure: str) -> bool:
-        if is_waived := copy_scope() == "partial":
-            self._tell(f"warning: going on without files of {writer.name}, for SEXTANT_COPY_BACK=partial: {failure}")
-        return is_waived
 
     async def _copy_from(
         self, writer: Writer, pod: JSONObject, occasion: Occasion = Occasion.ROUTINE, *, is_rolled_back: bool = False
@@ -291,12 +288,15 @@ class ApplicationData:
         )
         self._last_copies.pop(writer.key, None)
         try:
-            async with timeout(self._client.clock, _COPY_SECONDS):
+            async with timeout(self._client.clock, COPY_SECONDS):
                 _, warnings = await copier.collect(writer.mounts())
             for warning in warnings:
                 self._tell_once(f"warning: {warning}")
         finally:
-            self.copied |= snapshot_of_files([folder / sources.folder / written for written in copier.written])
+            written = [folder / sources.folder / name for name in copier.written]
+            self.copied |= snapshot_of_files(written)
+            if not (writer.service or is_rolled_back):
+                self.late.update(file for file in written if file.suffix != CONFLICT_SUFFIX)
             for note in copier.notes:
                 self._tell_once(note)
         if copier.has_data and writer.service:
@@ -310,3 +310,19 @@ class ApplicationData:
         if line not in self._told:
             self._told.add(line)
             self._tell(line)
+
+
+async def require_consent(
+    name: str, failure: str, tell: Callable[[str], None], confirm: Callable[[str], Awaitable[bool]] | None
+) -> None:
+    """Raise unless the user gives up the unsaved files of the service or pod ``name``."""
+    if _is_waived(name, failure, tell):
+        return
+    if not (confirm and await confirm(f"Files of {name} are not saved: {failure}. Lose them?")):
+        raise DevError(f"{name} is kept, as its files are not copied to the folder: {failure}\n{_REMEDIES}")
+
+
+def _is_waived(name: str, failure: str, tell: Callable[[str], None]) -> bool:
+    if is_waived := copy_scope() == "partial":
+        tell(f"warning: going on without files of {name}, for SEXTANT_COPY_BACK=partial: {failure}")
+    return is_waived

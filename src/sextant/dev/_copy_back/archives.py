@@ -38,8 +38,7 @@ class Archives:
         """Store files durably in a new archive, and return its path."""
         content = _pack(files)
         self.require_room([len(content)])
-        if not self._folder.look(_IGNORE_FILE).digest:
-            self._folder.write(_IGNORE_FILE, b"*\n", 0o644, {})
+        hide_from_git(self._folder)
         name = f"{SET_ASIDE_FOLDER}/v1-{max(self._sizes(), default=0) + 1:04}.tar"
         self._folder.write(name, content, 0o600, {})
         return self._folder.path / name
@@ -52,6 +51,11 @@ class Archives:
                 return {int(match[1]): path.lstat().st_size for match, path in found if match}
         except FileNotFoundError:
             return {}
+
+
+def hide_from_git(folder: Folder) -> None:
+    if not folder.look(_IGNORE_FILE).digest:
+        folder.write(_IGNORE_FILE, b"*\n", 0o644, {})
 
 
 def _pack(files: Mapping[str, File]) -> bytes:

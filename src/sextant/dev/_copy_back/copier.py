@@ -21,6 +21,7 @@ from sextant.dev._copy_back.archives import Archives
 from sextant.dev._copy_back.container import ContainerFiles, Digests, Execute, File, Listing
 from sextant.dev._copy_back.declarations import FILE_NAME, Declarations
 from sextant.dev._copy_back.folder import Folder, Present
+from sextant.dev._copy_back.ignored import remember_ignored
 from sextant.dev._copy_back.names import is_data, is_migration, listed, with_suffix
 from sextant.dev._copy_back.sources import Sources
 from sextant.dev.errors import DevError
@@ -225,6 +226,8 @@ class CopyBack:
         in_place = {write.name for write in writes if write.name == write.item.name} - self._causes.keys()
         if self._occasion is Occasion.LAST and (rest := [item for item in items if item.name in self._causes]):
             await asyncio.to_thread(self._archive, rest, files)
+        if in_place:
+            await asyncio.to_thread(remember_ignored, self._folder, in_place)
         if settles:
             await self._settle([item for item in items if item.name not in self._causes], in_place)
 

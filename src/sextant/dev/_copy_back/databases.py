@@ -32,6 +32,17 @@ def is_part(name: str, suffix: str, headers: Mapping[str, bytes]) -> bool:
     return header.startswith(_MAGICS[suffix]) or (is_blank and headers.get(name) == HEADER)
 
 
+def with_logs(headers: Mapping[str, bytes]) -> dict[str, list[str]]:
+    """Group files so that each database is with its logs. A log's index is left out, as SQLite rebuilds it."""
+    groups = {}
+    parts: set[str] = set()
+    for name in sorted(headers):
+        if name not in parts:
+            parts.update(name + suffix for suffix in SUFFIXES if is_part(name, suffix, headers))
+            groups[name] = [name, *(name + suffix for suffix in LOG_SUFFIXES if name + suffix in parts)]
+    return groups
+
+
 def is_open(database: Path) -> bool:
     """Whether SQLite would apply a log of this machine to a file that takes the place of ``database``."""
     journal = Path(f"{database}{_JOURNAL}")

@@ -23,11 +23,18 @@ _COMPLAINT_BYTES = 500
 _MAX_BYTES = MAX_FILE_BYTES + (1 << 20)
 _START_SECONDS = 120
 _READER_SECONDS = 900
+_IDLE = (_BUSYBOX, "sh", "-c", f"trap exit TERM; {_BUSYBOX} sleep {_READER_SECONDS} & wait")
 
 
 async def execute(client: RestClient, pod: JSONObject, container: str, arguments: Sequence[str], data: bytes) -> bytes:
     """Run the supervisor in a running container with ``data`` as its input, and return its output."""
-    query = [("container", container), *(("command", word) for word in (*_SUPERVISOR, *arguments))]
+    return await run_command(client, pod, container, [*_SUPERVISOR, *arguments], data)
+
+
+async def run_command(
+    client: RestClient, pod: JSONObject, container: str, command: Sequence[str], data: bytes
+) -> bytes:
+    query = [("container", container), *(("command", word) for word in command)]
     query += [(stream, "true") for stream in ("stdin", "stdout", "stderr")]
     path = PODS.path(meta.namespace(pod), meta.name(pod), "exec")
     try:
@@ -53,10 +60,15 @@ async def execute(client: RestClient, pod: JSONObject, container: str, arguments
 
 
 def reader_of(
-    client: RestClient, pod: JSONObject, container: JSONObject, *, has_ended: bool = False
+    client: RestClient,
+    pod: JSONObject,
+    container: JSONObject,
+    command: Sequence[str] = _IDLE,
+    *,
+    has_ended: bool = False,
 ) -> contextlib.AbstractAsyncContextManager[JSONObject]:
     """Run an idle pod whose container has the name, user and kept files of one of ``pod``, and no volumes."""
-    wanted = _reader(pod, container)
+    wanted = _reader(pod, container, command)
     wanted["metadata"]["annotations"] |= {KEEP_FILES: container["name"], FILES_OF: files_owner(pod)}
     if has_ended:  # it would be collected with its owner
         del wanted["metadata"]["ownerReferences"]
@@ -64,10 +76,10 @@ def reader_of(
 
 
 def image_reader_of(
-    client: RestClient, pod: JSONObject, container: JSONObject
+    client: RestClient, pod: JSONObject, container: JSONObject, command: Sequence[str] = _IDLE
 ) -> contextlib.AbstractAsyncContextManager[JSONObject]:
     """Like ``reader_of``, but with the files as they are in the container's image."""
-    return _running(client, _reader(pod, container))
+    return _running(client, _reader(pod, container, command))
 
 
 @contextlib.asynccontextmanager
@@ -84,7 +96,7 @@ async def _running(client: RestClient, wanted: JSONObject) -> AsyncIterator[JSON
             await client.delete(PODS, name, namespace, options=DeleteOptions(grace_seconds=0))
 
 
-def _reader(pod: JSONObject, container: JSONObject) -> JSONObject:
+def _reader(pod: JSONObject, container: JSONObject, command: Sequence[str] = _IDLE) -> JSONObject:
     metadata = {
         "generateName": f"files-of-{container['name']}-",
         "namespace": meta.namespace(pod),
@@ -95,7 +107,7 @@ def _reader(pod: JSONObject, container: JSONObject) -> JSONObject:
     if limits := (idle.get("resources") or {}).get("limits"):  # the files may already exceed the storage limit
         others = {name: limit for name, limit in limits.items() if name != "ephemeral-storage"}
         idle["resources"] = idle["resources"] | {"limits": others}
-    idle["command"] = [_BUSYBOX, "sh", "-c", f"trap exit TERM; {_BUSYBOX} sleep {_READER_SECONDS} & wait"]
+    idle["command"] = list(command)
     spec = _only(pod["spec"], "nodeName", "securityContext", "tolerations", "runtimeClassName", "imagePullSecrets")
     spec |= {"containers": [idle], "restartPolicy": "Never", "automountServiceAccountToken": False}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}

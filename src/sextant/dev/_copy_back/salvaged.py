@@ -23,7 +23,18 @@ from sextant.cluster.images import NodeImageStore
 from sextant.cluster.layout import Layout
 from sextant.cluster.nodes.members import further_nodes
 from sextant.cluster.settings import ClusterSettings, load_settings
-from sextant.cri._salvage import FILES, FOLDER, LISTS, REQUEST, Request, request_name, request_name_of
+from sextant.cri._salvage import (
+    FILES,
+    FOLDER,
+    HEADER_BYTES,
+    LISTS,
+    REQUEST,
+    Request,
+    is_bytecode,
+    module_of,
+    request_name,
+    request_name_of,
+)
 from sextant.cri.api import RUNTIME
 from sextant.dev._copy_back import databases
 from sextant.dev._copy_back.accounting import Item, Outcome
@@ -87,6 +98,12 @@ class SalvagedFiles:
                 request = _Request(_PATHS, _SYNC_STATE, self._project, os.fsencode(folder), mounts)
                 place.mkdir(exist_ok=True)
                 write_atomic(place / REQUEST, msgspec.json.encode(request))
+
+    def covers(self, writer: Writer) -> bool:
+        """Whether a container's node is of this machine, and has a request for its files."""
+        name = request_name(meta.namespace(writer.pod), writer.container["name"], writer.container["image"])
+        asked = (load_settings(layout) for store, layout in self.stores.items() if (store / name / REQUEST).exists())
+        return any(node and node.effective_node_name == writer.pod["spec"].get("nodeName") for node in asked)
 
     async def request_existing(self) -> bool:
         """Ask for the files of pods without a request, such as an earlier release's. Return whether any got one."""
@@ -190,23 +207,26 @@ def _unsaved(files: Path, folder: Folder, request: _Request) -> list[Item]:
     sizes = dict(_sizes(files))
     declarations = Declarations(folder.path)
     saved = set(_saved_versions(files.with_name(LISTS)))
+    headers = {name: _header(files / name) for name in sizes}
     items = []
-    for name in sorted(sizes):
-        is_mount_point = name in request.mounts and not sizes.get(name)
-        modules = [module for module in _module_of(name) if os.path.lexists(folder.path / module)]
-        if name not in sizes or is_mount_point or declarations.is_disposable(name, modules):
+    for name, parts in databases.with_logs(headers).items():
+        is_mount_point = name in request.mounts and not sizes[name]
+        module = module_of(name)
+        is_compiled = module and is_bytecode(headers[name]) and os.path.lexists(folder.path / module)
+        if is_mount_point or is_compiled or declarations.is_disposable(name):
             continue
-        parts = [name + suffix for suffix in ("", *databases.SUFFIXES) if name + suffix in sizes]
         versions = {part: "link" if (files / part).is_symlink() else digest_of(files / part) for part in parts}
-        size = sum(map(sizes.pop, parts))
+        size = sum(sizes[part] for part in parts)
         if not all(version in saved or folder.has(*version) for version in versions.items()):
             items.append(Item(name, Outcome.SET_ASIDE, versions, size))
     return items
 
 
-def _module_of(name: str) -> list[str]:
-    package, is_cached, bytecode = name.rpartition("__pycache__/")
-    return [f"{package}{bytecode.partition('.cpython-')[0]}.py"] if is_cached else []
+def _header(path: Path) -> bytes:
+    if path.is_symlink():
+        return b"link"
+    with path.open("rb") as file:
+        return file.read(HEADER_BYTES)
 
 
 def _sizes(files: Path) -> Iterator[tuple[str, int]]:

@@ -60,6 +60,11 @@ class Writer:
         return annotation(self.pod, SOURCES_ANNOTATION + self.container["name"])
 
     @property
+    def is_copied(self) -> bool:
+        """Whether its files go to the folder: it is marked, or is supervised and too old to be marked."""
+        return bool(self.mark or (self.token and not self.keeps_files))
+
+    @property
     def keeps_files(self) -> bool:
         """Whether its files can be read after it has stopped."""
         return self.container["name"] in listed_names(self.pod, KEEP_FILES)
@@ -92,7 +97,11 @@ class Writer:
 
 async def services_everywhere(client: RestClient, project: str, home: str) -> list[ProjectService]:
     """Return the services of the project in the namespace ``home``, also those that its manifests put elsewhere."""
-    services = await list_services(client, project, home)
+    return await list_services(client, project, home) + await services_elsewhere(client, project, home)
+
+
+async def services_elsewhere(client: RestClient, project: str, home: str) -> list[ProjectService]:
+    services = []
     with suppress_status(HTTPStatus.FORBIDDEN):  # deploying takes no rights to other namespaces
         pods = await client.list(PODS, "", selection=Selection(labels=f"{PROJECT_LABEL}={project}"))
         for namespace in sorted(set(map(meta.namespace, pods["items"] or ())) - {home}):
@@ -102,14 +111,14 @@ async def services_everywhere(client: RestClient, project: str, home: str) -> li
 
 
 def writers_of(service: ProjectService) -> Iterator[Writer]:
-    """Yield the containers that have started and are marked, or are supervised and too old to be marked."""
+    """Yield the containers that have started and whose files go to the folder."""
     for pod in (replica.pod for replica in service.replicas if replica.state is not State.REMOVING):
         status = pod.get("status") or {}
         runs = {one["name"]: one for one in status.get("containerStatuses") or () if one.get("containerID")}
         for container in pod["spec"]["containers"] if status.get("phase") != "Failed" else ():
             if run := runs.get(container["name"]):
                 writer = Writer(service.name, pod, container, "running" in run["state"], service)
-                if writer.mark or (writer.token and not writer.keeps_files):
+                if writer.is_copied:
                     yield writer
 
 

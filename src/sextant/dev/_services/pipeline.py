@@ -137,6 +137,8 @@ class ServicePipeline(Pipeline):
         named = {meta.name(obj): obj for obj in objects if pod_template(obj)}
         replaced = {name for name in (named.keys() & live.keys()) - kept if self._replaces(named[name], live[name])}
         if ending := {live[name].name for name in replaced}:
+            pods = [replica.pod for name in replaced for replica in live[name].replicas]
+            await self._fetched.set_aside(lambda pod: meta.uid(pod) in map(meta.uid, pods))
             await self.data.hand_over(lambda writer: writer.name in ending)
         for name in sorted(named.keys() & live.keys()):
             if not replaced.isdisjoint(listed_names(named[name], RESTARTS_WITH_ANNOTATION)):

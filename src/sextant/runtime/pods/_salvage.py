@@ -7,13 +7,22 @@ copy. After a failure the layer stays, and each step can be repeated.
 import contextlib
 import logging
 import os
-import re
 import stat
 from pathlib import Path
 
 import msgspec
 
-from sextant.cri._salvage import FILES, FOLDER, LISTS, REQUEST, Request, request_name_of
+from sextant.cri._salvage import (
+    FILES,
+    FOLDER,
+    HEADER_BYTES,
+    LISTS,
+    REQUEST,
+    Request,
+    is_bytecode,
+    module_of,
+    request_name_of,
+)
 from sextant.foundation.files import fsync_dir
 from sextant.foundation.trees import Entry, tree_usage, walk
 from sextant.runtime.errors import FailedPreconditionError
@@ -21,7 +30,6 @@ from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.pods.state import Container, State
 
 MAX_BYTES = 1 << 30
-_BYTECODE = re.compile(r"(.+)\.cpython-\d.*\.pyc")
 
 logger = logging.getLogger("sextant.runtime.snapshots")
 
@@ -109,9 +117,10 @@ def _has_own_content(layer: Path, entry: Entry) -> bool:
     with contextlib.suppress(OSError):  # in doubt, the file is kept
         if "trusted.overlay.metacopy" in os.listxattr(parent / entry.name):
             return False
-        if bytecode := _BYTECODE.fullmatch(entry.name):
-            cache = layer.with_name("rootfs") / parent.readlink().relative_to(layer)
-            return not (cache.name == "__pycache__" and os.path.lexists(cache.with_name(f"{bytecode[1]}.py")))
+        module = module_of(str(parent.readlink().relative_to(layer) / entry.name))
+        if module and os.path.lexists(layer.with_name("rootfs") / module):
+            with (parent / entry.name).open("rb") as file:
+                return not is_bytecode(file.read(HEADER_BYTES))
     return True
 
 
