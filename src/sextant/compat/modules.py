@@ -499,6 +499,7 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.telemetry.processors.redaction.statements": "sextant.telemetry.processors.redaction.db_sanitizer",
     "sextant.telemetry.processors.redaction.values": "sextant.telemetry.processors.redaction.masking",
     "sextant.telemetry.processors.resource_detection.servers": "sextant.telemetry.processors.resource_detection.remote_detectors",
+    "sextant.telemetry.processors.sums": ("sextant.compat._metric_processors",),
     "sextant.telemetry.processors.surroundings": "sextant.telemetry.processors.ottl_environment",
     "sextant.telemetry.processors.tail_sampling.limits": "sextant.telemetry.processors.tail_sampling.rate_policies",
     "sextant.telemetry.processors.tail_sampling.measurements": "sextant.telemetry.processors.tail_sampling.metrics",

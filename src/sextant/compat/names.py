@@ -599,6 +599,7 @@ RENAMED: dict[str, str] = {
     "sextant.telemetry.processors.batch.batcher:Batcher": "BatchProcessor",
     "sextant.telemetry.processors.batch.batcher:Lane": "Shard",
     "sextant.telemetry.processors.filter.filter:Sieve": "MessageFilter",
+    "sextant.telemetry.processors.grouping:MetricGroups": "sextant.compat._metric_processors:MetricGroups",
     "sextant.telemetry.processors.grouping:metrics_of": "sextant.compat._metric_processors:metrics_of",
     "sextant.telemetry.processors.grouping:points_of": "sextant.compat._metric_processors:points_of",
     "sextant.telemetry.processors.grouping:remove_empty": "sextant.compat._metric_processors:remove_empty",

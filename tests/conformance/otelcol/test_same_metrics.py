@@ -1,6 +1,7 @@
 """Our collector and the real one give the same output for the processors that rewrite or track metrics."""
 
 from pathlib import Path
+from random import Random
 
 import pytest
 
@@ -8,6 +9,7 @@ from sextant.telemetry.component import Signal
 from sextant.testing.telemetry_data import payload
 from tests.conformance.otelcol.test_same_output import Case, difference, outputs
 from tests.support.collectors import ORIGINAL, OURS, needs_otelcol
+from tests.support.effort import scaled
 
 pytestmark = [needs_otelcol, pytest.mark.slow, pytest.mark.timeout(600)]
 SECOND = 10**9
@@ -128,8 +130,72 @@ def transformed() -> list[tuple[str, dict, bytes]]:
     return [*cases, ("metrics_transform", {"transforms": [transforms[8]]}, metrics(DELTA, *rows))]
 
 
+def random_values(rng: Random, kind: str, level: int, *, is_steady: bool) -> dict:
+    """Return values that mostly grow with ``level``. Unless ``is_steady``, the layout of buckets varies too."""
+    counts = [level * 100 + rng.randrange(1, 130) for _ in range(4)]
+    totals = {"count": sum(counts), "sum": level + rng.random() * 1.5}
+    extremes = {name: rng.random() for name in ("min", "max") if rng.random() < 0.9}
+    if kind == "sum":
+        return {"as_int": counts[0] - 500} if is_steady or rng.random() < 0.9 else {}
+    if kind == "gauge":
+        return {"as_double": totals["sum"]}
+    if kind == "summary":
+        return totals | {"quantile_values": [{"value": 1}, {"quantile": 0.9, "value": level}]}
+    if kind == "histogram":
+        bounds = [1, 2, 3 if is_steady or rng.random() < 0.9 else 4]
+        return totals | extremes | {"explicit_bounds": bounds, "bucket_counts": counts}
+    offset = -2 if is_steady or level < 5 else rng.choice([-2, -2, -1, 300])
+    layout = {"scale": 3} if is_steady else {"scale": 3 - level // 7, "zero_threshold": 0.01 * (level == 9)}
+    sides = {"positive": {"offset": offset, "bucket_counts": counts[:2]}, "negative": {"bucket_counts": counts[2:3]}}
+    return totals | extremes | layout | sides | {"zero_count": counts[3] if is_steady else level}
+
+
+def random_streams(rng: Random, temporality: int, *, is_steady: bool) -> bytes:
+    """Return ten points of four streams of each type. The order of attributes varies, also within maps."""
+
+    def shuffled(**attributes) -> dict:
+        return dict(rng.sample(list(attributes.items()), len(attributes)))
+
+    requests = []
+    for level in range(10):
+        found = []
+        for kind in ("gauge", "sum", "histogram", "exponential_histogram", "summary"):
+            points = []
+            for number in range(4):
+                attributes = shuffled(a=str(number), b=number // 3, c=shuffled(x=1, y=[2.5]))
+                values = random_values(rng, kind, level, is_steady=is_steady)
+                points.append(values | times(level if temporality == DELTA else 0, level + 1, **attributes))
+            data = {"data_points": points} | ({"is_monotonic": True} if kind == "sum" else {})
+            data |= {} if kind in ("gauge", "summary") else {"aggregation_temporality": temporality}
+            found.append({"name": kind, kind: data})
+        requests.append(payload(Signal.METRICS, found, shuffled(host="h", zone="z")).data)
+    return b"".join(requests)
+
+
+def randomized(rng: Random) -> list[tuple[str, dict, bytes]]:
+    deltas, totals = (random_streams(rng, one, is_steady=False) for one in (DELTA, CUMULATIVE))
+    steady = random_streams(rng, CUMULATIVE, is_steady=True)
+    statements = [
+        *(f'aggregate_on_attributes("{name}", ["b", "c"])' for name in ("sum", "mean", "min", "max", "median")),
+        'aggregate_on_attribute_value("sum", "a", ["0", "1"], "low") where name != "summary"',
+        *("scale_metric(0.3)", "extract_count_metric(true)", "extract_sum_metric(false)", "extract_avg_metric()"),
+        *("extract_percentile_metric(90.0)", "convert_summary_quantile_val_to_gauge()"),
+    ]
+    groups = [{"context": "metric", "error_mode": "silent", "statements": [one]} for one in statements]
+    return [
+        ("delta_to_cumulative", {}, deltas),
+        ("delta_to_cumulative", {"max_streams": 6}, deltas),
+        ("interval", {}, deltas),
+        ("interval", {}, totals),
+        ("cumulative_to_delta", {"initial_value": "keep"}, totals),
+        ("metric_start_time", {}, steady),
+        ("metric_start_time", {"strategy": "subtract_initial_point"}, steady),
+        *(("transform", {"metric_statements": [group]}, steady) for group in groups),
+    ]
+
+
 async def test_the_same_metrics_come_out(tmp_path: Path) -> None:
-    given = [*tracked(), *transformed()]
+    given = [*tracked(), *transformed(), *(case for seed in range(scaled(2)) for case in randomized(Random(seed)))]
     cases = [Case("processors", type_, config, Signal.METRICS, Signal.METRICS, data) for type_, config, data in given]
     theirs = await outputs(ORIGINAL, cases, tmp_path / "theirs.yaml")
     ours = await outputs(OURS, cases, tmp_path / "ours.yaml")

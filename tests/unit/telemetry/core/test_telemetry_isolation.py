@@ -6,7 +6,6 @@ from sextant.foundation.clock import VirtualClock
 from sextant.foundation.lifecycle import StandaloneHost
 from sextant.telemetry.component import PermanentError, RefusedError, Signal
 from sextant.telemetry.isolation import StatelessProcessor
-from sextant.telemetry.processors.sums import add_point
 from sextant.telemetry.processors.tail_sampling.policies import NamedPolicy, PolicyReader
 from sextant.telemetry.wireplan.nodes import ITEM, Closure
 from sextant.telemetry.wireplan.steps import Edit
@@ -98,18 +97,13 @@ async def test_a_fault_in_the_middle_of_a_wire_plan(caplog):
     assert dropped(caplog) == [1]
 
 
-async def test_a_stateful_processor_counts_the_other_points_once(caplog, monkeypatch):
-    def adding(kind, total, point):
-        if point.as_int == 13:
-            raise KeyError("a fault")
-        add_point(kind, total, point)
-
-    monkeypatch.setattr("sextant.telemetry.processors.deltatocumulative.factory.add_point", adding)
-    points = [{"as_int": value, "time_unix_nano": time} for time, value in enumerate([1, 13, 2], 1)]
-    metric = {"name": "m", "sum": {"aggregation_temporality": 1, "data_points": points}}
+async def test_a_stateful_processor_counts_the_other_points_once(caplog):
+    points = [{"count": count, "time_unix_nano": time} for time, count in enumerate([1, 13, 2], 1)]
+    points[1]["zero_threshold"] = float("inf")  # lies in no bucket
+    metric = {"name": "m", "exponential_histogram": {"aggregation_temporality": 1, "data_points": points}}
     sink = Sink()
     await processor("delta_to_cumulative", "", Signal.METRICS, sink).consume(payload(Signal.METRICS, [metric]))
-    assert [point["as_int"] for point in all_items(sink)[0]["sum"]["data_points"]] == [1, 3]
+    assert [point["count"] for point in all_items(sink)[0]["exponential_histogram"]["data_points"]] == [1, 3]
     assert dropped(caplog) == [1]
 
 

@@ -195,6 +195,34 @@ async def test_deltas_are_added_up_and_late_ones_dropped() -> None:
     assert found == [counter(at(2, 5)), counter(at(3, 7)), counter(at(4, 8))]
 
 
+async def test_a_total_outlasts_a_point_without_a_value_and_one_that_overflows() -> None:
+    async def totals(*values: dict[str, Any]) -> list[float]:
+        points = [value | {"time_unix_nano": time} for time, value in enumerate(values, 1)]
+        (found,) = await through("delta_to_cumulative", "{}", [counter(*points, temporality=DELTA)])
+        return [point.get("as_double") or point["as_int"] for point in found["sum"]["data_points"]]
+
+    assert await totals({"as_double": 1.5}, {}, {"as_double": 1.0}) == [1.5, 1.5, 2.5]
+    assert await totals({"as_int": 1}, {"as_int": 2**63 - 1}, {"as_int": 2**63 - 2}) == [1, 2**63 - 1]
+
+
+async def test_a_summary_whose_sum_falls_was_reset() -> None:
+    points = [{"count": 1, "sum": 9.0, "time_unix_nano": 10**9}, {"count": 2, "sum": 3.0, "time_unix_nano": 2 * 10**9}]
+    given = [{"name": "s", "summary": {"data_points": points}}]
+    (found,) = await through("metric_start_time", "strategy: subtract_initial_point", given)
+    assert found["summary"]["data_points"] == [points[1] | {"start_time_unix_nano": 1_999_000_000}]
+
+
+async def test_aggregation_skips_empty_histograms_and_is_exact_for_integers() -> None:
+    filled = {"count": 1, "min": 5.0}
+    given = [
+        {"name": "h", "histogram": {"data_points": [filled, {"min": 0.0}]}},
+        counter(at(2, 2**60), at(2, 2**60 + 2)),
+    ]
+    config = """metric_statements: [{context: metric, statements: ['aggregate_on_attributes("mean")']}]"""
+    found = await through("transform", config, given)
+    assert found == [{"name": "h", "histogram": {"data_points": [filled]}}, counter(at(2, 2**60 + 1))]
+
+
 async def test_a_delta_becomes_a_rate() -> None:
     given = [counter(at(5, 10), temporality=DELTA), counter(at(5, 10))]
     rate, unchanged = await through("delta_to_rate", "metrics: [c]", given)

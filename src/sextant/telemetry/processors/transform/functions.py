@@ -1,5 +1,7 @@
 """The extra OTTL functions available in the ``transform`` processor."""
 
+from typing import Final
+
 from sextant.telemetry.ottl.functions import standard
 from sextant.telemetry.ottl.signature import Functions
 from sextant.telemetry.processors.transform.aggregation import AGGREGATION
@@ -7,6 +9,10 @@ from sextant.telemetry.processors.transform.histograms import HISTOGRAMS
 from sextant.telemetry.processors.transform.log_formats import LOG_FORMATS
 from sextant.telemetry.processors.transform.metric_functions import DATA_POINTS, METRICS
 from sextant.telemetry.processors.transform.span_names import PLANNED_SPAN_NAMES, SPAN_NAMES
+from sextant.telemetry.wireplan.compiler import PlannedFunction
+
+_FOR_BOTH_ENGINES: Final = frozenset({*METRICS, *HISTOGRAMS, *AGGREGATION, *DATA_POINTS} - {"copy_metric"})
+"""The functions that reach their metric through ``_datapoints.ottl``. A plain copy is left to protobuf."""
 
 
 def functions_for(context: str) -> Functions:
@@ -20,6 +26,13 @@ def functions_for(context: str) -> Functions:
     return {**standard.functions_for(context), **own.get(context, {})}
 
 
+def _may_change_point_count(statement: str) -> bool:
+    return any(name in statement for name in _FOR_BOTH_ENGINES)
+
+
 def planned_functions_for(context: str) -> Functions:
     """Return the functions of a context for a wire plan."""
-    return {**functions_for(context), **(PLANNED_SPAN_NAMES if context == "span" else {})}
+    functions = functions_for(context)
+    for name in _FOR_BOTH_ENGINES.intersection(functions):
+        functions[name] = PlannedFunction(name, functions[name].parameters, functions[name].build, is_pure=False)
+    return {**functions, **(PLANNED_SPAN_NAMES if context == "span" else {})}

@@ -1,10 +1,28 @@
 """OTTL functions that convert a metric or derive a new one from it."""
 
 from collections.abc import Callable
-from typing import Any, Final
+from copy import copy
+from typing import Final
 
-from opentelemetry.proto.metrics.v1.metrics_pb2 import Gauge, Metric, Sum
-
+from sextant.telemetry._datapoints import extraction
+from sextant.telemetry._datapoints.metric import (
+    CUMULATIVE,
+    EXPONENTIAL_HISTOGRAM,
+    GAUGE,
+    HISTOGRAM,
+    KIND_NAMES,
+    SUM,
+    SUMMARY,
+    Metric,
+)
+from sextant.telemetry._datapoints.operations import multiply
+from sextant.telemetry._datapoints.ottl import (
+    append_metric,
+    current_kind,
+    current_metric,
+    replace_metric,
+)
+from sextant.telemetry._datapoints.points import Point
 from sextant.telemetry.ottl.context import Context, Expression, Getter
 from sextant.telemetry.ottl.errors import EvalError
 from sextant.telemetry.ottl.signature import (
@@ -17,22 +35,23 @@ from sextant.telemetry.ottl.signature import (
     one_of,
     optional,
 )
-from sextant.telemetry.ottl.values import set_value
 
 METRICS: Final[Functions] = {}
 DATA_POINTS: Final[Functions] = {}
 TEMPORALITY: Final = {"delta": 1, "cumulative": 2}
 _TEMPORALITY: Final = ("aggregation_temporality", one_of("aggregation temporality", *TEMPORALITY))
 _MONOTONIC: Final = ("is_monotonic", BOOL)
-_DISTRIBUTIONS: Final = frozenset({"histogram", "exponential_histogram", "summary"})
+_DISTRIBUTIONS: Final = frozenset({HISTOGRAM, EXPONENTIAL_HISTOGRAM, SUMMARY})
+_Extract = Callable[[Metric], list[Point]]
 
 
 @declare_builder(METRICS, "convert_sum_to_gauge")
 def build_convert_sum_to_gauge(_: Environment) -> Getter:
     def run(context: Context) -> None:
-        metric = context.metric
-        if metric.HasField("sum"):
-            metric.gauge.CopyFrom(Gauge(data_points=metric.sum.data_points))
+        if current_kind(context) == SUM:
+            metric = current_metric(context)
+            metric.set_kind(GAUGE)
+            replace_metric(context, metric)
 
     return run
 
@@ -40,110 +59,63 @@ def build_convert_sum_to_gauge(_: Environment) -> Getter:
 @declare_builder(METRICS, "convert_gauge_to_sum", _TEMPORALITY, _MONOTONIC)
 def build_convert_gauge_to_sum(_: Environment, temporality: Expression, is_monotonic: Expression) -> Getter:
     def run(context: Context) -> None:
-        metric = context.metric
-        if metric.HasField("gauge"):
-            made = Sum(data_points=metric.gauge.data_points, is_monotonic=is_monotonic.get(context))
-            made.aggregation_temporality = TEMPORALITY[temporality.get(context)]  # type: ignore[assignment]
-            metric.sum.CopyFrom(made)
+        if current_kind(context) == GAUGE:
+            metric = current_metric(context)
+            metric.set_kind(SUM, TEMPORALITY[temporality.get(context)], is_monotonic.get(context))
+            replace_metric(context, metric)
 
     return run
 
 
-def derived(source: Any, suffix: str) -> Any:
-    """Return an empty metric with the source's unit and description, and its name plus ``suffix``."""
-    return Metric(name=source.name + suffix, description=source.description, unit=source.unit)
-
-
-def copy_point(source: Any, target: Any) -> Any:
-    """Copy the attributes and timestamps of the data point ``source`` to the new ``target``, and return ``target``."""
-    target.attributes.extend(source.attributes)
-    target.start_time_unix_nano = source.start_time_unix_nano
-    target.time_unix_nano = source.time_unix_nano
-    return target
-
-
-def add_metric(context: Context, metric: Any) -> None:
-    """Append a metric to the current scope, where later statements see it. A metric without data points is skipped."""
-    if getattr(metric, metric.WhichOneof("data")).data_points:
-        context.metrics.add().CopyFrom(metric)
-
-
-def _extracted(
-    name: str, default: str, add: Callable[[Any, Any], None]
-) -> Callable[[Environment, Expression, Expression], Getter]:
+def _extracted(name: str, default: str, extract: _Extract) -> Callable[[Environment, Expression, Expression], Getter]:
     """Return the builder of the OTTL function ``name``, which extracts a field of each data point into a sum metric."""
 
     def build(_: Environment, is_monotonic: Expression, suffix: Expression) -> Getter:
         def run(context: Context) -> None:
-            kind = context.metric.WhichOneof("data")
-            if kind not in _DISTRIBUTIONS:
+            metric, ending = current_metric(context), suffix.get(context)
+            if metric.kind not in _DISTRIBUTIONS:
+                kind = KIND_NAMES.get(metric.kind)
                 raise EvalError(
                     f"{name} requires an input metric of type Histogram, ExponentialHistogram or Summary, got {kind}"
                 )
-            data = getattr(context.metric, kind)
-            ending = suffix.get(context)
-            made = derived(context.metric, default if ending is None else ending)
-            if add is _add_count:
-                made.unit = "1"
-            made.sum.is_monotonic = is_monotonic.get(context)
-            made.sum.aggregation_temporality = getattr(data, "aggregation_temporality", TEMPORALITY["cumulative"])
-            for point in data.data_points:
-                add(point, made.sum.data_points)
-            add_metric(context, made)
+            made = extraction.derived_gauge(metric, default if ending is None else ending, extract(metric))
+            made.set_kind(SUM, CUMULATIVE if metric.kind == SUMMARY else metric.temporality, is_monotonic.get(context))
+            if extract is extraction.counts:
+                made.unit = b"1"
+            append_metric(context, made)
 
         return run
 
     return build
 
 
-def _add_count(point: Any, target: Any) -> None:
-    copy_point(point, target.add()).as_int = point.count
-
-
-def _add_sum(point: Any, target: Any) -> None:
-    if _has_sum(point):
-        copy_point(point, target.add()).as_double = point.sum
-
-
-def _has_sum(point: Any) -> bool:
-    return "quantile_values" in point.DESCRIPTOR.fields_by_name or bool(point.HasField("sum"))
-
-
 _SUFFIX: Final = ("suffix", optional(STRING), None)
 declare_builder(METRICS, "extract_count_metric", _MONOTONIC, _SUFFIX)(
-    _extracted("extract_count_metric", "_count", _add_count)
+    _extracted("extract_count_metric", "_count", extraction.counts)
 )
-declare_builder(METRICS, "extract_sum_metric", _MONOTONIC, _SUFFIX)(_extracted("extract_sum_metric", "_sum", _add_sum))
+declare_builder(METRICS, "extract_sum_metric", _MONOTONIC, _SUFFIX)(
+    _extracted("extract_sum_metric", "_sum", extraction.sums)
+)
 
 
 @declare_builder(METRICS, "extract_avg_metric", ("suffix", STRING, "_avg"))
 def build_extract_avg_metric(_: Environment, suffix: Expression) -> Getter:
     def run(context: Context) -> None:
-        kind = context.metric.WhichOneof("data")
-        if kind not in _DISTRIBUTIONS:
-            return
-        made = derived(context.metric, suffix.get(context))
-        made.gauge.SetInParent()
-        for point in getattr(context.metric, kind).data_points:
-            if point.count and _has_sum(point):
-                copy_point(point, made.gauge.data_points.add()).as_double = point.sum / point.count
-        add_metric(context, made)
+        if current_kind(context) in _DISTRIBUTIONS:
+            metric = current_metric(context)
+            append_metric(context, extraction.derived_gauge(metric, suffix.get(context), extraction.averages(metric)))
 
     return run
 
 
-def _from_summary(default: str, add: Callable[[Any, Any], None]) -> Callable[..., Getter]:
+def _from_summary(default: str, extract: _Extract) -> Callable[..., Getter]:
     def build(_: Environment, temporality: Expression, is_monotonic: Expression, suffix: Expression) -> Getter:
         def run(context: Context) -> None:
-            if not context.metric.HasField("summary"):
-                return
-            ending = suffix.get(context)
-            made = derived(context.metric, default if ending is None else ending)
-            made.sum.is_monotonic = is_monotonic.get(context)
-            made.sum.aggregation_temporality = TEMPORALITY[temporality.get(context)]
-            for point in context.metric.summary.data_points:
-                add(point, made.sum.data_points)
-            add_metric(context, made)
+            if current_kind(context) == SUMMARY:
+                metric, ending = current_metric(context), suffix.get(context)
+                made = extraction.derived_gauge(metric, default if ending is None else ending, extract(metric))
+                made.set_kind(SUM, TEMPORALITY[temporality.get(context)], is_monotonic.get(context))
+                append_metric(context, made)
 
         return run
 
@@ -151,10 +123,10 @@ def _from_summary(default: str, add: Callable[[Any, Any], None]) -> Callable[...
 
 
 declare_builder(DATA_POINTS, "convert_summary_count_val_to_sum", _TEMPORALITY, _MONOTONIC, _SUFFIX)(
-    _from_summary("_count", _add_count)
+    _from_summary("_count", extraction.counts)
 )
 declare_builder(DATA_POINTS, "convert_summary_sum_val_to_sum", _TEMPORALITY, _MONOTONIC, _SUFFIX)(
-    _from_summary("_sum", _add_sum)
+    _from_summary("_sum", extraction.sums)
 )
 
 
@@ -166,16 +138,10 @@ declare_builder(DATA_POINTS, "convert_summary_sum_val_to_sum", _TEMPORALITY, _MO
 )
 def build_convert_summary_quantiles(_: Environment, attribute_key: Expression, suffix: Expression) -> Getter:
     def run(context: Context) -> None:
-        if not context.metric.HasField("summary"):
-            return
-        made = derived(context.metric, suffix.get(context))
-        made.gauge.SetInParent()
-        for point in context.metric.summary.data_points:
-            for quantile in point.quantile_values:
-                target = copy_point(point, made.gauge.data_points.add())
-                set_value(target.attributes.add(key=attribute_key.get(context)).value, quantile.quantile)
-                target.as_double = quantile.value
-        add_metric(context, made)
+        if current_kind(context) == SUMMARY:
+            metric = current_metric(context)
+            points = extraction.quantiles(metric, attribute_key.get(context))
+            append_metric(context, extraction.derived_gauge(metric, suffix.get(context), points))
 
     return run
 
@@ -189,8 +155,7 @@ def build_convert_summary_quantiles(_: Environment, attribute_key: Expression, s
 )
 def build_copy_metric(_: Environment, name: Expression, description: Expression, unit: Expression) -> Getter:
     def run(context: Context) -> None:
-        made = Metric()
-        made.CopyFrom(context.metric)
+        made = copy(context.metric)
         for key, value in (("name", name), ("description", description), ("unit", unit)):
             given = value.get(context)
             if given is not None:
@@ -203,46 +168,15 @@ def build_copy_metric(_: Environment, name: Expression, description: Expression,
 @declare_builder(METRICS, "scale_metric", ("factor", FLOAT), ("unit", optional(STRING), None))
 def build_scale_metric(_: Environment, factor: Expression, unit: Expression) -> Getter:
     def run(context: Context) -> None:
-        metric, by = context.metric, factor.get(context)
-        kind = metric.WhichOneof("data")
-        if kind == "exponential_histogram":
+        metric = current_metric(context)
+        if metric.kind == EXPONENTIAL_HISTOGRAM:
             raise EvalError("exponential histograms are not supported by the 'scale_metric' function")
-        if kind is None:
+        if not metric.kind:
             raise EvalError("unsupported metric type: 'Empty'")
-        for point in getattr(metric, kind).data_points:
-            _SCALE[kind](point, by)
+        multiply(metric.points(), factor.get(context))
         new_unit = unit.get(context)
         if new_unit is not None:
-            metric.unit = new_unit
+            metric.unit = new_unit.encode()
+        replace_metric(context, metric)
 
     return run
-
-
-def _scale_number(point: Any, factor: float) -> None:
-    if point.HasField("as_int"):
-        point.as_int = int(point.as_int * factor)
-    elif point.HasField("as_double"):
-        point.as_double *= factor
-
-
-def _scale_histogram(point: Any, factor: float) -> None:
-    for name in ("sum", "min", "max"):
-        if point.HasField(name):
-            setattr(point, name, getattr(point, name) * factor)
-    point.explicit_bounds[:] = [bound * factor for bound in point.explicit_bounds]
-    for exemplar in point.exemplars:
-        _scale_number(exemplar, factor)
-
-
-def _scale_summary(point: Any, factor: float) -> None:
-    point.sum *= factor
-    for quantile in point.quantile_values:
-        quantile.value *= factor
-
-
-_SCALE: Final = {
-    "gauge": _scale_number,
-    "sum": _scale_number,
-    "histogram": _scale_histogram,
-    "summary": _scale_summary,
-}

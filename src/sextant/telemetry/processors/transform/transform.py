@@ -13,7 +13,7 @@ from sextant.telemetry.ottl.values import Map
 from sextant.telemetry.ottl.walk import contexts
 from sextant.telemetry.processors.ottl_environment import environment
 from sextant.telemetry.processors.transform.config import TransformConfig
-from sextant.telemetry.processors.transform.functions import planned_functions_for
+from sextant.telemetry.processors.transform.functions import _may_change_point_count, planned_functions_for
 from sextant.telemetry.wireplan.compiler import Planner, UnplannedError
 from sextant.telemetry.wireplan.processor import PlannedProcessor
 from sextant.telemetry.wireplan.steps import Edit, OnDecoded, Step
@@ -35,6 +35,8 @@ class Transform(PlannedProcessor):
         self._signal = signal
         self._groups = list(_read(signal, config, settings))
         self._environment = environment(settings.clock)
+        statements = [statement.text for group in self._groups for statement in group.statements.statements]
+        self.drops = any(map(_may_change_point_count, statements))  # the items are then counted anew
 
     def plan(self) -> list[Step]:
         """Compile a step for each group. Those from the first to the last that cannot have one share a decoded step."""
