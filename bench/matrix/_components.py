@@ -34,6 +34,8 @@ WITHOUT_ROW = {
 }
 _TIMES = ("time_unix_nano", "start_time_unix_nano")
 _ADDITIVE = ("sum", "histogram", "exponential_histogram")
+_AGGREGATED = ("gauge", "sum", "histogram", "exponential_histogram-aligned")
+"""otelcol 0.166 misplaces buckets when it adds exponential histograms with different offsets."""
 _CONTEXTS = {"trace": "span", "log": "log", "metric": "datapoint"}
 _PERIOD, _AFTER_PERIOD = "500ms", 0.6
 _ACTIONS = [
@@ -75,14 +77,14 @@ PROCESSORS = {
     "metric_start_time": Use({"strategy": "subtract_initial_point"}, (*_ADDITIVE, "summary", "sum-churn")),
     "metrics_transform": Use(_operation(action="update_label", label="pod", new_label="replica")),
     "metrics_transform/aggregate": Use(
-        _operation(action="aggregate_labels", label_set=["code"], aggregation_type="sum"), ("gauge", *_ADDITIVE)
+        _operation(action="aggregate_labels", label_set=["code"], aggregation_type="sum"), _AGGREGATED
     ),
     "probabilistic_sampler": Use({"sampling_percentage": 20, "hash_seed": 22}),
     "redaction": Use({"allow_all_keys": True, "blocked_values": ["token=[0-9a-f]+", "r1[0-9]"], "summary": "info"}),
     "resource": Use(PIPELINES["heavy"].processors["resource"]),
     "tail_sampling": Use(PIPELINES["tail_sampling"].processors["tail_sampling"], delay=2.2),
     "transform": Use(_of_items("statements", *_STATEMENTS)),
-    "transform/aggregate": _of_metrics('aggregate_on_attributes("sum", ["code"])', "gauge", *_ADDITIVE),
+    "transform/aggregate": _of_metrics('aggregate_on_attributes("sum", ["code"])', *_AGGREGATED),
     "transform/scale": _of_metrics("scale_metric(0.001)", "sum", "histogram"),
     "transform/events": Use({"trace_statements": ['set(span.attributes["events"], Len(span.events))']}, only="traces"),
     "transform/json": Use(PIPELINES["json-logs"].processors["transform"], only="logs"),

@@ -88,7 +88,7 @@ def _fields(shape: Shape, step: int, track: int) -> dict[str, Any]:
         buckets = zip((*BOUNDS, math.inf), itertools.accumulate(counts), strict=True)
         return fields | {"bucket": [{"upper_bound": bound, "cumulative_count": count} for bound, count in buckets]}
     fields |= {"schema": samples.SCHEMA, "zero_threshold": 2.0**-128}
-    fields["positive_span"] = [{"offset": track % 5 - 8, "length": len(counts)}]
+    fields["positive_span"] = [{"offset": shape.offset(track), "length": len(counts)}]
     if shape.type == "native-float":
         return fields | {"sample_count": None, "sample_count_float": sum(counts), "positive_count": counts}
     return fields | {"positive_delta": samples.deltas(counts), "exemplars": [exemplar] if shape.has_exemplars else []}

@@ -27,6 +27,7 @@ METRIC_INPUTS = {
     "sum-churn": SHAPES["churn"],
 }
 """A name starts with that of the metric's type in OTLP."""
+_ALL_METRIC_INPUTS = METRIC_INPUTS | {"exponential_histogram-aligned": Shape("native", is_aligned=True)}
 _DATA = metrics_pb2.Metric.DESCRIPTOR.oneofs_by_name["data"]
 METRIC_TYPES = {one.name: one for one in _DATA.fields}
 _POD = {"k8s.namespace.name": "default", "k8s.pod.name": "shop"}
@@ -36,12 +37,12 @@ _VARIANTS = 4
 
 
 def signal_of(input_: str) -> Signal:
-    return Signal.METRICS if input_ in METRIC_INPUTS else Signal(input_)
+    return Signal.METRICS if input_ in _ALL_METRIC_INPUTS else Signal(input_)
 
 
 def request(input_: str, encoding: str, count: int, step: int, *, is_delta: bool = False, job: str = "shop") -> bytes:
     """Encode ``count`` items of ``traces``, ``logs`` or one of ``METRIC_INPUTS``."""
-    if input_ in METRIC_INPUTS:
+    if input_ in _ALL_METRIC_INPUTS:
         return _metrics(input_, encoding, count, step, is_delta, job)
     number = b"%08x" % step
     body = _unnumbered(Signal(input_), encoding, count, step % _VARIANTS).replace(UNNUMBERED, number)
@@ -91,7 +92,7 @@ def _unnumbered(signal: Signal, encoding: str, count: int, variant: int) -> byte
 
 @lru_cache(2000)
 def _metrics(input_: str, encoding: str, count: int, step: int, is_delta: bool, job: str) -> bytes:
-    type_, shape = input_.partition("-")[0], METRIC_INPUTS[input_]
+    type_, shape = input_.partition("-")[0], _ALL_METRIC_INPUTS[input_]
     tracks = _tracks(type_, shape, encoding, step, is_delta)
     metrics = []
     for number, series in enumerate(samples.by_metric(samples.series_at(step, count, shape))):
@@ -137,7 +138,7 @@ def _tracks(type_: str, shape: Shape, encoding: str, step: int, is_delta: bool) 
     start = time - 10**9 if is_delta else (START - 1) * 10**9
     tracks = []
     for track in range(TRACKS):
-        point = _new_point(type_, start_time_unix_nano=start, time_unix_nano=time, **_values(type_, step, track))
+        point = _new_point(type_, start_time_unix_nano=start, time_unix_nano=time, **_values(type_, shape, step, track))
         if shape.has_exemplars:
             trace, value = bytes.fromhex(samples.trace_id(step, track)), samples.gauge_of(step, track)
             point.exemplars.add(time_unix_nano=time, as_double=value, trace_id=trace, span_id=trace[8:])
@@ -145,7 +146,7 @@ def _tracks(type_: str, shape: Shape, encoding: str, step: int, is_delta: bool) 
     return tracks
 
 
-def _values(type_: str, step: int, track: int) -> dict[str, Any]:
+def _values(type_: str, shape: Shape, step: int, track: int) -> dict[str, Any]:
     value, gauge = samples.value_of(step, track), samples.gauge_of(step, track)
     match type_:
         case "gauge":
@@ -160,5 +161,5 @@ def _values(type_: str, step: int, track: int) -> dict[str, Any]:
             return {"count": sum(counts), "sum": value, "bucket_counts": counts, "explicit_bounds": samples.BOUNDS}
         case _:
             counts = samples.buckets_of(step, track)
-            positive = {"offset": track % 5 - 8, "bucket_counts": counts}
+            positive = {"offset": shape.offset(track), "bucket_counts": counts}
             return {"count": sum(counts), "sum": value, "scale": samples.SCHEMA, "positive": positive}

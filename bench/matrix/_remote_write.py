@@ -85,7 +85,7 @@ def _histogram(shape: Shape, step: int, track: int) -> dict[str, Any]:
         counts, offset = samples.classic_buckets_of(step, track), 0
         fields = {"schema": _CUSTOM_BUCKETS, "custom_values": samples.BOUNDS}
     else:
-        counts, offset = samples.buckets_of(step, track), track % 5 - 8
+        counts, offset = samples.buckets_of(step, track), shape.offset(track)
         fields = {"schema": samples.SCHEMA, "zero_threshold": 2.0**-128}
     fields |= {"sum": samples.value_of(step, track), "positive_spans": [{"offset": offset, "length": len(counts)}]}
     if shape.type == "native-float":

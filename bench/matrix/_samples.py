@@ -30,6 +30,11 @@ class Shape:
     type: str
     has_exemplars: bool = False
     has_churn: bool = False
+    is_aligned: bool = False
+
+    def offset(self, track: int) -> int:
+        """Return the index of an exponential histogram's first bucket."""
+        return -8 if self.is_aligned else track % 5 - 8
 
 
 SHAPES = {

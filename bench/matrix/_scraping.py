@@ -44,8 +44,8 @@ FORMATS = {
     ),
 }
 """``native-custom`` is a classic histogram that the server converts."""
-_SERIES = {"counter": 20_000, "summary": 4000, "classic": 2000, "native-custom": 2000}
-_NATIVE_SERIES = 4000
+_SERIES = {"counter": 10_000, "summary": 2000, "classic": 1000, "native-custom": 1000}
+_NATIVE_SERIES = 2000
 _INTERVALS_MS = (200, 1000, 4000)
 """A scrape's timeout is at most its interval. If one times out, the row is repeated with the next interval."""
 _WARM_UP = 2
@@ -103,7 +103,7 @@ class _Target:
         self.finished = asyncio.Event()
         self._seen: set[int] = set()
         self._content_type = row.format.content_type
-        count = _SERIES.get(row.shape.type, _NATIVE_SERIES) // (4 if row.is_collector else 2 if row.sends else 1)
+        count = _SERIES.get(row.shape.type, _NATIVE_SERIES) // (2 if row.sends else 1)
         self._page = cache(partial(_exposition.page, self._content_type, row.shape, sized(count)))
         self._page(0)  # encoding all labels would take longer than a scrape may
 

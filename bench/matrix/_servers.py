@@ -9,7 +9,7 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 import orjson
-from isal import igzip
+from isal import isal_zlib
 
 from bench._machine import CLOCK, scratch
 from bench.matrix._remote_write import VERSIONS
@@ -30,6 +30,7 @@ _FLAGS = (
     *(f"--web.remote-write-receiver.accepted-protobuf-messages={message}" for message in VERSIONS.values()),
 )
 _START_SECONDS = 120
+_GZIP = 31
 
 
 def free_address() -> str:
@@ -120,7 +121,8 @@ class Sink:
 
     async def __call__(self, request: Request) -> Response:
         body = await request.body(1 << 30)
-        self.bodies.append(igzip.decompress(body) if request.headers.get("content-encoding") == "gzip" else body)
+        is_packed = request.headers.get("content-encoding") == "gzip"
+        self.bodies.append(isal_zlib.decompress(body, _GZIP) if is_packed else body)
         return Response(200, [("x-prometheus-remote-write-samples-written", "1")])  # 2.0 takes no count for a failure
 
 
