@@ -82,10 +82,10 @@ def redaction(rng, signal):
     return first, [sink]
 
 
-def known_content(payload):
+def known_fields(payload):
     message = payload.editable()
     message.DiscardUnknownFields()
-    return canonical(message)
+    return message
 
 
 def random_request(seed, signal):
@@ -103,7 +103,7 @@ async def test_the_engines_agree(build, signal, monkeypatch):
     outputs = 0
     for seed in range(scaled(6)):
         request = random_request(seed, signal)
-        usual = MESSAGE_TYPES[signal].FromString(request).SerializeToString()
+        usual = known_fields(Payload(signal, [request])).SerializeToString()
         outcomes = []
         for choice, data in ((engine.Engine.ENCODED, request), (engine.Engine.DECODED, usual)):
             monkeypatch.setattr(engine, "preferred", choice)
@@ -114,7 +114,7 @@ async def test_the_engines_agree(build, signal, monkeypatch):
                 outcomes.append("refused")
                 continue
             await stage.stop()
-            outcomes.append([[known_content(one) for one in sink.payloads] for sink in sinks])
+            outcomes.append([[canonical(known_fields(one)) for one in sink.payloads] for sink in sinks])
             outputs += any(outcomes[-1])
         assert outcomes[0] == outcomes[1], seed
     assert outputs

@@ -1,10 +1,10 @@
-"""Keys that are equal for equal attribute values, in whatever order the entries of their maps are."""
+"""Keys that are equal for equal attribute values, however they are encoded and their maps are ordered."""
 
 from typing import Final
 
 from librt.strings import BytesWriter
 
-from sextant.telemetry.pdata.wire_writer import write_bytes
+from sextant.telemetry.pdata.wire_writer import any_value, write_bytes
 from sextant.telemetry.wireplan.attributes import Pair
 
 # The parts of a key are framed as protobuf fields, so that no two sequences of parts give the same bytes.
@@ -17,7 +17,7 @@ _LIST: Final = 0x22
 def write_value_identity(out: BytesWriter, pair: Pair) -> None:
     elements = pair.elements()
     if elements is None:
-        write_bytes(out, _SCALAR, pair.encoded_value())
+        write_bytes(out, _SCALAR, any_value(pair.get()))
     else:
         write_bytes(out, _MAP if pair.is_map() else _LIST, map_identity(elements))
 
