@@ -10,7 +10,6 @@ from typing import Any, Final
 import orjson
 
 from sextant.foundation._timeslices import checkpoint
-from sextant.telemetry._wiresteps.json_text import json_text
 from sextant.telemetry.pdata.decode_limits import json_exceeds_decode_limit
 from sextant.telemetry.pdata.engine import prefers_encoded
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES
@@ -18,6 +17,7 @@ from sextant.telemetry.pdata.signal import Signal
 from sextant.telemetry.pdata.validation import TOO_MANY_MESSAGES, MalformedError
 from sextant.wire._otlp_json.tables import ID_FIELDS
 from sextant.wire._otlp_json.transcoder import transcode
+from sextant.wire._otlp_json.writer import json_text
 
 _ESCAPE: Final = re.compile(r"\\(?:\\|ud[89ab]\w\w\\ud[c-f]\w\w|(ud[89a-f]\w\w))", re.IGNORECASE)
 """Matches JSON escape sequences. The capture group matches a lone UTF-16 surrogate."""

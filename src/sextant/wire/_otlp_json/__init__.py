@@ -1,1 +1,1 @@
-"""Reads OTLP/JSON into the protobuf encoding, for the collector and the metrics server."""
+"""Converts between OTLP/JSON and the protobuf encoding, for the collector and the metrics server."""

@@ -2,8 +2,8 @@
 
 from typing import Final, final
 
-from sextant.telemetry._wiresteps.sampling import threshold_in
 from sextant.telemetry.pdata.wire_reader import key_of
+from sextant.telemetry.processors.probabilistic_sampler._decision import threshold_in
 from sextant.telemetry.wireplan.nodes import Matcher
 from sextant.telemetry.wireplan.views import SPAN_END_TIME, SPAN_KIND, SPAN_NAME, SPAN_START_TIME, View, status_code
 

@@ -16,7 +16,6 @@ from opentelemetry.proto.trace.v1.trace_pb2 import Span, Status
 from sextant.foundation._timeslices import LONG_SLICE_SECONDS, run_in_slices, with_checkpoints
 from sextant.foundation.component import Host
 from sextant.telemetry._slicing import DECODED_ITEMS_AT_ONCE, ENCODED_ITEMS_AT_ONCE, Sliced
-from sextant.telemetry._wiresteps.sampling import threshold_in
 from sextant.telemetry.component import Level, Outlets, Payload, Settings, Signal
 from sextant.telemetry.connectors.base import Connector
 from sextant.telemetry.connectors.histograms import ExplicitHistogram, ExponentialHistogram, histogram_maker
@@ -33,6 +32,7 @@ from sextant.telemetry.isolation import Faults, send_detached
 from sextant.telemetry.ottl.values import Map, get_value, to_text
 from sextant.telemetry.pdata.engine import prefers_encoded
 from sextant.telemetry.pdata.identity import identity
+from sextant.telemetry.processors.probabilistic_sampler._decision import threshold_in
 from sextant.telemetry.processors.probabilistic_sampler.thresholds import probability_of
 from sextant.telemetry.wireplan.processor import NOT_COMPILED, log_engine
 from sextant.telemetry.wireplan.views import SPAN_ID, SPAN_TRACE_ID, PayloadView, View

@@ -3,10 +3,10 @@
 from functools import cache, partial
 from typing import Final
 
-from sextant.telemetry._wiresteps.sampling import IsUnsampled
 from sextant.telemetry.component import Consumer, Level, Settings, Signal
 from sextant.telemetry.meter import Series
 from sextant.telemetry.ottl.walk import ITEMS
+from sextant.telemetry.processors.probabilistic_sampler._decision import IsUnsampled
 from sextant.telemetry.processors.probabilistic_sampler.config import SamplerConfig
 from sextant.telemetry.wireplan.nodes import ITEM
 from sextant.telemetry.wireplan.processor import PlannedProcessor

@@ -13,9 +13,9 @@ from librt.strings import BytesWriter, read_f64_le, read_i32_le, read_i64_le
 from mypy_extensions import i64
 
 from sextant.foundation._timeslices import checkpoint
-from sextant.telemetry.pdata.wire_reader import next_field, read_int64, read_text, skip
 from sextant.wire._otlp_json import tables
 from sextant.wire._otlp_json.tables import Field, MessageTable
+from sextant.wire._protobuf.reader import next_field, read_int64, read_text, skip
 
 _QUOTE: Final = 0x22
 _COMMA: Final = 0x2C
