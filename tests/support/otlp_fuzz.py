@@ -113,7 +113,7 @@ _OWN_PATHS = {
     "spanevent": f"name event_index {_TIMES}",
     "log": 'body body body body.string body["a"] body["m"]["b"] body[0] severity_text severity_number flags '
     f"event_name observed_time span_id.string {_TIMES}",
-    "metric": "name description unit type",
+    "metric": "name description unit type aggregation_temporality is_monotonic",
     "datapoint": "value_int value_double count time_unix_nano flags explicit_bounds positive.offset",
 }
 _AROUND = {"resource": [], "scope": ["resource"], "spanevent": ["span", "resource"], "datapoint": ["metric", "scope"]}

@@ -10,14 +10,16 @@ from opentelemetry.proto.metrics.v1.metrics_pb2 import Metric, NumberDataPoint
 from opentelemetry.proto.trace.v1.trace_pb2 import ResourceSpans, ScopeSpans, Span
 
 from sextant.telemetry.ottl.context import Expression
+from sextant.telemetry.ottl.paths.fields import expect
 from sextant.telemetry.ottl.paths.metrics import TYPES
 from sextant.telemetry.ottl.paths.traces import KINDS
 from sextant.telemetry.ottl.values import Identifier, Time
 from sextant.telemetry.wireplan import paths
 from sextant.telemetry.wireplan.nodes import RESOURCE_GROUP, SCOPE_GROUP, Node
+from sextant.telemetry.wireplan.views import View
 
-ENCLOSING: Final = {"span.events", "metric.data_points", "metric.aggregation_temporality", "metric.is_monotonic"}
-"""Paths to fields that hold, or are in a field that holds, messages with views of their own."""
+ENCLOSING: Final = {"span.events", "metric.data_points"}
+"""Paths to fields that hold messages with views of their own."""
 
 _MESSAGES: Final[dict[str, Any]] = {
     "scope": InstrumentationScope,
@@ -65,11 +67,45 @@ _DERIVED: Final[dict[str, tuple[str, Derive]]] = {
 """Paths whose value is made from a field's: the field, and how."""
 
 
+def _data_path(name: str, read: Callable[[View], object], kind: type, go_type: str) -> Expression:
+    """Return the path of a field that the data of only some types of metric has."""
+
+    def data_of(metric: View) -> View | None:
+        has_field = metric.has_data() and name in metric.head().layout.message_type.DESCRIPTOR.fields_by_name
+        return metric.head() if has_field else None
+
+    def get(cursor: Any) -> object:
+        data = data_of(cursor.item)
+        return None if data is None else read(data)
+
+    def set_(cursor: Any, value: object) -> None:
+        expect(value, kind, go_type)
+        data = data_of(cursor.item)
+        if data is not None and read(data) != value:
+            setattr(data.decoded(), name, value)
+            data.mark_decoded()
+            data.settled()
+
+    return Expression(get, set_)
+
+
+_TEMPORALITY: Final = 0x10
+_IS_MONOTONIC: Final = 0x18
+_DATA_PATHS: Final = {
+    "aggregation_temporality": _data_path(
+        "aggregation_temporality", lambda data: data.enum(_TEMPORALITY), int, "int64"
+    ),
+    "is_monotonic": _data_path("is_monotonic", lambda data: data.boolean(_IS_MONOTONIC), bool, "bool"),
+}
+
+
 def field_node(context: str, role: int, path: str, decoded: Expression) -> Node:
     """Return the node of a ``path`` without keys, such as ``status.code``. ``decoded`` is OTTL's own accessor."""
     message = _MESSAGES.get(context)
     if path == "schema_url":
         role, message = _GROUPS[context]
+    if context == "metric" and path in _DATA_PATHS:
+        return paths.Decoded(role, _DATA_PATHS[path])
     if (context, path) == ("metric", "type"):
         fields = Metric.DESCRIPTOR.fields_by_name
         return paths.MetricType(role, decoded, {fields[name].number << 3 | 2: TYPES[name] for name in TYPES if name})

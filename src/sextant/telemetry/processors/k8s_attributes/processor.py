@@ -20,6 +20,25 @@ from sextant.wire.urls import is_ip_address
 _RELATED = ("deployment", "replicaset", "statefulset", "daemonset", "job", "cronjob", "hpa")
 
 
+class _GrowingMap(Map):
+    """A map that finds keys by an index. No key may be removed from it."""
+
+    __slots__ = ("_by_key",)
+
+    def __init__(self, pairs: Any) -> None:
+        super().__init__(pairs)
+        self._by_key = {pair.key: pair for pair in reversed(pairs)}
+
+    def find(self, key: str) -> Any:
+        pair = self._by_key.get(key)
+        return None if pair is None else pair.value
+
+    def entry(self, key: str) -> Any:
+        if key not in self._by_key:
+            self._by_key[key] = self.pairs.add(key=key)
+        return self._by_key[key].value
+
+
 class K8sAttributes(StatelessProcessor):
     """The ``k8s_attributes`` processor. It decodes only resources."""
 
@@ -66,7 +85,7 @@ class K8sAttributes(StatelessProcessor):
             return self._verified(payload, verifier, sender)
         message = payload.editable_resources()
         for holder in with_checkpoints(message.resources):
-            attributes = Map(holder.resource.attributes)
+            attributes = _GrowingMap(holder.resource.attributes)
             self._complete(attributes, self._identifier(attributes, address))
         return payload.replaced(message)
 
@@ -77,7 +96,7 @@ class K8sAttributes(StatelessProcessor):
         for holder in with_checkpoints(message.resources):
             attributes = Map(holder.resource.attributes)
             verifier.replace_identity(attributes, sender)
-            self._complete(attributes, (("", sender.address),))
+            self._complete(_GrowingMap(attributes.pairs), (("", sender.address),))
             mark_injected(attributes, sender.pod, suspects_unknown=True)
             if is_metrics:
                 verifier.leave_reserved_jobs(attributes, sender)
