@@ -74,7 +74,9 @@ PROCESSORS = {
     "groupbyattrs": Use({"keys": ["http.route"]}),
     "interval": Use({"interval": _PERIOD}, delay=_AFTER_PERIOD, is_periodic=True),
     "memory_limiter": Use({"check_interval": "1s", "limit_mib": 4000}),
-    "metric_start_time": Use({"strategy": "subtract_initial_point"}, (*_ADDITIVE, "summary", "sum-churn")),
+    "metric_start_time": Use(
+        {"strategy": "subtract_initial_point"}, [f"{name}-no-start" for name in (*_ADDITIVE, "summary", "sum-churn")]
+    ),
     "metrics_transform": Use(_operation(action="update_label", label="pod", new_label="replica")),
     "metrics_transform/aggregate": Use(
         _operation(action="aggregate_labels", label_set=["code"], aggregation_type="sum"), _AGGREGATED

@@ -1,6 +1,7 @@
 """OTLP requests of all signals, in both encodings. Every item has the attributes ``http.route`` and ``pod``."""
 
 import random
+from dataclasses import replace
 from functools import cache, lru_cache
 from typing import Any
 
@@ -28,6 +29,7 @@ METRIC_INPUTS = {
 }
 """A name starts with that of the metric's type in OTLP."""
 _ALL_METRIC_INPUTS = METRIC_INPUTS | {"exponential_histogram-aligned": Shape("native", is_aligned=True)}
+_ALL_METRIC_INPUTS |= {f"{name}-no-start": replace(shape, has_start=False) for name, shape in METRIC_INPUTS.items()}
 _DATA = metrics_pb2.Metric.DESCRIPTOR.oneofs_by_name["data"]
 METRIC_TYPES = {one.name: one for one in _DATA.fields}
 _POD = {"k8s.namespace.name": "default", "k8s.pod.name": "shop"}
@@ -136,6 +138,8 @@ def _labelled(type_: str, encoding: str, series: int) -> bytes:
 def _tracks(type_: str, shape: Shape, encoding: str, step: int, is_delta: bool) -> list[bytes]:
     time = (START + step) * 10**9
     start = time - 10**9 if is_delta else (START - 1) * 10**9
+    if not shape.has_start:
+        start = 0
     tracks = []
     for track in range(TRACKS):
         point = _new_point(type_, start_time_unix_nano=start, time_unix_nano=time, **_values(type_, shape, step, track))

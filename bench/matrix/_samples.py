@@ -31,6 +31,7 @@ class Shape:
     has_exemplars: bool = False
     has_churn: bool = False
     is_aligned: bool = False
+    has_start: bool = True
 
     def offset(self, track: int) -> int:
         """Return the index of an exponential histogram's first bucket."""
