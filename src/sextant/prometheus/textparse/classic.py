@@ -31,6 +31,9 @@ class Role(Enum):
     MEMBER = ""
 
 
+_ROLES: Final = {role.value: role for role in Role if role.value}
+
+
 @dataclass(slots=True, eq=False)
 class Group:
     """The series of one histogram, summary or counter. ``histogram`` holds the labels of the converted histogram."""
@@ -125,15 +128,15 @@ class Grouper:
 
 
 def _role_of(name: str, types: Mapping[str, str]) -> tuple[Role, str]:
-    for role in (Role.BUCKET, Role.SUM, Role.COUNT, Role.CREATED):
-        family = name.removesuffix(role.value)
-        if family != name and family in types:
-            return role, family
+    family, underscore, suffix = name.rpartition("_")
+    role = _ROLES.get(underscore + suffix)
+    if role is not None and family in types:
+        return role, family
     return Role.MEMBER, name if name in types else name.removesuffix("_total")
 
 
 def _base(family: str, labels: Labels) -> Labels:
-    return tuple((name, family if name == NAME else value) for name, value in labels if name not in ("le", "quantile"))
+    return tuple([(NAME, family) if pair[0] == NAME else pair for pair in labels if pair[0] not in ("le", "quantile")])
 
 
 def _bound(labels: Labels) -> float:

@@ -1,12 +1,15 @@
 """Normalization of the float values of ``le`` and ``quantile`` labels."""
 
+from functools import lru_cache
+
 from sextant.foundation.go.floats import format_general
 from sextant.prometheus.model.labels import Labels
 
 
+@lru_cache(1024)
 def format_float(value: float) -> str:
     """Format a number as OpenMetrics requires in ``le`` and ``quantile``: 1.0, 0.25, 1e+06, +Inf."""
-    text = format_general(value)
+    text = format_general(value or 0.0)  # zero has no sign
     return f"{text}.0" if text.removeprefix("-").isdigit() else text
 
 
