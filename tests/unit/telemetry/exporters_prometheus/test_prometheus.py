@@ -234,3 +234,19 @@ async def test_a_long_page_shows_one_moment_while_points_arrive(monkeypatch) -> 
         monkeypatch.setattr(TimeSlice, "wait", lambda _: served.take(late.pop()))
         assert [line[-7:] for line in await served.lines()] == [f'{n:03}"}} 1' for n in range(101)]
         assert (await served.lines())[0].endswith('000"} 2')
+
+
+async def test_delta_histograms_are_added_and_keep_the_newest_exemplar() -> None:
+    exemplar = {"as_double": 0.5, "time_unix_nano": 1_700_000_000_250_000_000, "span_id": "ab" * 8}
+    async with page("without_scope_info: true\nenable_open_metrics: true") as served:
+        for start, exemplars in ((1, []), (2, [exemplar])):
+            point = {"count": 3, "sum": 4.0, "bucket_counts": [1, 2], "explicit_bounds": [1], "exemplars": exemplars}
+            point |= {"start_time_unix_nano": start, "time_unix_nano": start + 1}
+            data = {"aggregation_temporality": 1, "data_points": [point]}
+            await served.take({"name": "size", "histogram": data}, resource={})
+        assert await served.lines("application/openmetrics-text") == [
+            f'size_bucket{{le="1.0"}} 2 # {{span_id="{"ab" * 8}"}} 0.5 1700000000.25',
+            'size_bucket{le="+Inf"} 6',
+            "size_sum 8.0",
+            "size_count 6",
+        ]
