@@ -1,7 +1,7 @@
-"""How long a user waits: for ``sextant up`` beside etcd and kube-apiserver, and for ``sextant get`` beside kubectl.
+"""How long a user waits: for ``sextant up`` beside etcd and kube-apiserver, and for commands beside the originals.
 
-Needs root, the ports and pod bridge of a default cluster, and the originals on the PATH. Both sides take turns, and the
-figures are medians of wall time. SEXTANT_SCALE=0.2 takes a fifth of the rounds.
+``up`` and ``get`` need root, and the ports and pod bridge of a default cluster. Both sides take turns, and the figures
+are medians of wall time. SEXTANT_SCALE=0.2 takes a fifth of the rounds.
 """
 
 import asyncio
@@ -24,6 +24,8 @@ from sextant.testing.kube_apiserver import Commands, started
 
 STARTS, GETS, PODS = max(1, int(5 * SCALE)), max(3, int(30 * SCALE)), 20
 ORIGINALS = tuple(program(name, name) for name in ("kube-apiserver", "etcd"))
+RULES = "groups: [{name: g, rules: [{alert: Down, expr: up == 0, annotations: {summary: '{{ $labels.job }}'}}]}]"
+CONFIG = "{rule_files: [rules.yml], scrape_configs: [{job_name: a, static_configs: [{targets: ['a:80']}]}]}"
 
 
 def scenarios() -> list[Scenario]:
@@ -33,6 +35,7 @@ def scenarios() -> list[Scenario]:
             "up", "'sextant up --detach' on an existing directory, beside etcd and kube-apiserver alone", up, ORIGINALS
         ),
         Scenario("get", "'sextant get pods' beside kubectl, on the same cluster", get, (kubectl,)),
+        Scenario("promtool", "'sextant promtool check' beside promtool", promtool, (program("promtool", "promtool"),)),
     ]
 
 
@@ -94,6 +97,29 @@ def get() -> Iterator[Result]:
     yield Result("startup.get", ours, "ms", how, peer[0] if peer else None, label=label)
 
 
+def promtool() -> Iterator[Result]:
+    programs = [[sys.executable, "-m", "sextant", "promtool"]]
+    if original := shutil.which("promtool"):
+        programs.append([original])
+    with scratch() as directory:
+        for subject, text, content in (("rules", RULES, "one rule"), ("config", CONFIG, "one job and one rule")):
+            file = directory / f"{subject}.yml"
+            file.write_text(text)
+            rounds = [[timed([*one, "check", subject, str(file)]) for one in programs] for _ in range(1 + GETS)]
+            outputs = {output for turns in rounds for _, output in turns}
+            assert len(outputs) == 1, f"the outputs differ: {outputs}"
+            ours, *peer = (median(seconds for seconds, _ in turns) * 1000 for turns in zip(*rounds[1:], strict=True))
+            name, label = f"startup.promtool-{subject}", f"`promtool check {subject}`, with {content}"
+            yield Result(name, ours, "ms", f"{GETS} times", peer[0] if peer else None, label=label)
+
+
+def timed(command: list[str]) -> tuple[float, str]:
+    """Return the seconds that a command takes, and its output."""
+    began = CLOCK.monotonic()
+    output = subprocess.run(command, check=True, capture_output=True, text=True).stdout
+    return CLOCK.monotonic() - began, output
+
+
 def pods() -> bytes:
     pod = {"apiVersion": "v1", "kind": "Pod", "spec": {"containers": [{"name": "main", "image": "web:1"}]}}
     return "\n---\n".join(json.dumps(pod | {"metadata": {"name": f"web-{number}"}}) for number in range(PODS)).encode()
@@ -101,6 +127,5 @@ def pods() -> bytes:
 
 def get_pods(client: list[str]) -> tuple[float, list[str]]:
     """Return the seconds that the command takes, and its lines without the age."""
-    began = CLOCK.monotonic()
-    output = subprocess.run([*client, "get", "pods"], check=True, capture_output=True, text=True).stdout
-    return CLOCK.monotonic() - began, [line.rpartition(" ")[0] for line in output.splitlines()]
+    seconds, output = timed([*client, "get", "pods"])
+    return seconds, [line.rpartition(" ")[0] for line in output.splitlines()]

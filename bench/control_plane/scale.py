@@ -11,7 +11,7 @@ import subprocess
 import sys
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
@@ -60,6 +60,7 @@ def scenarios() -> list[Scenario]:
     return [
         Scenario("cluster", "5,000 nodes, 20,000 pods and 400 large definitions come and go", cluster),
         Scenario("quota", "the processor time of a pod with and without a quota", quota),
+        Scenario("deletion", "the processor time of deleting a namespace of 2,000 pods under a quota", deletion),
     ]
 
 
@@ -89,6 +90,20 @@ def cluster() -> Iterator[Result]:
         loop.run(CLOCK.sleep(SETTLING_SECONDS))
         label = f"Memory {SETTLING_SECONDS:g} s after all is deleted"
         yield Result("scale.memory.after", plane.megabytes(), "MB", "resident", label=label)
+
+
+def deletion() -> Iterator[Result]:
+    """The deletion of pods in ``cluster`` alone, at a size that takes about a minute."""
+    nodes, sets = max(1, int(400 * SCALE)), max(1, int(80 * SCALE))
+    pods = nodes + sets * REPLICAS
+    with control_plane() as plane, asyncio.Runner() as loop:
+        loop.run(plane.add_namespace())
+        loop.run(each(range(nodes), plane.add_node))
+        loop.run(each(range(sets), plane.add_application))
+        loop.run(CLOCK.sleep(3))  # for the scheduler, events and endpoints
+        result = loop.run(plane.measure("deletion", pods, plane.remove_namespace))
+        loop.run(plane.client.close())
+    yield replace(result, label=f"Deleting one of {pods:,} pods")
 
 
 def quota() -> Iterator[Result]:

@@ -40,7 +40,8 @@ LISTED, ROLLED_OUT = round(10_000 * SCALE), round(1000 * SCALE)
 SECONDS = max(4 * SCALE, 1)
 SLOW_READERS, SLOW_BYTES_PER_SECOND, HEADROOM_MIB = 100, 200_000, 256
 NODES = 20
-OPENAPI_STARTS = 5
+LARGE_CRDS, CONFIG_MAP_KEYS = 8, 40_000
+OPENAPI_STARTS = max(round(5 * SCALE), 1)
 """A first read lasts for only a few renewals, so one start says little."""
 CLIENTS = {name: shutil.which(name) for name in ("kube-controller-manager", "kube-scheduler")}
 JSON = "application/json"
@@ -86,7 +87,19 @@ def scenarios() -> list[Scenario]:
     clients = tuple(program(name, path) for name, path in CLIENTS.items())
     return [
         Scenario("lists", f"Lease renewals during lists of {LISTED:,} pods", partial(_compared, _lists), peers),
-        Scenario("openapi", "Lease renewals during first reads of OpenAPI", _compared_openapi, peers),
+        Scenario("openapi", "Lease renewals during first reads of OpenAPI", partial(_over_starts, _openapi), peers),
+        Scenario(
+            "openapi-crds",
+            "Lease renewals during the first read of all OpenAPI v3, with large CRDs",
+            partial(_over_starts, _openapi_with_crds, min(OPENAPI_STARTS, 3)),
+            peers,
+        ),
+        Scenario(
+            "large-object",
+            "Lease renewals while a ConfigMap with many keys is written and read",
+            partial(_compared, _large_object),
+            peers,
+        ),
         Scenario("rollout", f"the real controllers roll out {ROLLED_OUT:,} pods", _compared_rollouts, peers + clients),
     ]
 
@@ -230,12 +243,12 @@ async def _slow_readers(side: Side) -> list[Result]:
     ]
 
 
-def _compared_openapi() -> Iterator[Result]:
-    starts = [list(_compared(_openapi)) for _ in range(OPENAPI_STARTS)]
+def _over_starts(measure: Callable[[Side], AsyncIterator[Result]], count: int = OPENAPI_STARTS) -> Iterator[Result]:
+    starts = [list(_compared(measure)) for _ in range(count)]
     for results in zip(*starts, strict=True):
         ours = median(one.ours for one in results)
         peers = [one.peer for one in results if one.peer is not None]
-        how = f"{results[0].how}; median of {OPENAPI_STARTS} starts"
+        how = f"{results[0].how}; median of {count} starts"
         yield replace(results[0], ours=ours, peer=median(peers) if peers else None, how=how)
 
 
@@ -254,6 +267,61 @@ async def _openapi(side: Side) -> AsyncIterator[Result]:
                 raise AssertionError(f"OpenAPI {version} does not describe pods")
             label = f"p99 of a Lease renewal during the first read of OpenAPI {version}"
             yield Result(f"mixed.openapi-{version}", latencies.p99_ms, "ms", "as kubectl asks", label=label)
+
+
+def _schema(depth: int) -> JSONObject:
+    if not depth:
+        return {"type": "string", "description": "What this field is for. " * 8}
+    return {"type": "object", "properties": {f"f{number}": _schema(depth - 1) for number in range(7)}}
+
+
+def _large_crd(number: int) -> JSONObject:
+    """Return a CRD of 570 kB, which shares its group with three others."""
+    schema = {"type": "object", "properties": {"spec": _schema(4)}}
+    version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
+    group, names = f"g{number // 4}.example.com", {"plural": f"things{number}", "kind": f"Thing{number}"}
+    spec = {"group": group, "scope": "Cluster", "names": names, "versions": [version]}
+    return {"metadata": {"name": f"things{number}.{group}"}, "spec": spec}
+
+
+async def _until_idle(pid: int) -> None:
+    while True:
+        before = cpu_of(pid)
+        await CLOCK.sleep(1)
+        if cpu_of(pid) - before < 0.05:
+            return
+
+
+async def _openapi_with_crds(side: Side) -> AsyncIterator[Result]:
+    for number in range(LARGE_CRDS):
+        await side.server.client.create(resources.CUSTOMRESOURCEDEFINITIONS, _large_crd(number))
+    await _until_idle(side.pid)
+    kubeconfig = side.server.kubeconfig
+    async with _client(kubeconfig) as client, probing(partial(_renewals, kubeconfig)) as latencies:
+        paths = orjson.loads((await client.request("GET", "/openapi/v3")).body)["paths"]
+        replies = [await _rest(await _open(client, one["serverRelativeURL"], JSON, "gzip")) for one in paths.values()]
+    schemas: JSONObject = {}
+    for pieces in replies:
+        schemas |= orjson.loads(_unpacked(pieces))["components"].get("schemas", {})
+    for number in range(LARGE_CRDS):
+        if schemas[f"com.example.g{number // 4}.v1.Thing{number}"]["properties"]["spec"] != _schema(4):
+            raise AssertionError(f"OpenAPI v3 has another schema for Thing{number}")
+    label = f"p99 of a Lease renewal during the first read of all OpenAPI v3, with {LARGE_CRDS} CRDs of 570 kB"
+    yield Result("mixed.openapi-crds", latencies.p99_ms, "ms", "one document after the other", label=label)
+
+
+async def _large_object(side: Side) -> AsyncIterator[Result]:
+    await _until_idle(side.pid)
+    kubeconfig = side.server.kubeconfig
+    data = {f"key{number}": "a" for number in range(CONFIG_MAP_KEYS)}
+    async with _client(kubeconfig) as client, probing(partial(_renewals, kubeconfig)) as latencies:
+        await client.create(resources.CONFIGMAPS, {"metadata": {"name": "large"}, "data": data}, "bench")
+        patched = await client.patch(resources.CONFIGMAPS, "large", {"data": {"key0": "b"}}, "bench")
+        await _rest(await _open(client, "/api/v1/namespaces/bench/configmaps/large", "application/yaml", "gzip"))
+    if patched["data"] != data | {"key0": "b"}:
+        raise AssertionError("the ConfigMap has other data")
+    label = f"p99 of a Lease renewal while a ConfigMap of {CONFIG_MAP_KEYS:,} keys is written and read"
+    yield Result("mixed.large-object", latencies.p99_ms, "ms", "a create, a patch, and a get as YAML", label=label)
 
 
 def _compared_rollouts() -> Iterator[Result]:
