@@ -4,7 +4,9 @@ They parse their own arguments, so loading click and the other commands would on
 """
 
 import atexit
+import contextlib
 import gc
+import os
 import sys
 from collections.abc import Mapping
 from pathlib import Path
@@ -28,15 +30,27 @@ def run_tool_if_named() -> None:
 
 def _run(name: str, arguments: list[str]) -> NoReturn:
     defer_dataclass_methods()
-    atexit.register(gc.freeze)  # which skips the interpreter's last collection
+    codes: list[int] = []
+    atexit.register(shorten_exit, codes)  # first, so that it runs last
     try:
         from sextant.cluster.installed import installed
 
         factory = installed().get("program", name)
         program = factory.create(factory.default_config(), {"registry": installed()})
-        sys.exit(program(arguments, serve_systems))
+        codes.append(program(arguments, serve_systems))
     except KeyboardInterrupt:
         sys.exit(exit_codes.INTERRUPTED)
+    sys.exit(codes[0])
+
+
+def shorten_exit(codes: list[int]) -> None:
+    """Skip the interpreter's last collection and, given an exit code, all its teardown: a tenth of a short command."""
+    gc.freeze()
+    if codes:
+        with contextlib.suppress(OSError, ValueError):  # the usual exit reports a stream that cannot be written
+            for stream in filter(None, (sys.stdout, sys.stderr)):
+                stream.flush()
+            os._exit(codes[0])
 
 
 def serve_systems(systems: Mapping[str, Any], *, log_format: str = "text", level: str = "info") -> int:

@@ -1,8 +1,6 @@
 """The ``sextant`` command: a group that loads a verb's module only when the verb is used."""
 
 import atexit
-import contextlib
-import gc
 import os
 import sys
 import traceback
@@ -14,7 +12,7 @@ import click
 from sextant import __version__
 from sextant.cli import pace_collector
 from sextant.cli._linux_only import PORTABLE_VERBS, check_verb, is_linux, is_windows, require_linux, way_to_linux
-from sextant.cli._tools import OWN_NAMES
+from sextant.cli._tools import OWN_NAMES, shorten_exit
 from sextant.cli.lazy import LazyGroup
 from sextant.cli.options import global_options
 from sextant.cli.output import show
@@ -197,7 +195,7 @@ def main(arguments: list[str] | None = None) -> None:
     if arguments is None:
         defer_dataclass_methods()
         arguments = _command_line(Path(sys.argv[0]).name, sys.argv[1:])
-        atexit.register(_shorten_exit, quick_exit)  # first, so that it runs last
+        atexit.register(shorten_exit, quick_exit)  # first, so that it runs last
     try:
         if "SEXTANT_CONFINE_AS" in os.environ:  # set by the supervisor; other commands do not load the table of systems
             from sextant.cluster.confinement.process import confine_as_told
@@ -233,16 +231,6 @@ def _run(arguments: list[str], *, is_docker: bool) -> Any:
 
         return docker.main(args=arguments, prog_name="docker", standalone_mode=False)
     return cli.main(args=arguments, prog_name="sextant", standalone_mode=False)
-
-
-def _shorten_exit(codes: list[int]) -> None:
-    """Skip the interpreter's last collection and, given an exit code, all its teardown: a tenth of a short command."""
-    gc.freeze()
-    if codes:
-        with contextlib.suppress(OSError, ValueError):  # the usual exit reports a stream that cannot be written
-            for stream in filter(None, (sys.stdout, sys.stderr)):
-                stream.flush()
-            os._exit(codes[0])
 
 
 def _command_line(name: str, words: list[str]) -> list[str]:

@@ -7,7 +7,6 @@ administrator allows them. A connection is made to the very address that was che
 
 import os
 import re
-import socket
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
@@ -21,10 +20,12 @@ from sextant.wire.urls import join_host_port
 
 if TYPE_CHECKING:
     import asyncio
+    import socket
 
     from sextant.wire import dialer
 else:  # reading a configuration needs the policy, but no connection
     asyncio = DeferredModule("asyncio")
+    socket = DeferredModule("socket")
     dialer = DeferredModule("sextant.wire.dialer")
 
 

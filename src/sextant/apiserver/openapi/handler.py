@@ -22,7 +22,7 @@ from sextant.apiserver.request.context import RequestContext
 from sextant.apiserver.request.replies import JSON, cached_reply, choose, etag_of
 from sextant.apiserver.request.routes import Routes
 from sextant.apiserver.request.served import ServedResources, ServedVersion
-from sextant.foundation._timeslices import checkpoint, run_in_slices
+from sextant.foundation._timeslices import TimeSlice, checkpoint, run_in_slices
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Reply, Response
 
@@ -135,6 +135,7 @@ class OpenAPI:
             async with self._turn:
                 if key not in snapshot.rendered:
                     snapshot.rendered[key] = await run_in_slices(render, is_repeatable=False)
+                    await TimeSlice().wait()  # compressing and sending it take a slice of their own
         return snapshot.rendered[key]
 
     def _digest(self, served: ServedVersion, custom_schema: CustomSchema) -> str:

@@ -14,7 +14,7 @@ from sextant.foundation._timeslices import TimeSlice
 from sextant.wire.http.messages import Response
 
 PIECE_BYTES: Final = 128 * 1024
-_COMPRESSED_AT_ONCE_BYTES: Final = 512 * 1024
+_COMPRESSED_AT_ONCE_BYTES: Final = 256 * 1024
 _GZIP_CONTAINER: Final = 16 + isal_zlib.MAX_WBITS
 
 
