@@ -13,6 +13,7 @@ from google.protobuf.message import DecodeError
 from librt.strings import BytesWriter
 
 from sextant.prometheus._columns.columns import ExemplarColumns, HistogramColumns
+from sextant.prometheus._columns.histogram_builder import HistogramBuilder
 from sextant.prometheus.model.batch import ExplicitTimes, Metadata
 from sextant.prometheus.model.labels import Labels
 from sextant.prometheus.textparse._decoding.families import read_families
@@ -96,7 +97,15 @@ class ProtobufReader:
 
     def reading(self, body: bytes) -> Reading:
         """Parse a protobuf scrape response incrementally, yielding regularly so that the event loop can run."""
-        decoder = MetricDecoder(self._grouping, MAX_BUCKETS, native_histograms=bool(self._native))
+        grouping = self._grouping
+        decoder = MetricDecoder(
+            HistogramBuilder(grouping.finest_schema, grouping.bucket_limit),
+            MAX_BUCKETS,
+            reads_native=bool(self._native),
+            reads_start_times=bool(grouping.start_times),
+            converts_classic=bool(grouping.custom_buckets),
+            keeps_classic=bool(grouping.keep_classic),
+        )
         families: list[_Family] = []
         yield from read_families(bytes(body), decoder, max_entries(self._limit), families)
         columns = _columns(decoder)

@@ -18,7 +18,6 @@ from sextant.prometheus._columns.histogram_builder import Buckets, HistogramBuil
 from sextant.prometheus._columns.packed import exemplar_time, pack_exemplar
 from sextant.prometheus.textparse._decoding.custom_buckets import set_custom_buckets
 from sextant.prometheus.textparse._decoding.exemplars import key_of
-from sextant.prometheus.textparse.classic import Grouping
 from sextant.prometheus.textparse.columns import ExpositionError
 from sextant.prometheus.textparse.label_floats import format_float
 from sextant.wire._protobuf.reader import find_message, next_field, read_i64, read_text, unsigned_float, unzigzag
@@ -187,13 +186,22 @@ def _is_native(builder: HistogramBuilder) -> bool:
 class MetricDecoder:
     """Collects the samples of one scrape. A *place* is the index of a sample; each number in a column has 8 bytes."""
 
-    def __init__(self, grouping: Grouping, max_buckets: int, *, native_histograms: bool) -> None:
-        self._reads_native = native_histograms
-        self._reads_start_times = bool(grouping.start_times)
-        self._converts_classic = bool(grouping.custom_buckets)
-        self._keeps_classic = bool(grouping.keep_classic)
+    def __init__(
+        self,
+        builder: HistogramBuilder,
+        max_buckets: int,
+        *,
+        reads_native: bool,
+        reads_start_times: bool,
+        converts_classic: bool,
+        keeps_classic: bool,
+    ) -> None:
+        self._builder = builder
         self._max_buckets: i64 = max_buckets
-        self._builder = HistogramBuilder(grouping.finest_schema, grouping.bucket_limit)
+        self._reads_native = reads_native
+        self._reads_start_times = reads_start_times
+        self._converts_classic = converts_classic
+        self._keeps_classic = keeps_classic
         self._key = BytesWriter()
         self.count: i64 = 0
         self.values = BytesWriter()
