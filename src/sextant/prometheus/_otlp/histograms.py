@@ -65,8 +65,13 @@ class Packer:
                 raise ValueError(f"histogram has {len(point.counts) // 8} buckets for {len(point.bounds) // 8} bounds")
             builder.schema = CUSTOM_BUCKETS
             builder.read_bounds(point.bounds, 0, len(point.bounds))
-            builder.positive.read_fixed_counts(point.counts, 0, len(point.counts))
-            builder.positive.start_at(0)
+            if point.counts:
+                builder.positive.read_fixed_counts(point.counts, 0, len(point.counts))
+                builder.positive.start_at(0)
+            else:  # OTLP allows a count and a sum alone: all observations are below +Inf
+                builder.is_float = True
+                builder.positive.add_count(builder.count)
+                builder.positive.start_at(len(point.bounds) // 8)
         else:
             builder.schema = schema_of(point) + _steps(point)  # the builder merges the buckets
             builder.zero_threshold = _ZERO_THRESHOLD

@@ -7,8 +7,8 @@ from sextant.prometheus.model.batch import Metadata
 from sextant.prometheus.otlptranslator.names import MetricKind
 
 
-class ExpansionError(Exception):
-    """A request would translate to more than the limit allows."""
+class TranslationLimitError(Exception):
+    """A request would translate to more than the limit allows. Unlike a ``ValueError``, it ends the walk."""
 
     def __init__(self, limit: int) -> None:
         super().__init__(f"the samples and their labels exceed the {limit} bytes limit: send the request in parts")

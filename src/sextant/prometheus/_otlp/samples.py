@@ -11,7 +11,7 @@ from mypy_extensions import i64
 
 from sextant.prometheus._columns.packed import pack_exemplar
 from sextant.prometheus._otlp.points import EXPONENTIAL, GAUGE, HISTOGRAM, SUM, SUMMARY, Exemplar, Point
-from sextant.prometheus._otlp.rules import Descriptor, ExpansionError, SampleRules
+from sextant.prometheus._otlp.rules import Descriptor, SampleRules, TranslationLimitError
 from sextant.prometheus._otlp.series_keys import Bounds, ClassicKeys, key_of
 from sextant.prometheus._otlp.walk import Family, Metric, Target, Walk
 from sextant.prometheus.model.batch import Metadata
@@ -21,7 +21,7 @@ from sextant.wire._protobuf.reader import read_uint64
 MILLISECOND: Final = 1_000_000
 STALE: Final[float] = struct.unpack(">d", bytes.fromhex("7ff0000000000002"))[0]
 ITEM_BYTES: Final = 200
-"""What a sample, an exemplar or an error counts against the limit of a request, beside its labels."""
+"""What a sample, an exemplar or an error counts against the limit of a request, beside its series' labels."""
 _BUCKET_BYTES: Final = 32
 _LABEL_BYTES: Final = 16
 _KEY_OVERHEAD: Final = 64
@@ -75,7 +75,7 @@ class Samples:
 
         Raises:
             DecodeError: it is malformed.
-            ExpansionError: its samples exceed the limit.
+            TranslationLimitError: its samples exceed the limit.
 
         """
         for target, data in self._walk.resources(request):
@@ -184,7 +184,7 @@ class Samples:
                 self._add(keys.by_bound[bucket], float(total))
                 bucket += 1
         self._add(keys.by_bound[bucket], float(point.count))
-        self._spend(point.exemplar_count * ITEM_BYTES)
+        self._spend(point.exemplar_count * (len(self.keys[-1]) + ITEM_BYTES))
         for exemplar in point.exemplars():
             index = bucket if math.isnan(exemplar.value) else bisect_left(keys.bounds.values, exemplar.value, 0, bucket)
             self.exemplar_places.append(first_bucket + index)
@@ -202,7 +202,7 @@ class Samples:
     def _add_exemplars(self, point: Point) -> None:
         """Give a point's exemplars to the last sample."""
         if point.exemplar_count:
-            self._spend(point.exemplar_count * ITEM_BYTES)
+            self._spend(point.exemplar_count * (len(self.keys[-1]) + ITEM_BYTES))
             for exemplar in point.exemplars():
                 self.exemplar_places.append(len(self.keys) - 1)
                 self.exemplars.append(exemplar)
@@ -254,4 +254,4 @@ class Samples:
 
     def _check_room(self, size: int) -> None:
         if self._size + size > self._limit:
-            raise ExpansionError(self._limit)
+            raise TranslationLimitError(self._limit)

@@ -8,6 +8,7 @@ from librt.strings import BytesWriter, read_f64_le, read_i64_le
 from mypy_extensions import i64
 
 from sextant.foundation._timeslices import checkpoint
+from sextant.prometheus._columns import write_fields as tags
 from sextant.prometheus._columns.keys import next_label, write_label
 from sextant.prometheus._otlp.histograms import Spans, schema_of, wrapped, zigzag
 from sextant.prometheus._otlp.points import GAUGE, HISTOGRAM, SUM, Exemplar, Point
@@ -29,58 +30,27 @@ from sextant.wire._protobuf.writer import (
 
 _SERIES_BETWEEN_CHECKPOINTS: Final = 512
 
-# The tags of the messages in ``prompb``.
-_V1_SERIES: Final = 0x0A
-_V1_METADATA: Final = 0x1A
-_V1_EXEMPLAR: Final = 0x1A
-_V1_HISTOGRAM: Final = 0x22
-_V2_SYMBOL: Final = 0x22
-_V2_SERIES: Final = 0x2A
-_V2_LABELS: Final = 0x0A
-_V2_HISTOGRAM: Final = 0x1A
-_V2_EXEMPLAR: Final = 0x22
-_V2_METADATA: Final = 0x2A
-_SAMPLE: Final = 0x12
-_SAMPLE_VALUE: Final = 0x09
-_SAMPLE_TIME: Final = 0x10
-_SAMPLE_START: Final = 0x18
-_EXEMPLAR_VALUE: Final = 0x11
-_EXEMPLAR_TIME: Final = 0x18
-_TYPE: Final = 0x08
+# the texts of version 1.0's Metadata
 _V1_NAME: Final = 0x12
 _V1_HELP: Final = 0x22
 _V1_UNIT: Final = 0x2A
-_V2_HELP: Final = 0x18
-_V2_UNIT: Final = 0x20
-_COUNT: Final = 0x08
-_SUM: Final = 0x19
-_SCHEMA: Final = 0x20
-_ZERO_THRESHOLD: Final = 0x29
-_ZERO_COUNT: Final = 0x30
-_NEGATIVE_SPAN: Final = 0x42
-_NEGATIVE_DELTAS: Final = 0x4A
-_POSITIVE_SPAN: Final = 0x5A
-_POSITIVE_DELTAS: Final = 0x62
-_HISTOGRAM_TIME: Final = 0x78
-_CUSTOM_VALUES: Final = 0x82
-_HISTOGRAM_START: Final = 0x88
 
 
 def encode_histogram(point: Point) -> bytes:
     """Return a data point as a ``prompb.Histogram`` without times."""
     out = BytesWriter()
-    write_double(out, _SUM, STALE if point.is_stale else point.value)
-    write_int(out, _SCHEMA, zigzag(CUSTOM_BUCKETS if point.type == HISTOGRAM else schema_of(point)))
-    write_double(out, _ZERO_THRESHOLD, point.zero_threshold)
+    write_double(out, tags.SUM, STALE if point.is_stale else point.value)
+    write_int(out, tags.SCHEMA, zigzag(CUSTOM_BUCKETS if point.type == HISTOGRAM else schema_of(point)))
+    write_double(out, tags.ZERO_THRESHOLD, point.zero_threshold)
     if point.is_stale:
         return out.getvalue()
-    write_int(out, _ZERO_COUNT, wrapped(point.zero_count))
+    write_int(out, tags.ZERO_COUNT_INT, wrapped(point.zero_count))
     if point.type == HISTOGRAM:
         _write_custom(out, point)
     else:
-        write_int(out, _COUNT, wrapped(point.count))
-        Spans(out, _NEGATIVE_SPAN, _NEGATIVE_DELTAS).write_exponential(point, point.negative)
-        Spans(out, _POSITIVE_SPAN, _POSITIVE_DELTAS).write_exponential(point, point.positive)
+        write_int(out, tags.COUNT_INT, wrapped(point.count))
+        Spans(out, tags.NEGATIVE_SPAN, tags.NEGATIVE_DELTAS).write_exponential(point, point.negative)
+        Spans(out, tags.POSITIVE_SPAN, tags.POSITIVE_DELTAS).write_exponential(point, point.positive)
     return out.getvalue()
 
 
@@ -92,9 +62,9 @@ def _write_custom(out: BytesWriter, point: Point) -> None:
     counts = [read_uint64(point.counts, at) if at < len(point.counts) else 0 for at in range(0, end + 8, 8)]
     total = sum(counts)
     counts[-1] += max(0, point.count - total)
-    write_int(out, _COUNT, wrapped(max(point.count, total)))
-    Spans(out, _POSITIVE_SPAN, _POSITIVE_DELTAS).write_custom(counts)
-    write_bytes(out, _CUSTOM_VALUES, point.bounds[:end])
+    write_int(out, tags.COUNT_INT, wrapped(max(point.count, total)))
+    Spans(out, tags.POSITIVE_SPAN, tags.POSITIVE_DELTAS).write_custom(counts)
+    write_bytes(out, tags.CUSTOM_VALUES, point.bounds[:end])
 
 
 @final
@@ -138,14 +108,14 @@ class _Series:
         time = self._time(index)
         start = read_i64_le(self._starts, 8 * index) if has_start else i64(0)
         histogram = self._histograms.get(index) if self._histograms else None
-        time_tag = i64(_SAMPLE_TIME if histogram is None else _HISTOGRAM_TIME)
-        start_tag = i64(_SAMPLE_START if histogram is None else _HISTOGRAM_START)
+        time_tag = i64(tags.SAMPLE_TIME if histogram is None else tags.HISTOGRAM_TIME)
+        start_tag = i64(tags.SAMPLE_START if histogram is None else tags.HISTOGRAM_START)
         size = 1 + varint_size(time)
         if start:
             size += varint_size(start_tag) + varint_size(start)
         if histogram is None:
-            write_header(out, _SAMPLE, size + 9)
-            write_fixed64(out, _SAMPLE_VALUE, read_i64_le(self._values, 8 * index))
+            write_header(out, tags.SAMPLE, size + 9)
+            write_fixed64(out, tags.SAMPLE_VALUE, read_i64_le(self._values, 8 * index))
         else:
             write_header(out, histogram_tag, size + len(histogram))
             out.write(histogram)
@@ -156,10 +126,10 @@ class _Series:
 
 def requests_v1(samples: Samples, max_bytes: int, *, has_metadata: bool) -> list[bytes]:
     """Encode ``prometheus.WriteRequest`` messages. Metadata follows the samples, in requests of its own."""
-    requests = _batched(_series_v1(samples), _V1_SERIES, max_bytes)
+    requests = _batched(_series_v1(samples), tags.V1_TIMESERIES, max_bytes)
     if has_metadata:
         entries = dict.fromkeys([_metadata_v1(family) for family in dict.fromkeys(samples.families)])
-        requests += _batched(iter(entries), _V1_METADATA, max_bytes)
+        requests += _batched(iter(entries), tags.V1_METADATA, max_bytes)
     return requests
 
 
@@ -185,10 +155,10 @@ def _series_v1(samples: Samples) -> Iterator[bytes]:
     for first in series.firsts():
         out.truncate(0)
         out.write(samples.keys[first])
-        series.write_samples(out, first, _V1_HISTOGRAM, False)
+        series.write_samples(out, first, tags.V1_HISTOGRAM, False)
         if series.exemplars and first in series.exemplars:
             for exemplar in series.exemplars[first]:
-                write_bytes(out, _V1_EXEMPLAR, _exemplar_v1(exemplar))
+                write_bytes(out, tags.V1_EXEMPLAR, _exemplar_v1(exemplar))
         yield out.getvalue()
 
 
@@ -196,14 +166,14 @@ def _exemplar_v1(exemplar: Exemplar) -> bytes:
     out = BytesWriter()
     for name, value in exemplar.labels().items():
         write_label(out, name.encode(), value.encode())
-    write_double(out, _EXEMPLAR_VALUE, exemplar.value)
-    write_int(out, _EXEMPLAR_TIME, exemplar.time // MILLISECOND)
+    write_double(out, tags.EXEMPLAR_VALUE, exemplar.value)
+    write_int(out, tags.EXEMPLAR_TIME, exemplar.time // MILLISECOND)
     return out.getvalue()
 
 
 def _metadata_v1(family: Family) -> bytes:
     out = BytesWriter()
-    write_int(out, _TYPE, TYPES.index(family.metadata.type))
+    write_int(out, tags.METADATA_TYPE, TYPES.index(family.metadata.type))
     write_string(out, _V1_NAME, family.name)
     write_string(out, _V1_HELP, family.metadata.help)
     write_string(out, _V1_UNIT, family.metadata.unit)
@@ -237,7 +207,7 @@ class _Symbols:
         if number is None:
             number = len(self._numbers)
             self._numbers[symbol] = number
-            write_bytes(self.table, _V2_SYMBOL, symbol)
+            write_bytes(self.table, tags.V2_SYMBOL, symbol)
         return number
 
     def labels(self, key: bytes) -> bytes:
@@ -273,18 +243,18 @@ class _Symbols:
             write_varint(references, self._number(name.encode()))
             write_varint(references, self._number(labels[name].encode()))
         out = BytesWriter()
-        write_bytes(out, _V2_LABELS, references.getvalue())
-        write_double(out, _EXEMPLAR_VALUE, exemplar.value)
-        write_int(out, _EXEMPLAR_TIME, exemplar.time // MILLISECOND)
+        write_bytes(out, tags.LABELS, references.getvalue())
+        write_double(out, tags.EXEMPLAR_VALUE, exemplar.value)
+        write_int(out, tags.EXEMPLAR_TIME, exemplar.time // MILLISECOND)
         return out.getvalue()
 
     def metadata(self, family: Family) -> bytes:
         encoded = self._metadata.get(family)
         if encoded is None:
             out = BytesWriter()
-            write_int(out, _TYPE, TYPES.index(family.metadata.type))
-            write_int(out, _V2_HELP, self._number(family.metadata.help.encode()))
-            write_int(out, _V2_UNIT, self._number(family.metadata.unit.encode()))
+            write_int(out, tags.METADATA_TYPE, TYPES.index(family.metadata.type))
+            write_int(out, tags.METADATA_HELP_REF, self._number(family.metadata.help.encode()))
+            write_int(out, tags.METADATA_UNIT_REF, self._number(family.metadata.unit.encode()))
             encoded = self._metadata[family] = out.getvalue()
         return encoded
 
@@ -299,14 +269,14 @@ def requests_v2(samples: Samples, max_bytes: int) -> list[bytes]:
     for first in series.firsts():
         family = samples.families[first]
         entry.truncate(0)
-        write_bytes(entry, _V2_LABELS, symbols.labels(samples.keys[first]))
+        write_bytes(entry, tags.LABELS, symbols.labels(samples.keys[first]))
         has_start = family.type not in (GAUGE, SUM) or family.descriptor.is_monotonic
-        series.write_samples(entry, first, _V2_HISTOGRAM, has_start)
+        series.write_samples(entry, first, tags.V2_HISTOGRAM, has_start)
         if series.exemplars and first in series.exemplars:
             for exemplar in series.exemplars[first]:
-                write_bytes(entry, _V2_EXEMPLAR, symbols.exemplar(exemplar))
-        write_bytes(entry, _V2_METADATA, symbols.metadata(family))
-        write_bytes(entries, _V2_SERIES, entry.getvalue())
+                write_bytes(entry, tags.V2_EXEMPLAR, symbols.exemplar(exemplar))
+        write_bytes(entry, tags.V2_METADATA, symbols.metadata(family))
+        write_bytes(entries, tags.V2_TIMESERIES, entry.getvalue())
         if int(len(entries) + len(symbols.table)) >= max_bytes:
             requests.append(symbols.table.getvalue() + entries.getvalue())
             symbols = _Symbols()

@@ -276,6 +276,11 @@ def test_a_stream_keeps_its_keys_until_its_bounds_change() -> None:
     ]
 
 
+def test_a_histogram_without_buckets_has_all_in_the_last_custom_one() -> None:
+    (sample,) = translated(request(histogram(point(count=3, sum=4))), "convert_histograms_to_nhcb: true").values()
+    assert sample.value == Histogram(CUSTOM_BUCKETS, 3.0, 4.0, positive={0: 3.0})
+
+
 def test_new_settings_apply_to_known_streams() -> None:
     texts = iter(["", "otlp: {translation_strategy: NoTranslation}"])
     receiver = OtlpReceiver(MemoryStorage(), SystemClock(), lambda: parse(next(texts)).otlp)
@@ -293,6 +298,7 @@ def test_an_infinite_attribute_is_spelled_as_in_prometheus() -> None:
     "metric",
     [
         {"name": "x", "gauge": {"data_points": [{}] * 2000}},
+        {"name": "x", "sum": {"aggregation_temporality": 2, "data_points": [point(exemplars=[{}] * 2000)]}},
         histogram(point(explicit_bounds=range(2000), bucket_counts=[0] * 2001)),
     ],
 )

@@ -17,7 +17,7 @@ from sextant.metrics.model.storage import Appendable
 from sextant.metrics.remote.compression import LARGEST_BODY
 from sextant.metrics.remote.otlp.translator import LARGEST_TRANSLATION, Translator
 from sextant.metrics.remote.write_handler import DecodedRequest, WriteReceiver
-from sextant.prometheus._otlp.rules import ExpansionError
+from sextant.prometheus._otlp.rules import TranslationLimitError
 from sextant.prometheus._otlp.samples import ITEM_BYTES
 from sextant.prometheus.httpclient.compression import unpacked
 from sextant.prometheus.httpclient.errors import BodyTooLargeError as UnpackedTooLargeError
@@ -59,7 +59,7 @@ class OtlpReceiver:
             body = await unpacked(await request.body(LARGEST_BODY), encoding, LARGEST_BODY, self._clock)
             read = partial(_read, body, kind, self._current_translator())
             received = await asyncio.to_thread(read) if len(body) > _LONG_BODY else read()
-        except ExpansionError as error:
+        except TranslationLimitError as error:
             return _refusal(413, str(error))
         except (BodyTooLargeError, UnpackedTooLargeError):
             return _refusal(413, f"request body exceeds the {LARGEST_BODY} bytes limit")
@@ -87,7 +87,7 @@ def _checked(body: bytes) -> bytes:
     """Validate a whole request, including the fields that the translation does not read."""
     points = _CHECKER.count(body)
     if points * ITEM_BYTES > LARGEST_TRANSLATION:
-        raise ExpansionError(LARGEST_TRANSLATION)
+        raise TranslationLimitError(LARGEST_TRANSLATION)
     if points < 0:  # malformed or merely unusual
         if exceeds_decode_limit(ExportMetricsServiceRequest.DESCRIPTOR, body):
             raise ValueError("the request has too many messages for its size: send it in parts")

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import Final
 
-from sextant.prometheus._otlp.rules import Descriptor, ExpansionError, Scope, TargetLabels
+from sextant.prometheus._otlp.rules import Descriptor, Scope, TargetLabels, TranslationLimitError
 from sextant.prometheus._otlp.samples import Samples
 from sextant.prometheus._otlp.walk import Walk
 from sextant.prometheus._otlp.write_requests import encode_histogram
@@ -41,7 +41,7 @@ class Translator:
         try:
             for request in requests:
                 samples.read(request)
-        except ExpansionError as error:
+        except TranslationLimitError as error:
             raise PermanentError(str(error)) from None
         return samples
 
