@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from urllib.parse import urlencode
 
+from bench._machine import CLOCK
 from bench.matrix import _outputs as outputs
 from bench.matrix._exposition import PROTOBUF
 from bench.matrix._runner import Group, Measure, Outcome, timed
@@ -37,6 +38,15 @@ def groups() -> Iterator[Group]:
     question = partial(_in_window, {"query": "exemplars"})
     rows["query_exemplars/exemplars"] = Read("/api/v1/query_exemplars", question, outputs.of_exemplars)
     yield Group(_start, dict(sorted(rows.items())))
+    federated = {
+        f"federate-protobuf/{metric}": _federation(metric, PROTOBUF) for metric in _METRICS if metric != "churn"
+    }
+    yield Group(_start, federated | {"federate-text/floats": _federation("floats", "text/plain")})
+
+
+def _federation(metric: str, accepted: str) -> Read:
+    decode = outputs.of_protobuf_page if accepted == PROTOBUF else outputs.of_text_page
+    return Read("/federate", lambda _: {"match[]": metric}, decode, {"accept": accepted})
 
 
 def _reads(metric: str) -> Iterator[tuple[str, Read]]:
@@ -44,12 +54,10 @@ def _reads(metric: str) -> Iterator[tuple[str, Read]]:
     yield "query", Read("/api/v1/query", partial(_at_instant, metric), outputs.of_query)
     yield "query-matrix", Read("/api/v1/query", partial(_at_instant, f"{some}[25m]"), outputs.of_query)
     yield "query_range", Read("/api/v1/query_range", partial(_in_window, {"query": some}), outputs.of_query)
-    yield "federate-protobuf", Read("/federate", lambda _: match, outputs.of_protobuf_page, {"accept": PROTOBUF})
     headers = {"content-type": "application/x-protobuf", "content-encoding": "snappy"}
     for form, (name, decode) in READ_FORMS.items():
         yield f"read-{name}", Read("/api/v1/read", partial(_read_request, metric, form), decode, headers)
     if metric in {"floats", "churn"}:
-        yield "federate-text", Read("/federate", lambda _: match, outputs.of_text_page)
         for name, path in (("series", "series"), ("labels", "labels"), ("label-values", "label/pod/values")):
             yield name, Read(f"/api/v1/{path}", lambda step: {**match, "end": END + step}, outputs.of_list)
 
@@ -71,8 +79,11 @@ def _read_request(metric: str, form: int, step: int) -> bytes:
 
 
 @contextlib.asynccontextmanager
-async def _start(_rows: Sequence[Read]) -> AsyncIterator[Measure]:
-    async with loaded_servers("--query.lookback-delta=1d") as servers:  # federation looks back from the present
+async def _start(rows: Sequence[Read]) -> AsyncIterator[Measure]:
+    lookback = 300
+    if rows[0].target == "/federate":  # it looks back from the present, and the samples end earlier
+        lookback += int(CLOCK.now()) - END
+    async with loaded_servers(f"--query.lookback-delta={lookback}s") as servers:
         yield partial(_measure, servers)
 
 
