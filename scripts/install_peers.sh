@@ -23,15 +23,17 @@ python_packages=(aetcd==1.0.0 grpcio-health-checking==1.86.0 grpcio-reflection==
 python_programs=(uv==0.13.15)
 # The cloud providers' service discoveries are left out: their SDKs take long to build.
 prometheus_tags=netgo,remove_all_sd,enable_kubernetes_sd,enable_dns_sd,enable_consul_sd
+collector_tags=remove_all_sd
 contrib=github.com/open-telemetry/opentelemetry-collector-contrib
-# The Collector's components that tests compare with ours, as paths of modules.
+# The Collector's components that tests and benchmarks compare with ours, as paths of modules.
 collector_components=(
   go.opentelemetry.io/collector/{receiver/otlpreceiver,exporter/{otlp,otlphttp}exporter}
   go.opentelemetry.io/collector/{processor/{batch,memorylimiter}processor,connector/forwardconnector}
   "$contrib"/{receiver/filelogreceiver,extension/storage/filestorage}
   "$contrib"/processor/{attributes,resource,filter,transform,redaction,groupbyattrs,probabilisticsampler,tailsampling}processor
   "$contrib"/processor/{cumulativetodelta,deltatocumulative,deltatorate,interval,metricstarttime,metricstransform}processor
-  "$contrib"/connector/{count,routing,spanmetrics,servicegraph}connector
+  "$contrib"/connector/{count,routing,spanmetrics,servicegraph,otlpjson}connector
+  "$contrib"/{receiver/prometheusreceiver,exporter/prometheus{,remotewrite}exporter}
 )
 # Without optimization a Go program builds much sooner. That suits tests, but not benchmarks.
 go_flags="all=-dwarf=false${SEXTANT_PEERS_UNOPTIMIZED:+ -N -l}"
@@ -94,10 +96,10 @@ from_go_with_pins() (
   from_go "${1%@*}"
 )
 
-# from_collector_builder GO_FLAGS VERSION MODULE...: the builder writes the main package, and from_go compiles it.
+# from_collector_builder GO_FLAGS TAGS VERSION MODULE...: the builder writes the main package for from_go.
 from_collector_builder() (
-  local flags=$1 version=$2 kind module
-  shift 2
+  local flags=$1 tags=$2 version=$3 kind module
+  shift 3
   rm -rf "$folder.module"
   mkdir "$folder.module"
   cd "$folder.module"
@@ -112,7 +114,7 @@ from_collector_builder() (
   } >builder.yaml
   CGO_ENABLED=0 go run -trimpath -gcflags "$flags" "go.opentelemetry.io/collector/cmd/builder@$version" \
     --config builder.yaml --skip-compilation
-  from_go -gcflags "$flags" .
+  from_go -gcflags "$flags" -tags "$tags" .
 )
 
 # from_go_for_windows KUBERNETES_VERSION HELM_VERSION: kubectl.exe and helm.exe, for the tests under Wine.
@@ -177,7 +179,7 @@ install_usual() {
     golang.org/x/net@v0.65.0 github.com/spf13/cobra@v1.10.2 github.com/fatih/color@v1.19.0
   install_group prometheus go from_go -gcflags "$go_flags" -tags "$prometheus_tags" \
     github.com/prometheus/prometheus/cmd/...@v0.316.0
-  install_group otelcol go from_collector_builder "$go_flags" v0.166.0 "${collector_components[@]}"
+  install_group otelcol go from_collector_builder "$go_flags" "$collector_tags" v0.166.0 "${collector_components[@]}"
 }
 
 install_named() {
