@@ -11,12 +11,13 @@ from sextant.prometheus._columns.columns import ExemplarColumns
 from sextant.prometheus.model.batch import Exemplar
 from sextant.prometheus.textparse._decoding.exemplars import ExemplarLines
 from sextant.prometheus.textparse.columns import ExpositionError
-from sextant.prometheus.textparse.dialects import OPENMETRICS
 from sextant.prometheus.textparse.numbers import number, read_numbers
 from sextant.prometheus.textparse.series_parser import parse_labels, shown
 
 _EXEMPLAR: Final = re.compile(rb'(\{(?:[^"{}]|"(?:[^"\\]|\\.)*+"|(?!))*+\}) ([^ ]+)(?: ([^ ]+))?', re.DOTALL)
 _MARK: Final = b" # "
+_MAX_SECONDS: Final = 9e15
+"""A later timestamp does not fit into 64 bits of milliseconds, and counts as missing."""
 
 
 def read_exemplars(text: bytes) -> tuple[bytes, ExemplarColumns]:
@@ -28,12 +29,12 @@ def read_exemplars(text: bytes) -> tuple[bytes, ExemplarColumns]:
     """
     lines = ExemplarLines()
     numbers = read_numbers(lines.numbers.getvalue(), len(lines.keys)) if lines.split(text) else None
-    if numbers is None or not OPENMETRICS.takes_times(numbers.times):
+    if numbers is None or (numbers.times is not None and not np.isfinite(numbers.times).all()):
         parse_exemplars(exemplars_apart(text)[1], {})  # raises an error that names the exemplar
-        raise ExpositionError("invalid exemplar timestamp: out of range")
+        raise ExpositionError("invalid exemplar")
     times = np.zeros(len(lines.keys), "<i8")
     if numbers.times is not None:
-        times[numbers.stamped] = numbers.times * 1000
+        times[numbers.stamped] = np.where(abs(numbers.times) < _MAX_SECONDS, numbers.times, 0) * 1000
     packed = lines.packed(numbers.values.astype("<f8").tobytes(), times.tobytes())
     return lines.samples.getvalue(), ExemplarColumns(np.frombuffer(lines.places.getvalue(), "<i8"), packed)
 
@@ -71,4 +72,4 @@ def _parse(text: bytes) -> Exemplar:
         raise ExpositionError(f"invalid number in exemplar while parsing: {shown(text)}") from exc
     if not math.isfinite(time):
         raise ExpositionError(f"invalid exemplar timestamp while parsing: {shown(text)}")
-    return Exemplar(parse_labels(match[1]), value, int(time * 1000))
+    return Exemplar(parse_labels(match[1]), value, int(time * 1000) if abs(time) < _MAX_SECONDS else 0)

@@ -30,6 +30,11 @@ def field_size(length: i64) -> i64:
     return length + 1 + varint_size(length)
 
 
+def zigzag(value: i64) -> i64:
+    """Return the varint of a ``sint32``, or of a ``sint64`` below 2**62 in magnitude."""
+    return (value * 2) ^ (value >> 63)
+
+
 def write_varint(out: BytesWriter, value: i64) -> None:
     """Append a varint. A negative value is written in two's complement, as ``int64`` is."""
     if value < 0:

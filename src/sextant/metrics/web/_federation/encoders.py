@@ -22,7 +22,15 @@ from sextant.prometheus._columns.packed import (
     ZERO_THRESHOLD_AT,
     bucket_offsets,
 )
-from sextant.wire._protobuf.writer import varint_size, write_bytes, write_double, write_header, write_int, write_varint
+from sextant.wire._protobuf.writer import (
+    varint_size,
+    write_bytes,
+    write_double,
+    write_header,
+    write_int,
+    write_varint,
+    zigzag,
+)
 
 _Pair = tuple[str, ...]
 _LEGACY: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
@@ -274,7 +282,7 @@ def _histogram_message(histogram: bytes) -> bytes:
             write_double(out, _UPPER_BOUND, bound)
             write_double(out, _FLOAT_COUNT, cumulative)
         return out.getvalue()
-    write_int(out, _SCHEMA, _zigzag(schema))
+    write_int(out, _SCHEMA, zigzag(schema))
     write_double(out, _ZERO_THRESHOLD, read_f64_le(histogram, ZERO_THRESHOLD_AT))
     write_double(out, _FLOAT_ZERO_COUNT, read_f64_le(histogram, ZERO_COUNT_AT))
     positive, negative, counts = bucket_offsets(histogram)
@@ -309,10 +317,6 @@ def _write_side(
 
 def _write_span(out: BytesWriter, tag: i64, offset: i64, length: i64) -> None:
     if length > 0:
-        write_header(out, tag, 2 + varint_size(_zigzag(offset)) + varint_size(length))
-        write_int(out, _OFFSET, _zigzag(offset))
+        write_header(out, tag, 2 + varint_size(zigzag(offset)) + varint_size(length))
+        write_int(out, _OFFSET, zigzag(offset))
         write_int(out, _LENGTH, length)
-
-
-def _zigzag(value: i64) -> i64:
-    return (value * 2) ^ (value >> 63)

@@ -1,15 +1,14 @@
 """Picks the newest sample of each series from the columns of a selection."""
 
-import struct
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 import numpy as np
 
 from sextant.metrics.model.histogram_cells import MixedCells, cells_of
-from sextant.metrics.model.histogram_table import FIRST_BUCKET, HistogramTable
 from sextant.metrics.model.samples import RaggedGroup, SeriesGroup, is_absent, is_stale
 from sextant.metrics.model.storage import ColumnarResult
+from sextant.metrics.tsdb._packed.tables import packed_rows
 from sextant.prometheus._columns.columns import pack_histogram
 from sextant.prometheus.model.labels import Labels
 
@@ -52,21 +51,10 @@ def _of_ragged(group: RaggedGroup) -> Newest:
         if isinstance(group.table, MixedCells):
             floats[live] = group.table.floats[rows]
         for cells, table in cells_of(group.table)[rows].parts():
-            histograms.update(zip(live[cells].tolist(), _packed(table), strict=True))
+            histograms.update(zip(live[cells].tolist(), packed_rows(table), strict=True))
     values: list[float | bytes | None] = floats.tolist()
     for series in np.flatnonzero(is_stale(floats)).tolist():
         values[series] = None
     for series, histogram in histograms.items():
         values[series] = histogram
     return Newest(group.labels, group.times[lasts].tolist(), values)
-
-
-def _packed(table: HistogramTable) -> list[bytes]:
-    """Pack each row with all of the table's buckets, including those that are empty."""
-    schema, zero_threshold, bounds = table.schema
-    indexes = table.positive + table.negative
-    lengths = len(bounds), len(table.positive), len(table.negative)
-    shared = struct.pack(f"<d4q{len(bounds)}d{len(indexes)}q", zero_threshold, schema, *lengths, *bounds, *indexes)
-    layouts = np.broadcast_to(np.frombuffer(shared, np.uint8), (len(table), len(shared)))
-    totals, counts = np.hsplit(np.ascontiguousarray(table.numbers, "<f8").view(np.uint8), [8 * FIRST_BUCKET])
-    return [row.tobytes() for row in np.column_stack((table.hints.astype(np.uint8), totals, layouts, counts))]

@@ -39,6 +39,7 @@ from sextant.wire._protobuf.writer import (
     write_header,
     write_int,
     write_varint,
+    zigzag,
 )
 
 _MAX_BUCKETS: Final = 100_000
@@ -224,7 +225,7 @@ class MetricWriter:
             _write_custom_buckets(out, histogram)
             self._write_exemplars(_HISTOGRAM_EXEMPLAR, place)
             return count != 0 or total == 0
-        write_int(out, _SCALE, _zigzag(read_i64_le(histogram, SCHEMA_AT)))
+        write_int(out, _SCALE, zigzag(read_i64_le(histogram, SCHEMA_AT)))
         write_fixed64(out, _ZERO_COUNT, _unsigned(read_f64_le(histogram, ZERO_COUNT_AT)))
         write_double(out, _ZERO_THRESHOLD, read_f64_le(histogram, ZERO_THRESHOLD_AT))
         self._write_exemplars(_EXPONENTIAL_EXEMPLAR, place)
@@ -267,7 +268,7 @@ def _write_side(out: BytesWriter, tag: i64, histogram: bytes, at: i64, end: i64,
     if read_i64_le(histogram, end - 8) - index >= _MAX_BUCKETS:
         return False
     side = BytesWriter()
-    write_int(side, _OFFSET, _zigzag(index - 1))  # Prometheus' bucket i + 1 is OpenTelemetry's i
+    write_int(side, _OFFSET, zigzag(index - 1))  # Prometheus' bucket i + 1 is OpenTelemetry's i
     counts = BytesWriter()
     while at < end:
         if read_i64_le(histogram, at) <= index:
@@ -322,7 +323,3 @@ def _unsigned(count: float) -> i64:
     if _TWO_TO_63 <= count < 2 * _TWO_TO_63:
         return int(count - 2 * _TWO_TO_63)
     return 0
-
-
-def _zigzag(value: i64) -> i64:
-    return (value * 2) ^ (value >> 63)
