@@ -138,9 +138,10 @@ def _config(row: Scrape, address: str, side: int, interval_ms: int, sink: Sink) 
     config: JSONObject = {"scrape_configs": [job]}
     if row.is_collector:
         exporter = "otlp_http" if row.sends == "otlp" else "prometheusremotewrite"
+        settings = {} if row.sends == "otlp" else {"disable_scope_info": True}  # the scope's version names the build
         return {
             "receivers": {"prometheus": {"config": config, "discovery_reload_on_startup": True}},
-            "exporters": {exporter: {"endpoint": sink.url}},
+            "exporters": {exporter: {"endpoint": sink.url, **settings}},
             "service": {"pipelines": {"metrics": {"receivers": ["prometheus"], "exporters": [exporter]}}},
         }
     if row.sends:
