@@ -99,13 +99,15 @@ class _Batch:
         """Add a series with histograms, whose chunks must not overlap those of the floats at the indexes ``floats``."""
         columns = HistogramColumns.of(histograms)
         own_times = times[columns.places].tolist()
-        floats_before = floats.searchsorted(columns.places)
-        starts = run_starts(floats_before)
-        sizes = [end - start for start, end in pairwise([0, *floats_before[starts].tolist(), len(floats)])]
-        self._run_series += [len(self._chunks)] * len(sizes)
-        self._run_sizes += sizes
+        starts = [0]
+        if len(floats):
+            floats_before = floats.searchsorted(columns.places)
+            starts = run_starts(floats_before).tolist()
+            sizes = [end - start for start, end in pairwise([0, *floats_before[starts].tolist(), len(floats)])]
+            self._run_series += [len(self._chunks)] * len(sizes)
+            self._run_sizes += sizes
         chunks: list[Chunk] = []
-        for first, last in pairwise([*starts.tolist(), len(columns)]):
+        for first, last in pairwise([*starts, len(columns)]):
             encoded = encode_packed(own_times[first:last], columns.packed[first:last])
             chunks += [(begin, end, Encoding.FLOAT_HISTOGRAM, data) for begin, end, data in encoded]
         self._chunks.append(chunks)

@@ -31,8 +31,6 @@ EXEMPLAR_UNTIMED_AT: Final = 8
 EXEMPLAR_VALUE_AT: Final = 9
 EXEMPLAR_LABELS_AT: Final = 17
 
-_STALE_BITS: Final[i64] = 0x7FF0_0000_0000_0002
-
 
 def bucket_offsets(histogram: bytes) -> tuple[i64, i64, i64]:
     """Return where a histogram's positive indexes, negative indexes and counts start.
@@ -42,11 +40,6 @@ def bucket_offsets(histogram: bytes) -> tuple[i64, i64, i64]:
     positive = BOUNDS_AT + 8 * read_i64_le(histogram, BOUNDS_LENGTH_AT)
     negative = positive + 8 * read_i64_le(histogram, POSITIVE_LENGTH_AT)
     return positive, negative, negative + 8 * read_i64_le(histogram, NEGATIVE_LENGTH_AT)
-
-
-def is_stale_histogram(histogram: bytes) -> bool:
-    """Whether a histogram's sum is the stale marker."""
-    return read_i64_le(histogram, SUM_AT) == _STALE_BITS
 
 
 def pack_exemplar(key: bytes, value: float, time: i64) -> bytes:

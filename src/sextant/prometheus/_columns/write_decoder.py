@@ -27,6 +27,7 @@ _EXPANSION_FACTOR: Final = 16
 Each use of a symbol counts, and a series' labels count for each of its exemplars, beside which the WAL repeats them.
 For a sample they are only compared, and count a sixteenth.
 """
+_SHOWN_REFS: Final = 128
 _STEP_BYTES: Final = 128 * 1024
 _LOW_32_BITS: Final = 0xFFFF_FFFF
 _GAUGE_HINT: Final = 3
@@ -132,7 +133,8 @@ class RequestDecoder:
     def _check_labels(self) -> bool:
         labels = self.labels
         if labels.fault == BAD_REFERENCE:
-            self._note(f"parsing labels for series {list(labels.refs)}: reference beyond the symbols", None)
+            refs = list(labels.refs[:_SHOWN_REFS])
+            self._note(f"parsing labels for series {refs}: reference beyond the symbols", None)
         elif labels.fault == REPEATED_NAME:
             self._note("invalid labels for series, a label stands in it twice:", self._key)
         elif labels.fault or (self._needs_names and not labels.has_name):

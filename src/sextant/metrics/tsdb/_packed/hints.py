@@ -52,6 +52,12 @@ def continues(before: bytes, after: bytes) -> bool:
 def _has_lower_bucket(before: bytes, after: bytes) -> bool:
     first, old_negative, old_counts = bucket_offsets(before)
     first, negative, counts = bucket_offsets(after)
+    if agree(before, after, POSITIVE_LENGTH_AT, counts):  # the same buckets, so their counts are at the same offsets
+        while counts < len(after):
+            if read_f64_le(after, counts) < read_f64_le(before, counts):
+                return True
+            counts += 8
+        return False
     at, end = first, negative
     for old_at in range(first, old_counts, 8):
         if old_at == old_negative:

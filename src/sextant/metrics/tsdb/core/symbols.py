@@ -2,15 +2,23 @@
 
 from collections.abc import Sequence
 from hashlib import blake2b
-from typing import Protocol
+from typing import Final, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
 
+_HASHER: Final = blake2b(digest_size=8)
+
+
+def _digest(text: str) -> bytes:
+    hasher = _HASHER.copy()  # quicker than making one
+    hasher.update(text.encode("utf-8", "surrogatepass"))
+    return hasher.digest()
+
 
 def hash_text(text: str) -> int:
     """Return a 64-bit hash that is stable across processes."""
-    return int.from_bytes(blake2b(text.encode("utf-8", "surrogatepass"), digest_size=8).digest(), "little")
+    return int.from_bytes(_digest(text), "little")
 
 
 class SymbolTable(Protocol):
@@ -58,9 +66,8 @@ class Symbols:
     def add(self, texts: Sequence[str]) -> list[int]:
         """Return the ID of each string, adding new ones."""
         ids = self._ids
-        for text in dict.fromkeys(texts):
-            if text not in ids:
-                ids[text] = self._append(text)
+        if new := [text for text in dict.fromkeys(texts) if text not in ids]:
+            ids.update(zip(new, self._extend(new), strict=True))
         return list(map(ids.__getitem__, texts))
 
     def skip(self, count: int) -> None:
@@ -68,13 +75,13 @@ class Symbols:
 
         They read as ``""``, which is never a label value.
         """
-        for _ in range(count):
-            self._append("")
+        self._extend([""] * count)
 
-    def _append(self, text: str) -> int:
-        symbol_id = len(self._texts)
-        if symbol_id == len(self._hashes):
+    def _extend(self, texts: list[str]) -> range:
+        first, end = len(self._texts), len(self._texts) + len(texts)
+        while end > len(self._hashes):
             self._hashes = np.concatenate((self._hashes, np.zeros_like(self._hashes)))
-        self._hashes[symbol_id] = hash_text(text) if text else 0
-        self._texts.append(text)
-        return symbol_id
+        digests = [_digest(text) if text else bytes(8) for text in texts]
+        self._hashes[first:end] = np.frombuffer(b"".join(digests), "<u8")
+        self._texts += texts
+        return range(first, end)

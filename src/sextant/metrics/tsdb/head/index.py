@@ -157,8 +157,7 @@ class HeadIndex:
     def repeat(self, addition: NewSeries) -> None:
         """Replay a record of series added to another index. Series from earlier records that were lost stay missing."""
         self.symbols.skip(addition.first_text - len(self.symbols))
-        for text in addition.texts:
-            self.symbols.add([text])
+        self.symbols.add(addition.texts)
         self.skip_to(max((int(refs.max()) + 1 for _, _, refs in addition.tables), default=0))
         hashes = self.symbols.hashes()
         for name_ids, rows, refs in addition.tables:

@@ -1,4 +1,4 @@
-"""A scalar bit stream reader and writer, used for native histogram chunks, of which there are few."""
+"""A scalar bit stream reader and writer for Prometheus' chunk encodings."""
 
 import builtins
 import struct
@@ -84,10 +84,6 @@ class BitWriter:
         else:
             self.put((1 << (size_index + 2)) - 2, size_index + 2)
         self.put(number, SIZES[size_index])
-
-    @property
-    def bit_count(self) -> int:
-        return sum(count for _, count in self._fields)
 
     def bytes(self) -> builtins.bytes:
         number, count = 0, 0
