@@ -238,7 +238,7 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "sextant.metrics.remote.receiving": "sextant.metrics.remote.write_handler",
     "sextant.metrics.remote.subscription": "sextant.metrics.remote.fanout",
     "sextant.metrics.remote.templates": "sextant.metrics.remote.write_request",
-    "sextant.metrics.remote.write_columns": "sextant.compat.write_columns",
+    "sextant.metrics.remote.write_columns": "sextant.compat._write_columns",
     "sextant.metrics.remote.writer": "sextant.metrics.remote.queue_manager",
     "sextant.metrics.remote.writers": "sextant.metrics.remote.write_storage",
     "sextant.metrics.rules.checking": "sextant.metrics.rules.check",

@@ -67,7 +67,7 @@ class KeyedSamples:
         )
 
     def subset(self, kept: NDArray[np.intp]) -> "KeyedSamples":
-        """Return the samples at the ascending indexes ``kept``."""
+        """Return the samples at the indexes ``kept``, in that order."""
         return replace(
             self,
             keys=[self.keys[place] for place in kept.tolist()],

@@ -112,6 +112,8 @@ class QueueManager:
             young = np.flatnonzero(samples.times >= self._now() - self._queue.sample_age_limit * 1000)
             self._drop_too_old(len(samples.keys) - len(young))
             samples = samples.subset(young)
+        if (samples.times[1:] < samples.times[:-1]).any():  # the endpoint may have no out-of-order window
+            samples = samples.subset(samples.times.argsort(kind="stable"))
         now = self._clock.monotonic()
         self._shards.add(_SAMPLES, list(self._maker(_SAMPLES).keyed_parts(samples, now)), now)
 

@@ -14,7 +14,7 @@ from google.protobuf.message import DecodeError
 from sextant.foundation.clock import Clock
 from sextant.metrics.model.keyed import AppendOutcome, KeyedSamples, append_batch
 from sextant.metrics.model.storage import Appendable, Refusal, Sample
-from sextant.metrics.remote._requests.decoding import Received, decode_request, shown
+from sextant.metrics.remote._requests.decoding import ReceivedBatch, decode_request, shown
 from sextant.metrics.remote.compression import LARGEST_BODY, BodyError, unpack
 from sextant.metrics.tsdb.core.histogram_validation import is_valid
 from sextant.prometheus._columns.columns import (
@@ -101,7 +101,7 @@ class WriteReceiver:
         """
         return self._store(_as_columns(received), tells_counts=tells_counts)
 
-    def _store(self, received: Received, *, tells_counts: bool) -> Response:
+    def _store(self, received: ReceivedBatch, *, tells_counts: bool) -> Response:
         received = _without_future(received, int(self._clock.now() * 1000) + AHEAD_MILLISECONDS)
         samples = self._with_waiting(received.samples, received.lone_exemplars)
         try:
@@ -141,7 +141,7 @@ class WriteReceiver:
         return replace(samples, exemplars=ExemplarColumns.joined([attached, samples.exemplars]))
 
 
-def _as_columns(received: DecodedRequest) -> Received:
+def _as_columns(received: DecodedRequest) -> ReceivedBatch:
     keyed = received.keyed or KeyedSamples.of([])
     metadata = {**keyed.metadata, **received.metadata}
     problems = list(received.problems)
@@ -156,10 +156,10 @@ def _as_columns(received: DecodedRequest) -> Received:
     lone = {encode_key(labels): list(map(packed_exemplar, own)) for labels, own in received.exemplars.items()}
     is_histogram = np.zeros(len(keyed.keys), np.bool_)
     is_histogram[keyed.histograms.places] = True
-    return Received(replace(keyed, metadata=metadata), is_histogram, lone, problems, len(problems))
+    return ReceivedBatch(replace(keyed, metadata=metadata), is_histogram, lone, problems, len(problems))
 
 
-def _without_future(received: Received, latest: int) -> Received:
+def _without_future(received: ReceivedBatch, latest: int) -> ReceivedBatch:
     """Leave out what is after ``latest``. As in Prometheus, that is an error for a sample, but not for an exemplar."""
     samples = received.samples
     is_future = samples.times > latest
@@ -197,7 +197,7 @@ def _is_second(content_type: str) -> bool:
     return False
 
 
-def _written(received: Received, outcome: AppendOutcome, refused: list[int]) -> list[tuple[str, str]]:
+def _written(received: ReceivedBatch, outcome: AppendOutcome, refused: list[int]) -> list[tuple[str, str]]:
     """Count what was not refused. As in Prometheus, that includes repeats."""
     samples = received.samples
     histograms = int(np.delete(received.is_histogram, refused).sum())

@@ -14,7 +14,15 @@ from sextant.prometheus._columns import write_fields as fields
 from sextant.prometheus._columns.keys import next_label
 from sextant.prometheus._columns.packed import bucket_offsets
 from sextant.wire._protobuf.reader import next_field
-from sextant.wire._protobuf.writer import varint_size, write_bytes, write_fixed64, write_header, write_int, write_varint
+from sextant.wire._protobuf.writer import (
+    varint_size,
+    write_bytes,
+    write_fixed64,
+    write_header,
+    write_int,
+    write_varint,
+    zigzag,
+)
 
 
 def encode_histogram(histogram: bytes, time: i64, start: i64) -> bytes:
@@ -23,7 +31,7 @@ def encode_histogram(histogram: bytes, time: i64, start: i64) -> bytes:
     first, middle, end = bucket_offsets(histogram)
     write_fixed64(out, fields.COUNT_FLOAT, read_i64_le(histogram, packed.COUNT_AT))
     write_fixed64(out, fields.SUM, read_i64_le(histogram, packed.SUM_AT))
-    write_int(out, fields.SCHEMA, _zigzag(read_i64_le(histogram, packed.SCHEMA_AT)))
+    write_int(out, fields.SCHEMA, zigzag(read_i64_le(histogram, packed.SCHEMA_AT)))
     write_fixed64(out, fields.ZERO_THRESHOLD, read_i64_le(histogram, packed.ZERO_THRESHOLD_AT))
     write_fixed64(out, fields.ZERO_COUNT_FLOAT, read_i64_le(histogram, packed.ZERO_COUNT_AT))
     if middle < end:
@@ -57,15 +65,11 @@ def _write_spans(out: BytesWriter, tag: i64, histogram: bytes, at: i64, end: i64
         while at < end and read_i64_le(histogram, at) == first + length:
             length += 1
             at += 8
-        offset = _zigzag(first - previous_end)
+        offset = zigzag(first - previous_end)
         write_header(out, tag, 2 + varint_size(offset) + varint_size(length))
         write_int(out, fields.SPAN_OFFSET, offset)
         write_int(out, fields.SPAN_LENGTH, length)
         previous_end = first + length
-
-
-def _zigzag(number: i64) -> i64:
-    return (number << 1) ^ (number >> 63)
 
 
 @final

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sextant.compat.sample_objects import read_v1, read_v2
+from sextant.compat._sample_objects import read_v1, read_v2
 from sextant.foundation.clock import SystemClock
 from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.storage import Sample

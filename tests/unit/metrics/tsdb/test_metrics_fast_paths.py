@@ -6,7 +6,7 @@ import struct
 import numpy as np
 import pytest
 
-from sextant.compat.sample_objects import read_v1
+from sextant.compat._sample_objects import read_v1
 from sextant.foundation.clock import SystemClock
 from sextant.metrics.model.samples import STALE, is_absent
 from sextant.metrics.model.storage import Sample

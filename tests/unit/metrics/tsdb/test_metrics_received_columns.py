@@ -114,3 +114,12 @@ async def test_what_is_accepted_of_a_batch_is_relabelled_and_queued(storage):
     await queue.stop(0)
     found = decode_request(body, is_second=True).samples.decoded()
     assert found == [replace(sample, labels=(*X, ("site", "a"))) for sample in sent]
+
+
+async def test_samples_that_arrived_out_of_order_are_queued_in_order():
+    settings = parse("remote_write: [{url: 'http://unused.test', send_native_histograms: true}]").remote_write[0]
+    queue, samples = QueueManager(settings, {}, SystemClock()), [Sample(X, NOW + 1, HISTOGRAM), Sample(X, NOW, 1.0)]
+    queue.hear_keyed(KeyedSamples.of(samples))
+    (part,) = queue._shards.take(100).parts
+    await queue.stop(0)
+    assert part.samples.decoded() == samples[::-1]

@@ -18,7 +18,7 @@ _LONGEST_SHOWN: Final = 4096
 """How many characters of a series' labels an error message has."""
 
 
-class Received(NamedTuple):
+class ReceivedBatch(NamedTuple):
     """The valid content of a request, and what was wrong with the rest."""
 
     samples: KeyedSamples
@@ -30,14 +30,14 @@ class Received(NamedTuple):
     """At least the first ``MAX_PROBLEMS`` of ``problem_count``."""
     problem_count: int
 
-    def with_faults(self, faults: Sequence[tuple[int, str]]) -> "Received":
+    def with_faults(self, faults: Sequence[tuple[int, str]]) -> "ReceivedBatch":
         """Add a problem for each pair of a sample's index and a reason."""
         keys, labels_of = self.samples.keys, self.samples.labels_of
         added = [f"{reason} for series {shown(labels_of(keys[place]))}" for place, reason in faults[:MAX_PROBLEMS]]
         return self._replace(problems=self.problems + added, problem_count=self.problem_count + len(faults))
 
 
-def decode_request(body: bytes, *, is_second: bool, needs_names: bool = True) -> Received:
+def decode_request(body: bytes, *, is_second: bool, needs_names: bool = True) -> ReceivedBatch:
     """Decode an uncompressed request of version 2.0 or 1.0. ``needs_names`` refuses series without a metric name.
 
     Raises:
@@ -49,7 +49,9 @@ def decode_request(body: bytes, *, is_second: bool, needs_names: bool = True) ->
     while decoder.step():
         pass
     if any(decoder.labels.symbols[:1]):
-        return Received(KeyedSamples.of([]), np.zeros(0, np.bool_), {}, ["the first symbol is not the empty string"], 1)
+        return ReceivedBatch(
+            KeyedSamples.of([]), np.zeros(0, np.bool_), {}, ["the first symbol is not the empty string"], 1
+        )
     samples = KeyedSamples(
         decoder.keys,
         np.frombuffer(decoder.times.getvalue(), "<i8"),
@@ -63,7 +65,7 @@ def decode_request(body: bytes, *, is_second: bool, needs_names: bool = True) ->
     is_histogram[samples.histograms.places] = True
     is_histogram[decoder.stale_histogram_places] = True
     problems = [text if key is None else f"{text} {shown(decode_key(key))}" for text, key in decoder.problems]
-    return Received(samples, is_histogram, decoder.lone_exemplars, problems, decoder.problem_count)
+    return ReceivedBatch(samples, is_histogram, decoder.lone_exemplars, problems, decoder.problem_count)
 
 
 def shown(labels: Labels) -> str:

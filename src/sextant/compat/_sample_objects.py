@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
-from sextant.metrics.remote._requests.decoding import Received, decode_request
+from sextant.metrics.remote._requests.decoding import ReceivedBatch, decode_request
 from sextant.metrics.remote.write_handler import DecodedRequest
 from sextant.metrics.tsdb.wal.records import Kind
 from sextant.prometheus._columns.columns import NO_EXEMPLARS, unpack_exemplar
@@ -26,7 +26,7 @@ def read_v2(body: bytes) -> DecodedRequest:
     return _as_objects(decode_request(bytes(body), is_second=True))
 
 
-def _as_objects(received: Received) -> DecodedRequest:
+def _as_objects(received: ReceivedBatch) -> DecodedRequest:
     keyed = received.samples
     exemplars = {decode_key(key): list(map(unpack_exemplar, own)) for key, own in received.lone_exemplars.items()}
     for place, found in keyed.exemplars.items():
