@@ -104,7 +104,7 @@ def samples(kind, source, grouping):
         for one in source.quantile:
             yield "", {"quantile": format_float(one.quantile)}, one.value, []
     else:
-        yield "", {}, source.value, exemplars(source) if kind == 0 else []
+        yield "", {}, source.value, exemplars(source)
 
 
 def admit(labels):

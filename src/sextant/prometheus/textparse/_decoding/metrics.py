@@ -49,7 +49,7 @@ _SECONDS: Final = 0x08
 _NANOS: Final = 0x10
 # Counter, Gauge and Untyped
 _VALUE: Final = 0x09
-_COUNTER_EXEMPLAR: Final = 0x12
+_NUMBER_EXEMPLAR: Final = 0x12
 _COUNTER_CREATED: Final = 0x1A
 # Summary, Histogram and Bucket
 _COUNT: Final = 0x08
@@ -228,11 +228,10 @@ class MetricDecoder:
         elif kind == _SUMMARY:
             self._read_summary(data, first, end)
             created = _SUMMARY_CREATED
-        elif kind == _COUNTER:
-            self._read_counter(data, first, end)
-            created = _COUNTER_CREATED
         else:
-            self._add(_double_field(data, _VALUE, first, end))
+            self._read_number(data, first, end)
+            if kind == _COUNTER:
+                created = _COUNTER_CREATED
         self._stamp(self.times, first_place, time)
         if created != 0 and self._reads_start_times:
             self._stamp(self.start_times, first_place, _time_field(data, created, first, end))
@@ -276,7 +275,7 @@ class MetricDecoder:
         self._add(count)
         self._add(total)
 
-    def _read_counter(self, data: bytes, first: i64, end: i64) -> None:
+    def _read_number(self, data: bytes, first: i64, end: i64) -> None:
         value = 0.0
         exemplar = b""
         at = first
@@ -284,7 +283,7 @@ class MetricDecoder:
             tag, start, at = next_field(data, at, end)
             if tag == _VALUE:
                 value = read_f64_le(data, start)
-            elif tag == _COUNTER_EXEMPLAR and len(exemplar) == 0:
+            elif tag == _NUMBER_EXEMPLAR and len(exemplar) == 0:
                 exemplar = _exemplar_field(data, tag, first, end)
         self._add_exemplar(exemplar)
         self._add(value)

@@ -173,7 +173,7 @@ class MetricWriter:
 
     def _write_totals(self, point: Point, flags_tag: i64) -> bool:
         """Write the count and the sum, or the flag of a stale point. Return whether the point is live."""
-        if point.count >= self._live or point.total >= self._live:
+        if point.count >= self._live:
             write_int(self._point, flags_tag, _NO_RECORDED_VALUE)
             return False
         write_fixed64(self._point, _COUNT, _unsigned(self._value(point.count)))
@@ -224,7 +224,7 @@ class MetricWriter:
         if kind == HISTOGRAM:
             _write_custom_buckets(out, histogram)
             self._write_exemplars(_HISTOGRAM_EXEMPLAR, place)
-            return count != 0 or total == 0
+            return True
         write_int(out, _SCALE, zigzag(read_i64_le(histogram, SCHEMA_AT)))
         write_fixed64(out, _ZERO_COUNT, _unsigned(read_f64_le(histogram, ZERO_COUNT_AT)))
         write_double(out, _ZERO_THRESHOLD, read_f64_le(histogram, ZERO_THRESHOLD_AT))
