@@ -243,6 +243,19 @@ async def test_our_client_is_waited_for_although_it_is_silent(hops, hop, has_inp
     assert await outcome(connection) == (CODE, LONG[:size])
 
 
+async def test_a_client_whose_first_frame_follows_the_close_frame_is_waited_for(monkeypatch):
+    monkeypatch.setattr(websocket, "CLOSE_SECONDS", 0)
+    ours, theirs = raw_pair()
+    server = websocket.WebSocketStream(ours, core(is_client=False), V5, 60, answers_close=False)
+    client = websocket.WebSocketStream(theirs, core(is_client=True), V5)
+    await client.send(b"\x00not yet read")
+    closing = asyncio.create_task(server.close())
+    await settle()
+    assert not closing.done()
+    await client.close()
+    await closing
+
+
 async def read_streams(raw, count):
     """Return the data of SPDY streams by their ids, once ``count`` have ended."""
     streams, buffer = {}, b""

@@ -68,7 +68,10 @@ class WebSocketStream:
             frame = self._core.close(code, reason)
             if frame:
                 await self._raw.write(frame)
-            async with asyncio.timeout(self._seconds_to_answer()):
+            if not self._answers_close:
+                with contextlib.suppress(TimeoutError):
+                    await self._await_close()
+            if self._answers_close:  # its first frame, such as a ping, may have come just now
                 await self._await_close()
         except (ConnectionError, TimeoutError):
             pass  # a peer that is gone or mute cannot say goodbye
@@ -96,7 +99,7 @@ class WebSocketStream:
             pass  # nobody there to hear it
 
     async def _await_close(self) -> None:
-        async with self._receiving:
+        async with asyncio.timeout(self._seconds_to_answer()), self._receiving:
             while self._closed is None:
                 await self._read()
                 self._messages.clear()
