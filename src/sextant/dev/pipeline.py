@@ -602,7 +602,8 @@ class Pipeline:
             is_retried = is_retry and not condition(pod, "Ready", "True")
             return is_retried or annotation(pod, REVISION_ANNOTATION) not in staying
 
-        await self._fetched.set_aside(is_ending)
+        uncopied = {name for name, artifact in release.artifacts.items() if not artifact.sources_path}
+        await self._fetched.set_aside(is_ending, uncopied)
 
         async def apply(due: list[JSONObject]) -> list[Applied]:
             first = len(release.applied)

@@ -57,8 +57,10 @@ class FetchedFiles:
     tell: Callable[[str], None]
     confirm: Callable[[str], Awaitable[bool]] | None = None
 
-    async def set_aside(self, is_ending: Callable[[JSONObject], bool]) -> None:
+    async def set_aside(self, is_ending: Callable[[JSONObject], bool], skipped_sources: Collection[str] = ()) -> None:
         """Save the files of the pods that are about to end.
+
+        The ``skipped_sources`` run no copy of their folder, whatever that looks like: Compose can name any Dockerfile.
 
         Raises:
             DevError: some are only in a container, which must therefore stay.
@@ -69,7 +71,7 @@ class FetchedFiles:
         if not (folder := await deployed_folder(self.client, self.project, self.namespace, self.layout.build_cache)):
             return
         sources = await asyncio.to_thread(copied_folders, folder, self.project)
-        for writer in (writer for writer in writers if _source_of(writer) in sources):
+        for writer in (writer for writer in writers if _source_of(writer) in sources.keys() - skipped_sources):
             if failure := await self._try_fetch(writer, Folder(folder, sources[_source_of(writer)])):
                 await require_consent(writer.name, failure, self.tell, self.confirm)
 
