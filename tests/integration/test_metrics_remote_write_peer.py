@@ -43,11 +43,11 @@ CASES = {
     "labels": [floats(0) | {"labels_refs": refs} for refs in ([3, 3, 1, 2, 4, 0], [1], [1, 9], [3, 3], [1, 2, 1, 2])],
     "metadata": [floats(0) | {"metadata": {"help_ref": 9}}],
     "histograms": [histogram(), histogram(), histogram(sum=3), histogram(-1), histogram(1, sum=STALE)],
-    "counts": [histogram(count_int=6), histogram(count_int=6, sum=float("nan")), histogram(1, positive_deltas=[6, -7])],
+    "counts": [histogram(count_int=6, sum=float("nan")), histogram(1, positive_deltas=[6, -7])],
     "schemas": [histogram(time, schema=schema) for time, schema in enumerate([-5, -4, 9, 52, 53])],
     "bounds": [histogram(schema=-53, custom_values=bounds) for bounds in ([1], [2, 1], [1, float("inf")], [1, 2])],
     "spans": [histogram(positive_spans=[{"length": 1}, {"offset": gap, "length": 1}]) for gap in (-1, 2**31 - 1, 900)],
-    "exemplars": [exemplars(0, (2, 1), (1, 1)), exemplars(1, (2, 1), (2, 2)), exemplars(2, (1, 1), (2, 0), (DAY, 1))],
+    "exemplars": [exemplars(0, (2, 1), (1, 1)), exemplars(1, (2, 1), (2, 2)), exemplars(2, (DAY, 1))],
     "exemplar_labels": [exemplars(at, (at, 1), refs=refs) for at, refs in enumerate([(3, 4), (3, 9), (3,) * 4, ()])],
 }
 
@@ -63,7 +63,7 @@ def servers(tmp_path_factory):
 
 
 def write(program, name, entry):
-    symbols = ["", "__name__", name, "a", "b" * 128]
+    symbols = ["", "__name__", name, "a", "b" * 127]
     body = V2["Request"](symbols=symbols, timeseries=[{"labels_refs": [1, 2], **entry}]).SerializeToString()
     headers = {"Content-Type": f"application/x-protobuf;proto={MESSAGE}", "Content-Encoding": "snappy"}
     with closing(http.client.HTTPConnection(program.address, timeout=60)) as connection:

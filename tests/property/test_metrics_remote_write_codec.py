@@ -136,8 +136,7 @@ def expected_histogram(message):
     hint = CounterResetHint(message.reset_hint if 0 <= message.reset_hint < 4 else 0)
     bounds = tuple(message.custom_values)
     histogram = Histogram(message.schema, count, message.sum, message.zero_threshold, zeros, *sides, bounds, hint)
-    total = zeros + sum(sum(side.values()) for side in sides)
-    if not is_valid(histogram) or not (is_float or total == count or (math.isnan(message.sum) and total < count)):
+    if not is_valid(histogram):
         raise ValueError
     return replace(histogram, schema=min(message.schema, 8))
 

@@ -55,7 +55,6 @@ class ZeroingStorage:
             {origins.item(place): reason for place, reason in outcome.refusals.items() if origins[place] >= 0},
             outcome.new_exemplars.moved(origins),
             [origins.item(place) for place in outcome.late_exemplars],
-            outcome.invalid_exemplars,
         )
 
     def set_metadata(self, metric: str, metadata: Metadata) -> None:

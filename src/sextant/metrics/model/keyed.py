@@ -108,7 +108,6 @@ class AppendOutcome:
     """The exemplars that were neither rejected nor stored before."""
     late_exemplars: Sequence[int] = ()
     """The sample index of each exemplar that was rejected as out of order."""
-    invalid_exemplars: int = 0
 
     def refused(self, samples: KeyedSamples) -> list[tuple[Sample, Refusal]]:
         return [(samples.sample(place), reason) for place, reason in self.refusals.items()]

@@ -115,7 +115,6 @@ class WriteReceiver:
         faults = list(refused.items())
         headers = []
         if tells_counts:
-            faults += [(place, "out of order exemplar") for place in outcome.late_exemplars]
             headers = _written(received, outcome, list(refused))
         *_, problems, count = received.with_faults(faults)
         if not count:
@@ -202,7 +201,7 @@ def _written(received: ReceivedBatch, outcome: AppendOutcome, refused: list[int]
     samples = received.samples
     histograms = int(np.delete(received.is_histogram, refused).sum())
     exemplars = len(samples.exemplars.packed) + sum(map(len, received.lone_exemplars.values()))
-    exemplars -= len(outcome.late_exemplars) + outcome.invalid_exemplars
+    exemplars -= len(outcome.late_exemplars)
     return _counts(len(samples.keys) - len(refused) - histograms, histograms, max(exemplars, 0))
 
 

@@ -340,13 +340,13 @@ class Writer:
         """Append those exemplars that are new. ``keys`` has the encoded labels of each one's series."""
         if not (exemplars and self.exemplars.is_enabled):
             return AppendOutcome({}, exemplars)
-        rows, late_rows, invalid = self.exemplars.sift(keys, exemplars.packed, self.options.out_of_order_window)
+        rows, late_rows = self.exemplars.sift(keys, exemplars.packed, self.options.out_of_order_window)
         new_keys, new = [keys[row] for row in rows], [exemplars.packed[row] for row in rows]
         if new:
             self._write(records.packed_exemplars_record(new_keys, new))
             self.exemplars.add_packed(new_keys, new)
         places = exemplars.places
-        return AppendOutcome({}, ExemplarColumns.in_order(places[rows], new), places[late_rows].tolist(), invalid)
+        return AppendOutcome({}, ExemplarColumns.in_order(places[rows], new), places[late_rows].tolist())
 
     def set_metadata(self, metric: str, metadata: Metadata) -> None:
         if self.metadata.get(metric) == metadata or (

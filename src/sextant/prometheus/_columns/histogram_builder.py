@@ -1,4 +1,6 @@
-"""Builds packed native histograms from the fields of any wire format, and validates them as Prometheus does.
+"""Builds packed native histograms from the fields of any wire format, and validates them.
+
+The rules are those of Prometheus, except that the buckets need not add up to the count.
 
 The ``read_*`` methods take the content of a protobuf field, as ``next_field`` delimits it. A repeated number may be
 packed or not, and fields may come in any order. The module is meant to be compiled by mypyc, and also runs as it is.
@@ -22,8 +24,6 @@ _FINEST: Final = 8
 _FINEST_RESERVED: Final = 52
 _MAX_INDEX: Final = 0x7FFF_FFFF
 _LOW_32_BITS: Final = 0xFFFF_FFFF
-_LARGEST_EXACT: Final = 9007199254740992.0
-"""2**53, up to which floats hold every integer."""
 _NEGATIVE_BUCKET: Final = "histogram has a bucket whose observation count is negative"
 
 
@@ -138,9 +138,7 @@ class Buckets:
         self.indexes = indexes
         return end
 
-    def total(self, side: str) -> float:
-        """Return the sum of the counts, none of which may be negative."""
-        total = 0.0
+    def check_counts(self, side: str) -> None:
         counts = self.counts
         for at in range(i64(0), len(counts)):
             count = counts[at]
@@ -148,8 +146,6 @@ class Buckets:
                 raise HistogramError(
                     f"{side}: bucket number {at + 1} has observation count of {count:g}: {_NEGATIVE_BUCKET}"
                 )
-            total += count
-        return total
 
     def reduce(self, steps: i64) -> None:
         """Merge the buckets into those of the schema that is ``steps`` lower."""
@@ -211,7 +207,7 @@ class HistogramBuilder:
         self.zero_threshold = 0.0
         self.zero_count = 0.0
         self.is_float = False
-        """Whether the float counts apply instead of the integer ones. They need not add up to ``count``."""
+        """Whether the float counts apply instead of the integer ones."""
 
     def reset(self) -> None:
         self.positive.reset()
@@ -277,23 +273,12 @@ class HistogramBuilder:
         self.negative.resolve("custom buckets: must not have negative buckets", is_float=self.is_float, is_custom=True)
 
     def _check_counts(self) -> None:
-        total = self.negative.total("negative side") + self.positive.total("positive side") + self.zero_count
+        self.negative.check_counts("negative side")
+        self.positive.check_counts("positive side")
         if self.zero_count < 0:
             raise HistogramError(f"zero bucket has observation count of {self.zero_count:g}: {_NEGATIVE_BUCKET}")
         if self.count < 0:
             raise HistogramError(f"observation count is {self.count:g}: histogram's observation count is negative")
-        if self.is_float or total == self.count or (total >= _LARGEST_EXACT and math.isclose(total, self.count)):
-            return
-        if not math.isnan(self.sum):
-            rule = "equal the number of observations found in the buckets (in absence of NaN)"
-        elif total > self.count:
-            rule = "be at least the number of observations found in the buckets"
-        else:
-            return
-        raise HistogramError(
-            f"{total:.0f} observations found in buckets, but the Count field is {self.count:.0f}: "
-            f"histogram's observation count should {rule}"
-        )
 
     def _reduce(self, steps: i64) -> None:
         self.positive.reduce(steps)

@@ -59,12 +59,21 @@ async def test_a_long_symbol_that_is_used_too_often_gets_413(storage, entries):
     assert storage.series([[]], 0, NOW) == []
 
 
-async def test_a_huge_span_and_a_wrong_count_are_refused(storage):
+async def test_a_huge_span_is_refused_but_a_wrong_count_is_stored(storage):
     histograms = [{"positive_spans": [{"length": 2**31 - 1}]}, {"count_int": 2, "zero_count_int": 1}]
     reply = await post(storage, ["", "__name__", "x"], [{"labels_refs": [1, 2], "histograms": histograms}])
     assert reply.status == 400
     assert b"spans need 2147483647 buckets" in reply.body
-    assert b"1 observations found in buckets, but the Count field is 2" in reply.body
+    (group,) = storage.select([], 0, NOW)
+    assert group.histograms[0][0].count == 2
+
+
+async def test_a_long_exemplar_is_stored_and_a_late_one_is_no_error(storage):
+    for step in range(2):
+        exemplars = [{"labels_refs": [2, 3], "timestamp": NOW - step}]
+        entry = {"labels_refs": [1, 2], "samples": [{"timestamp": NOW + step}], "exemplars": exemplars}
+        assert (await post(storage, ["", "__name__", "x", "y" * 200], [entry])).status == 204
+    assert storage.exemplars.all() == [(X, Exemplar((("x", "y" * 200),), 0.0, NOW))]
 
 
 def test_histograms_that_share_no_buckets_make_no_quadratic_page():

@@ -5,11 +5,8 @@ from typing import Final, final
 from librt.strings import read_f64_le, read_i64_le
 from mypy_extensions import i64
 
-from sextant.prometheus._columns.keys import decode_key
-from sextant.prometheus._columns.packed import EXEMPLAR_LABELS_AT, EXEMPLAR_UNTIMED_AT, EXEMPLAR_VALUE_AT
+from sextant.prometheus._columns.packed import EXEMPLAR_UNTIMED_AT, EXEMPLAR_VALUE_AT
 
-_MAX_CHARACTERS: Final = 128
-"""The limit for the names and values of an exemplar's labels together."""
 _NEWEST: Final = 0
 _REPEATED: Final = 1
 _IN_WINDOW: Final = 2
@@ -35,21 +32,17 @@ class ExemplarRing:
         oldest = self._oldest
         return self.keys[oldest:] + self.keys[:oldest], self._exemplars[oldest:] + self._exemplars[:oldest]
 
-    def sift(self, keys: list[bytes], exemplars: list[bytes], window: int) -> tuple[list[int], list[int], int]:
-        """Return the rows to add, the rows that are out of order, and how many have too long labels.
+    def sift(self, keys: list[bytes], exemplars: list[bytes], window: int) -> tuple[list[int], list[int]]:
+        """Return the rows to add, and the rows that are out of order.
 
         The others are repeats, or are superseded within these rows. ``window`` is the out-of-order time window.
         """
         new: list[int] = []
         out_of_order: list[int] = []
-        too_long = 0
         newest: dict[bytes, bytes] = {}
         stamps: set[bytes] = set()
         for row in _sorted_rows(keys, exemplars):
             key, exemplar = keys[row], exemplars[row]
-            if _is_too_long(exemplar):
-                too_long += 1
-                continue
             verdict = _verdict(self._newest.get(key), exemplar, window)
             if verdict == _OUT_OF_ORDER:
                 out_of_order.append(row)
@@ -62,7 +55,7 @@ class ExemplarRing:
             new.append(row)
             if window:
                 stamps.add(_stamp(key, exemplar))
-        return new, out_of_order, too_long
+        return new, out_of_order
 
     def _has_stamp(self, stamp: bytes) -> bool:
         if not self._stamps:
@@ -144,9 +137,3 @@ def _verdict(newest: bytes | None, exemplar: bytes, window: int) -> i64:
 
 def _stamp(key: bytes, exemplar: bytes) -> bytes:
     return key + exemplar[:EXEMPLAR_UNTIMED_AT]
-
-
-def _is_too_long(exemplar: bytes) -> bool:
-    if len(exemplar) <= EXEMPLAR_LABELS_AT + _MAX_CHARACTERS:
-        return False
-    return sum(len(name) + len(value) for name, value in decode_key(exemplar[EXEMPLAR_LABELS_AT:])) > _MAX_CHARACTERS

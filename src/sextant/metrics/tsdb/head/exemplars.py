@@ -25,13 +25,13 @@ class Exemplars:
     def is_enabled(self) -> bool:
         return self._ring.limit > 0
 
-    def sift(self, keys: list[bytes], exemplars: list[bytes], window: int) -> tuple[list[int], list[int], int]:
+    def sift(self, keys: list[bytes], exemplars: list[bytes], window: int) -> tuple[list[int], list[int]]:
         """Check packed exemplars, each with the key of its series, as ``ExemplarRing.sift`` does."""
         return self._ring.sift(keys, exemplars, window)
 
     def new_ones(self, series: Labels, exemplars: Sequence[Exemplar]) -> list[tuple[Labels, Exemplar]]:
         """Filter out exemplars that are already stored, as targets repeat an exemplar until they have a newer one."""
-        rows, _, _ = self.sift([encode_key(series)] * len(exemplars), list(map(packed_exemplar, exemplars)), 0)
+        rows, _ = self.sift([encode_key(series)] * len(exemplars), list(map(packed_exemplar, exemplars)), 0)
         return [(series, exemplars[row]) for row in rows] if self.is_enabled else []
 
     def add(self, exemplars: Sequence[tuple[Labels, Exemplar]]) -> None:

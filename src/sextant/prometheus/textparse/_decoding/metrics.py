@@ -162,7 +162,7 @@ class _Histogram:
         else:
             positive.float_counts = positive.integer_counts
             negative.float_counts = negative.integer_counts
-        builder.is_float = True  # buckets that do not add up to the count do not fail a scrape
+        builder.is_float = True
         _check_spans("positive", positive, max_buckets)
         _check_spans("negative", negative, max_buckets)
 
