@@ -153,6 +153,10 @@ READ_INDIRECTLY = {
     # it has one valid value
     "extensions.oauth2client": {"grant_type"},
 }
+COMPILED_PARTS = {
+    "connectors.service_graph": ["telemetry/_wiresteps/calls.py"],
+    "processors.metricstransform": ["telemetry/_datapoints/transforms.py"],
+}
 
 
 def test_otelcol():
@@ -163,7 +167,8 @@ def test_otelcol():
     for struct in structs:
         part = part_of(struct)
         folder = f"telemetry/{part.replace('.', '/')}"
-        keys = unread_keys(struct, folder if (SOURCE / folder / "factory.py").exists() else "telemetry")
+        places = [folder, *COMPILED_PARTS.get(part, ())] if (SOURCE / folder / "factory.py").exists() else ["telemetry"]
+        keys = unread_keys(struct, *places)
         unread |= {(part, key) for key in keys.difference(KEYS.get(part, ()), READ_INDIRECTLY.get(part, ()))}
     assert unread == set()
     accepted = {(part_of(struct), key) for struct in structs for key in struct.__struct_encode_fields__}
