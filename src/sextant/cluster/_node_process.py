@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING, Any
 
 from sextant.client.kubeconfig import ClientConfig, load_file
 from sextant.cluster.layout import Layout
@@ -13,6 +14,10 @@ from sextant.cluster.systems import NODE_LISTENERS
 from sextant.cluster.wiring.identity import node_kubeconfig
 from sextant.foundation._platform.limits import raise_open_files
 from sextant.foundation.component import Component
+
+if TYPE_CHECKING:
+    from sextant.client.rest import RestClient
+    from sextant.node.config import NodeConfig
 
 _OPEN_FILES = 1 << 20
 """The soft limit that containers inherit, as under root's systemd unit. A shell's 1,024 is too few for databases."""
@@ -54,7 +59,25 @@ def serve_node(
     chores = [] if socket else [partial(load_images, layout)]
     if settings.joined:  # a worker has no API server to report its backups
         chores.append(partial(expose_backup_metrics, layout))
+    elif not (socket or kubeconfig):
+        chores.append(partial(_serve_docker_api, layout, agent))
     return serve([lambda: configs], {"apiserver": endpoint}, log_format=log_format, level=level, chores=chores)
+
+
+async def _serve_docker_api(layout: Layout, node: "NodeConfig", components: Mapping[str, Any]) -> None:
+    """Serve Docker's Engine API until the runtime stops. The engine acts as the cluster's owner, whose socket it is."""
+    from sextant._docker.server import EngineServer
+    from sextant.client.endpoint import connect
+
+    def connect_as_owner() -> "RestClient":
+        return connect(load_file(layout.kubeconfig).client_config(), user_agent="sextant-docker", is_direct=True)
+
+    context = components["runtime"].context
+    if context.findings.problem:  # no container can run, and the runtime has reported why
+        return
+    server = EngineServer(connect_as_owner, context, node, layout.docker_socket)
+    context.cleanup.push_async_callback(server.stop)
+    await server.start(context.host)
 
 
 def listener_components(

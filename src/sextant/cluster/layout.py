@@ -137,6 +137,10 @@ class Layout:
     def cri_socket(self) -> Path:
         return self.run / "cri.sock"
 
+    @property
+    def docker_socket(self) -> Path:
+        return self.run / "docker.sock"
+
     def create(self) -> "Layout":
         """Create the data directory and its subdirectories, accessible only to their owner."""
         import shlex  # here and below: every client command loads this module, to find the kubeconfig

@@ -4,11 +4,13 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any
+from typing import Any, TypeVar
 
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError, one_sentence
+
+_Result = TypeVar("_Result")
 
 
 class RestartsExhaustedError(SextantError):
@@ -78,7 +80,7 @@ class TaskSet:
     """A set of background tasks. Keeps a strong reference to each and passes each failure to ``on_failure`` once."""
 
     def __init__(self, on_failure: Callable[[BaseException], None]) -> None:
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks: set[asyncio.Task[Any]] = set()
         self._on_failure = on_failure
 
     def __len__(self) -> int:
@@ -87,7 +89,7 @@ class TaskSet:
     def spawn(self, coro: Coroutine[Any, Any, None], *, name: str) -> None:
         self.create(coro, name=name)
 
-    def create(self, coro: Coroutine[Any, Any, None], *, name: str) -> asyncio.Task[None]:
+    def create(self, coro: Coroutine[Any, Any, _Result], *, name: str) -> asyncio.Task[_Result]:
         """Spawn a task and return it, so that the caller can await or cancel it individually."""
         task = asyncio.get_running_loop().create_task(coro, name=name)
         self._tasks.add(task)
@@ -103,7 +105,7 @@ class TaskSet:
             await asyncio.wait(pending)
             await asyncio.sleep(0)  # noqa: TID251 - a plain yield, for the callbacks that drop the tasks
 
-    def _done(self, task: asyncio.Task[None]) -> None:
+    def _done(self, task: asyncio.Task[Any]) -> None:
         self._tasks.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
             self._on_failure(error)

@@ -29,6 +29,8 @@ class RuntimeServer:
     def __init__(self, config: RuntimeConfig, clock: Clock, registry: Registry | None = None) -> None:
         self.config = config
         self.findings = HostFeatures()
+        self.context: Context | None = None
+        """What the plug-ins share, once they have started."""
         self._clock = clock
         self._registry = registry or Registry()
         self._cleanup = AsyncExitStack()
@@ -46,6 +48,7 @@ class RuntimeServer:
             self.findings = await probe(config.runc, config.root, cgroups, with_apparmor=config.with_apparmor)
             context = Context(config, self._clock, host, self.findings, cgroups, self._cleanup)
             await start_plugins(loaders(config, self._registry), context)
+            self.context = context
             cri = _cri_backend(context)
             containerd = LazyAPI(context)
             await containerd.recover()

@@ -1,0 +1,110 @@
+"""Checks a request's API version, finds its handler, and turns failures into Docker's error replies."""
+
+import logging
+import re
+from collections.abc import Sequence
+from urllib.parse import unquote
+
+from sextant._docker.api import containers, files, images, networks, streams, system, volumes
+from sextant._docker.api.calls import MAX_JSON_BYTES, Call, Route, Version, json_reply
+from sextant._docker.engine import Engine
+from sextant._docker.errors import DockerError, InvalidParameterError, NotFoundError, UnsupportedError
+from sextant.apimachinery.status import StatusError
+from sextant.foundation.errors import SextantError, one_sentence
+from sextant.images.errors import CodedError
+from sextant.wire.http.messages import BodyReadError, BodyTooLargeError, Reply, Request, Response
+
+logger = logging.getLogger("sextant.docker")
+
+ROUTES = [
+    route for subject in (system, containers, streams, files, images, networks, volumes) for route in subject.ROUTES
+]
+_VERSIONED_PATH = re.compile(r"/v([0-9.]{1,20})(/.*)", re.DOTALL)
+_CANCELLABLE = re.compile(r"/(build|images/create|images/load|push|wait|attach)$")
+"""The POST requests that upload an archive or wait, and so end with their client."""
+_HEADERS = [
+    ("api-version", system.API_VERSION),
+    ("docker-experimental", "false"),
+    ("ostype", "linux"),
+    ("server", f"Docker/{system.DOCKER_VERSION} (linux)"),
+]
+_REFUSED_PARTS = {
+    **dict.fromkeys(("swarm", "nodes", "services", "tasks", "secrets", "configs"), "Swarm"),
+    "plugins": "plug-ins",
+    **dict.fromkeys(("session", "grpc"), "BuildKit's protocol: set DOCKER_BUILDKIT=0"),
+}
+_STATUS_OF_REFUSAL = {400: 400, 403: 403, 413: 400, 422: 400}
+"""For the API server's statuses that are the client's fault."""
+
+
+async def handle(engine: Engine, request: Request, routes: Sequence[Route] = ROUTES) -> Reply:
+    """Answer a request. A change is carried out whole, even if its client disconnects."""
+    if request.method not in ("POST", "DELETE") or (request.method == "POST" and _CANCELLABLE.search(request.path)):
+        return await _answer(engine, request, routes)
+    try:
+        await request.body(MAX_JSON_BYTES)
+    except BodyTooLargeError as error:
+        return _error_reply(error)
+    return await engine.daemon.shield(_answer(engine, request, routes))
+
+
+async def _answer(engine: Engine, request: Request, routes: Sequence[Route]) -> Reply:
+    try:
+        reply = await _call(engine, request, routes)
+    except BodyReadError:
+        raise
+    except Exception as error:
+        if not isinstance(error, SextantError | BodyTooLargeError):
+            logger.exception("%s %s has failed", request.method, request.path)
+        reply = _error_reply(error)
+    reply.headers = [*reply.headers, *_HEADERS]
+    return reply
+
+
+async def _call(engine: Engine, request: Request, routes: Sequence[Route]) -> Reply:
+    path = unquote(request.path)
+    versioned = _VERSIONED_PATH.fullmatch(path)
+    version_text, path = versioned.groups() if versioned else (system.API_VERSION, path)
+    version = _supported_version(version_text)
+    for route in routes:
+        if route.method == request.method and (match := route.pattern.fullmatch(path)):
+            name = match.groupdict().get("name", "")
+            return await route.handler(Call(engine, request, version, name, request.query()))
+    if part := _REFUSED_PARTS.get(path.lstrip("/").partition("/")[0]):
+        raise UnsupportedError(f"Sextant does not support {part}")
+    raise NotFoundError("page not found")
+
+
+def _supported_version(text: str) -> Version:
+    version = _parse_version(text)
+    if version < _parse_version(system.MIN_API_VERSION):
+        raise InvalidParameterError(
+            f"client version {text} is too old. Minimum supported API version is {system.MIN_API_VERSION}, "
+            "please upgrade your client to a newer version"
+        )
+    if version > _parse_version(system.API_VERSION):
+        raise InvalidParameterError(
+            f"client version {text} is too new. Maximum supported API version is {system.API_VERSION}"
+        )
+    return version
+
+
+def _parse_version(text: str) -> Version:
+    return tuple(int(number or 0) for number in text.split("."))
+
+
+def _error_reply(error: Exception) -> Response:
+    match error:
+        case DockerError(status=304):
+            return Response(304)
+        case DockerError():
+            return json_reply({"message": str(error)}, error.status)
+        case CodedError():
+            status = error.http_status
+        case StatusError():
+            status = _STATUS_OF_REFUSAL.get(error.code, 500)
+        case BodyTooLargeError():
+            status = 400
+        case _:
+            status = 500
+    return json_reply({"message": one_sentence(error)}, status)

@@ -1,0 +1,44 @@
+"""Times as the Engine API writes and reads them. In the engine they are nanoseconds since 1970."""
+
+import re
+from datetime import UTC, datetime
+
+from sextant._docker.errors import InvalidParameterError
+from sextant.foundation.clock import Clock
+from sextant.foundation.go.durations import parse_seconds
+
+SECOND = 1_000_000_000
+_UNIX_TIME = re.compile(r"(-?[0-9]{1,19})(?:\.([0-9]{1,9})[0-9]*)?")
+
+
+def nanoseconds_now(clock: Clock) -> int:
+    return int(clock.now() * SECOND)
+
+
+def format_time(nanoseconds: int) -> str:
+    """Return a time as Go's ``RFC3339Nano``. 0 becomes Go's zero time."""
+    if not nanoseconds:
+        return "0001-01-01T00:00:00Z"
+    seconds, rest = divmod(nanoseconds, SECOND)
+    fraction = f".{rest:09d}".rstrip("0") if rest else ""
+    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}{fraction}Z"
+
+
+def parse_unix_time(text: str) -> int:
+    """Read ``SECONDS[.FRACTION]``, as in the parameters ``since`` and ``until``. An empty text is 0."""
+    match = _UNIX_TIME.fullmatch(text or "0")
+    if match is None:
+        raise InvalidParameterError(f'invalid timestamp "{text}": expected seconds since 1970')
+    return int(match[1]) * SECOND + int((match[2] or "").ljust(9, "0"))
+
+
+def parse_time(text: str, now: int) -> int:
+    """Read the value of the filter ``until``: a Unix time, a date, or a duration before ``now``."""
+    if _UNIX_TIME.fullmatch(text):
+        return parse_unix_time(text)
+    try:
+        if text.endswith(("h", "m", "s")):
+            return now - int(parse_seconds(text) * SECOND)
+        return int(datetime.fromisoformat(text).timestamp() * SECOND)
+    except (ValueError, OverflowError):
+        raise InvalidParameterError(f'failed to parse value as time or duration: "{text}"') from None
