@@ -116,3 +116,32 @@ def test_files_that_no_runtime_of_this_machine_salvages_are_fetched_or_keep_thei
     assert (refused.code, "MiB: closed" in refused.err) == (1, True), refused.err
     run_unnoticed(project, "-c", "import os; os.unlink('closed')", namespace="other")
     assert project.dev("--delete").code == 0
+
+
+def test_the_deployed_image_decides_what_is_fetched_whatever_has_become_of_its_folder(cluster):  # noqa: F811
+    cluster.start("--only", "node")
+    (cluster.data_dir / "runtime/salvage-v1").rmdir()
+    project = Folder(cluster, "notes", FILES | {"k8s/notes.yaml": SERVER})
+    dockerfile = project.folder / "Dockerfile"
+
+    def deploy():
+        done = project.dev("--once", "--no-instrument", "--yes")
+        assert done.code == 0, done.err
+
+    def forget_images():  # as if an earlier release had deployed them
+        patch = '[{"op": "remove", "path": "/data/images.v1"}]'
+        assert project.sextant("patch", "configmap", "sextant-dev.notes", "--type=json", "-p", patch).code == 0
+
+    shutil.copy(shutil.which("busybox"), project.folder / "busybox")
+    for name in ("recorded", "unrecorded"):
+        deploy()
+        run_unnoticed(project, "-c", f"open('{name}', 'w').write('upload')", namespace="other")
+        if name == "unrecorded":
+            forget_images()
+        dockerfile.write_text('FROM scratch\nCOPY busybox /\nCMD ["/busybox", "sleep", "900"]\n')
+        deploy()
+        assert dict(written_files.set_aside(project.folder))[name].content == b"upload"
+        dockerfile.unlink()
+    forget_images()
+    deleted = project.dev("--delete")
+    assert (deleted.code, "warning" in deleted.err) == (0, False), deleted.err

@@ -9,6 +9,9 @@ from sextant.foundation.jsonio import JSONObject
 
 RECORD_LABEL = "sextant.dev/record-of"
 """On a project's record: the project's name."""
+IMAGES_KEY = "images.v1"
+"""In a project's record: which of its images run a copy of a source folder."""
+_STATUS_PREFIXES = ("build.", "sync.", IMAGES_KEY)
 
 Kind = Literal["build", "sync"]
 Outcome = Literal["running", "succeeded", "failed", "interrupted", "unknown"]
@@ -40,7 +43,7 @@ def without_updates(config_map: JSONObject) -> JSONObject:
     if RECORD_LABEL not in (config_map["metadata"].get("labels") or {}):
         return config_map
     data = config_map.get("data") or {}
-    return {**config_map, "data": {key: text for key, text in data.items() if not key.startswith(("build.", "sync."))}}
+    return {**config_map, "data": {key: text for key, text in data.items() if not key.startswith(_STATUS_PREFIXES)}}
 
 
 def _decode(text: str) -> Update:

@@ -567,12 +567,16 @@ class Pipeline:
             self._warn_once(local_ports.warnings)
         if self._debugging:
             await self._debugging.instrument(release, objects)
-        copies = (one for one in release.artifacts.values() if one.sources_path)
-        if folders := {self.target.image_name(one.source.name, one.image): one.source.directory for one in copies}:
+        if folders := self._copied_folders(release):
             await asyncio.to_thread(self.salvaged.request, objects, folders)
             if self.target.is_local and not self._is_salvaged:
                 keep_for_fetching(objects, folders)
         return objects
+
+    def _copied_folders(self, release: Release) -> dict[str, Path]:
+        """Return the source folder of each image that runs a copy of one."""
+        copies = (one for one in release.artifacts.values() if one.sources_path)
+        return {self.target.image_name(one.source.name, one.image): one.source.directory for one in copies}
 
     def _mark(self, release: Release, objects: list[JSONObject]) -> None:
         external = release.project.contents.compose.external_claims
@@ -602,8 +606,8 @@ class Pipeline:
             is_retried = is_retry and not condition(pod, "Ready", "True")
             return is_retried or annotation(pod, REVISION_ANNOTATION) not in staying
 
-        uncopied = {name for name, artifact in release.artifacts.items() if not artifact.sources_path}
-        await self._fetched.set_aside(is_ending, uncopied)
+        await self._fetched.remember(objects, self._copied_folders(release), self.options.directory)
+        await self._fetched.set_aside(is_ending)
 
         async def apply(due: list[JSONObject]) -> list[Applied]:
             first = len(release.applied)

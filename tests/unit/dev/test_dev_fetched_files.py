@@ -4,11 +4,9 @@ import asyncio
 import contextlib
 import sqlite3
 import subprocess
-from unittest.mock import AsyncMock
 
 import pytest
 
-from sextant.cluster.layout import Layout
 from sextant.dev._copy_back import fetched, interpreters
 from sextant.dev._copy_back.folder import Folder
 from sextant.dev.errors import DevError
@@ -60,23 +58,3 @@ async def test_a_database_is_taken_only_with_its_log_of_the_same_moment(remote):
         with pytest.raises(DevError, match=r"still changing.*live\.db"):
             await remote.fetch()
         assert await remote.fetch() == ["live.db", "live.db-wal"]
-
-
-async def test_the_image_of_a_dockerfile_outside_its_folder_is_not_read(tmp_path, monkeypatch):
-    """Such a folder looks like a project without a Dockerfile, but its image need have no interpreter or /app."""
-    package = {"package.json": '{"scripts": {"start": "node server.js"}}', "server.js": ""}
-    write(tmp_path / "api", package)
-    container = {"name": "api", "image": "sextant.local/default/api:0123456789ab"}
-    status = {"name": "api", "containerID": "sextant://1", "state": {"running": {}}}
-    pod = {
-        "metadata": {"name": "api-1", "namespace": "default"},
-        "spec": {"containers": [container]},
-        "status": {"containerStatuses": [status]},
-    }
-    monkeypatch.setattr(fetched, "deployed_folder", AsyncMock(return_value=tmp_path))
-    monkeypatch.setattr(fetched.FetchedFiles, "_pods", AsyncMock(return_value=[pod]))
-    monkeypatch.setattr(fetched.FetchedFiles, "_try_fetch", AsyncMock(return_value="no /app"))
-    files = fetched.FetchedFiles(None, "shop", "default", Layout(tmp_path / ".cluster"), print)
-    with pytest.raises(DevError, match="api-1 is kept"):
-        await files.set_aside(lambda _: True)
-    await files.set_aside(lambda _: True, skipped_sources={"api"})

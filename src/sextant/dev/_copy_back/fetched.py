@@ -6,7 +6,6 @@ shows which of them it has written.
 
 import asyncio
 import contextlib
-import re
 import stat
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -20,28 +19,36 @@ from sextant.client.resources import PODS
 from sextant.client.rest import RestClient, Selection
 from sextant.cluster.layout import Layout
 from sextant.cri._salvage import is_bytecode, module_of
-from sextant.dev._copy_back import databases, interpreters
+from sextant.dev._copy_back import databases
 from sextant.dev._copy_back.accounting import Item, Outcome
 from sextant.dev._copy_back.application_data import COPY_SECONDS, FAILURES, require_consent
 from sextant.dev._copy_back.archives import Archives
 from sextant.dev._copy_back.copier import MAX_FILE_BYTES, batches
 from sextant.dev._copy_back.declarations import Declarations
+from sextant.dev._copy_back.deployed_images import (
+    INTERPRETERS,
+    Images,
+    SourceCopy,
+    copy_of,
+    probe_image,
+    read_images,
+    source_of,
+    write_images,
+)
 from sextant.dev._copy_back.folder import Folder
-from sextant.dev._copy_back.interpreters import InterpretedFiles, Version
+from sextant.dev._copy_back.interpreters import InterpretedFiles, Interpreter, Version
 from sextant.dev._copy_back.names import listed
 from sextant.dev._copy_back.pods import image_reader_of, reader_of, run_command
 from sextant.dev._copy_back.salvaged import SalvagedFiles
 from sextant.dev._copy_back.sources import copy_scope
 from sextant.dev._copy_back.writers import Writer, copied_folders, deployed_folder, services_elsewhere
 from sextant.dev.errors import DevError
-from sextant.dev.languages import detection
 from sextant.dev.languages.template import APP, APP_LINK
 from sextant.dev.workloads import containers_of, keep_files
 from sextant.foundation.clock import timeout
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.jsonio import JSONObject
 
-_BUILT_IMAGE = re.compile(r".*/(?P<source>[^/:]+):[0-9a-f]{12}")
 _OWN_RUNTIME = "sextant://"
 _ATTEMPTS = 3
 
@@ -57,10 +64,26 @@ class FetchedFiles:
     tell: Callable[[str], None]
     confirm: Callable[[str], Awaitable[bool]] | None = None
 
-    async def set_aside(self, is_ending: Callable[[JSONObject], bool], skipped_sources: Collection[str] = ()) -> None:
-        """Save the files of the pods that are about to end.
+    async def remember(self, objects: Sequence[JSONObject], folders: Mapping[str, Path], root: Path) -> None:
+        """Record the images of ``objects`` before they are applied, and forget those that no pod runs any more.
 
-        The ``skipped_sources`` run no copy of their folder, whatever that looks like: Compose can name any Dockerfile.
+        ``folders`` has the source folder of each image that runs a copy of one. ``root`` is the project's folder.
+        """
+        if not self.layout:
+            return
+        recorded = await read_images(self.client, self.project, self.namespace)
+        in_use = {container["image"] for pod in await self._pods() for container in _containers_in(pod)}
+        images = {image: copy for image, copy in recorded.items() if image in in_use}
+        for image in (str(container.get("image")) for obj in objects for container in containers_of(obj)):
+            if image in folders:
+                images[image] = await asyncio.to_thread(copy_of, folders[image], root)
+            elif source_of(image):
+                images.setdefault(image, None)
+        if images != recorded:
+            await write_images(self.client, self.project, self.namespace, images)
+
+    async def set_aside(self, is_ending: Callable[[JSONObject], bool]) -> None:
+        """Save the files of the pods that are about to end.
 
         Raises:
             DevError: some are only in a container, which must therefore stay.
@@ -68,23 +91,61 @@ class FetchedFiles:
         """
         if not self.layout or copy_scope() == "none" or not (writers := await self._unsalvaged(is_ending)):
             return
-        if not (folder := await deployed_folder(self.client, self.project, self.namespace, self.layout.build_cache)):
-            return
-        sources = await asyncio.to_thread(copied_folders, folder, self.project)
-        for writer in (writer for writer in writers if _source_of(writer) in sources.keys() - skipped_sources):
-            if failure := await self._try_fetch(writer, Folder(folder, sources[_source_of(writer)])):
+        root = await deployed_folder(self.client, self.project, self.namespace, self.layout.build_cache)
+        images = await read_images(self.client, self.project, self.namespace)
+        if unrecorded := [writer for writer in writers if writer.container["image"] not in images]:
+            images |= await self._examine(unrecorded, root)
+        for writer in writers:
+            copy = images.get(writer.container["image"])
+            if not copy:
+                continue
+            if root:
+                failure = await self._try_fetch(writer, Folder(root, copy.folder), INTERPRETERS[copy.language])
+            else:
+                failure = "the project's folder is not where it was deployed from"
+            if failure:
                 await require_consent(writer.name, failure, self.tell, self.confirm)
+
+    async def _examine(self, writers: Sequence[Writer], root: Path | None) -> Images:
+        """Ask the images that the record lacks. Files whose source folder is unknown go to the project's, ``root``.
+
+        If an image does not answer, and its folder would be deployed as a copy today, it counts as one.
+        """
+        folders = await asyncio.to_thread(copied_folders, root, self.project) if root else {}
+        images: Images = {}
+        for writer in writers:
+            image = writer.container["image"]
+            folder = folders.get(source_of(image))
+            if image in images or (folder and writer.is_copied):  # ``application_data`` reads such a container
+                continue
+            images[image] = None
+            unsaved = f"warning: what {writer.name} has written, if anything, is not saved"
+            try:
+                language = await probe_image(self.client, writer)
+            except FAILURES as error:
+                if root and folder:
+                    images[image] = await asyncio.to_thread(copy_of, root / folder, root)
+                else:
+                    self.tell(f"{unsaved}: {one_sentence(error)}")
+                continue
+            if language and root:
+                images[image] = SourceCopy(folder or ".", language)
+            elif language:  # 0.1.0 recorded no folder
+                self.tell(f"{unsaved}: its folder is unknown")
+        return images
 
     async def _unsalvaged(self, is_ending: Callable[[JSONObject], bool]) -> list[Writer]:
         """Return the built containers that have started, and whose files nothing else keeps."""
         salvaged = SalvagedFiles(self.client, self.project, self.namespace, self.layout, self.tell)
         writers = []
         for pod in filter(is_ending, await self._pods()):
-            for container in (*pod["spec"]["containers"], *(pod["spec"].get("initContainers") or ())):
+            for container in _containers_in(pod):
                 writer = Writer(meta.name(pod), pod, container)
                 identifier = _status_of(writer).get("containerID", "")
                 is_salvaged = identifier.startswith(_OWN_RUNTIME) and salvaged.covers(writer)
-                if identifier and _source_of(writer) and not (is_salvaged or writer.is_copied or writer.is_read_only):
+                is_mounted = any(map(PurePosixPath(APP).is_relative_to, writer.mounts()))
+                is_safe = is_salvaged or is_mounted or writer.mark or writer.is_read_only
+                if identifier and source_of(container["image"]) and not is_safe:
                     writers.append(writer)
         return writers
 
@@ -95,14 +156,14 @@ class FetchedFiles:
             pods += [replica.pod for replica in service.replicas]
         return [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
 
-    async def _try_fetch(self, writer: Writer, folder: Folder) -> str:
+    async def _try_fetch(self, writer: Writer, folder: Folder, interpreter: Interpreter) -> str:
         """Return why files are not saved, or "". A file may change meanwhile, and the container may end."""
         saved: dict[str, str] = {}
         failure = ""
         for _ in range(_ATTEMPTS):
             try:
                 async with timeout(self.client.clock, COPY_SECONDS):
-                    await self._fetch(writer, folder, saved)
+                    await self._fetch(writer, folder, interpreter, saved)
             except FAILURES as error:
                 failure = one_sentence(error)
             else:
@@ -111,10 +172,7 @@ class FetchedFiles:
             writer = replace(writer, pod=live or writer.pod | {"status": {}})
         return failure
 
-    async def _fetch(self, writer: Writer, folder: Folder, saved: dict[str, str]) -> None:
-        if any(map(PurePosixPath(APP).is_relative_to, writer.mounts())):
-            return
-        interpreter = await asyncio.to_thread(_interpreter_of, folder.path)
+    async def _fetch(self, writer: Writer, folder: Folder, interpreter: Interpreter, saved: dict[str, str]) -> None:
         idle = [*interpreter.command, interpreter.idle_program]
         mounts = [str(mount.relative_to(APP)) for mount in writer.mounts() if mount.is_relative_to(APP)]
 
@@ -189,19 +247,11 @@ def _unsaved(listing: Mapping[str, Version], saved: Mapping[str, str], folder: F
     return items
 
 
-def _source_of(writer: Writer) -> str:
-    built = _BUILT_IMAGE.fullmatch(writer.container["image"])
-    return built["source"] if built else ""
+def _containers_in(pod: JSONObject) -> list[JSONObject]:
+    return [*pod["spec"]["containers"], *(pod["spec"].get("initContainers") or ())]
 
 
 def _status_of(writer: Writer) -> JSONObject:
     status = writer.pod.get("status") or {}
     containers = (*(status.get("containerStatuses") or ()), *(status.get("initContainerStatuses") or ()))
     return next((one for one in containers if one["name"] == writer.container["name"]), {})
-
-
-def _interpreter_of(directory: Path) -> interpreters.Interpreter:
-    with contextlib.suppress(DevError):  # a Python project may have other languages' files without a program
-        if detection.detect_language(directory) is detection.NODE:
-            return interpreters.NODE
-    return interpreters.PYTHON

@@ -53,6 +53,13 @@ if "read" in request:
 else:
     visit(b"")
 """
+_PYTHON_PROBE = """\
+import os, sys
+is_generated = os.path.realpath("/app") == "/srv/app"
+search_path = os.environ.get("PYTHONPATH", "").split(":")
+has_python_of_host = search_path[0] == "/app" and search_path[-1] == "/opt/python"
+sys.exit(0 if is_generated or has_python_of_host else 1)
+"""
 _NODE = """\
 const fs = require("fs"), { createHash } = require("crypto"), { Readable } = require("stream");
 const request = JSON.parse(fs.readFileSync(0));
@@ -102,17 +109,21 @@ class Interpreter:
     command: tuple[str, ...]
     program: str
     idle_program: str
+    probe_program: str
+    """Succeeds in an image that ``dev`` has built without a Dockerfile. Its paths are those of all releases."""
 
 
 PYTHON = Interpreter(
     ("python3", "-I", "-S", "-c"),
     _PYTHON,
     "import signal, sys, time; signal.signal(signal.SIGTERM, lambda *_: sys.exit()); time.sleep(900)",
+    _PYTHON_PROBE,
 )
 NODE = Interpreter(
     ("env", "-u", "NODE_OPTIONS", "node", "-e"),
     _NODE,
     "process.on('SIGTERM', () => process.exit()); setTimeout(() => {}, 900000)",
+    "process.exit(require('fs').realpathSync('/app') === '/srv/app' ? 0 : 1)",
 )
 
 

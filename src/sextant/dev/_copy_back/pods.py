@@ -1,6 +1,7 @@
 """Runs the supervisor's commands on the files of a container, whether that runs or not."""
 
 import contextlib
+import re
 from collections.abc import AsyncIterator, Sequence
 from http import HTTPStatus
 
@@ -23,6 +24,10 @@ _COMPLAINT_BYTES = 500
 _MAX_BYTES = MAX_FILE_BYTES + (1 << 20)
 _START_SECONDS = 120
 _READER_SECONDS = 900
+_PROBE_SECONDS = 60
+_FIRST_ABNORMAL_CODE = 128
+"""The exit code of a container that could not start. Higher ones stand for signals."""
+_NO_PROGRAM = re.compile(r"executable file .*not found")
 _IDLE = (_BUSYBOX, "sh", "-c", f"trap exit TERM; {_BUSYBOX} sleep {_READER_SECONDS} & wait")
 
 
@@ -82,18 +87,47 @@ def image_reader_of(
     return _running(client, _reader(pod, container, command))
 
 
+async def succeeds_in_image(client: RestClient, pod: JSONObject, container: JSONObject, command: Sequence[str]) -> bool:
+    """Run a command in a second container of an image. Return False also if the image lacks the program.
+
+    Raises:
+        DevError: the command was killed, or could not start for another reason.
+
+    """
+    async with _created(client, _reader(pod, container, command)) as probe:
+        name, namespace = meta.name(probe), meta.namespace(probe)
+        patience = Patience(client.clock, _PROBE_SECONDS)
+        while not (end := _termination_of(await client.get(PODS, name, namespace))):
+            await patience.sleep_or_raise(DevError(f"the pod {name}, which examines its image, has not run"))
+    code: int = end.get("exitCode", 0)
+    if code >= _FIRST_ABNORMAL_CODE and not _NO_PROGRAM.search(end.get("message", "")):
+        raise DevError(f"its image cannot be examined: {end.get('message') or end.get('reason')}")
+    return code == 0
+
+
+def _termination_of(pod: JSONObject) -> JSONObject:
+    statuses = (pod.get("status") or {}).get("containerStatuses") or [{}]
+    return (statuses[0].get("state") or {}).get("terminated") or {}
+
+
 @contextlib.asynccontextmanager
 async def _running(client: RestClient, wanted: JSONObject) -> AsyncIterator[JSONObject]:
-    reader = await client.create(PODS, wanted)
-    name, namespace = meta.name(reader), meta.namespace(reader)
-    try:
+    async with _created(client, wanted) as reader:
+        name, namespace = meta.name(reader), meta.namespace(reader)
         patience = Patience(client.clock, _START_SECONDS)
         while replica_of(await client.get(PODS, name, namespace), name).state is State.CREATED:
             await patience.sleep_or_raise(DevError(f"the pod {name}, which reads them, has not started"))
         yield reader
+
+
+@contextlib.asynccontextmanager
+async def _created(client: RestClient, wanted: JSONObject) -> AsyncIterator[JSONObject]:
+    pod = await client.create(PODS, wanted)
+    try:
+        yield pod
     finally:
         with suppress_status(HTTPStatus.NOT_FOUND):
-            await client.delete(PODS, name, namespace, options=DeleteOptions(grace_seconds=0))
+            await client.delete(PODS, meta.name(pod), meta.namespace(pod), options=DeleteOptions(grace_seconds=0))
 
 
 def _reader(pod: JSONObject, container: JSONObject, command: Sequence[str] = _IDLE) -> JSONObject:

@@ -42,6 +42,7 @@ from sextant.dev._copy_back.archives import Archives
 from sextant.dev._copy_back.container import File, parse_versions
 from sextant.dev._copy_back.copier import MAX_FILE_BYTES, batches
 from sextant.dev._copy_back.declarations import Declarations
+from sextant.dev._copy_back.deployed_images import read_images, source_of
 from sextant.dev._copy_back.folder import Folder, digest_of
 from sextant.dev._copy_back.names import listed
 from sextant.dev._copy_back.sources import copy_scope
@@ -90,10 +91,9 @@ class SalvagedFiles:
         return {folder: layout for folder, layout in folders.items() if os.access(folder, os.W_OK)}
 
     def request(self, objects: Iterable[JSONObject], folders: Mapping[str, Path]) -> None:
-        """Ask for the files of the containers whose image, or its repository, runs a copy of one of ``folders``."""
+        """Ask for the files of the containers whose image runs a copy of one of ``folders``."""
         for writer, place in self._places(objects) if copy_scope() != "none" else ():
-            image = writer.container.get("image", "")
-            if folder := folders.get(image) or folders.get(image.rpartition(":")[0]):
+            if folder := folders.get(writer.container.get("image", "")):
                 mounts = [str(mount.relative_to(APP)) for mount in writer.mounts() if mount.is_relative_to(APP)]
                 request = _Request(_PATHS, _SYNC_STATE, self._project, os.fsencode(folder), mounts)
                 place.mkdir(exist_ok=True)
@@ -111,10 +111,20 @@ class SalvagedFiles:
         pods = [pod for pod in await self._pods() if not self._is_requested(pod)]
         if not (pods and self._layout):
             return False
-        if folder := await deployed_folder(self._client, name, namespace, self._layout.build_cache):
-            sources = await asyncio.to_thread(copied_folders, folder, name)
-            self.request(pods, {f"{LOCAL_REPOSITORY}/{namespace}/{one}": folder / sources[one] for one in sources})
+        if root := await deployed_folder(self._client, name, namespace, self._layout.build_cache):
+            self.request(pods, await self._folders_of(pods, root))
         return any(map(self._is_requested, pods))
+
+    async def _folders_of(self, pods: Iterable[JSONObject], root: Path) -> dict[str, Path]:
+        """Return the folder that each image runs a copy of. ``fetched`` asks the unrecorded images that this misses."""
+        name, namespace = self._project
+        recorded = await read_images(self._client, name, namespace)
+        folders = {image: Folder(root, copy.folder).path for image, copy in recorded.items() if copy}
+        sources = await asyncio.to_thread(copied_folders, root, name)
+        for image in {container["image"] for pod in pods for container in containers_of(pod)} - recorded.keys():
+            if image.startswith(f"{LOCAL_REPOSITORY}/{namespace}/") and source_of(image) in sources:
+                folders[image] = root / sources[source_of(image)]
+        return folders
 
     async def collect(self) -> None:
         """Set aside what the runtimes have left. What cannot be stays there, and a warning says where."""
