@@ -67,6 +67,15 @@ async def test_any_written_file_is_set_aside_and_no_other(job, seed):
     assert written_files.lost(job.folder, files) == []
 
 
+async def test_a_cache_that_would_fill_the_archives_is_kept_and_named(job):
+    (job.app / ".next").mkdir()
+    for name in (".next/client", ".next/server", "upload"):
+        (job.app / name).write_bytes(bytes(8 << 20))
+    assert len(await job.remove()) == 3
+    (warning,) = (line for line in job.said if line.startswith("warning"))
+    assert warning.startswith("warning: .next needs 16 of the archives' 1024 MiB: if it is a cache, list it")
+
+
 async def test_synced_files_mount_points_and_pipes_make_no_archive(job):
     (job.app / "main.py").write_text("synced")
     (job.app / "settings").touch()

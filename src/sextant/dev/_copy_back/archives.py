@@ -7,14 +7,18 @@ import io
 import os
 import re
 import tarfile
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from sextant.dev._copy_back.container import File
+from sextant.dev._copy_back.declarations import FILE_NAME
 from sextant.dev._copy_back.folder import Folder
+from sextant.dev._copy_back.names import shown
 from sextant.dev.watching import SET_ASIDE_FOLDER
 
 MAX_BYTES = 1 << 30
+_BULKY_BYTES = 16 << 20
 _ARCHIVE = re.compile(r"v1-([0-9]+)\.tar")
 _IGNORE_FILE = f"{SET_ASIDE_FOLDER}/.gitignore"
 _MEMBER_BYTES = 4 * tarfile.BLOCKSIZE
@@ -51,6 +55,19 @@ class Archives:
                 return {int(match[1]): path.lstat().st_size for match, path in found if match}
         except FileNotFoundError:
             return {}
+
+
+def bulk_warnings(sizes: Mapping[str, int]) -> list[str]:
+    """Name the top-level paths that would soon fill the archives, such as a bundler's cache."""
+    totals = Counter[str]()
+    for name, size in sizes.items():
+        totals[name.partition("/")[0]] += size
+    return [
+        f"{shown(path)} needs {size >> 20} of the archives' {MAX_BYTES >> 20} MiB: "
+        f"if it is a cache, list it under 'disposable' in {FILE_NAME}"
+        for path, size in totals.most_common()
+        if size >= _BULKY_BYTES
+    ]
 
 
 def hide_from_git(folder: Folder) -> None:

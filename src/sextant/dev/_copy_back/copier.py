@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from sextant.dev._copy_back import databases
 from sextant.dev._copy_back.accounting import UNREADABLE, Accountant, Item, Outcome
-from sextant.dev._copy_back.archives import Archives
+from sextant.dev._copy_back.archives import Archives, bulk_warnings
 from sextant.dev._copy_back.container import ContainerFiles, Digests, Execute, File, Listing
 from sextant.dev._copy_back.declarations import FILE_NAME, Declarations
 from sextant.dev._copy_back.folder import Folder, Present
@@ -199,6 +199,7 @@ class CopyBack:
                 copied.append(item)
             else:
                 aside.append(item)
+        self._warnings += bulk_warnings({item.name: item.size for item in aside})
         try:
             if aside:
                 self._archives.require_room(item.size for item in aside)

@@ -22,7 +22,7 @@ from sextant.cri._salvage import is_bytecode, module_of
 from sextant.dev._copy_back import databases
 from sextant.dev._copy_back.accounting import Item, Outcome
 from sextant.dev._copy_back.application_data import COPY_SECONDS, FAILURES, require_consent
-from sextant.dev._copy_back.archives import Archives
+from sextant.dev._copy_back.archives import Archives, bulk_warnings
 from sextant.dev._copy_back.copier import MAX_FILE_BYTES, batches
 from sextant.dev._copy_back.declarations import Declarations
 from sextant.dev._copy_back.deployed_images import (
@@ -219,6 +219,8 @@ async def archive_changed(
     """Set aside the files whose digests are not those in ``saved``, and enter them there. Raise if any is left."""
     listing = await container.listing(mounts)
     items = await asyncio.to_thread(_unsaved, listing, saved, folder)
+    for warning in bulk_warnings({item.name: item.size for item in items}):
+        tell(f"warning: {warning}")
     for batch in batches([item for item in items if item.size <= MAX_FILE_BYTES and all(item.versions.values())]):
         files = await container.read({name: listing[name] for item in batch for name in item.versions})
         whole = (item for item in batch if item.versions.keys() <= files.keys())

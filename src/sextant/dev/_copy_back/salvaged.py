@@ -38,7 +38,7 @@ from sextant.cri._salvage import (
 from sextant.cri.api import RUNTIME
 from sextant.dev._copy_back import databases
 from sextant.dev._copy_back.accounting import Item, Outcome
-from sextant.dev._copy_back.archives import Archives
+from sextant.dev._copy_back.archives import Archives, bulk_warnings
 from sextant.dev._copy_back.container import File, parse_versions
 from sextant.dev._copy_back.copier import MAX_FILE_BYTES, batches
 from sextant.dev._copy_back.declarations import Declarations
@@ -168,6 +168,8 @@ class SalvagedFiles:
             if not os.access(files, os.F_OK):  # another command has taken them
                 return
             items = await asyncio.to_thread(_unsaved, files, folder, request) if copy_scope() != "none" else []
+            for warning in bulk_warnings({item.name: item.size for item in items}):
+                self._tell(f"warning: {warning}")
             for batch in batches([item for item in items if item.size <= MAX_FILE_BYTES]):
                 names = [name for item in batch for name in item.versions]
                 self._tell(f"set aside in {await asyncio.to_thread(_archive, files, names, folder)}: {listed(names)}")
