@@ -10,6 +10,7 @@ from sextant.cli.commands.doctor import doctor
 from sextant.cluster import _privileges
 from sextant.cluster._doctor import containers, fixes
 from sextant.cluster._doctor.findings import Finding
+from sextant.cluster.rootless import support
 from sextant.cluster.supervision import apt, preflight, systemd
 from sextant.foundation._platform.packages import install_hint
 from sextant.foundation.errors import SextantError
@@ -160,3 +161,11 @@ def test_selinux_lets_no_system_unit_start_a_python_in_a_home(tmp_path, monkeypa
         systemd.require_startable()
     (tmp_path / "enforce").write_text("0")
     systemd.require_startable()
+
+
+def test_an_absent_tun_device_needs_its_module_and_no_chmod(root, monkeypatch):
+    mock_program(monkeypatch, root, "slirp4netns", "true")
+    monkeypatch.setattr(support, "_TUN_DEVICE", root / "tun")
+    assert support.why_isolated().remedy.startswith("modprobe tun; in a container")
+    (root / "tun").touch()
+    assert support.why_isolated() is None

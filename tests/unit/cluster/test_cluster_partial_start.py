@@ -197,3 +197,14 @@ async def test_up_waits_for_the_nodes_listeners_only_if_the_supervisor_runs_them
     save_states(layout.parts_file, [*of_earlier_release, ProcessState("node-listeners", Phase.STARTING)])
     with pytest.raises(readiness.NotReadyError, match="node-listeners is starting"):
         await watch.check(0.0)
+
+
+@pytest.mark.parametrize(("without", "is_told"), [((), True), (("node",), False)])
+def test_status_names_a_node_that_was_wanted_and_cannot_run(tmp_path, monkeypatch, without, is_told):
+    save_settings(Layout(tmp_path).create(), ClusterSettings(node=False, without=without))
+    monkeypatch.setattr("sextant.cli.commands.status.supervisor_pid", lambda _: 1)
+    monkeypatch.setattr("sextant.cli.commands.status._readiness", lambda _: ("", ""))
+    monkeypatch.setattr("sextant.cli.commands.status._warn_of_objects", lambda *_: None)
+    result = CliRunner().invoke(status, ["--data-dir", str(tmp_path)])
+    assert result.stdout.startswith("ready: ")
+    assert ("this machine has no node" in result.stderr) == is_told

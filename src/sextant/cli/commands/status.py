@@ -81,6 +81,7 @@ def status(data_dir: Path, output: str | None) -> int:
         show(f"warning: {line}", err=True)
     _warn_of_volumes(layout)
     if not reason:
+        _warn_of_missing_node(settings)
         _warn_of_objects(layout, settings)
     _warn_of_backups(layout)
     _warn_of_site_folders(layout, settings)
@@ -95,6 +96,13 @@ def _warn_of_set_aside(layout: Layout) -> None:
 
     for notice in set_aside_notices(layout):
         show(f"warning: {notice}", err=True)
+
+
+def _warn_of_missing_node(settings: ClusterSettings) -> None:
+    from sextant.cluster.systems import NODE
+
+    if not settings.node and NODE not in settings.without:
+        show(f"warning: this machine has no node, so no pod runs here: '{to_type('doctor')}' says why", err=True)
 
 
 def _warn_of_objects(layout: Layout, settings: ClusterSettings) -> None:

@@ -15,6 +15,7 @@ from sextant.foundation.programs import find_program
 PROGRAMS = {"runc": "runc", "nft": "nftables", "ip": "iproute2", "newuidmap": "uidmap", "newgidmap": "uidmap"}
 KEEPER = Path(__file__).with_name("keeper.py")
 TABLES = Path("/etc")
+_TUN_DEVICE = Path("/dev/net/tun")
 OUTSIDE_PROGRAM = "slirp4netns"
 # Nobody has the last id of a range: with 65536 ids even nogroup's 65534 is there.
 IDS_NEEDED = 65535
@@ -58,7 +59,10 @@ def why_isolated() -> MissingPrerequisite | None:
     """Return the missing prerequisite for outbound networking from rootless pods, or None if there is none."""
     if not find_program(OUTSIDE_PROGRAM):
         return MissingPrerequisite(OUTSIDE_PROGRAM, install_hint(OUTSIDE_PROGRAM))
-    if not os.access("/dev/net/tun", os.R_OK | os.W_OK):
+    if not os.access(_TUN_DEVICE, os.F_OK):
+        remedy = "modprobe tun; in a container, start that container with --device /dev/net/tun"
+        return MissingPrerequisite("/dev/net/tun", remedy)
+    if not os.access(_TUN_DEVICE, os.R_OK | os.W_OK):
         return MissingPrerequisite("access to /dev/net/tun", "chmod 666 /dev/net/tun")
     return None
 
