@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from sextant.cluster._doctor import fixes
 from tests.support import skip_summary
 from tests.support.peers import needs_peer
 
@@ -55,6 +56,14 @@ def test_skips_are_counted_by_cause_under_their_remedy():
         "To run these, run `sudo scripts/install_system_packages.sh`",
         "     1  not installed: runc, nft",
     ]
+
+
+@pytest.mark.parametrize(("limit", "remedy"), [("0", "doctor --fix"), ("15000", "docker run --privileged")])
+def test_the_doctor_is_advised_only_where_it_has_a_fix(tmp_path, monkeypatch, limit, remedy):
+    monkeypatch.setattr(fixes, "ROOT", tmp_path)
+    (tmp_path / "proc/sys/user").mkdir(parents=True)
+    (tmp_path / "proc/sys/user/max_user_namespaces").write_text(limit)
+    assert remedy in skip_summary.heading_for("user namespaces are switched off")
 
 
 @pytest.mark.root

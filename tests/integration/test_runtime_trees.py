@@ -227,6 +227,7 @@ async def test_odd(name, run, tmp_path):
     await compare(tmp_path / "image.tar", tmp_path, run)
 
 
+@pytest.mark.skipif(not shared_files("images", "*.tar"), reason="image archives absent: set SEXTANT_SHARED_DATA")
 @pytest.mark.parametrize("archive", shared_files("images", "*.tar"), ids=lambda path: path.name)
 async def test_given(archive, run, tmp_path):
     await compare(archive, tmp_path, run)

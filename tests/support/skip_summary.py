@@ -6,17 +6,20 @@ from collections.abc import Iterable
 
 import pytest
 
+from sextant.cluster._doctor.fixes import allow_user_namespaces
 from tests.support.skips import reason_of
 
 BY_NAME = "scripts/install_peers.sh .venv/bin/python"
+PRIVILEGED = "start the container with `docker run --privileged`"
+DOCTOR = "run `.venv/bin/sextant doctor --fix`"
 # The first pattern that is found in a reason, as whole words, gives the remedy.
 REMEDIES = {
-    r"root may not": "start the container with `docker run --privileged`",
+    r"root may not": PRIVILEGED,
     r"needs root": "run `sudo make test`",
-    r"user namespaces|PID namespaces?": "run `.venv/bin/sextant doctor --fix`",
+    r"user namespaces|PID namespaces": DOCTOR,
     r"br_netfilter": "run `sudo modprobe br_netfilter`",
     r"has no (commit|history)": "run `git fetch --unshallow`",
-    r"SEXTANT_SHARED_DATA|no CustomResourceDefinitions|empty parameter set": (
+    r"SEXTANT_SHARED_DATA|no CustomResourceDefinitions": (
         "set SEXTANT_SHARED_DATA: see docs/contributing/tests-and-ci.md#outside-test-data"
     ),
     r"hostpathplugin|kaniko|ko|WebAssembly module": "install by hand: see docs/contributing/tests-and-ci.md#peers",
@@ -45,7 +48,8 @@ REMEDIES = {
 def heading_for(reason: str) -> str:
     for pattern, remedy in REMEDIES.items():
         if re.search(rf"\b({pattern})\b", reason):
-            return f"To run these, {remedy}"
+            is_futile = remedy == DOCTOR and not allow_user_namespaces()  # no setting of the kernel forbids them
+            return f"To run these, {PRIVILEGED if is_futile else remedy}"
     return "These do not apply to this machine"
 
 

@@ -16,7 +16,7 @@ EXPECTED = [
     ("*/test_e2e_csi.py", "hostpathplugin is not installed"),
     ("*", "the WebAssembly module * is not installed*"),
     ("*/test_apiserver_beside_the_original.py", "no CustomResourceDefinitions in *"),
-    ("*/test_runtime_trees.py", "got empty parameter set for (archive)"),
+    ("*/test_runtime_trees.py", "image archives absent: *"),
     ("*/test_runtime_trees.py", "kaniko is not installed"),
     ("*/test_runtime_trees.py", "ko is not installed"),
     # What depends on the kernel or the file system, which no package supplies.

@@ -22,9 +22,9 @@ def served_vectors():
 
 
 SERVED = served_vectors()
+pytestmark = pytest.mark.skipif(not SERVED, reason="test vectors absent: set SEXTANT_SHARED_DATA")
 
 
-@pytest.mark.skipif(not SERVED, reason="test vectors absent: set SEXTANT_SHARED_DATA")
 def test_vectors_cover_many_kinds():
     assert len(SERVED) >= 20
 

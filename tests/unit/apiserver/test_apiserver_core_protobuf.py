@@ -19,14 +19,15 @@ def _is_served(path):
 
 
 PAIRS = [path for path in shared_files("kubernetes/testdata", "*.pb") if _is_served(path)]
+needs_vectors = pytest.mark.skipif(not PAIRS, reason="test vectors absent: set SEXTANT_SHARED_DATA")
 
 
+@needs_vectors
 def test_vectors_are_here():
-    if not PAIRS:
-        pytest.skip("Kubernetes' encoding vectors are not beside the checkout (set SEXTANT_SHARED_DATA)")
     assert len(PAIRS) > 20
 
 
+@needs_vectors
 @pytest.mark.parametrize("path", PAIRS, ids=lambda path: path.stem)
 def test_decodes_to_the_json_that_go_prints(path):
     wanted = orjson.loads(path.with_suffix(".json").read_bytes())

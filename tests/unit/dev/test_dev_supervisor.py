@@ -16,6 +16,7 @@ from sextant.dev.filesync.transfer import pack
 from sextant.foundation.programs import find_program
 from sextant.testing.ports import free_port
 from tests.support.clusters import until
+from tests.support.privileges import why_unprivileged
 
 pytestmark = pytest.mark.skipif(not find_program("busybox"), reason="busybox is not installed")
 IDLE = "exec sleep 600"
@@ -152,7 +153,7 @@ def test_the_command_runs_although_nothing_can_be_written(sandbox):
 def test_orphans_are_reaped(sandbox):
     namespace = ["unshare", "--pid", "--fork", "--mount-proc"]
     if subprocess.run([*namespace, "true"], capture_output=True, check=False).returncode:
-        pytest.skip("needs a PID namespace")
+        pytest.skip(why_unprivileged())
     script = "orphan=$(sleep 0.01 >/dev/null & echo $!); while [ -e /proc/$orphan ]; do sleep 0.01; done; exit 4"
     assert sandbox.run("sh", "-c", script, prefix=namespace) == ("", "", 4)
 

@@ -69,7 +69,10 @@ def test_malformed_references_are_refused_by_name(text: str) -> None:
         parse_reference(text)
 
 
-@given(st.text(max_size=40))
+REFERENCE_PARTS = ["app", "docker.io/", "library/", "localhost", ":5000", ":v1", f"@{DIGEST}", *"/._-:@Aé \n"]
+
+
+@given(st.lists(st.sampled_from(REFERENCE_PARTS), max_size=6).map("".join))
 def test_any_accepted_reference_is_stable(text: str) -> None:
     try:
         parsed = parse_reference(text)
