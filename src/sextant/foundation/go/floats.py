@@ -25,6 +25,8 @@ def format_float(value: float) -> str:
 
 def format_general(value: float) -> str:
     """Format like ``%v`` and ``%g``: with an exponent below 1e-4 and from 1e6 on."""
+    if 1e-4 <= value < 1e6:
+        return repr(float(value)).removesuffix(".0")
     return _with_exponent(value, 1e-4, 1e6)
 
 

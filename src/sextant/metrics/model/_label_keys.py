@@ -22,12 +22,7 @@ def recorded(labels: tuple[_Pair, ...], dropped: frozenset[str], added: tuple[_P
 
 def sort_key(labels: tuple[_Pair, ...]) -> str:
     """Return a string that compares as the label set does, and several times faster."""
-    texts: list[str] = []
-    for pair in labels:
-        texts.extend(pair)
-    if "\0" in "".join(texts):
-        texts = [text.replace("\0", _ESCAPED_NUL) for text in texts]
-    return KEY_SEPARATOR.join(texts)
+    return KEY_SEPARATOR.join([text.replace("\0", _ESCAPED_NUL) for pair in labels for text in pair])
 
 
 def by_names(series: Iterable[tuple[_Pair, ...]]) -> dict[tuple[str, ...], tuple[list[int], list[str]]]:

@@ -38,6 +38,10 @@ def replaced(labels: tuple[_Pair, ...], dropped: frozenset[str], added: tuple[_P
     return tuple(pairs)
 
 
+def as_dicts(series: Iterable[tuple[_Pair, ...]]) -> list[dict[str, str]]:
+    return [{pair[0]: pair[1] for pair in labels} for labels in series]
+
+
 def names_and_types(series: Iterable[tuple[_Pair, ...]]) -> set[tuple[str, str]]:
     """Return the distinct values of the labels ``__name__`` and ``__type__``."""
     found: set[tuple[str, str]] = set()

@@ -19,7 +19,7 @@ _GOLDEN_RATIO: Final = 0.6180339887498949
 
 def sorted_steps(texts: Collection[str]) -> Iterator[list[str]]:
     """Yield distinct strings in order, a few at a time. This is a sample sort, whose first steps yield none."""
-    if len(texts) <= 4 * _STEP:
+    if len(texts) <= 16 * _STEP:
         yield sorted(texts)
         return
     unsorted = list(texts)

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 import orjson
 
+from sextant.metrics.model._label_sets import as_dicts
 from sextant.prometheus.model.labels import Labels
 
 ITEMS_AT_ONCE: Final = 64
@@ -29,7 +30,7 @@ class LabelObjects(Sequence[dict[str, str]]):
 
     def __getitem__(self, index: int | slice) -> Any:
         if isinstance(index, slice):
-            return [dict(labels) for labels in self._label_sets[index]]
+            return as_dicts(self._label_sets[index])
         return dict(self._label_sets[index])
 
 

@@ -37,6 +37,7 @@ from sextant.metrics.promql.values.source import Guard
 from sextant.metrics.querycost import Budget, CostEstimator
 from sextant.metrics.querylog import QueryLog
 from sextant.metrics.tsdb.storage import Storage
+from sextant.metrics.web._exemplar_json import exemplar_documents
 from sextant.metrics.web._large_json import EncodedJson
 from sextant.metrics.web._namespace_since import namespace_starts, split_selector, visible_part
 from sextant.metrics.web.explain import MAX_NODES, explain
@@ -44,7 +45,7 @@ from sextant.metrics.web.forking import QueryForker
 from sextant.metrics.web.form import FIRST, LAST, Form
 from sextant.metrics.web.light_queries import LightQueries
 from sextant.metrics.web.responses import TRUNCATED, Answer, ApiError, ErrorType, invalid
-from sextant.metrics.web.result_json import render_pieces, seconds, value_text
+from sextant.metrics.web.result_json import render_pieces
 from sextant.prometheus.model.labels import Matcher
 
 MAX_POINTS: Final = 11_000
@@ -335,20 +336,6 @@ class Exemplars:
         for selector in selectors:
             for part, since in split_selector(selector, starts):
                 by_start[max(start, since)].append(part)
-        found = [one for first, parts in by_start.items() for one in self._storage.select_exemplars(parts, first, end)]
-        return Answer(
-            [
-                {
-                    "seriesLabels": dict(labels),
-                    "exemplars": [
-                        {
-                            "labels": dict(exemplar.labels),
-                            "value": value_text(exemplar.value),
-                            "timestamp": orjson.Fragment(seconds(exemplar.time)),
-                        }
-                        for exemplar in exemplars
-                    ],
-                }
-                for labels, exemplars in found
-            ]
-        )
+        select = self._storage.exemplars.select_packed
+        found = [one for first, parts in by_start.items() for one in select(parts, first, end)]
+        return Answer(exemplar_documents(found))

@@ -19,7 +19,7 @@ from sextant.metrics.promql.columns.reductions import (
 )
 from sextant.metrics.promql.columns.slices import has_negative_zero
 from sextant.metrics.promql.evaluation.histogram_aggregation import aggregate_histograms
-from sextant.metrics.promql.histograms.buckets import describe
+from sextant.metrics.promql.histograms.buckets import describe_table
 from sextant.metrics.promql.syntax.ast import Aggregation, Call, Expr, StringLiteral, walk
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.syntax.text import is_label_name
@@ -37,7 +37,7 @@ from sextant.metrics.promql.values.frames import (
     is_full,
 )
 from sextant.metrics.promql.values.grouping import RESERVED, Groups, group_by, grouping_keys, in_label_order, numbered
-from sextant.metrics.promql.values.histogram_cells import as_objects
+from sextant.metrics.promql.values.histogram_cells import as_columns
 from sextant.prometheus.model.labels import Labels, labels_of
 
 _REDUCTIONS: Final[dict[str, Callable[[Groups, Floats, Bools], Floats]]] = {
@@ -139,8 +139,10 @@ def _value_texts(frame: Frame) -> tuple[list[str], Ints]:
     texts = list(map(format_float, bits.view(np.float64).tolist()))
     if frame.histograms is not None:
         is_histogram = frame.is_histogram
-        ids[is_histogram[frame.present]] = len(texts) + np.arange(np.count_nonzero(is_histogram))
-        texts += map(describe, as_objects(frame.histograms[is_histogram]))
+        samples = np.flatnonzero(is_histogram[frame.present])
+        for cells, table in as_columns(frame.histograms[is_histogram]).parts():
+            ids[samples[cells]] = len(texts) + np.arange(len(table))
+            texts += describe_table(table)
     return texts, ids
 
 

@@ -7,7 +7,10 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Final
 
+import numpy as np
+
 from sextant.foundation.go.floats import format_general
+from sextant.metrics.model.histogram_table import COUNT, FIRST_BUCKET, SUM, ZERO_COUNT, HistogramTable
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram
 
 _LARGEST_EXPONENT: Final = 1024
@@ -108,6 +111,27 @@ def describe(histogram: Histogram) -> str:
     This is used, for example, where a histogram becomes the value of a label.
     """
     return "{" + ", ".join(_parts(histogram)) + "}"
+
+
+def describe_table(table: HistogramTable) -> list[str]:
+    """Format each histogram as ``describe`` does. Each distinct number of a column is formatted once."""
+    schema, width, bounds = table.schema
+    negative = enumerate(table.negative, FIRST_BUCKET + len(table.positive))
+    positive = enumerate(table.positive, FIRST_BUCKET)
+    prefixes = {COUNT: "{count:", SUM: ", sum:"}
+    for column, index in reversed(list(negative)):
+        prefixes[column] = ", " + _interval(schema, bounds, index, is_negative=True)
+    prefixes[ZERO_COUNT] = f", [{format_general(-width)},{format_general(width)}]:"
+    for column, index in positive:
+        prefixes[column] = ", " + _interval(schema, bounds, index, is_negative=False)
+    columns = []
+    for column, prefix in prefixes.items():
+        bits, ids = np.unique(table.numbers[:, column].view(np.int64), return_inverse=True)
+        shows_zero = column in (COUNT, SUM)
+        numbers = bits.view(np.float64).tolist()
+        texts = [prefix + format_general(number) if number or shows_zero else "" for number in numbers]
+        columns.append(np.array(texts, object)[ids].tolist())
+    return ["".join(parts) + "}" for parts in zip(*columns, strict=True)]
 
 
 def _parts(histogram: Histogram) -> Iterator[str]:

@@ -5,7 +5,8 @@ from typing import Final, final
 from librt.strings import read_f64_le, read_i64_le
 from mypy_extensions import i64
 
-from sextant.prometheus._columns.packed import EXEMPLAR_UNTIMED_AT, EXEMPLAR_VALUE_AT
+from sextant.prometheus._columns.keys import next_label
+from sextant.prometheus._columns.packed import EXEMPLAR_LABELS_AT, EXEMPLAR_UNTIMED_AT, EXEMPLAR_VALUE_AT
 
 _NEWEST: Final = 0
 _REPEATED: Final = 1
@@ -97,6 +98,20 @@ def by_series(keys: list[bytes], exemplars: list[bytes], start: int, end: int) -
         if start <= int(read_i64_le(exemplar, 0)) <= end:
             groups.setdefault(keys[row], []).append(exemplar)
     return groups
+
+
+def exemplar_columns(exemplars: list[bytes]) -> tuple[list[dict[str, str]], list[float], list[int]]:
+    """Return the labels, the values and the times of exemplars."""
+    label_sets = []
+    for exemplar in exemplars:
+        labels = {}
+        at: i64 = EXEMPLAR_LABELS_AT
+        while at < len(exemplar):
+            name_start, name_end, value_start, at = next_label(exemplar, at)
+            labels[exemplar[name_start:name_end].decode()] = exemplar[value_start:at].decode()
+        label_sets.append(labels)
+    values = [read_f64_le(exemplar, EXEMPLAR_VALUE_AT) for exemplar in exemplars]
+    return label_sets, values, [int(read_i64_le(exemplar, 0)) for exemplar in exemplars]
 
 
 def _sorted_rows(keys: list[bytes], exemplars: list[bytes]) -> list[int]:

@@ -23,6 +23,8 @@ _HINT_BYTES: Final = [b"\0", b"\1", b"\2", b"\3"]
 
 def agree(first: bytes, second: bytes, at: i64, end: i64) -> bool:
     """Whether two histograms have the same numbers from the offset ``at`` up to ``end``."""
+    if end - at > 64:  # copying then costs less than the loop
+        return first[at:end] == second[at:end]
     while at < end:
         if read_i64_le(first, at) != read_i64_le(second, at):
             return False

@@ -9,7 +9,7 @@ import numpy as np
 
 from sextant.metrics.model._sorting import sorted_series, sorted_texts
 from sextant.metrics.model.samples import SeriesGroup
-from sextant.metrics.tsdb.core.merge import answer
+from sextant.metrics.tsdb.core.merge import MergedSeriesSet, answer
 from sextant.metrics.tsdb.core.scan import SelectedSeries
 from sextant.metrics.tsdb.core.selection_cache import SelectionCache
 from sextant.metrics.tsdb.core.series_set import Source
@@ -41,15 +41,15 @@ class Querier(ABC):
         return sorted_series(self._label_sets(matcher_sets, start, end), limit)
 
     def _label_sets(self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int) -> Iterator[Labels]:
-        for source in self.sources(start, end):
-            for matchers in matcher_sets or [()]:
-                refs = source.select(matchers)
-                is_in_range = np.zeros(len(refs), np.bool_)
+        merged = MergedSeriesSet(self.sources(start, end), matcher_sets or [()])
+        is_in_range = np.zeros(merged.count, np.bool_)
+        for source, refs, series_ids in zip(merged.sources, merged.refs, merged.numbers, strict=True):
+            if not is_in_range[series_ids].all():
                 for piece in source.pieces(refs, start, end):
-                    is_in_range[piece.members] = True
-                refs = refs[is_in_range]
-                for first in range(0, len(refs), _SERIES_AT_ONCE):
-                    yield from source.labels(refs[first : first + _SERIES_AT_ONCE])
+                    is_in_range[series_ids[piece.members]] = True
+        found = np.flatnonzero(is_in_range)
+        for first in range(0, len(found), _SERIES_AT_ONCE):
+            yield from merged.labels(found[first : first + _SERIES_AT_ONCE])
 
     def label_names(self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int, limit: int = 0) -> list[str]:
         sources = self.sources(start, end)

@@ -65,9 +65,13 @@ class Exemplars:
 
         They are grouped by series, in time order.
         """
+        found = self.select_packed(matcher_sets, start, end)
+        return [(series, list(map(unpack_exemplar, packed))) for series, packed in found]
+
+    def select_packed(
+        self, matcher_sets: Sequence[Sequence[Matcher]], start: int, end: int
+    ) -> list[tuple[Labels, list[bytes]]]:
+        """Return the same as ``select``, with packed exemplars."""
         groups = {decode_key(key): own for key, own in by_series(*self._snapshot(), start, end).items()}
         matching = [series for series in groups if any(matches_all(matchers, series) for matchers in matcher_sets)]
-        return [
-            (series, list(map(unpack_exemplar, sorted(groups[series], key=exemplar_time))))
-            for series in sorted(matching)
-        ]
+        return [(series, sorted(groups[series], key=exemplar_time)) for series in sorted(matching)]
