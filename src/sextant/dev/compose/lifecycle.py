@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 
+from sextant._docker.model import restarts
 from sextant.api import docker_annotations
 from sextant.api._projects import OPTIONAL_ANNOTATION, RESTARTS_WITH_ANNOTATION
 from sextant.dev.compose.service import Service
@@ -11,9 +12,7 @@ from sextant.dev.ordering import DEPENDS_ON_ANNOTATION
 from sextant.foundation.jsonio import JSONObject
 
 RESTARTS_AFTER_SUCCESS = "restart is approximated: a container that exits with 0 is started again"
-_POLICIES = ("no", "always", "on-failure", "unless-stopped")
 _SYNONYMS = {"none": "no", "false": "no", "any": "always"}
-_UNLIMITED_JOB_RETRIES = 6
 
 
 def take_replicas(service: Service) -> int:
@@ -32,10 +31,10 @@ def has_restart_policy(service: Service) -> bool:
 
 def take_workload(service: Service, services: Mapping[str, Service], replicas: int, *, is_local: bool) -> JSONObject:
     """Return the Job or Deployment of a service whose pod template is complete."""
-    policy, retries = _take_restart(service)
+    policy = _take_restart(service)
     if is_one_off(service):
         service.pod["restartPolicy"] = "Never"
-        limit = 0 if policy in ("", "no") else _UNLIMITED_JOB_RETRIES if retries is None else retries
+        limit = restarts.backoff_limit(policy)
         spec = {"backoffLimit": limit} | ({} if replicas == 1 else {"completions": replicas, "parallelism": replicas})
         workload: JSONObject = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {}, "spec": spec}
     else:
@@ -45,9 +44,9 @@ def take_workload(service: Service, services: Mapping[str, Service], replicas: i
         if service.is_exact or not service.source or service.pod.get("hostNetwork"):
             workload["spec"]["strategy"] = {"type": "Recreate"}
         if is_local:
-            _ask_for_policy(service, policy, retries)
+            _ask_for_policy(service, policy)
         else:
-            _warn_of_policy(service, policy, retries)
+            _warn_of_policy(service, policy)
     if (service.unread.get("deploy") or {}).get("mode") in ("replicated", "replicated-job"):
         service.take("deploy.mode")
     workload["metadata"] = {
@@ -59,39 +58,38 @@ def take_workload(service: Service, services: Mapping[str, Service], replicas: i
     return workload
 
 
-def _ask_for_policy(service: Service, policy: str, retries: int | None) -> None:
+def _ask_for_policy(service: Service, policy: JSONObject) -> None:
     """Have the node obey a restart policy. Without one, ``dev`` retries a service that has started too early."""
-    if policy in ("always", "unless-stopped"):
-        if retries is not None:
+    annotation = restarts.restart_annotation(policy)
+    if not annotation:
+        if policy["MaximumRetryCount"]:
             service.warn("ignoring max_attempts, which limits only the condition on-failure")
         return
-    if policy == "on-failure":
-        service.annotate(docker_annotations.RESTART, f"{policy}:{retries}" if retries else policy)
-    elif policy or service.is_exact:
-        service.annotate(docker_annotations.RESTART, "no")
+    if policy["Name"] or service.is_exact:
+        service.annotate(docker_annotations.RESTART, annotation)
     # Nothing tells whether one without a port is a worker or does one thing and ends, so both must work.
-    if not service.is_exact and (policy or "readinessProbe" not in service.container):
+    if not service.is_exact and (policy["Name"] or "readinessProbe" not in service.container):
         service.annotate(docker_annotations.STAYS_COMPLETED)
 
 
-def _warn_of_policy(service: Service, policy: str, retries: int | None) -> None:
-    if policy == "no" or retries is not None:
+def _warn_of_policy(service: Service, policy: JSONObject) -> None:
+    if policy["Name"] == "no" or policy["MaximumRetryCount"]:
         service.warn("restart is approximated: a container that fails is started again, without a limit")
-    if policy in ("no", "on-failure"):
+    if policy["Name"] in ("no", "on-failure"):
         service.warn(RESTARTS_AFTER_SUCCESS)
 
 
-def _take_restart(service: Service) -> tuple[str, int | None]:
-    """Return the restart policy, or "" if none is given, and its limit of retries."""
+def _take_restart(service: Service) -> JSONObject:
+    """Return Docker's ``RestartPolicy``, whose name is "" if none is given."""
     policy, _, limit = (text := service.take("restart", "")).partition(":")
     if (service.unread.get("deploy") or {}).get("restart_policy"):
         condition = service.take("deploy.restart_policy.condition") or "any"
         policy, limit, text = condition, "", condition
     policy = _SYNONYMS.get(policy, policy)
-    if policy not in ("", *_POLICIES) or (limit and not limit.isdecimal()):
+    if policy not in ("", *restarts.NAMES) or (limit and not limit.isdecimal()):
         raise DevError(f"service {service.key}: restart is {text!r}, not no, always, on-failure or unless-stopped")
     retries = service.take("deploy.restart_policy.max_attempts", int(limit[:9]) if limit else 0)
-    return policy, retries or None
+    return {"Name": policy, "MaximumRetryCount": retries}
 
 
 def _take_dependencies(service: Service, services: Mapping[str, Service], *, is_local: bool) -> dict[str, str]:

@@ -1,112 +1,53 @@
 """Translates a service's ports and host names into Services and pod fields."""
 
-import ipaddress
 import re
-from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
 
+from sextant._docker.model import hosts
+from sextant._docker.model import ports as port_rules
 from sextant.api import docker_annotations
 from sextant.api.loadbalancers import PUBLISHED_PORTS_ANNOTATION
-from sextant.api.pod_ports import TOOL_PORTS
 from sextant.dev import workloads
 from sextant.dev.compose.service import Service
 from sextant.dev.errors import DevError
 from sextant.foundation.jsonio import JSONObject
 
-HOST_GATEWAY = "host-gateway"
-MAX_PORTS = 32
-"""How many of a service's ports are published, and how many its Service lists."""
-_PORT_RANGE = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?(?:/(tcp|udp|sctp))?", re.IGNORECASE)
-_LABEL = r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?"
-_DOMAIN = re.compile(rf"{_LABEL}(\.{_LABEL})*")
+HOST_GATEWAY = hosts.HOST_GATEWAY
+MAX_PORTS = port_rules.MAX_PORTS
+Ports = port_rules.Ports
 _ALIAS = re.compile(r"[\w-]{1,63}(\.[\w-]{1,63})*", re.ASCII)
-_SERVICE_NAME = re.compile(rf"(?=[a-z]){_LABEL}")
-_MAX_HOSTNAME = 64
+_SERVICE_NAME = re.compile(rf"(?=[a-z]){hosts.DNS_LABEL}")
 _PLACEHOLDER_PORT = {"name": "unused", "port": 9, "protocol": "UDP"}  # a Service with a cluster IP needs a port
 
 
-@dataclass(frozen=True, slots=True)
-class Ports:
-    """A service's TCP ports in the container by their port at localhost, and all known ports with their protocol."""
-
-    published: Mapping[int, int]
-    listed: Sequence[tuple[int, str]]
-    published_udp: Mapping[int, int] = field(default_factory=dict)
-
-    @property
-    def tcp(self) -> list[int]:
-        return [port for port, protocol in self.listed if protocol == "TCP"]
-
-
 def take_ports(service: Service) -> Ports:
-    published: dict[str, dict[int, int]] = {"TCP": {}, "UDP": {}}
-    listed, unpublished = [], []
-    # The ports of tools come last, as the first port must answer.
-    for entry in sorted(service.take("ports", ()), key=lambda entry: entry["target"] in TOOL_PORTS):
-        target, protocol = entry["target"], entry["protocol"].upper()
-        host = _PORT_RANGE.fullmatch(entry.get("published") or "0")
-        if not (host and int(host[1]) < 65536 and 0 < target < 65536 and protocol in ("TCP", "UDP", "SCTP")):
-            raise DevError(
-                f"service {service.key}: {entry.get('published', '')}:{target}/{entry['protocol']} is no port"
-            )
-        listed.append((target, protocol))
-        if protocol in published and len(published[protocol]) < MAX_PORTS:
-            if (first := published[protocol].setdefault(local := int(host[1]) or target, target)) != target:
-                service.warn(f"not publishing the port {target}, as {local} leads to {first}")
-        else:
-            unpublished.append(f"{target}/{protocol.lower()}")
-        address = ipaddress.ip_address(entry.get("host_ip", "::"))
-        if not (address.is_loopback or address.is_unspecified):
-            service.warn(f"ignoring the address {address} of the port {target}, which is published at localhost")
-    if unpublished:
-        names = ", ".join(unpublished[:3]) + (f" and {len(unpublished) - 3} more" if unpublished[3:] else "")
-        service.warn(f"only other services reach the port {names}: localhost gets {MAX_PORTS} each of TCP and UDP")
-    for text in service.take("expose", ()):
-        if (match := _PORT_RANGE.fullmatch(text)) and 0 < int(match[1]) <= int(match[2] or match[1]) < 65536:
-            numbers = range(int(match[1]), int(match[2] or match[1]) + 1)[:MAX_PORTS]
-            listed += [(number, (match[3] or "tcp").upper()) for number in numbers]
-        else:
-            service.warn(f"ignoring expose {text}, which is neither a port nor a range")
-    listed.sort(key=lambda entry: entry[0] in TOOL_PORTS)
-    return Ports(published["TCP"], list(dict.fromkeys(listed))[:MAX_PORTS], published["UDP"])
+    bindings = [_binding(service, entry) for entry in service.take("ports", ())]
+    ports, warnings = port_rules.service_ports(bindings, service.take("expose", ()))
+    for text in warnings:
+        service.warn(text)
+    return ports
+
+
+def _binding(service: Service, entry: JSONObject) -> port_rules.Binding:
+    """Read an entry of ``ports``. Of a range of host ports, the first is used."""
+    target, protocol = entry["target"], entry["protocol"].lower()
+    host = port_rules.PORT_RANGE.fullmatch(entry.get("published") or "0")
+    if not (host and int(host[1]) < 65536 and 0 < target < 65536 and protocol in port_rules.PROTOCOLS):
+        raise DevError(f"service {service.key}: {entry.get('published', '')}:{target}/{entry['protocol']} is no port")
+    return port_rules.Binding(target, protocol, entry.get("host_ip", ""), port_rules.parse_range(host[1]))
 
 
 def take_host_settings(service: Service, *, is_single: bool) -> list[str]:
     """Set a pod's network mode, host name and hosts file. Return the names that shall lead to the machine."""
-    mode = service.take("network_mode", "bridge")
-    hostname, domain = service.take("hostname", "").lower(), service.take("domainname", "").lower()
-    hostname += f".{domain}" if hostname and domain else ""
-    if mode == "host":
-        service.pod.update(hostNetwork=True, dnsPolicy="ClusterFirstWithHostNet")
-    elif mode not in ("bridge", "default"):
-        service.warn(f"ignoring network_mode {mode}")
-    if hostname and (mode == "host" or not _DOMAIN.fullmatch(hostname) or len(hostname) > _MAX_HOSTNAME):
-        service.warn(f"ignoring hostname {hostname}, which cannot be the name of its pod")
-    elif hostname:
-        service.pod["hostnameOverride" if "." in hostname else "hostname"] = hostname
-    elif is_single and mode != "host":  # so that it can listen on its own name
-        service.pod["hostname"] = service.name
-    if domain and not hostname:
-        service.warn("ignoring domainname, as there is no hostname")
-    names: defaultdict[str, list[str]] = defaultdict(list)
-    for name, _, address in (entry.lower().partition("=") for entry in service.take("extra_hosts", ())):
-        if _DOMAIN.fullmatch(name) and (address == HOST_GATEWAY or _is_address(address)):
-            names[address].append(name)
-        else:
-            service.warn(f"ignoring extra_hosts {name}={address}, which is not a DNS name with an IP address")
-    gateway_names = names.pop(HOST_GATEWAY, [])
-    if names:
-        service.pod["hostAliases"] = [{"ip": address, "hostnames": hosts} for address, hosts in names.items()]
+    config = {"Hostname": service.take("hostname", ""), "Domainname": service.take("domainname", "")}
+    host_config = {"NetworkMode": service.take("network_mode", "bridge")}
+    service.warn_of_omissions(hosts.describe_host(service.pod, config, host_config))
+    if is_single and not config["Hostname"] and host_config["NetworkMode"] != "host":
+        service.pod["hostname"] = service.name  # so that it can listen on its own name
+    entries = (entry.lower().partition("=") for entry in service.take("extra_hosts", ()))
+    gateway_names, omissions = hosts.add_host_aliases(service.pod, [(name, address) for name, _, address in entries])
+    service.warn_of_omissions(omissions)
     return gateway_names
-
-
-def _is_address(text: str) -> bool:
-    try:
-        ipaddress.ip_address(text)
-    except ValueError:
-        return False
-    return True
 
 
 def take_aliases(services: Mapping[str, Service], *, is_local: bool = False) -> dict[str, list[str]]:

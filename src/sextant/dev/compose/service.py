@@ -1,11 +1,27 @@
 """A Compose service during its translation: the keys that are still unread, and the pod that is made of the others."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
+from sextant._docker.model.pod import Omission
 from sextant.dev import workloads
 from sextant.foundation.jsonio import JSONObject
+
+_OMISSION_WARNINGS = {
+    "Cmd": "ignoring the empty entrypoint or command, so the image's own is used",
+    "Domainname": "ignoring domainname, as there is no hostname",
+    "ExtraHosts": "ignoring extra_hosts {value}, which is not a DNS name with an IP address",
+    "GroupAdd": "ignoring group_add {value}: give numbers",
+    "Hostname": "ignoring hostname {value}, which cannot be the name of its pod",
+    "NetworkMode": "ignoring network_mode {value}",
+    "SecurityOpt": "ignoring security_opt {value}",
+    "StopSignal": "ignoring stop_signal {value}: {reason}",
+    "Sysctls": "ignoring sysctls {value}, which Kubernetes does not count as safe for this pod",
+    "Ulimits": "ignoring ulimits.{value}: {reason}",
+    "Ulimits.Hard": "ulimits.{value} stays within the cluster's own hard limit; {reason}",
+    "User": "ignoring user {value}: only the local cluster looks up names, so give numbers",
+}
 
 
 @dataclass(slots=True)
@@ -46,6 +62,11 @@ class Service:
 
     def warn(self, text: str) -> None:
         self.warnings.append(f"service {self.key}: {text}")
+
+    def warn_of_omissions(self, omissions: Iterable[Omission]) -> None:
+        """Name the settings that its pod cannot express, by their keys in the file."""
+        for omission in omissions:
+            self.warn(_OMISSION_WARNINGS[omission.field].format(value=omission.value, reason=omission.reason))
 
     def warn_of_unread(self, entry: JSONObject, prefix: str = "") -> None:
         """Name the keys that are left in ``entry``, the part of the service at ``prefix``."""

@@ -1,0 +1,102 @@
+"""A container's exposed and published ports, and the share of them that Services can carry."""
+
+import ipaddress
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from sextant._docker.errors import InvalidParameterError
+from sextant.api.pod_ports import TOOL_PORTS
+from sextant.foundation.jsonio import JSONMapping
+
+PROTOCOLS = ("tcp", "udp", "sctp")
+MAX_PORTS = 32
+"""How many of a workload's ports are published, and how many its Service lists."""
+PORT_RANGE = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?(?:/(tcp|udp|sctp))?", re.IGNORECASE)
+
+
+class Binding(NamedTuple):
+    """An entry of ``PortBindings``. The container's ``port`` gets one of ``host_ports``, where 0 is any free one."""
+
+    port: int
+    protocol: str
+    host_ip: str
+    host_ports: range
+
+
+@dataclass(frozen=True, slots=True)
+class Ports:
+    """A workload's TCP ports in the container by their port at localhost, and all known ports with their protocol."""
+
+    published: Mapping[int, int]
+    listed: Sequence[tuple[int, str]]
+    published_udp: Mapping[int, int] = field(default_factory=dict)
+
+    @property
+    def tcp(self) -> list[int]:
+        return [port for port, protocol in self.listed if protocol == "TCP"]
+
+
+def parse_range(text: str) -> range:
+    """Read ``8000`` or ``8000-8010``. An empty text is the port 0."""
+    match = PORT_RANGE.fullmatch(text or "0")
+    if not (match and int(match[1]) <= int(match[2] or match[1]) < 65536):
+        raise InvalidParameterError(f'invalid port specification: "{text}"')
+    return range(int(match[1]), int(match[2] or match[1]) + 1)
+
+
+def parse_port(text: str) -> tuple[int, str]:
+    """Read ``80`` or ``53/udp`` as a number and a protocol."""
+    number, _, protocol = text.partition("/")
+    if "-" in number:
+        raise InvalidParameterError(f'invalid port specification: "{number}"')
+    return parse_range(number).start, protocol.lower() or "tcp"
+
+
+def bindings(host_config: JSONMapping) -> list[Binding]:
+    result = []
+    for text, entries in (host_config.get("PortBindings") or {}).items():
+        port, protocol = parse_port(text)
+        result += [Binding(port, protocol, entry["HostIp"], parse_range(entry["HostPort"])) for entry in entries or ()]
+    return result
+
+
+def service_ports(wanted: Iterable[Binding], exposed: Iterable[str]) -> tuple[Ports, list[str]]:
+    """Return the ports of a workload's Services, and a warning for each request that they do not meet."""
+    # The ports of tools come last, as the first port must answer.
+    wanted = sorted(wanted, key=lambda binding: binding.port in TOOL_PORTS)
+    published, warnings = _publish(wanted)
+    listed = [(binding.port, binding.protocol.upper()) for binding in wanted]
+    for text in exposed:
+        try:
+            numbers = parse_range(text)
+        except InvalidParameterError:
+            numbers = range(0)
+        if numbers.start:
+            protocol = text.partition("/")[2].upper() or "TCP"
+            listed += [(number, protocol) for number in numbers[:MAX_PORTS]]
+        else:
+            warnings.append(f"ignoring expose {text}, which is neither a port nor a range")
+    listed.sort(key=lambda entry: entry[0] in TOOL_PORTS)
+    return Ports(published["tcp"], list(dict.fromkeys(listed))[:MAX_PORTS], published["udp"]), warnings
+
+
+def _publish(wanted: Iterable[Binding]) -> tuple[dict[str, dict[int, int]], list[str]]:
+    published: dict[str, dict[int, int]] = {"tcp": {}, "udp": {}}
+    warnings, unpublished = [], []
+    for port, protocol, host_ip, host_ports in wanted:
+        if protocol in published and len(published[protocol]) < MAX_PORTS:
+            local = host_ports.start or port
+            first = published[protocol].setdefault(local, port)
+            if first != port:
+                warnings.append(f"not publishing the port {port}, as {local} leads to {first}")
+        else:
+            unpublished.append(f"{port}/{protocol}")
+        address = ipaddress.ip_address(host_ip or "::")
+        if not (address.is_loopback or address.is_unspecified):
+            warnings.append(f"ignoring the address {address} of the port {port}, which is published at localhost")
+    if unpublished:
+        names = ", ".join(unpublished[:3]) + (f" and {len(unpublished) - 3} more" if unpublished[3:] else "")
+        warnings.append(f"only other services reach the port {names}: localhost gets {MAX_PORTS} each of TCP and UDP")
+    return published, warnings
