@@ -34,10 +34,15 @@ def consecutive_tables(histograms: list[bytes]) -> Iterator[HistogramTable]:
         yield from _dense_tables(histograms[start:end], schema_of(histograms[start]))
 
 
+def is_dense(histograms: list[bytes], buckets: int) -> bool:
+    """Whether a table with columns for so many ``buckets`` is small, or in proportion to the histograms' own size."""
+    cells = len(histograms) * buckets
+    return cells <= _SMALL_TABLE or cells <= sum(map(len, histograms))
+
+
 def _dense_tables(histograms: list[bytes], schema: BucketSchema) -> Iterator[HistogramTable]:
     positive, negative = bucket_indexes(histograms)
-    cells = len(histograms) * (len(positive) + len(negative))
-    if cells <= _SMALL_TABLE or cells <= sum(map(len, histograms)):
+    if is_dense(histograms, len(positive) + len(negative)):
         yield table_of(histograms, schema, tuple(sorted(positive)), tuple(sorted(negative)))
     else:
         middle = len(histograms) // 2

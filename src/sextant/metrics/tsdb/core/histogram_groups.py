@@ -14,7 +14,7 @@ from sextant.metrics.model.histogram_cells import (
     have_similar_buckets,
     with_floats,
 )
-from sextant.metrics.model.histogram_table import SUM, BucketSchema, concatenated
+from sextant.metrics.model.histogram_table import SUM, BucketSchema, HistogramTable, concatenated
 from sextant.metrics.model.samples import STALE, is_stale
 from sextant.metrics.tsdb.core.ragged import Numbers, Ragged
 from sextant.metrics.tsdb.core.series_set import HistogramFragment, Times
@@ -50,13 +50,24 @@ def _with_similar_buckets(series_ids: list[int], histograms: Fragments) -> Itera
         yield from _with_similar_buckets(series_ids[len(series_ids) // 2 :], histograms)
 
 
+def _dense_runs(tables: list[HistogramTable]) -> list[HistogramTable]:
+    """Concatenate neighbouring tables as far as they have similar buckets."""
+    if len(tables) == 1 or have_similar_buckets(tables):
+        return [concatenated(tables)]
+    middle = len(tables) // 2
+    return _dense_runs(tables[:middle]) + _dense_runs(tables[middle:])
+
+
 def _group(series_ids: list[int], histograms: Fragments, floats: Ragged) -> Ragged:
     """Merge the fragments, floats and stale markers of each series, leaving out the series that repeat a timestamp."""
     by_schema: dict[BucketSchema, list[tuple[int, HistogramFragment]]] = {}
     for series_id in series_ids:
         for fragment in histograms[series_id]:
             by_schema.setdefault(fragment.table.schema, []).append((series_id, fragment))
-    tables = [concatenated([fragment.table for _, fragment in alike]) for alike in by_schema.values()]
+    tables: list[HistogramTable] = []
+    for alike in by_schema.values():
+        own = [fragment.table for _, fragment in alike]
+        tables += _dense_runs(own) if len(series_ids) == 1 else [concatenated(own)]  # several series are similar
     all_times = [fragment.times for alike in by_schema.values() for _, fragment in alike]
     owners = np.array([series_id for alike in by_schema.values() for series_id, _ in alike])
     owners, times = owners.repeat(list(map(len, all_times))), np.concatenate(all_times)

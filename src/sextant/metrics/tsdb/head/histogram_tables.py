@@ -2,7 +2,7 @@
 
 from bisect import bisect_left
 from collections.abc import Mapping, Sequence
-from itertools import pairwise
+from itertools import chain, pairwise
 from typing import Any, Final, NamedTuple, cast
 
 import numpy as np
@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 
 from sextant.metrics.model.histogram_table import BucketSchema, HistogramTable, widened
 from sextant.metrics.tsdb._packed.matrices import bucket_indexes, schema_edges
-from sextant.metrics.tsdb._packed.tables import schema_of, table_of
+from sextant.metrics.tsdb._packed.tables import is_dense, schema_of, table_of
 from sextant.metrics.tsdb.core.series_set import HistogramFragment, Times
 from sextant.prometheus._columns.columns import (
     pack_histogram,
@@ -37,7 +37,7 @@ class _Unpacked(Sequence[Histogram]):
 
 
 class SeriesTable(NamedTuple):
-    """A series' histograms of one bucket schema, each with its position: a timestamp, or a row of a column block."""
+    """Histograms of one series and bucket schema, each with its position: a timestamp, or a row of a column block."""
 
     positions: NDArray[np.int64]
     """In ascending order."""
@@ -77,14 +77,20 @@ class HistogramTables:
         added: dict[BucketSchema, dict[int, bytes]] = {}
         for start, end in pairwise(schema_edges(new)):
             added.setdefault(schema_of(new[start]), {}).update(zip(positions[start:end], new[start:end], strict=True))
-        known = {table.table.schema: table for table in tables}
-        known |= {schema: _extended(known.get(schema), schema, own) for schema, own in added.items()}
-        tables = list(known.values())
+        known: dict[BucketSchema, list[SeriesTable]] = {}
+        for table in tables:
+            known.setdefault(table.table.schema, []).append(table)
+        for schema, own in added.items():
+            alike = known.setdefault(schema, [])
+            last = alike.pop() if alike else None
+            alike += _extended(last, schema, own)
+        tables = list(chain.from_iterable(known.values()))
         self._by_series[series] = histograms, tables
         return tables
 
 
-def _extended(known: SeriesTable | None, schema: BucketSchema, added: dict[int, bytes]) -> SeriesTable:
+def _extended(known: SeriesTable | None, schema: BucketSchema, added: dict[int, bytes]) -> list[SeriesTable]:
+    """Add histograms to a table, or begin further tables if it would consist mostly of empty buckets."""
     earlier = cast("_Unpacked", known.histograms).packed if known else []
     if known is not None and min(added) < known.positions.item(-1):  # a late sample
         return _extended(None, schema, dict(zip(known.positions.tolist(), earlier, strict=True)) | added)
@@ -94,11 +100,17 @@ def _extended(known: SeriesTable | None, schema: BucketSchema, added: dict[int, 
     added_positive, added_negative = bucket_indexes(histograms)
     positive = _buckets(known.table.positive if known else (), added_positive, size)
     negative = _buckets(known.table.negative if known else (), added_negative, size)
+    together = earlier + histograms
+    if not is_dense(together, len(positive) + len(negative)):
+        if known is not None:
+            return [known, *_extended(None, schema, added)]
+        items, middle = sorted(added.items()), len(added) // 2
+        return _extended(None, schema, dict(items[:middle])) + _extended(None, schema, dict(items[middle:]))
     table = table_of(histograms, schema, positive, negative)
     if known is None:
-        return SeriesTable(np.array(positions, np.int64), _Unpacked(histograms), table)
+        return [SeriesTable(np.array(positions, np.int64), _Unpacked(histograms), table)]
     table = widened([known.table, table], positive, negative)
-    return SeriesTable(np.concatenate((known.positions, positions)), _Unpacked(earlier + histograms), table)
+    return [SeriesTable(np.concatenate((known.positions, positions)), _Unpacked(together), table)]
 
 
 def _buckets(known: tuple[int, ...], added: set[int], size: int) -> tuple[int, ...]:
