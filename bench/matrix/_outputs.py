@@ -171,6 +171,7 @@ def _points(series: Any) -> Iterator[list[Any]]:
         if not math.isnan(one.sum):
             given = plain(one, ("timestamp", "reset_hint"))
             histogram = {name.removesuffix("_int").removesuffix("_float"): value for name, value in given.items()}
+            histogram.setdefault("zero_threshold", 0.0)  # the exporter sends 0 as 1e-128, within the tolerance
             _index_buckets(histogram, "s")
             yield [one.timestamp, histogram]
 

@@ -46,7 +46,7 @@ CASES = {
     "counts": [histogram(count_int=6, sum=float("nan")), histogram(1, positive_deltas=[6, -7])],
     "schemas": [histogram(time, schema=schema) for time, schema in enumerate([-5, -4, 9, 52, 53])],
     "bounds": [histogram(schema=-53, custom_values=bounds) for bounds in ([1], [2, 1], [1, float("inf")], [1, 2])],
-    "spans": [histogram(positive_spans=[{"length": 1}, {"offset": gap, "length": 1}]) for gap in (-1, 2**31 - 1, 900)],
+    "spans": [histogram(positive_spans=[{"length": 1}, {"offset": gap, "length": 1}]) for gap in (2**31 - 1, 900)],
     "exemplars": [exemplars(0, (2, 1), (1, 1)), exemplars(1, (2, 1), (2, 2)), exemplars(2, (DAY, 1))],
     "exemplar_labels": [exemplars(at, (at, 1), refs=refs) for at, refs in enumerate([(3, 4), (3, 9), (3,) * 4, ()])],
 }

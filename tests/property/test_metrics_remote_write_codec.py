@@ -59,7 +59,7 @@ def random_histogram(chance):
         fields = {"schema": CUSTOM_BUCKETS, "custom_values": range(-1, chance.choice([2, 20]))}
     total = zero_count = 0 if is_custom else chance.randrange(3)
     for side in ["positive"] if is_custom else ["positive", "negative"]:
-        offsets = chance.choices([0, 1, 3] if is_custom else [0, 1, 300, 10**9], k=chance.randrange(4))
+        offsets = chance.choices([0, 1, 3, -2] if is_custom else [0, 1, -4, 300, 10**9], k=chance.randrange(4))
         if offsets and chance.random() < 0.3:
             offsets[0] = -offsets[0]
         spans = fields[f"{side}_spans"] = [{"offset": offset, "length": chance.randrange(7)} for offset in offsets]
@@ -106,19 +106,18 @@ def mutated(chance, body):
 def expected_buckets(message, side, is_float):
     spans = getattr(message, f"{side}_spans")
     counts = list(getattr(message, f"{side}_counts") if is_float else accumulate(getattr(message, f"{side}_deltas")))
-    is_custom = message.schema == CUSTOM_BUCKETS
     if sum(span.length for span in spans) != len(counts) or any(count < 0 for count in counts):
         raise ValueError
     indexes, end = [], 0
-    for number, span in enumerate(spans):
+    for span in spans:
         end += span.offset + span.length
         indexes += range(end - span.length, end)
-        if (span.offset < 0 and (number or is_custom)) or end > 2**31 or span.offset == -(2**31):
+        if end > 2**31 or end - span.length <= -(2**31):
             raise ValueError
-    if is_custom and (spans if side == "negative" else end > len(message.custom_values) + 1):
-        raise ValueError
-    buckets = {}
+    fine, buckets = {}, {}
     for index, count in zip(indexes, counts, strict=True):
+        fine[index] = fine.get(index, 0.0) + count
+    for index, count in sorted(fine.items()):
         coarse = -(-index >> max(message.schema - 8, 0))
         buckets[coarse] = buckets.get(coarse, 0.0) + count
     return {index: count for index, count in buckets.items() if count}

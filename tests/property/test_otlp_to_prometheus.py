@@ -4,7 +4,6 @@ import base64
 import contextlib
 import os
 import struct
-from dataclasses import replace
 from random import Random
 
 import pytest
@@ -131,9 +130,7 @@ def test_buckets_are_those_of_the_decoded_points(seeds):
             if kind in {"gauge", "sum"} or not -4 <= ours.scale < 99 or not ours.has_value:
                 continue
             if kind == "exponential_histogram" and not ours.is_stale:
-                expected = replace(
-                    write_histograms.exponential(theirs, is_stale=False), zero_threshold=theirs.zero_threshold
-                )
+                expected = write_histograms.exponential(theirs, is_stale=False)
                 assert _native(encode_histogram(ours)) == expected, seed
             shown = kind.removeprefix("exponential_")
             metric = MESSAGES["Metric"]()

@@ -47,10 +47,13 @@ def exemplars(*holders):
 
 def side(spans, counts):
     require(sum(span.length for span in spans) == len(counts))
-    require(not any(count < 0 for count in counts) and all(span.offset >= 0 for span in spans[1:]))
+    require(not any(count < 0 for count in counts))
     ends = accumulate(span.offset + span.length for span in spans)
     indexes = [index for span, end in zip(spans, ends, strict=True) for index in range(end - span.length, end)]
-    return {index: float(count) for index, count in zip(indexes, counts, strict=True) if count}
+    buckets = dict.fromkeys(sorted(indexes), 0.0)
+    for index, count in zip(indexes, counts, strict=True):
+        buckets[index] += count
+    return {index: count for index, count in buckets.items() if count}
 
 
 def native(source):
@@ -231,3 +234,21 @@ h_created 10 20
     assert columns.exemplars == {0: (Exemplar((("id", "timed"),), 0.5, 15_000),)}
     columns = read(reader, body.replace(b"h_created 10 20\n", b""))
     assert (columns.scraped, columns.kept, len(columns.series)) == (1, 1, 1)
+
+
+def test_quantile_and_le_are_ordinary_labels_of_other_types():
+    body = b"""\
+# TYPE c counter
+c_total{le="a"} 1
+c_created{le="a"} 10
+c_total{le="b"} 1
+c_created{le="b"} 20
+# TYPE h histogram
+h_bucket{quantile="a",le="+Inf"} 3
+h_bucket{quantile="b",le="+Inf"} 4
+# EOF
+"""
+    columns = read(TextReader(OPENMETRICS, grouping=Grouping(start_times=True, custom_buckets=True)), body)
+    counts = {dict(columns.series[at]).get("quantile"): one.count for at, one in columns.histograms.items()}
+    assert counts == {"a": 3, "b": 4}
+    assert columns.start_times == {0: 10_000, 1: 20_000}

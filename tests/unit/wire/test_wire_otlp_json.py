@@ -14,6 +14,7 @@ from sextant.telemetry.pdata.otlp_json import from_json
 from sextant.telemetry.pdata.payload import MESSAGE_TYPES
 from sextant.telemetry.pdata.signal import Signal
 from sextant.telemetry.pdata.validation import MalformedError
+from sextant.wire._otlp_json import transcoder
 from sextant.wire._otlp_json.transcoder import transcode
 
 pytestmark = pytest.mark.filterwarnings("ignore:Bool value:FutureWarning")
@@ -105,8 +106,9 @@ def test_every_field_takes_and_refuses_what_protobuf_does():
         for value in ODD_VALUES + arrays:
             document = {field.name: value}
             item = value[0] if field.default_value == [] and isinstance(value, list) and value else value
-            if field.message_type and (isinstance(item, str) or item == ["x"]):
-                continue  # protobuf takes these for a message of unknown fields
+            is_value = field.message_type and field.message_type.name in ("AnyValue", "ArrayValue")
+            if (is_value and (isinstance(item, str) or item == ["x"])) or (field.message_type and item == "\ud800"):
+                continue  # protobuf drops this text, or fails to look it up as a key
             if value in ("\ud800", ["\ud800"]) and field.enum_type:
                 continue  # protobuf fails to look such a name up
             try:
@@ -131,10 +133,26 @@ def with_attribute(value):
     return {"resourceMetrics": [{"resource": {"attributes": [{"value": value}]}}]}
 
 
-@pytest.mark.parametrize("value", ["text", "", ["text"], 1, True])
+@pytest.mark.parametrize("value", [[1], 1, True])
 def test_a_plain_value_is_no_message(value):
     with pytest.raises(MalformedError, match="attributes: value: expected an object, but found"):
         from_json(Signal.METRICS, json.dumps(with_attribute(value)).encode())
+
+
+@pytest.mark.parametrize(
+    ("plain", "proper"), [("a", {"stringValue": "a"}), (["a"], {"arrayValue": {"values": [{"stringValue": "a"}]}})]
+)
+def test_text_in_place_of_a_value_is_kept(plain, proper):
+    descriptor = MESSAGE_TYPES[Signal.METRICS].DESCRIPTOR
+    assert transcode(descriptor, with_attribute(plain)) == by_protobuf(descriptor, with_attribute(proper))
+
+
+def test_text_in_place_of_another_object_is_dropped_with_one_warning(caplog):
+    transcoder._WARNED_OF.clear()
+    descriptor = MESSAGE_TYPES[Signal.METRICS].DESCRIPTOR
+    document = {"resourceMetrics": [{"resource": "shop", "schemaUrl": "kept"}] * 2}
+    assert transcode(descriptor, document) == by_protobuf(descriptor, document)
+    assert caplog.text.count("text in place of a Resource object") == 1
 
 
 def test_messages_nest_100_deep():

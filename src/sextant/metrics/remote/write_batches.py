@@ -15,10 +15,10 @@ from sextant.metrics.model.storage import Sample
 from sextant.metrics.remote.compression import pack
 from sextant.metrics.remote.write_request import encode_symbols
 from sextant.prometheus import relabel
-from sextant.prometheus._columns.columns import NO_EXEMPLARS, ExemplarColumns, HistogramColumns
+from sextant.prometheus._columns.columns import NO_EXEMPLARS, ExemplarColumns, HistogramColumns, time_column
 from sextant.prometheus._columns.keys import decode_key, encode_key
 from sextant.prometheus._columns.write_encoder import RequestEncoder
-from sextant.prometheus.model.batch import Batch, Exemplar, ExplicitTimes, Metadata
+from sextant.prometheus.model.batch import Batch, Exemplar, Metadata
 from sextant.prometheus.model.histogram import Histogram
 from sextant.prometheus.model.labels import NAME, Labels, labels_of
 from sextant.prometheus.prompb import TYPES
@@ -110,11 +110,11 @@ class PartBuilder:
             view = self._view = self._make_view(batch.series, view)
         samples = KeyedSamples(
             view.sent,
-            _column(batch.times, count, batch.time),
+            time_column(batch.times, count, batch.time),
             batch.values,
             histograms=HistogramColumns.of(batch.histograms),
             exemplars=ExemplarColumns.of(batch.exemplars),
-            start_times=_column(batch.start_times, count, 0) if batch.start_times else None,
+            start_times=time_column(batch.start_times, count, 0) if batch.start_times else None,
         )
         yield from self._parts(samples, view.groups, batch.time)
 
@@ -183,14 +183,6 @@ class PartBuilder:
             return encode_key(labels)
         values = {**self._external, **dict(labels)}
         return encode_key(labels_of(values)) if relabel.apply(rules, values) else b""
-
-
-def _column(times: Mapping[int, int], count: int, default: int) -> NDArray[np.int64]:
-    column = np.full(count, default, np.int64)
-    if times:
-        explicit = ExplicitTimes.of(times)
-        column[explicit.places] = explicit.times
-    return column
 
 
 def _describe(metadata: Mapping[str, Metadata], name: str) -> tuple[int, str, str]:

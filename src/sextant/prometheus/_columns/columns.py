@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 from sextant.prometheus._columns.keys import decode_key, encode_key
 from sextant.prometheus._columns.packed import BOUNDS_AT, EXEMPLAR_LABELS_AT, pack_exemplar, with_scrape_time
-from sextant.prometheus.model.batch import Exemplar
+from sextant.prometheus.model.batch import Exemplar, ExplicitTimes
 from sextant.prometheus.model.histogram import CounterResetHint, Histogram
 
 _T = TypeVar("_T")
@@ -65,6 +65,15 @@ def packed_exemplar(exemplar: Exemplar) -> bytes:
 def unpack_exemplar(packed: bytes) -> Exemplar:
     time, value = _EXEMPLAR_HEADER.unpack_from(packed)
     return Exemplar(decode_key(packed[EXEMPLAR_LABELS_AT:]), value, time)
+
+
+def time_column(times: Mapping[int, int], count: int, default: int) -> NDArray[np.int64]:
+    """Return a little-endian time for each of ``count`` samples, given those of some."""
+    column = np.full(count, default, "<i8")
+    if times:
+        explicit = ExplicitTimes.of(times)
+        column[explicit.places] = explicit.times
+    return column
 
 
 class _Columns(Mapping[int, _T]):

@@ -1,6 +1,7 @@
 """Builds packed native histograms from the fields of any wire format, and validates them.
 
-The rules are those of Prometheus, except that the buckets need not add up to the count.
+The rules are those of Prometheus, except that the buckets need not add up to the count, spans may come in any order,
+and empty buckets may lie outside custom bounds.
 
 The ``read_*`` methods take the content of a protobuf field, as ``next_field`` delimits it. A repeated number may be
 packed or not, and fields may come in any order. The module is meant to be compiled by mypyc, and also runs as it is.
@@ -109,24 +110,25 @@ class Buckets:
         """Read the counts of a float histogram."""
         self.float_counts = _with_doubles(self.float_counts, data, at, end)
 
-    def resolve(self, side: str, *, is_float: bool, is_custom: bool) -> i64:
-        """Check the spans, and set ``indexes`` and ``counts``. Return the index at which the last span ends."""
+    def resolve(self, side: str, *, is_float: bool) -> None:
+        """Check the spans and the counts, and set ``indexes`` and ``counts``."""
         self.counts = self.float_counts if is_float else self.integer_counts
         spans = self.spans
         available: i64 = len(self.counts)
         indexes = vec[i64](capacity=available)
         needed: i64 = 0
         end: i64 = 0
+        is_sorted = True
         for at in range(i64(0), len(spans), 2):
             offset, length = spans[at], spans[at + 1]
-            if offset < 0 and (at > 0 or is_custom):
-                raise _span_error(side, at, f"with offset {offset}", "offset is negative")
-            if offset < -_MAX_INDEX:
-                raise _span_error(side, at, f"starts at bucket index {offset}", "bucket index is out of range")
+            if offset < 0 and at > 0:
+                is_sorted = False
+            if end + offset < -_MAX_INDEX:
+                raise _index_error(side, at, f"starts at bucket index {end + offset}")
             needed += length
             end += offset + length
             if end - 1 > _MAX_INDEX:
-                raise _span_error(side, at, f"ends at bucket index {end - 1}", "bucket index is out of range")
+                raise _index_error(side, at, f"ends at bucket index {end - 1}")
             if needed <= available:
                 for index in range(end - length, end):
                     indexes = append(indexes, index)
@@ -136,9 +138,32 @@ class Buckets:
                 "histogram spans specify different number of buckets than provided"
             )
         self.indexes = indexes
-        return end
+        self._check_counts(side)
+        if not is_sorted:
+            self._sort()
 
-    def check_counts(self, side: str) -> None:
+    def _sort(self) -> None:
+        """Sort the buckets, and add up those that several spans cover."""
+        by_index: dict[int, float] = {}
+        for at in range(i64(0), len(self.indexes)):
+            index = int(self.indexes[at])
+            by_index[index] = by_index.get(index, 0.0) + self.counts[at]
+        ordered = sorted(by_index)
+        counts = [by_index[one] for one in ordered]
+        self.indexes = vec[i64](ordered)
+        self.counts = vec[float](counts)
+
+    def check_custom(self, bounds: i64) -> None:
+        """Check that so many custom ``bounds`` define each bucket that is not empty."""
+        for at in range(i64(0), len(self.indexes)):
+            index = self.indexes[at]
+            if (index < 0 or index > bounds) and self.counts[at] != 0:
+                raise HistogramError(
+                    f"custom buckets: only {bounds} custom bounds defined which is insufficient to cover "
+                    f"bucket index {index}: histogram custom bounds are too few"
+                )
+
+    def _check_counts(self, side: str) -> None:
         counts = self.counts
         for at in range(i64(0), len(counts)):
             count = counts[at]
@@ -251,30 +276,24 @@ class HistogramBuilder:
                 f"histogram has an invalid schema, which must be between {_COARSEST} and {_FINEST} for exponential "
                 f"buckets, or {_CUSTOM_BUCKETS} for custom buckets, got schema {self.schema}"
             )
-        self.positive.resolve("positive side", is_float=self.is_float, is_custom=False)
-        self.negative.resolve("negative side", is_float=self.is_float, is_custom=False)
+        self.positive.resolve("positive side", is_float=self.is_float)
+        self.negative.resolve("negative side", is_float=self.is_float)
         if len(self.bounds):
             raise HistogramError("histogram with exponential schema must not have custom bounds")
 
     def _resolve_custom(self) -> None:
         _check_bounds(self.bounds)
-        end = self.positive.resolve("custom buckets", is_float=self.is_float, is_custom=True)
-        if end > len(self.bounds) + 1:
-            raise HistogramError(
-                f"custom buckets: only {len(self.bounds)} custom bounds defined which is insufficient to cover "
-                f"total span length of {end}: histogram custom bounds are too few"
-            )
+        self.positive.resolve("custom buckets", is_float=self.is_float)
+        self.negative.resolve("custom buckets", is_float=self.is_float)
+        self.positive.check_custom(len(self.bounds))
         if self.zero_count != 0:
             raise HistogramError("custom buckets: must have zero count of 0")
         if self.zero_threshold != 0:
             raise HistogramError("custom buckets: must have zero threshold of 0")
-        if len(self.negative.spans):
-            raise HistogramError("custom buckets: must not have negative spans")
-        self.negative.resolve("custom buckets: must not have negative buckets", is_float=self.is_float, is_custom=True)
+        if self.negative.filled_length():
+            raise HistogramError("custom buckets: must not have negative buckets")
 
     def _check_counts(self) -> None:
-        self.negative.check_counts("negative side")
-        self.positive.check_counts("positive side")
         if self.zero_count < 0:
             raise HistogramError(f"zero bucket has observation count of {self.zero_count:g}: {_NEGATIVE_BUCKET}")
         if self.count < 0:
@@ -306,8 +325,9 @@ class HistogramBuilder:
         return out.getvalue()
 
 
-def _span_error(side: str, at: i64, finding: str, fault: str) -> Exception:
-    return HistogramError(f"{side}: span number {at // 2 + 1} {finding}: histogram has a span whose {fault}")
+def _index_error(side: str, at: i64, finding: str) -> Exception:
+    fault = "histogram has a span whose bucket index is out of range"
+    return HistogramError(f"{side}: span number {at // 2 + 1} {finding}: {fault}")
 
 
 def _check_bounds(bounds: vec[float]) -> None:

@@ -20,7 +20,7 @@ MAX_BUCKETS: Final = 100_000
 """The limit for each side of a histogram."""
 MAX_PROBLEMS: Final = 20
 """How many problems are kept. The others are only counted."""
-_FREE_EXPANSION: Final = 32 * 1024 * 1024
+_FREE_EXPANSION: Final = 256 * 1024 * 1024
 _EXPANSION_FACTOR: Final = 16
 """What a request may expand to: a fixed number of bytes, plus this multiple of its size.
 

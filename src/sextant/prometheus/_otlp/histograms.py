@@ -11,7 +11,7 @@ from sextant.prometheus.model.histogram import CUSTOM_BUCKETS
 from sextant.wire._protobuf.reader import next_field, read_i64
 from sextant.wire._protobuf.writer import varint_size, write_bytes, write_header, write_int, write_varint
 
-_ZERO_THRESHOLD: Final = 1e-128
+ZERO_THRESHOLD: Final = 1e-128
 _COARSEST: Final = -4
 _FINEST: Final = 8
 _MAX_STEPS: Final = 40
@@ -74,7 +74,7 @@ class Packer:
                 builder.positive.start_at(len(point.bounds) // 8)
         else:
             builder.schema = schema_of(point) + _steps(point)  # the builder merges the buckets
-            builder.zero_threshold = _ZERO_THRESHOLD
+            builder.zero_threshold = ZERO_THRESHOLD
             builder.zero_count = float(point.zero_count)
             _fill(builder.positive, point.positive)
             _fill(builder.negative, point.negative)

@@ -1,23 +1,20 @@
-"""Attribute values as text, like the collector's ``pcommon.Value.AsString``."""
+"""Attribute values as text, like the collector's ``pcommon.Value.AsString``.
+
+The text names stored series, so it must not change. That is why an infinity is ``+Inf``, not ``Infinity``.
+"""
 
 import json
-import math
 
 from sextant.foundation.go.floats import format_json
 
 
 def as_string(value: object) -> str:
-    """Format a decoded attribute value. Lists and maps become JSON, or empty if they hold a number that JSON lacks."""
+    """Format a decoded attribute value. Lists and maps become JSON."""
     if value is None:
         return ""
     if isinstance(value, str):
         return value
-    if isinstance(value, float) and not math.isfinite(value):
-        return json.dumps(value)  # NaN, Infinity or -Infinity
-    try:
-        return _json(value).replace("\u2028", r"\u2028").replace("\u2029", r"\u2029")
-    except ValueError:
-        return ""
+    return _json(value)
 
 
 def _json(value: object) -> str:
@@ -28,9 +25,9 @@ def _json(value: object) -> str:
     if isinstance(value, dict):
         members = [f"{_json(key)}:{_json(value[key])}" for key in sorted(value)]
         return "{" + ",".join(members) + "}"
-    if isinstance(value, float) and math.isfinite(value):
+    if isinstance(value, float):
         return format_json(value)
     return _ENCODER.encode(value)
 
 
-_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False)
+_ENCODER = json.JSONEncoder(ensure_ascii=False)

@@ -10,7 +10,7 @@ from mypy_extensions import i64
 from sextant.foundation._timeslices import checkpoint
 from sextant.prometheus._columns import write_fields as tags
 from sextant.prometheus._columns.keys import next_label, write_label
-from sextant.prometheus._otlp.histograms import Spans, schema_of, wrapped, zigzag
+from sextant.prometheus._otlp.histograms import ZERO_THRESHOLD, Spans, schema_of, wrapped, zigzag
 from sextant.prometheus._otlp.points import GAUGE, HISTOGRAM, SUM, Exemplar, Point
 from sextant.prometheus._otlp.samples import MILLISECOND, STALE, Samples
 from sextant.prometheus._otlp.walk import Family
@@ -41,7 +41,8 @@ def encode_histogram(point: Point) -> bytes:
     out = BytesWriter()
     write_double(out, tags.SUM, STALE if point.is_stale else point.value)
     write_int(out, tags.SCHEMA, zigzag(CUSTOM_BUCKETS if point.type == HISTOGRAM else schema_of(point)))
-    write_double(out, tags.ZERO_THRESHOLD, point.zero_threshold)
+    if point.type != HISTOGRAM:  # the default must stay: a threshold that falls is a counter reset
+        write_double(out, tags.ZERO_THRESHOLD, point.zero_threshold or ZERO_THRESHOLD)
     if point.is_stale:
         return out.getvalue()
     write_int(out, tags.ZERO_COUNT_INT, wrapped(point.zero_count))

@@ -19,6 +19,7 @@ from sextant.prometheus.textparse._decoding.custom_buckets import from_samples, 
 from sextant.prometheus.textparse.columns import Admission, Floats
 
 COUNTING_TYPES: Final = frozenset({"counter", "histogram", "summary"})
+_BOUND_LABELS: Final = {"histogram": "le", "summary": "quantile"}
 
 
 class Role(Enum):
@@ -108,7 +109,8 @@ class Grouper:
         kind = types.get(family, "")
         if kind not in COUNTING_TYPES:
             return self._admit(labels)
-        group = self._group(family, labels)
+        base = _base(family, kind, labels)
+        group = self._groups.setdefault(base, Group())
         if role is Role.CREATED and self._grouping.start_times:
             return Part(None, group, role)
         bound = _bound(labels) if role is Role.BUCKET else math.nan
@@ -119,12 +121,9 @@ class Grouper:
             and not (role is Role.BUCKET and math.isnan(bound))
         )
         if is_converted and group.histogram is None:
-            group.histogram = self._admit(_base(family, labels))
+            group.histogram = self._admit(base)
         is_kept = not is_converted or self._grouping.keep_classic
         return Part(self._admit(labels) if is_kept else None, group, role if is_converted else Role.MEMBER, bound)
-
-    def _group(self, family: str, labels: Labels) -> Group:
-        return self._groups.setdefault(_base(family, labels), Group())
 
 
 def _role_of(name: str, types: Mapping[str, str]) -> tuple[Role, str]:
@@ -135,8 +134,9 @@ def _role_of(name: str, types: Mapping[str, str]) -> tuple[Role, str]:
     return Role.MEMBER, name if name in types else name.removesuffix("_total")
 
 
-def _base(family: str, labels: Labels) -> Labels:
-    return tuple([(NAME, family) if pair[0] == NAME else pair for pair in labels if pair[0] not in ("le", "quantile")])
+def _base(family: str, kind: str, labels: Labels) -> Labels:
+    bound_label = _BOUND_LABELS.get(kind)
+    return tuple([(NAME, family) if pair[0] == NAME else pair for pair in labels if pair[0] != bound_label])
 
 
 def _bound(labels: Labels) -> float:

@@ -183,8 +183,7 @@ class Explicit(Histogram):
         assert isinstance(total, Explicit)
         if self.bounds != total.bounds:
             return False
-        size = min(self.buckets.size, total.buckets.size)
-        self.buckets = sum_of([self.buckets, total.buckets]).between(0, size)
+        self.buckets = sum_of([self.buckets, total.buckets]).between(0, total.buckets.size)
         self.add_totals(total)
         return True
 
@@ -307,7 +306,7 @@ class Exponential(Histogram):
         negative = self.negative.minus(earlier.negative)
         if positive is None or negative is None:
             return False
-        self.positive, self.negative = positive, negative
+        self.positive, self.negative = positive.trimmed(), negative.trimmed()
         self.zero_count = max(0, self.zero_count - earlier.zero_count)
         self.subtract_totals(earlier)
         return True

@@ -7,7 +7,7 @@ from typing import Final, final
 from librt.strings import BytesWriter
 from mypy_extensions import i64
 
-from sextant.telemetry._datapoints.histograms import Explicit, Exponential, Histogram
+from sextant.telemetry._datapoints.histograms import Explicit, Histogram
 from sextant.telemetry._datapoints.metric import (
     CUMULATIVE,
     DELTA,
@@ -104,8 +104,6 @@ def to_delta(point: Point, previous: Point) -> i64:
         return RESET
     if isinstance(point, Histogram):
         point.has_min = point.has_max = False
-    if isinstance(point, Exponential):
-        point.trim()
     return CONVERTED
 
 
@@ -124,7 +122,7 @@ class ToCumulative(Tracker):
         if stream is None:
             return False
         total = stream.last
-        if total is not None and total.time:
+        if total is not None:
             if point.start_time < total.start_time:
                 return self.counted(OLDER_START)
             if point.time <= total.time:

@@ -228,6 +228,7 @@ class UpdateMetric(Predicate):
     """``metrics_transform``'s ``update``, which then tells whether the metric has no data points.
 
     ``names`` gives a metric's new name, or None if more may change. Only then is it decoded, for ``change``.
+    Only earlier releases' callers use it. It cannot move to ``compat``, as a ``Predicate`` must be compiled.
     """
 
     def __init__(self, names: Memo, change: Callable[[Any], None]) -> None:

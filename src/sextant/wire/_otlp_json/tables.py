@@ -55,7 +55,8 @@ ID_FIELDS: Final = frozenset(("trace_id", "span_id", "parent_span_id", "profile_
 class MessageTable:
     """A message type's fields, in the order of their numbers, by both spellings of their names, and by tag."""
 
-    def __init__(self) -> None:
+    def __init__(self, name: str) -> None:
+        self.name = name
         self.fields: list[Field] = []
         self.by_name: dict[str, Field] = {}
         self.by_tag: list[Field | None] = []
@@ -89,7 +90,7 @@ class Field:
         self.enum: dict[str, int] = {value.name: value.number for value in values}
 
 
-_NO_MESSAGE: Final = MessageTable()
+_NO_MESSAGE: Final = MessageTable("")
 _TABLES: Final[dict[object, MessageTable]] = {}
 
 
@@ -103,7 +104,7 @@ def table_of(descriptor: Any) -> MessageTable:
 def _build(descriptor: Any, begun: dict[object, MessageTable]) -> MessageTable:
     if descriptor in begun:  # an AnyValue can contain itself
         return begun[descriptor]
-    table = MessageTable()
+    table = MessageTable(descriptor.name)
     begun[descriptor] = table
     declared = [descriptor.fields_by_number[number] for number in sorted(descriptor.fields_by_number)]
     for member in declared:

@@ -9,6 +9,7 @@ The package is meant to be compiled by mypyc, and also runs as it is. Values fro
 until they are checked: compiled code would answer a value of another than the declared type with a ``TypeError``.
 """
 
+import logging
 import math
 from typing import Any, Final
 
@@ -23,6 +24,8 @@ from sextant.wire.proto.codec import encode_varint
 MAX_DEPTH: Final = 100
 """The deepest nesting of messages, as in protobuf's decoders."""
 _BYTES_PER_CHECKPOINT: Final = 1024
+_LOGGER: Final = logging.getLogger("sextant.wire.otlp_json")
+_WARNED_OF: Final[set[str]] = set()
 
 
 def transcode(descriptor: Any, document: dict[str, Any]) -> bytes:
@@ -39,9 +42,7 @@ def _encode_message(table: MessageTable, document: object, depth: i64) -> bytes:
     if depth > MAX_DEPTH:
         raise ValueError(f"max recursion depth of {MAX_DEPTH} exceeded")
     if not isinstance(document, dict):
-        if document is None or document == []:  # PHP and Lua write an empty object as []
-            return b""
-        raise scalars.unexpected(document, "an object")
+        return _encode_message(table, _as_object(table, document), depth)
     values: list[object] = [None] * len(table.fields)
     present = _note_values(table, document, values)
     out = BytesWriter()
@@ -54,6 +55,23 @@ def _encode_message(table: MessageTable, document: object, depth: i64) -> bytes:
     except ValueError as error:
         raise ValueError(f"{table.fields[index].name}: {error}") from None
     return out.getvalue()
+
+
+def _as_object(table: MessageTable, value: object) -> dict[str, object]:
+    """Return the object that null, a string or an array of strings stands for, as in ``"body": "text"``."""
+    if value is None or value == []:  # PHP and Lua write an empty object as []
+        return {}
+    is_strings = isinstance(value, list) and all(isinstance(item, str) for item in value)
+    if not is_strings and not isinstance(value, str):
+        raise scalars.unexpected(value, "an object")
+    if table.name == "AnyValue":
+        return {"arrayValue" if is_strings else "stringValue": value}
+    if table.name == "ArrayValue" and is_strings:
+        return {"values": value}
+    if table.name not in _WARNED_OF:
+        _WARNED_OF.add(table.name)
+        _LOGGER.warning("OTLP/JSON has text in place of a %s object. All such text is dropped", table.name)
+    return {}
 
 
 def _note_values(table: MessageTable, document: dict[str, object], values: list[object]) -> i64:

@@ -289,9 +289,9 @@ def test_new_settings_apply_to_known_streams() -> None:
         assert batch.sample(0).labels == series(name)
 
 
-def test_an_infinite_attribute_is_spelled_as_in_prometheus() -> None:
+def test_an_infinite_attribute_keeps_its_series() -> None:
     metric = {"name": "x", "gauge": {"data_points": [point(attributes=attributes(limit=math.inf))]}}
-    assert set(translated(request(metric))) == {series("x", limit="Infinity")}
+    assert set(translated(request(metric))) == {series("x", limit="+Inf")}
 
 
 @pytest.mark.parametrize(

@@ -1,5 +1,6 @@
 """Received histograms, exemplars and start times on their way through the storage and its wrappers."""
 
+import tracemalloc
 from dataclasses import replace
 
 import numpy as np
@@ -8,8 +9,10 @@ import pytest
 from sextant.foundation.clock import SystemClock
 from sextant.metrics.config.document import parse
 from sextant.metrics.created_timestamps import ZeroingStorage
+from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.keyed import KeyedSamples
 from sextant.metrics.model.storage import Refusal, Sample
+from sextant.metrics.promql import Engine
 from sextant.metrics.remote._requests.decoding import decode_request
 from sextant.metrics.remote.compression import pack, unpack
 from sextant.metrics.remote.fanout import FanoutStorage
@@ -41,22 +44,39 @@ def exemplar(time, value=1.0):
     return Exemplar((("trace_id", "a"),), value, time)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "entries",
     [
-        [{"labels_refs": [1, 2], "samples": [{}]}] * 200,
-        [{"labels_refs": [1, 2] * 200}],
-        [{"labels_refs": [1, 2], "samples": [{}] * 2000}],
-        [{"labels_refs": [1, 2], "exemplars": [{}] * 200}],
-        [{"labels_refs": [1, 3], "exemplars": [{"labels_refs": [3, 2]}] * 200}],
-        [{"labels_refs": [1, 3 + name], "samples": [{}], "metadata": {"help_ref": 2}} for name in range(200)],
+        [{"labels_refs": [1, 2], "samples": [{}]}] * 600,
+        [{"labels_refs": [1, 2] * 600}],
+        [{"labels_refs": [1, 2], "samples": [{}] * 9000}],
+        [{"labels_refs": [1, 2], "exemplars": [{}] * 600}],
+        [{"labels_refs": [1, 3], "exemplars": [{"labels_refs": [3, 2]}] * 600}],
+        [{"labels_refs": [1, 3 + name], "samples": [{}], "metadata": {"help_ref": 2}} for name in range(600)],
     ],
     ids=["series", "labels", "samples", "exemplars", "exemplar labels", "help"],
 )
 async def test_a_long_symbol_that_is_used_too_often_gets_413(storage, entries):
-    reply = await post(storage, ["", "__name__", "x" * 2**19, *map(str, range(200))], entries)
+    reply = await post(storage, ["", "__name__", "x" * 2**19, *map(str, range(600))], entries)
     assert reply.status == 413
     assert storage.series([[]], 0, NOW) == []
+
+
+@pytest.mark.slow
+def test_a_large_batch_may_repeat_a_long_command_line():
+    entries = [{"labels_refs": [1, 2, 2, 3], "samples": [{}]}] * 10_000
+    body = V2["Request"](symbols=["", "__name__", "x", "y" * 5000], timeseries=entries).SerializeToString()
+    assert len(decode_request(body, is_second=True).samples.keys) == 10_000
+
+
+async def test_spans_in_any_order_and_empty_buckets_beyond_the_bounds_are_stored(storage):
+    unsorted = {"positive_spans": [{"offset": 5, "length": 1}, {"offset": -2, "length": 2}], "positive_deltas": [1] * 3}
+    padded = {"schema": -53, "positive_spans": [{"length": 2}], "positive_deltas": [1, -1], "negative_spans": [{}]}
+    entry = {"labels_refs": [1, 2], "histograms": [unsorted, padded | {"timestamp": 1}]}
+    assert (await post(storage, ["", "__name__", "x"], [entry])).status == 204
+    (group,) = storage.select([], 0, NOW)
+    assert [one.positive for one in group.histograms[0].values()] == [{4: 2, 5: 4}, {0: 1}]
 
 
 async def test_a_huge_span_is_refused_but_a_wrong_count_is_stored(storage):
@@ -72,8 +92,8 @@ async def test_a_long_exemplar_is_stored_and_a_late_one_is_no_error(storage):
     for step in range(2):
         exemplars = [{"labels_refs": [2, 3], "timestamp": NOW - step}]
         entry = {"labels_refs": [1, 2], "samples": [{"timestamp": NOW + step}], "exemplars": exemplars}
-        assert (await post(storage, ["", "__name__", "x", "y" * 200], [entry])).status == 204
-    assert storage.exemplars.all() == [(X, Exemplar((("x", "y" * 200),), 0.0, NOW))]
+        assert (await post(storage, ["", "__name__", "x", "y" * 600], [entry])).status == 204
+    assert storage.exemplars.all() == [(X, Exemplar((("x", "y" * 600),), 0.0, NOW))]
 
 
 def test_histograms_that_share_no_buckets_make_no_quadratic_page():
@@ -81,6 +101,39 @@ def test_histograms_that_share_no_buckets_make_no_quadratic_page():
     page = memoryview(pages.encode_histograms(histograms, 1))
     assert sum(table.size for _, table in pages.decode_histogram_tables(page)) < 400 * 2000 / 3
     assert pages.decode_histograms(page) == histograms
+
+
+def drifting(at):
+    return Sample(X, NOW + at * 1000, Histogram(8, 5.0, at, positive=dict.fromkeys(range(at * 9, at * 9 + 5), 1.0)))
+
+
+@pytest.mark.slow
+async def test_a_query_of_histograms_that_share_no_buckets_makes_no_quadratic_table(storage):
+    storage.append(list(map(drifting, range(1500))))
+    tracemalloc.start()
+    try:
+        found = Engine().instant("changes(x[1h])", storage, NOW + 1_500_000)
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert found.values.tolist() == [[1499]]
+    assert peak < 8 * 1500 * 7500  # one table with all buckets
+
+
+@pytest.mark.slow
+async def test_new_and_late_histograms_join_a_series_of_several_tables(open_storage):
+    memory = MemoryStorage()
+    memory.append(list(map(drifting, range(500))))
+    queries = "histogram_quantile(0.3, rate(x[9s]))", "histogram_sum(sum_over_time(x[9s]))", "resets(x[1m])"
+
+    def results(source):
+        return [Engine().range(query, source, NOW + 5000, NOW + 499_000, 7000).values.tolist() for query in queries]
+
+    async with open_storage(Options(out_of_order_window=10**6)) as storage:
+        for part in (range(100, 400), range(400, 402), range(402, 500), range(100)):
+            assert not storage.append(list(map(drifting, part)))
+            found = results(storage)
+    assert found == results(memory)
 
 
 async def test_late_exemplars_within_the_window_are_stored_once(open_storage):

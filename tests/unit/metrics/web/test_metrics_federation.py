@@ -6,7 +6,7 @@ import random
 import pytest
 
 from sextant.foundation.clock import SystemClock, VirtualClock
-from sextant.foundation.go.floats import format_general
+from sextant.foundation.go import floats
 from sextant.foundation.lifecycle import running
 from sextant.metrics.memory import MemoryStorage
 from sextant.metrics.model.samples import STALE
@@ -78,7 +78,7 @@ async def test_series_that_change_their_type_or_end_have_their_newest_sample(tmp
     assert list(zip(found.series, samples, strict=True)) == expected
 
 
-def test_floats_are_written_as_prometheus_writes_them():
+def test_floats_are_written_without_an_exponent():
     values = [digits * 10.0**power for digits in (1, -1, 1.5, -math.pi) for power in range(-8, 23)]
     for value in (*values, 0.0, 999999.5, math.nan, math.inf, -math.inf):
-        assert format_float(value) == format_general(value)
+        assert format_float(value) == floats.format_float(value)

@@ -186,10 +186,10 @@ async def test_labels_collide_as_in_the_collector() -> None:
     assert list(shown(request)) == ["http_requests_total a_b=1 c_d=2 job=own otel_scope_name=own region=north"]
 
 
-async def test_a_bad_point_costs_no_other_and_the_zero_threshold_is_kept() -> None:
+async def test_a_bad_point_costs_no_other_and_the_zero_threshold_has_a_default() -> None:
     data = {"aggregation_temporality": 2, "data_points": [{"scale": -5}, {"scale": 1, "sum": 0.0}]}
     (request,) = await written([{"name": "wait", "exponential_histogram": data}])
-    assert [(one.schema, one.zero_threshold) for one in request.timeseries[0].histograms] == [(1, 0)]
+    assert [(one.schema, one.zero_threshold) for one in request.timeseries[0].histograms] == [(1, 1e-128)]
 
 
 async def test_custom_buckets_add_up_to_their_count() -> None:

@@ -289,3 +289,40 @@ async def test_metrics_transform(transform: str, expected: list[dict[str, Any]])
 def test_a_transform_without_its_keys_is_refused() -> None:
     with pytest.raises(InvalidError, match='missing required field "new_name" while "action" is insert'):
         processor("metrics_transform", "transforms: [{include: c, action: insert}]", Signal.METRICS, Sink())
+
+
+async def test_a_total_keeps_a_first_point_without_a_time() -> None:
+    given = counter({"as_int": 1}, {"as_int": 2, "time_unix_nano": 1}, temporality=DELTA)
+    (found,) = await through("delta_to_cumulative", "{}", [given])
+    assert [point["as_int"] for point in found["sum"]["data_points"]] == [1, 3]
+
+
+async def test_a_monotonic_sum_has_a_total_of_its_own() -> None:
+    given = [counter(at(2, 5), temporality=DELTA), counter(at(3, -1), temporality=DELTA)]
+    given[1]["sum"]["is_monotonic"] = False
+    found = await through("delta_to_cumulative", "{}", given)
+    assert [metric["sum"]["data_points"][0]["as_int"] for metric in found] == [5, -1]
+
+
+async def test_a_total_keeps_its_buckets_after_a_point_with_fewer() -> None:
+    rows = enumerate([[1, 2], [], [1], [1, 1]], 1)
+    points = [{"explicit_bounds": [1], "bucket_counts": counts, "time_unix_nano": time} for time, counts in rows]
+    given = {"name": "h", "histogram": {"aggregation_temporality": DELTA, "data_points": points}}
+    (found,) = await through("delta_to_cumulative", "{}", [given])
+    assert [point.get("bucket_counts") for point in found["histogram"]["data_points"]] == [
+        [1, 2],
+        [1, 2],
+        [2, 2],
+        [3, 3],
+    ]
+
+
+async def test_subtracting_the_initial_point_trims_buckets_until_the_zero_count_falls() -> None:
+    rows = [(1, 5, [1, 1]), (2, 5, [1, 3]), (3, 4, [2, 9])]
+    points = [
+        {"time_unix_nano": time, "zero_count": zeros, "positive": {"bucket_counts": own}} for time, zeros, own in rows
+    ]
+    given = {"name": "h", "exponential_histogram": {"aggregation_temporality": CUMULATIVE, "data_points": points}}
+    (found,) = await through("metric_start_time", "strategy: subtract_initial_point", [given])
+    sides = [point["positive"] for point in found["exponential_histogram"]["data_points"]]
+    assert sides == [{"offset": 1, "bucket_counts": [2]}, {"bucket_counts": [2, 9]}]

@@ -86,3 +86,14 @@ def test_a_count_that_is_no_number_does_not_cost_the_scrape():
     batch = Batch(1, [(("__name__", "s_count"),), (("__name__", "up"),)], np.array([math.nan, 1]))
     summary, up = conversion.metrics(batch).resource_metrics[0].scope_metrics[0].metrics
     assert (summary.summary.data_points[0].count, up.gauge.data_points[0].as_double) == (0, 1)
+
+
+def test_stale_markers_do_not_spoil_what_is_still_there():
+    conversion = Conversion(TARGET, {}, dict, trims_suffixes=False)
+    conversion.set_metadata("h", Metadata("histogram"))
+    old, new = ((("__name__", "target_info"), ("version", version)) for version in "12")
+    batch = Batch(1, [(("__name__", "h_count"),), new], np.ones(2), vanished=[(("__name__", "h_sum"),), old])
+    (found,) = conversion.metrics(batch).resource_metrics
+    assert {pair.key: pair.value.string_value for pair in found.resource.attributes}["version"] == "2"
+    (point,) = found.scope_metrics[0].metrics[0].histogram.data_points
+    assert (point.count, point.HasField("sum")) == (1, False)

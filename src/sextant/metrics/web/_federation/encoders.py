@@ -11,6 +11,7 @@ from typing import Any, Final, final
 from librt.strings import BytesWriter, read_f64_le, read_i64_le, write_f64_le
 from mypy_extensions import i64
 
+from sextant.foundation.go import floats
 from sextant.metrics.model._label_keys import sort_key
 from sextant.prometheus._columns.keys import write_label
 from sextant.prometheus._columns.packed import (
@@ -96,21 +97,10 @@ def collect(
 
 
 def format_float(value: float) -> str:
-    """Format as the text format does: the result of ``format_general``, but without its detour through decimals."""
-    if math.isnan(value):
-        return "NaN"
-    if math.isinf(value):
-        return "+Inf" if value > 0 else "-Inf"
-    if abs(value) >= 1e16:
-        return repr(value)
-    text = str(int(value)) if float(int(value)) == value else repr(value)
-    if abs(value) < 1e6:
-        return text
-    whole, _, fraction = text.partition(".")
-    first = 2 if value < 0 else 1
-    mantissa = f"{whole[:first]}.{whole[first:]}{fraction}".rstrip("0").removesuffix(".")
-    exponent = len(whole) - first
-    return f"{mantissa}e+0{exponent}" if exponent < 10 else f"{mantissa}e+{exponent}"
+    """Format without an exponent. Whole numbers, which most samples are, need no search for the shortest digits."""
+    if not 1e-4 <= abs(value) < 1e15:
+        return floats.format_float(value)
+    return str(int(value)) if float(int(value)) == value else repr(value)
 
 
 def _escaped(text: str) -> str:

@@ -8,8 +8,8 @@ from librt.strings import BytesWriter
 from opentelemetry.proto.metrics.v1.metrics_pb2 import Metric, MetricsData, ScopeMetrics
 
 from sextant.foundation._timeslices import with_checkpoints
-from sextant.prometheus._columns.columns import ExemplarColumns, HistogramColumns
-from sextant.prometheus.model.batch import Batch, ExplicitTimes, Metadata
+from sextant.prometheus._columns.columns import ExemplarColumns, HistogramColumns, time_column
+from sextant.prometheus.model.batch import Batch, Metadata
 from sextant.prometheus.model.labels import Labels
 from sextant.telemetry.component import Payload, Signal
 from sextant.telemetry.pdata.wire_writer import write_key_value
@@ -72,8 +72,8 @@ class Conversion:
         count = len(batch.series) + len(batch.vanished)
         writer = MetricWriter(
             batch.values.astype("<f8").tobytes(),
-            _time_column(batch.times, batch.time, count),
-            _time_column(batch.start_times, 0, count),
+            time_column(batch.times, count, batch.time).tobytes(),
+            time_column(batch.start_times, count, 0).tobytes(),
             _packed_column(histograms, count),
             _packed_column(ExemplarColumns.of(batch.exemplars), count),
         )
@@ -88,7 +88,8 @@ class Conversion:
         if self._is_arranged and batch.series is self._series and forms == self._forms and not batch.vanished:
             return
         self._is_arranged = False
-        self._grouper.arrange([*batch.series, *batch.vanished], forms + self._last_forms(batch.vanished))
+        all_forms = forms + self._last_forms(batch.vanished)
+        self._grouper.arrange([*batch.series, *batch.vanished], all_forms, len(batch.series))
         self._resources = {}
         for family in with_checkpoints(self._grouper.families, every=64):
             family.header = family.header or self._header(family)
@@ -109,14 +110,6 @@ class Conversion:
         metric = Metric(name=name, description=metadata.help, unit=unit_symbol(metadata.unit))
         metric.metadata.add(key="prometheus.type").value.string_value = metadata.type
         return metric.SerializeToString()
-
-
-def _time_column(times: Mapping[int, int], default: int, count: int) -> bytes:
-    column = np.full(count, default, "<i8")
-    if times:
-        explicit = ExplicitTimes.of(times)
-        column[explicit.places] = explicit.times
-    return column.tobytes()
 
 
 def _packed_column(columns: HistogramColumns | ExemplarColumns, count: int) -> PackedColumn:

@@ -169,8 +169,11 @@ class Grouper:
         self._series = {}
         self._families = {}
 
-    def arrange(self, series: Sequence[Any], forms: bytes) -> None:
-        """Set ``families`` and ``target_info``. ``forms`` has 0 for each float series, or what ``forms_of`` gave."""
+    def arrange(self, series: Sequence[Any], forms: bytes, live: int) -> None:
+        """Set ``families`` and ``target_info``. ``forms`` has 0 for each float series, or what ``forms_of`` gave.
+
+        The series after the first ``live`` ones are stale markers.
+        """
         if len(self._series) > 3 * len(series) + 1000:
             self._forget()
         for family in self.families:
@@ -184,7 +187,7 @@ class Grouper:
                 checkpoint()
             known = self._series.get(id(labels))
             if known is None or known.form != forms[place]:
-                known = self._examine(labels, forms[place])
+                known = self._examine(labels, forms[place], is_stale=place >= live)
                 if known is None:
                     continue
             if not known.point.is_current:
@@ -194,14 +197,15 @@ class Grouper:
                 known.point.is_current = True
             known.point.add(known.role, known.bound, place)
 
-    def _examine(self, labels: Any, form: int) -> _Series | None:
+    def _examine(self, labels: Any, form: int, *, is_stale: bool) -> _Series | None:
         """Add a series to the cache, unless it is ``target_info``."""
         values: dict[str, str] = dict(labels)
         values.update(self._external)
         name = values.pop("__name__")
         owner: object = (values.pop("job", "") or self._job, values.pop("instance", "") or self._instance)
         if name == "target_info":
-            self.target_info.setdefault(owner, {}).update(values)
+            if not is_stale or owner not in self.target_info:
+                self.target_info.setdefault(owner, {}).update(values)
             return None
         if name not in self._names:
             self._names[name] = family_of(name, self._metadata)

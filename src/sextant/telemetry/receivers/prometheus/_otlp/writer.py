@@ -177,7 +177,7 @@ class MetricWriter:
             write_int(self._point, flags_tag, _NO_RECORDED_VALUE)
             return False
         write_fixed64(self._point, _COUNT, _unsigned(self._value(point.count)))
-        if point.total >= 0:
+        if 0 <= point.total < self._live:
             write_double(self._point, _SUM, self._value(point.total))
         return True
 
