@@ -59,10 +59,11 @@ def _selector_of(owner: JSONObject, word: str) -> str:
     return str(selector_from_set(selector))
 
 
-def _readiness(pod: JSONObject) -> tuple[bool, bool, str]:
+def _readiness(pod: JSONObject) -> tuple[bool, bool, bool, str]:
     status = pod.get("status") or {}
     ready = condition(pod, "Ready", "True")
-    return (status.get("phase") != "Running", not ready, pod["metadata"].get("creationTimestamp", ""))
+    is_ending = "deletionTimestamp" in pod["metadata"]  # it may still be ready, but what is written there is lost
+    return (status.get("phase") != "Running", is_ending, not ready, pod["metadata"].get("creationTimestamp", ""))
 
 
 def container_names(pod: JSONObject, *, init: bool = True) -> list[str]:
