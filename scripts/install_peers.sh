@@ -18,6 +18,7 @@ debian_programs=(
 )
 # For `make bench NAME=metrics`: a second peer, and Grafana dashboards for node_exporter.
 debian_benchmark_packages=(victoria-metrics:victoria-metrics ceph-grafana-dashboards)
+debian_keyring=/usr/share/keyrings/debian-archive-keyring.gpg
 # Their dependencies are in requirements.lock.
 python_packages=(aetcd==1.0.0 grpcio-health-checking==1.86.0 grpcio-reflection==1.86.0 pandas==3.1.2 pyarrow==27.0.0)
 python_programs=(uv==0.13.15)
@@ -59,6 +60,30 @@ from_debian() {
   done
   rm "$folder"/*.deb
 }
+
+# from_debian_release RELEASE PACKAGE...: with package lists of its own, from the machine's mirror of Debian.
+from_debian_release() (
+  local release=$1 state=$folder.apt mirror
+  shift
+  # shellcheck disable=SC2016 # apt's own placeholder
+  mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)
+  rm -rf "$state"
+  mkdir -p "$state/lists/partial"
+  echo "deb [signed-by=$debian_keyring target=Packages] ${mirror:-http://deb.debian.org/debian} $release main" >"$state/sources.list"
+  cat >"$state/apt.conf" <<END
+Dir::Etc::SourceList "$state/sources.list";
+Dir::Etc::SourceParts "-";
+Dir::State::Lists "$state/lists";
+Dir::State::Status "/dev/null";
+Dir::Cache "$state";
+END
+  export APT_CONFIG=$state/apt.conf
+  # The machine's hooks are meant for its own lists.
+  echo '#clear APT::Update;' >"$state/no-hooks.conf"
+  apt-get update -qq -c "$state/no-hooks.conf" -o APT::Sandbox::User="$(id -un)"
+  from_debian "$@"
+  rm -r "$state"
+)
 
 from_pypi() {
   python3 -m pip --python "$python" install -q --no-deps --target "$folder.partial" --upgrade "$@"
@@ -166,6 +191,15 @@ install_by_script() {
   install_group "$1" mvn from_script "$2" "$python_tag" "$(cd "$checkout" && cat "${@:2}" | sha256sum)"
 }
 
+# Debian 13's Docker 26.1 also runs on Debian 12. It is not linked into bin, where Sextant's builder would find it.
+install_docker() {
+  if [ -e "$debian_keyring" ] && grep -qsE '^1[2-9]|sid' /etc/debian_version; then
+    install_group docker apt-get from_debian_release trixie docker.io docker-cli containerd tini
+  else
+    echo "peers: docker is left out: it needs Debian 12 or later, or the package debian-archive-keyring" >&2
+  fi
+}
+
 install_usual() {
   install_group conda-forge micromamba from_conda_forge "${conda_packages[@]}" "${conda_programs[@]}"
   install_group compose micromamba from_conda_forge docker-compose=5.5.1 docker-compose
@@ -180,12 +214,14 @@ install_usual() {
   install_group prometheus go from_go -gcflags "$go_flags" -tags "$prometheus_tags" \
     github.com/prometheus/prometheus/cmd/...@v0.316.0
   install_group otelcol go from_collector_builder "$go_flags" "$collector_tags" v0.166.0 "${collector_components[@]}"
+  install_docker
 }
 
 install_named() {
   case $1 in
     usual) install_usual ;;
     python-packages) install_group "$python_tag" python3 from_pypi "${python_packages[@]}" ;;
+    docker) install_docker ;;
     kafka) install_by_script kafka tests/conformance/otelcol/kafka/{install.sh,pom.xml} ;;
     otel-sdks) install_by_script otel-sdks tests/conformance/otelcol/sdks/{install.sh,pom.xml} ;;
     instrumentation)

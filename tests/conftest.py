@@ -13,6 +13,7 @@ from hypothesis.internal.conjecture import providers
 
 from tests.support.browsers import page
 from tests.support.clusters import api_cluster, kubectl, node_cluster, pods
+from tests.support.docker.engines import docker, real_docker, rootless_docker
 from tests.support.releases import (
     each_release,
     fourth_release,
@@ -25,6 +26,7 @@ from tests.support.stalls import steady_time
 
 __all__ = [
     "api_cluster",
+    "docker",
     "each_release",
     "fourth_release",
     "kubectl",
@@ -32,7 +34,9 @@ __all__ = [
     "node_cluster",
     "page",
     "pods",
+    "real_docker",
     "release_tree",
+    "rootless_docker",
     "second_release",
     "steady_time",
     "third_release",
