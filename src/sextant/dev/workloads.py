@@ -5,7 +5,6 @@ from collections.abc import Collection, Iterator, Sequence
 
 import orjson
 
-from sextant._docker.model import pod as pod_rules
 from sextant.addons.instrumentation.admission import CONTAINER_NAMES, INJECT_SDK
 from sextant.api import _projects
 from sextant.api._workloads.templates import pod_template
@@ -28,7 +27,6 @@ PORTS_LEFT_OUT = "ports at localhost are left out: add an Ingress or a LoadBalan
 PUBLISHES_ANNOTATION = _projects.PUBLISHES_ANNOTATION
 SERVERS = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet")
 """The kinds whose pods keep running."""
-literal = pod_rules.literal
 
 _UNPROBED_READY_SECONDS = 2
 
@@ -128,6 +126,11 @@ def choose_sdk_containers(built: Sequence[tuple[JSONObject, JSONObject]]) -> Non
 def keeps_running(obj: JSONObject, container: JSONObject) -> bool:
     """Whether a container is long-running: it is not an init container and does not belong to a Job."""
     return obj["kind"] in SERVERS and any(other is container for other in obj["spec"]["template"]["spec"]["containers"])
+
+
+def literal(text: str) -> str:
+    """Escape a container's argument or variable, in which Kubernetes would expand ``$(NAME)``."""
+    return text.replace("$", "$$")
 
 
 def mark_objects(objects: Sequence[JSONObject], project: str) -> None:
