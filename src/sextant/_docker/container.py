@@ -26,6 +26,38 @@ class State(msgspec.Struct, rename="camel"):
         return self.status in ("running", "paused", "restarting")
 
 
+class Endpoint(msgspec.Struct, rename="camel"):
+    """A container's place in a network: what the client has asked for, and from ``network_id`` on what it has got."""
+
+    ipam_config: JSONObject | None = None
+    links: list[str] | None = None
+    aliases: list[str] | None = None
+    fixed_mac_address: str = ""
+    driver_options: dict[str, str] | None = None
+    network_id: str = ""
+    id: str = ""
+    """Set only while the container runs. The address stays for the next run."""
+    address: str = ""
+    prefix_length: int = 0
+    gateway: str = ""
+    """Empty in an internal network."""
+    has_names: bool = False
+    """Whether ``inspect`` shows ``DNSNames``, as it does after the first start or ``connect``."""
+
+    @property
+    def is_plugged(self) -> bool:
+        """Whether it has an interface now. One in the network ``host`` or ``none`` never has."""
+        return bool(self.id and self.address)
+
+    @property
+    def fixed_address(self) -> str:
+        return str((self.ipam_config or {}).get("IPv4Address", ""))
+
+    @property
+    def link_local_addresses(self) -> list[str]:
+        return list((self.ipam_config or {}).get("LinkLocalIPs", ()))
+
+
 class Container(msgspec.Struct, rename="camel"):
     """A container. The JSON objects have the keys of Docker's ``inspect``, and ``name`` has no leading slash."""
 
@@ -36,12 +68,19 @@ class Container(msgspec.Struct, rename="camel"):
     config: JSONObject
     host_config: JSONObject
     mounts: list[JSONObject] = []
-    networks: dict[str, JSONObject] = {}
-    """The endpoint settings, by the network's name."""
+    mount_specs: dict[str, JSONObject] = {}
+    """The request behind each of the ``mounts``, as an entry of ``HostConfig.Mounts``, by its destination."""
+    networks: dict[str, Endpoint] = {}
+    """By the network's name."""
+    links: dict[str, str] = {}
+    """The IDs of the containers that it has legacy links to, by alias."""
     ports: JSONObject = {}
     """The ports that are published for the current run."""
     state: State = msgspec.field(default_factory=State)
     restart_count: int = 0
+    is_stopped_by_user: bool = False
+    pod: str = ""
+    """The name of the pod of its current or last run."""
 
     @property
     def labels(self) -> dict[str, str]:

@@ -39,6 +39,11 @@ class Daemon:
         """Return the runtime's plug-in of a kind, such as ``transfer``."""
         return Plugins(kind, self.context.plugins).single()
 
+    @property
+    def is_shutting_down(self) -> bool:
+        """Whether ``sextant down`` or the machine's shutdown is ending the pods."""
+        return bool(Plugins("grpc", self.context.plugins).single("cri").is_shutting_down)
+
     def now(self) -> int:
         return nanoseconds_now(self.clock)
 

@@ -1,5 +1,6 @@
 """Puts the engine's services together."""
 
+from sextant._docker.containers.parts import Parts
 from sextant._docker.containers.service import Containers
 from sextant._docker.daemon import Daemon
 from sextant._docker.images.service import Images
@@ -20,9 +21,7 @@ class Engine:
         self.volumes = Volumes(daemon, self.store)
         self.networks = Networks(daemon, self.store)
         self.streams = Streams(daemon, self.store)
-        self.containers = Containers(
-            daemon, self.store, images=self.images, volumes=self.volumes, networks=self.networks, streams=self.streams
-        )
+        self.containers = Containers(Parts(daemon, self.store, self.images, self.volumes, self.networks, self.streams))
 
     async def recover(self) -> None:
         """Read the records, and take over the containers that run."""

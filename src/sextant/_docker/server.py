@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING
 
 import orjson
 
-from sextant.client.rest import RestClient
+from sextant._docker.objects import KIND_LABEL, NAMESPACE
+from sextant.client.resources import SECRETS
+from sextant.client.rest import RestClient, Selection
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.component import Host
 from sextant.foundation.deferred import DeferredModule
@@ -54,13 +56,22 @@ class EngineServer:
 
     async def start(self, host: Host) -> None:
         await self._http.start(host)
-        if any(self._directory.glob("containers/*")):  # they need their ports, health checks and restarts
-            host.spawn(guard("docker engine", self._load, host.clock, Backoff(1.0, 30.0), host.logger), name="docker")
+        host.spawn(guard("docker engine", self._resume, host.clock, Backoff(1.0, 30.0), host.logger), name="docker")
 
     async def stop(self) -> None:
         await self._http.stop()
         if self._engine is not None:
             await self._engine.daemon.close()
+
+    async def _resume(self) -> None:
+        """Load the engine if containers exist, which need their ports, health checks and restarts."""
+        if not any(self._directory.glob("containers/*")):  # a restored backup has only their records
+            async with self._connect() as client:
+                selection = Selection(labels=f"{KIND_LABEL}=container")
+                records = await client.list(SECRETS, NAMESPACE, selection=selection)
+            if not records["items"]:
+                return
+        await self._load()
 
     async def _load(self) -> None:
         async with self._loading:

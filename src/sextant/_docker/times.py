@@ -8,6 +8,7 @@ from sextant.foundation.clock import Clock
 from sextant.foundation.go.durations import parse_seconds
 
 SECOND = 1_000_000_000
+_UNITS = (("years", 365 * 24), ("months", 30 * 24), ("weeks", 7 * 24), ("days", 24), ("hours", 1))
 _UNIX_TIME = re.compile(r"(-?[0-9]{1,19})(?:\.([0-9]{1,9})[0-9]*)?")
 
 
@@ -22,6 +23,16 @@ def format_time(nanoseconds: int) -> str:
     seconds, rest = divmod(nanoseconds, SECOND)
     fraction = f".{rest:09d}".rstrip("0") if rest else ""
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}{fraction}Z"
+
+
+def human_duration(seconds: int) -> str:
+    """Word a duration as Docker does."""
+    if seconds < 60:
+        return "Less than a second" if seconds < 1 else "1 second" if seconds == 1 else f"{seconds} seconds"
+    if seconds < 3600:
+        return "About a minute" if seconds < 120 else f"{seconds // 60} minutes"
+    hours = (seconds + 1800) // 3600
+    return next((f"{hours // size} {unit}" for unit, size in _UNITS if hours >= 2 * size), "About an hour")
 
 
 def parse_unix_time(text: str) -> int:

@@ -8,6 +8,7 @@ from datetime import datetime
 from itertools import zip_longest
 from types import SimpleNamespace
 
+from sextant._docker.times import human_duration
 from sextant.api._projects import PROJECT_LABEL, Health, PublishedPort, Replica, State, published_ports
 from sextant.apimachinery import meta
 from sextant.cli._compose.errors import RefusalError
@@ -24,7 +25,6 @@ _COLUMNS = ("Name", "Image", "Command", "Service", "RunningFor", "Status", "Port
 _FIELDS = (*_COLUMNS, "ID", "Names", "Project", "CreatedAt", "State", "Health", "ExitCode", "Publishers")
 _HEADERS = {name: name.upper() for name in _FIELDS}
 _HEADERS |= {"ID": "CONTAINER ID", "RunningFor": "CREATED", "CreatedAt": "CREATED AT"}
-_UNITS = (("years", 365 * 24), ("months", 30 * 24), ("weeks", 7 * 24), ("days", 24), ("hours", 1))
 
 
 async def ps(session: Session, flags: SimpleNamespace) -> None:
@@ -164,16 +164,6 @@ def _status(replica: Replica, now: float) -> str:
 
 def _age(timestamp: str, now: float) -> str:
     return human_duration(int(now - datetime.fromisoformat(timestamp).timestamp()))
-
-
-def human_duration(seconds: int) -> str:
-    """Word a duration as Docker does."""
-    if seconds < 60:
-        return "Less than a second" if seconds < 1 else "1 second" if seconds == 1 else f"{seconds} seconds"
-    if seconds < 3600:
-        return "About a minute" if seconds < 120 else f"{seconds // 60} minutes"
-    hours = (seconds + 1800) // 3600
-    return next((f"{hours // size} {unit}" for unit, size in _UNITS if hours >= 2 * size), "About an hour")
 
 
 def format_rows(rows: list[JSONObject], form: str) -> list[str]:

@@ -73,7 +73,7 @@ def make_room(layout: Layout) -> None:
     """Free space on a full disk so that ``up`` and ``down`` can run.
 
     It releases reserved space, and deletes pods' writable layers if no pod is running. Those that clients of
-    containerd's API made may be in use, and are meant to last, as are kept layers and those to be salvaged.
+    containerd's API made may be in use, and are meant to last, as are kept, pinned and salvaged layers.
     """
     if not is_full(layout.root):
         return
@@ -84,13 +84,14 @@ def make_room(layout: Layout) -> None:
 
 def _remove_writable_layers(layout: Layout) -> None:
     from sextant.foundation.files import LockFile, LockHeldError
-    from sextant.runtime.image.snapshots import CLIENT_OWNER, KEPT_PREFIX, Snapshotter
+    from sextant.runtime.image.snapshots import CLIENT_OWNER, KEPT_PREFIX, PINNED_OWNER, Snapshotter
     from sextant.runtime.pods._salvage import Salvage
 
     try:
         with contextlib.suppress(LockHeldError), LockFile(layout.runtime / "lock", locks_folder=True):
             snapshotter = Snapshotter(layout.runtime / "snapshots", use_overlay=True)
-            spared = (f"{CLIENT_OWNER}/", KEPT_PREFIX, *Salvage(layout.runtime, snapshotter).wanted_layers())
+            salvaged = Salvage(layout.runtime, snapshotter).wanted_layers()
+            spared = (f"{CLIENT_OWNER}/", f"{PINNED_OWNER}/", KEPT_PREFIX, *salvaged)
             for snapshot in snapshotter.all():
                 if snapshot.kind == "active" and not snapshot.key.startswith(spared):
                     snapshotter.remove(snapshot.key)

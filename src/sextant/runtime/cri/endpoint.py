@@ -30,6 +30,10 @@ class Endpoint:
     def run_in(self, host: Host) -> None:
         self._host = host
 
+    @property
+    def is_shutting_down(self) -> bool:
+        return self._runtime.is_shutting_down
+
     async def handle(self, request: Request) -> Reply:
         if request.is_websocket:  # the streaming server's port may be in another network namespace than the client
             return await self._runtime.open_stream(request)

@@ -318,6 +318,10 @@ class RuntimeService:
         await self._network.remove()
         return {}
 
+    @property
+    def is_shutting_down(self) -> bool:
+        return self._shutdown.is_closed
+
     def _require_open(self) -> None:
         if self._shutdown.is_closed:
             raise UnavailableError(SHUTTING_DOWN)

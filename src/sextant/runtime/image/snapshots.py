@@ -30,6 +30,8 @@ CLIENT_OWNER = "containerd"
 """The first part of the keys of snapshots that clients of containerd's API have made."""
 KEPT_PREFIX = "kept-"
 """The beginning of the keys of writable layers that outlast a container's restart."""
+PINNED_OWNER = "pinned"
+"""The first part of the keys of writable layers that outlast their pods. Only their maker deletes them."""
 _OWN_NAME = re.compile(r"(new-)?[0-9]+")
 _OWN_ENTRIES = frozenset({"fs", "work", "rootfs", "meta.json", "committing"})
 

@@ -5,6 +5,8 @@ and is deleted with the last. A kubelet keeps a container's last run until its p
 the pod, and needs neither a record nor a collector. It is mounted once, however many containers have it.
 
 A power loss can damage the records of containers and sandboxes. Their named layers then stay for the pods' next runs.
+
+A layer that a hook names in ``PINNED_LAYER`` is neither made nor deleted here.
 """
 
 import asyncio
@@ -15,7 +17,7 @@ from sextant.runtime.errors import FailedPreconditionError, NotFoundError
 from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.image.store import Image, ImageStore
 from sextant.runtime.pods._salvage import Salvage
-from sextant.runtime.pods.state import EXITED, Container, State
+from sextant.runtime.pods.state import EXITED, PINNED_LAYER, Container, State
 from sextant.runtime.pods.usermounts import IDMappedMounts
 from sextant.runtime.spec.idmaps import id_maps
 from sextant.runtime.system.keyed_lock import KeyedLocks
@@ -48,7 +50,7 @@ class WritableLayers:
                     self._user_mounts.release(other.id)
                 elif self._is_mapped(container) or self._is_mapped(other):  # it would take a second overlay
                     raise FailedPreconditionError(f"container {other.id!r} uses the layer in another user namespace")
-            if key != container.id and self._snapshotter.get(key):
+            if PINNED_LAYER in container.config or (key != container.id and self._snapshotter.get(key)):
                 return await asyncio.to_thread(self._snapshotter.mount, key)
             if self._salvage.is_asked_for(container):
                 await asyncio.to_thread(self._salvage.require_room, container)
@@ -62,6 +64,8 @@ class WritableLayers:
 
     def discard(self, container: Container) -> None:
         """Like ``release``, without waiting for a mount in progress."""
+        if PINNED_LAYER in container.config:
+            return
         has_lost_sandbox = self._state.has_lost_records and container.sandbox_id not in self._state.sandboxes
         awaits_restart = has_lost_sandbox and container.snapshot_key != container.id
         if not (awaits_restart or self._state.sharing_layer(container)):

@@ -132,6 +132,8 @@ class ContainerService:
             raise InvalidArgumentError("container config must include metadata with a name")
         image = self._images.get(str((config.get("image") or {}).get("image") or ""))
         container = Container(secrets.token_hex(32), sandbox.id, config, image.id, self._now())
+        if hooks := self._sandboxes.hooks.find(sandbox):
+            await hooks.configure(container)
         image = self._layers.image_for(container)
         container.image_id = image.id
         self._state.require_free_name(container.metadata, sandbox.id)
@@ -139,8 +141,10 @@ class ContainerService:
         async with self._locks.hold(container.id), self._images.lease():
             try:
                 await self._prepare(container, sandbox, sandbox_config or sandbox.config, image)
-            except BaseException:
+            except BaseException as problem:
                 self._discard(container)
+                if hooks:
+                    hooks.failed(problem)
                 raise
             self._state.save(container)
         self._state.publish("CONTAINER_CREATED_EVENT", container, self._now())
@@ -179,6 +183,8 @@ class ContainerService:
         await self._prepare_volumes(container, sandbox, spec, rootfs)  # first, as a device may replace a mount
         if devices := cdi.requested(container.config):
             await asyncio.to_thread(cdi.inject, spec, devices, self._cdi_dirs)
+        if hooks := self._sandboxes.hooks.find(sandbox):
+            await hooks.adjust(container, spec)
         spec = self.handler(container).adapt(spec)
         is_frozen = spec["root"] == {"path": str(rootfs), "readonly": True}
         maps = id_maps(sandbox.config)
@@ -199,7 +205,7 @@ class ContainerService:
                 mapped,
                 container.snapshot_key,
             )
-        if is_frozen and (declared := process.get("Volumes")):
+        if is_frozen and not hooks and (declared := process.get("Volumes")):
             spec["mounts"][:0] = writable_volumes(Path(spec["root"]["path"]), declared, maps.root if maps else (0, 0))
         (bundle / "config.json").write_bytes(orjson.dumps(spec))
 
@@ -253,17 +259,24 @@ class ContainerService:
             sandbox = self._state.sandbox(container.sandbox_id)
             if sandbox.state != READY:
                 raise FailedPreconditionError(f"sandbox container {sandbox.id!r} is not running")
+            hooks = self._sandboxes.hooks.find(sandbox)
             try:
                 if "user" not in sandbox.namespaces:
                     self._snapshotter.mount(container.snapshot_key)
                 self._volumes.mount(container.id)
                 container.pid = await self._create_process(container)
+                if hooks:
+                    await hooks.before_start(container)
                 container.state, container.started_at = RUNNING, self._now()
                 self._state.save(container)  # before the process runs: its exit may come at once
                 await self._let_run(container)
             except (CRIError, OSError) as problem:
                 await self._start_failed(container, str(problem))
+                if hooks:
+                    hooks.failed(problem)
                 raise
+            if hooks:
+                hooks.started()
             self._state.publish("CONTAINER_STARTED_EVENT", container, self._now())
 
     async def _let_run(self, container: Container) -> None:

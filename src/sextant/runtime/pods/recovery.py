@@ -10,9 +10,10 @@ from pathlib import Path
 
 from sextant.foundation.trees import remove_tree
 from sextant.runtime.errors import CRIError
-from sextant.runtime.image.snapshots import CLIENT_OWNER, KEPT_PREFIX, Snapshotter
+from sextant.runtime.image.snapshots import CLIENT_OWNER, KEPT_PREFIX, PINNED_OWNER, Snapshotter
 from sextant.runtime.image.volumes import owner_of
 from sextant.runtime.net.network import PodNetwork
+from sextant.runtime.pods._hooks import NEEDS_HOOKS
 from sextant.runtime.pods.containers import ContainerService
 from sextant.runtime.pods.sandboxes import SandboxService, unmount_sandbox
 from sextant.runtime.pods.state import CREATED, READY, State
@@ -48,7 +49,7 @@ async def recover(
 ) -> None:
     """Reconcile the stored records with the actual state of the host."""
     for sandbox in list(state.sandboxes.values()):
-        if sandbox.state == READY:
+        if sandbox.state == READY and NEEDS_HOOKS not in (sandbox.config.get("annotations") or {}):
             network.restore(sandbox.id, sandbox.address, sandbox.config.get("portMappings") or [])
         await containers.adopt(sandbox)
     await network.start()
@@ -62,7 +63,8 @@ async def recover(
             if name not in state.containers:
                 with _best_effort(f"the state of container {name}"):
                     await handler.delete(name)
-    owners = {CLIENT_OWNER, *state.containers, *(container.snapshot_key for container in state.containers.values())}
+    owners = {CLIENT_OWNER, PINNED_OWNER, *state.containers}
+    owners |= {container.snapshot_key for container in state.containers.values()}
     if state.has_lost_records:
         owners |= {snapshot.key for snapshot in snapshotter.all() if snapshot.key.startswith(KEPT_PREFIX)}
     for snapshot in snapshotter.all():

@@ -18,6 +18,7 @@ from sextant.foundation.trees import remove_tree
 from sextant.runtime.config import DEFAULT_SYSCTLS
 from sextant.runtime.errors import CRIError, InvalidArgumentError, UnavailableError
 from sextant.runtime.net.network import PodNetwork
+from sextant.runtime.pods._hooks import HookRegistry, PodHooks
 from sextant.runtime.pods.state import NOT_READY, READY, Sandbox, State
 from sextant.runtime.spec.idmaps import id_maps
 from sextant.runtime.spec.mounts import PodFiles
@@ -68,6 +69,7 @@ class SandboxService:
         self._network = network
         self._clock = clock
         self.locks = KeyedLocks()
+        self.hooks = HookRegistry()
         self._handlers = handlers
         self._default_handler = default_handler
         self._default_sysctls = default_sysctls
@@ -108,13 +110,16 @@ class SandboxService:
             raise InvalidArgumentError("sandbox config must include metadata with a name")
         _check_options(config)
         sandbox = Sandbox(secrets.token_hex(32), config, self._now(), handler, runtime=handler or self._default_handler)
+        hooks = self.hooks.find(sandbox)
         async with self.locks.hold(sandbox.id):
             self._state.require_free_name(sandbox.metadata)
             self._state.save(sandbox)  # reserves the name
             try:
-                await self._build(sandbox)
-            except BaseException:
+                await self._build(sandbox, hooks)
+            except BaseException as problem:
                 await self.discard(sandbox)
+                if hooks:
+                    hooks.failed(problem)
                 raise
             self._state.save(sandbox)
         self.containers.watch(sandbox)
@@ -122,7 +127,7 @@ class SandboxService:
         self._state.publish("CONTAINER_STARTED_EVENT", sandbox, self._now())
         return sandbox
 
-    async def _build(self, sandbox: Sandbox) -> None:
+    async def _build(self, sandbox: Sandbox, hooks: PodHooks | None) -> None:
         directory = self._state.directory(sandbox)
         (directory / "ns").mkdir(parents=True, mode=0o711)
         (directory / "ns").chmod(0o711)
@@ -130,10 +135,12 @@ class SandboxService:
             pin = directory / "ns" / name
             pin.touch()
             sandbox.namespaces[name] = str(pin)
-        if "net" in sandbox.namespaces and self._network.problem:
+        if "net" in sandbox.namespaces and self._network.problem and not hooks:
             raise UnavailableError(self._network.problem)
         sandbox.monitor_pid = await self._launcher.start(directory, _monitor_config(sandbox, self._default_sysctls))
-        if "net" in sandbox.namespaces:
+        if hooks:
+            sandbox.address = await hooks.set_up_network(sandbox)
+        elif "net" in sandbox.namespaces:
             ports = sandbox.config.get("portMappings") or []
             sandbox.address = await self._network.attach(
                 sandbox.id, Path(sandbox.namespaces["net"]), ports, sandbox.config

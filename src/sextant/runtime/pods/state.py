@@ -21,6 +21,8 @@ logger = logging.getLogger("sextant.runtime.state")
 T = TypeVar("T")
 READY, NOT_READY = "SANDBOX_READY", "SANDBOX_NOTREADY"
 CREATED, RUNNING, EXITED, UNKNOWN = "CONTAINER_CREATED", "CONTAINER_RUNNING", "CONTAINER_EXITED", "CONTAINER_UNKNOWN"
+PINNED_LAYER = "pinnedLayer"
+"""The key under which a hook names an existing snapshot in a container's config. No pod can set it."""
 
 
 @dataclass(slots=True)
@@ -78,6 +80,8 @@ class Container:
     @property
     def snapshot_key(self) -> str:
         """The key of its writable layer."""
+        if PINNED_LAYER in self.config:
+            return str(self.config[PINNED_LAYER])
         name = (self.config.get("annotations") or {}).get(KEPT_LAYER)
         return KEPT_PREFIX + hashlib.sha256(name.encode()).hexdigest() if name else self.id
 

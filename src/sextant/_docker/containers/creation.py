@@ -1,0 +1,67 @@
+"""Makes and removes what a container has for its whole life: its name, record, files, volumes and image."""
+
+import contextlib
+import secrets
+import socket
+
+from sextant._docker.container import Container
+from sextant._docker.containers import names, pods
+from sextant._docker.containers.parts import Parts
+from sextant._docker.model.config import CreateRequest, merge_image
+from sextant._docker.oci import machine
+
+
+async def create(parts: Parts, request: CreateRequest, name: str, platform: str) -> tuple[Container, list[str]]:
+    """Return a new container, and the warnings for its client. A failure leaves nothing behind."""
+    store, host_config = parts.store, request.host_config
+    warnings = [*request.warnings, *machine.fit(host_config, parts.daemon, store)]
+    image = parts.images.resolve(request.config["Image"], platform)
+    config = merge_image(request.config, parts.images.config(image))
+    container_id = _new_id()
+    if not config["Hostname"]:
+        config["Hostname"] = socket.gethostname() if host_config["NetworkMode"] == "host" else container_id[:12]
+    async with contextlib.AsyncExitStack() as undo:
+        name = names.reserve(store.names, name or names.generate(store.names), container_id)
+        undo.callback(store.names.pop, name)
+        container = Container(container_id, name, parts.daemon.now(), image.id, config, host_config)
+        parts.networks.register(container, request.endpoints)
+        parts.images.register(container)
+        undo.push_async_callback(parts.images.release, container)
+        undo.push_async_callback(store.remove_files, container)
+        await store.mount(container)
+        await parts.volumes.register(container)
+        undo.push_async_callback(parts.volumes.release, container, remove_anonymous=True)
+        await store.add(container)
+        undo.pop_all()
+    store.emit(container, "create")
+    return container, warnings
+
+
+def _new_id() -> str:
+    """Return an ID whose short form, the default host name, is no number."""
+    while True:
+        container_id = secrets.token_hex(32)
+        if not container_id[:12].isdigit():
+            return container_id
+
+
+async def destroy(parts: Parts, container: Container, *, removes_volumes: bool) -> None:
+    """Remove a container that does not run, and whose lock the caller holds."""
+    store, state = parts.store, container.state
+    status = state.status
+    state.status = "removing"
+    try:
+        await store.delete(container)
+    except Exception:
+        state.status = status
+        raise
+    state.error = ""
+    try:
+        await parts.streams.release(container)
+        await store.remove_files(container)
+        await parts.volumes.release(container, removes_volumes)
+        await parts.images.release(container)
+    finally:
+        store.emit(container, "destroy")
+        store.notify(container)
+        pods.delete_later(parts.daemon, container.pod)

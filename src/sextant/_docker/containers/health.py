@@ -1,0 +1,36 @@
+"""Runs a container's health check. The results are saved only when the status changes."""
+
+from sextant._docker.container import Container
+from sextant._docker.containers.parts import Parts
+from sextant._docker.model.health import Check
+from sextant._docker.times import SECOND, format_time
+from sextant.foundation.errors import one_sentence
+from sextant.foundation.go.durations import format_seconds
+
+
+async def monitor(parts: Parts, container: Container, check: Check) -> None:
+    """Probe a container until cancelled, except while it is paused."""
+    daemon, state = parts.daemon, container.state
+    assert state.health is not None, "a start sets it"
+    while True:
+        status = state.health["Status"]
+        await daemon.clock.sleep(check.delay(status, (daemon.now() - state.started_at) / SECOND))
+        if state.status != "running":
+            continue
+        began = daemon.now()
+        code, output = await _probe(parts, container, check)
+        if state.status == "running":
+            result = {"Start": format_time(began), "End": format_time(daemon.now()), "ExitCode": code, "Output": output}
+            state.health = check.record(state.health, result, (began - state.started_at) / SECOND)
+        if state.health["Status"] != status:
+            parts.store.emit(container, f"health_status: {state.health['Status']}")
+            daemon.spawn(parts.store.checkpoint(container), "save a container's health")
+
+
+async def _probe(parts: Parts, container: Container, check: Check) -> tuple[int, str]:
+    try:
+        return await parts.streams.run_probe(container, check.argv, check.timeout_seconds)
+    except TimeoutError:
+        return -1, f"Health check exceeded timeout ({format_seconds(check.timeout_seconds)})"
+    except Exception as error:  # noqa: BLE001 - it is the probe's result
+        return -1, one_sentence(error)
