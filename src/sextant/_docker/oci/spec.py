@@ -1,0 +1,133 @@
+"""Turns the OCI spec that the runtime has made for a pod into that of a Docker container.
+
+The services of networks and volumes then add their own parts.
+"""
+
+import asyncio
+import contextlib
+import os
+from collections.abc import Sequence
+from pathlib import Path
+
+from sextant._docker.container import Container
+from sextant._docker.daemon import Daemon
+from sextant._docker.errors import ConflictError, InvalidParameterError, NotFoundError
+from sextant._docker.model.config import DEFAULT_SHM_BYTES, command, environment
+from sextant._docker.model.resources import oci_resources
+from sextant._docker.oci.devices import add_devices
+from sextant._docker.oci.process import confine, user_of
+from sextant._docker.store.service import ContainerStore
+from sextant.foundation.jsonio import JSONObject
+from sextant.runtime.pods.state import Sandbox
+from sextant.runtime.spec.oci_spec import HostLimits
+from sextant.runtime.system import mounts
+
+_SHM = "/dev/shm"  # noqa: S108 - the name inside the container
+
+
+async def adjust(
+    spec: JSONObject,
+    container: Container,
+    sandbox: Sandbox,
+    daemon: Daemon,
+    store: ContainerStore,
+    link_variables: Sequence[str] = (),
+) -> None:
+    """Change ``spec`` for a run of ``container``. Its own variables override the ``link_variables``."""
+    config, host_config = container.config, container.host_config
+    process, linux = spec["process"], spec["linux"]
+    process["args"] = command(config)
+    process["env"] = environment(config | {"Env": [*link_variables, *(config["Env"] or ())]})
+    height, width = host_config["ConsoleSize"]
+    if config["Tty"] and (height or width):
+        process["consoleSize"] = {"height": height, "width": width}
+    spec["annotations"] |= host_config.get("Annotations") or {}
+    linux["sysctl"] = dict(host_config.get("Sysctls") or {})
+    if "resources" in linux:
+        linux["resources"] = {"devices": linux["resources"]["devices"], **oci_resources(host_config)}
+    _remove_mount(spec, "/dev/termination-log")
+    _set_namespaces(spec, container, store)
+    await _set_shared_memory(spec, container, sandbox, daemon, store)
+    await asyncio.to_thread(_write_hostname, spec, config["Hostname"], store.directory(container) / "hostname")
+    await asyncio.to_thread(_adjust_by_files, spec, container, daemon.context.findings.clamps)
+
+
+def _write_hostname(spec: JSONObject, hostname: str, path: Path) -> None:
+    path.write_text(f"{hostname}\n", encoding="utf-8")
+    path.chmod(0o644)
+    _set_source(spec, "/etc/hostname", str(path))
+
+
+def _adjust_by_files(spec: JSONObject, container: Container, clamps: HostLimits) -> None:
+    rootfs = Path(spec["root"]["path"])
+    spec["process"]["user"] = user_of(rootfs, container.config["User"], container.host_config["GroupAdd"])
+    confine(spec, container.host_config, clamps)
+    add_devices(spec["linux"], container.host_config)
+    with contextlib.suppress(FileExistsError):  # by this file, programs tell that they run in Docker
+        os.close(os.open(rootfs / ".dockerenv", os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o755))
+
+
+def _set_namespaces(spec: JSONObject, container: Container, store: ContainerStore) -> None:
+    config, host_config = container.config, container.host_config
+    namespaces = {entry["type"]: entry for entry in spec["linux"]["namespaces"]}
+    namespaces.pop("cgroup", None)
+    namespaces.pop("uts", None)  # a pod's host name is a DNS name, and on the host's network it is the host's
+    if host_config["CgroupnsMode"] == "private":
+        namespaces["cgroup"] = {"type": "cgroup"}
+    if host_config["UTSMode"] != "host":
+        namespaces["uts"] = {"type": "uts"}
+        spec["hostname"] = config["Hostname"]
+        if config["Domainname"]:
+            spec["linux"]["sysctl"].setdefault("kernel.domainname", config["Domainname"])
+    for kind, mode in (("pid", host_config["PidMode"]), ("ipc", host_config["IpcMode"])):
+        if mode.startswith("container:"):
+            _, pid = _donor(kind, mode, store)
+            namespaces[kind] = {"type": kind, "path": f"/proc/{pid}/ns/{kind}"}
+    spec["linux"]["namespaces"] = list(namespaces.values())
+
+
+def _donor(kind: str, mode: str, store: ContainerStore) -> tuple[Container, int]:
+    """Return the running container that ``container:ID`` names, and the ID of its process."""
+    failure = f"failed to join {kind.upper()} namespace"
+    try:
+        donor = store.get(mode.removeprefix("container:"))
+    except NotFoundError as error:
+        raise InvalidParameterError(f"{failure}: {error}") from None
+    task = store.task(donor)
+    if task is None or not task.pid:
+        raise ConflictError(f"{failure}: container {donor.id} is not running")
+    if kind == "ipc" and donor.host_config["IpcMode"] in ("private", "none"):
+        hint = "hint: use IpcMode:shareable for the donor container"
+        raise InvalidParameterError(f"{failure}: container {donor.id}: non-shareable IPC ({hint})")
+    return donor, task.pid
+
+
+async def _set_shared_memory(
+    spec: JSONObject, container: Container, sandbox: Sandbox, daemon: Daemon, store: ContainerStore
+) -> None:
+    """Set up /dev/shm, which is in the sandbox of the container that owns the IPC namespace."""
+    mode, size = container.host_config["IpcMode"], container.host_config["ShmSize"]
+    if mode == "none":
+        _remove_mount(spec, _SHM)
+    elif mode in ("private", "shareable") and size != DEFAULT_SHM_BYTES:
+        flags = mounts.MS_REMOUNT | mounts.MS_NOSUID | mounts.MS_NODEV | mounts.MS_NOEXEC
+        directory = daemon.pods.sandboxes.files(sandbox).shm
+        assert directory != _SHM, "a pod without hostIPC has shared memory of its own"
+        await asyncio.to_thread(mounts.mount, "shm", directory, "tmpfs", flags, f"size={size}")
+    elif mode.startswith("container:"):
+        owner = container
+        while owner.host_config["IpcMode"].startswith("container:"):
+            owner, _ = _donor("ipc", owner.host_config["IpcMode"], store)
+        shared = store.sandbox(owner)
+        assert shared is not None, "a running container has a sandbox"
+        _set_source(spec, _SHM, daemon.pods.sandboxes.files(shared).shm)
+
+
+def _set_source(spec: JSONObject, destination: str, source: str) -> None:
+    for mount in spec["mounts"]:
+        if mount["destination"] == destination:
+            mount["source"] = source
+
+
+def _remove_mount(spec: JSONObject, destination: str) -> None:
+    spec["mounts"] = [mount for mount in spec["mounts"] if mount["destination"] != destination]

@@ -1,0 +1,133 @@
+"""The work on the machine's files behind a container's mounts. These functions block."""
+
+import os
+from pathlib import Path
+
+from sextant._docker.errors import DockerError, InvalidParameterError, NotFoundError
+from sextant._docker.model.mounts import BindOptions, Mount, clean_path
+from sextant._docker.volumes.volume import Volume
+from sextant.foundation._children.blocking import run_blocking
+from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.mountinfo import mount_of
+from sextant.foundation.trees import remove_tree
+from sextant.node.volumes import subpath
+from sextant.node.volumes.mounter import MountError, run_mount
+from sextant.runtime.pods.volume_fill import fill_volume
+from sextant.runtime.probe import HostFeatures
+from sextant.runtime.system import mounts
+from sextant.runtime.unpack.inroot import open_in_root
+
+_DOCKER_SOCKETS = ("/var/run/docker.sock", "/run/docker.sock")
+_RESTRICTIONS = frozenset({"ro", "nosuid", "nodev", "noexec"})
+
+
+def bind_source(mount: Mount, own_socket: Path) -> Path:
+    """Return what a bind mount shows. For Docker's socket, by any link to it, that is the engine's own."""
+    source = Path(clean_path(mount.source))
+    if os.path.realpath(source) in {os.path.realpath(path) for path in (*_DOCKER_SOCKETS, str(own_socket))}:
+        return own_socket
+    if not (source.exists() or (mount.bind_options or BindOptions()).create_mountpoint):
+        raise InvalidParameterError(f'invalid mount config for type "bind": bind source path does not exist: {source}')
+    return source
+
+
+def make_bind_source(mount: Mount, own_socket: Path) -> Path:
+    """Return ``bind_source``, which becomes a directory if it is missing."""
+    source = bind_source(mount, own_socket)
+    try:
+        for path in () if source == own_socket else reversed([source, *source.parents]):
+            if not path.exists():
+                path.mkdir(exist_ok=True)
+                path.chmod(0o755)  # whatever the umask
+    except OSError as error:
+        raise DockerError(f"error while creating mount source path '{source}': {error.strerror}") from error
+    return source
+
+
+def oci_bind(source: Path, destination: str, options: BindOptions, flags: set[str], host: HostFeatures) -> JSONObject:
+    """Return the OCI mount of a path, with those ``flags`` that restrict it."""
+    source = source.resolve()
+    propagation = options.propagation or "rprivate"
+    if propagation.endswith("shared") and not mounts.is_shared(source):
+        raise DockerError(f"path {source} is not on a shared mount; try 'mount --make-rshared /'")
+    if options.read_only_force_recursive and not host.has_recursive_read_only:
+        raise DockerError("ReadOnlyForceRecursive is not supported by this kernel or runc")
+    if host.clamps.is_rootless and (holder := mount_of(source)):
+        flags = flags | set(holder.options)  # a user namespace cannot lift those of the machine's mount
+    words = ["bind" if options.non_recursive else "rbind", propagation, *sorted(flags & _RESTRICTIONS)]
+    if "ro" in flags and host.has_recursive_read_only and not options.read_only_non_recursive:
+        words.append("rro")
+    return {"destination": destination, "type": "bind", "source": str(source), "options": words}
+
+
+def mount_tmpfs(volume: Volume, directory: Path) -> None:
+    directory.mkdir(parents=True, exist_ok=True)
+    try:
+        if not directory.is_mount():
+            run_mount("--types", "tmpfs", f"--options={volume.option('o') or 'defaults'}", "tmpfs", directory)
+    except MountError as error:
+        raise DockerError(f"error while mounting volume '{volume.name}': {error}") from error
+
+
+def find_subpath(directory: Path, path: str) -> Path:
+    """Resolve a path that must exist in a volume."""
+    try:
+        descriptor = subpath.open_beneath(directory, os.path.normpath(path), create=False)
+    except subpath.SubPathError as error:
+        raise NotFoundError(f"cannot access path {directory / path}: {error}") from error
+    try:
+        return Path(f"/proc/self/fd/{descriptor}").readlink()
+    finally:
+        os.close(descriptor)
+
+
+def pin_subpath(directory: Path, path: str, place: Path) -> Path:
+    """Mount a path of a volume at ``place``, so that no other container can swap it for a link before it is used."""
+    find_subpath(directory, path)
+    try:
+        return subpath.bind(directory, os.path.normpath(path), place)
+    except subpath.SubPathError as error:
+        raise DockerError(f"cannot access path {directory / path}: {error}") from error
+
+
+def remove_mounts(directory: Path) -> None:
+    """Unmount what is at or below a directory of mount points, and remove it."""
+    if directory.exists():
+        for point in (*subpath.mounts_below(directory), str(directory)):
+            mounts.unmount(Path(point))
+        remove_tree(directory)
+
+
+def copy_up(volume: Volume, directory: Path, rootfs: Path, destination: str) -> None:
+    """Give an empty volume the files, owner and mode that the image has at ``destination``."""
+    origin = _resolve(rootfs, destination)
+    if origin is None:
+        return
+    if not origin.is_dir():
+        raise DockerError(f"cannot mount volume over existing file, file exists {destination}")
+    require_directory(volume, directory)
+    if volume.claim:
+        fill_volume(directory, rootfs, destination)
+    elif not any(directory.iterdir()):  # a folder of the machine, beside which no copy can be staged
+        result = run_blocking("cp", "-aT", "--", origin, directory.resolve(), timeout_seconds=None)
+        if result.returncode:
+            raise DockerError(f"failed to populate volume {volume.name}: {result.stderr.strip()[-500:]}")
+
+
+def require_directory(volume: Volume, directory: Path) -> None:
+    if not directory.is_dir():
+        raise DockerError(f"error while mounting volume '{volume.name}': {directory}: no such file or directory")
+
+
+def _resolve(rootfs: Path, path: str) -> Path | None:
+    root = os.open(rootfs, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        descriptor = open_in_root(root, path, os.O_PATH | os.O_CLOEXEC)
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    finally:
+        os.close(root)
+    try:
+        return Path(f"/proc/self/fd/{descriptor}").readlink()
+    finally:
+        os.close(descriptor)

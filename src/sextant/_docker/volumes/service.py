@@ -1,0 +1,222 @@
+"""The mounts of containers, from ``create`` to ``rm``.
+
+A container's ``mounts`` are as ``inspect`` shows them, and its ``mount_specs`` have the request behind each. Its pod
+lists only the claims, so that snapshots freeze their writers. The mounts themselves are set in the OCI spec.
+"""
+
+import asyncio
+import contextlib
+from pathlib import Path
+
+import msgspec
+
+from sextant._docker.container import Container
+from sextant._docker.daemon import Daemon
+from sextant._docker.errors import InvalidParameterError, NotFoundError
+from sextant._docker.model import mounts
+from sextant._docker.model.mounts import BindOptions, DriverConfig, Mount, MountPoint, VolumeOptions
+from sextant._docker.store.service import ContainerStore
+from sextant._docker.volumes import mounting
+from sextant._docker.volumes.catalog import Catalog
+from sextant._docker.volumes.volume import DRIVER
+from sextant.foundation.jsonio import JSONObject
+from sextant.runtime.spec.mounts import merge
+
+
+class Volumes:
+    """Gives containers their volumes, bind mounts and tmpfs mounts."""
+
+    def __init__(self, daemon: Daemon, store: ContainerStore) -> None:
+        self._daemon = daemon
+        self._store = store
+        self._mount_points = daemon.directory / "mounts"
+        self._mounted: set[str] = set()
+        """The IDs of the containers between ``mount`` and ``unmount``."""
+        self.catalog = Catalog(daemon, self._mount_points / "tmpfs")
+
+    async def recover(self) -> None:
+        await self.catalog.load()
+        for container in self._store.all():
+            if container.state.is_running:
+                self._mounted.add(container.id)
+            for entry in _volume_entries(container):
+                self.catalog.users.setdefault(entry["Name"], set()).add(container.id)
+                if volume := self.catalog.volumes.get(entry["Name"]):
+                    entry["Source"] = str(self.catalog.directory(volume))  # the data directory may have moved
+        self._daemon.pods.containers.on_release.append(self._unmount_all)
+
+    async def _unmount_all(self) -> None:
+        await asyncio.to_thread(mounting.remove_mounts, self._mount_points)
+
+    async def register(self, container: Container) -> None:
+        """Set a new container's mounts, and create and fill its volumes. A failure removes those that it created."""
+        entries = self._borrow(container)
+        points = mounts.mount_points(container.config, container.host_config, list(entries))
+        existing = set(self.catalog.volumes)
+        container.mounts = [entry for destination, entry in entries.items() if destination not in points]
+        for entry in _volume_entries(container):
+            self.catalog.users.setdefault(entry["Name"], set()).add(container.id)
+        try:
+            # Volumes come last, so that a missing bind source is refused before any is created.
+            for destination in sorted(points, key=lambda path: points[path].spec.type == "volume"):
+                container.mounts.append(await self._new_entry(container, destination, points[destination]))
+                container.mount_specs[destination] = msgspec.to_builtins(points[destination].spec)
+            await self._copy_up(container, [one for one in _volume_entries(container) if one["Destination"] in points])
+        except Exception:
+            await self.release(container, remove_anonymous=False)
+            for name in {entry["Name"] for entry in _volume_entries(container)} - existing:
+                await self.catalog.remove_if_unused(name)
+            container.mounts = []
+            raise
+
+    def _borrow(self, container: Container) -> dict[str, JSONObject]:
+        """Return the mounts of ``VolumesFrom`` by destination."""
+        entries = {}
+        for text in container.host_config["VolumesFrom"] or ():
+            name, is_read_only = mounts.parse_volumes_from(text)
+            try:
+                lender = self._store.get(name)
+            except NotFoundError as error:
+                raise InvalidParameterError(str(error)) from None
+            for entry in lender.mounts:
+                entries[entry["Destination"]] = entry | {"Mode": "", "RW": entry["RW"] and not is_read_only}
+            container.mount_specs |= lender.mount_specs
+        return entries
+
+    async def _new_entry(self, container: Container, destination: str, point: MountPoint) -> JSONObject:
+        mount = point.spec
+        entry = {"Type": mount.type, "Source": "", "Destination": destination, "Mode": point.mode, "Propagation": ""}
+        if mount.type == "bind":
+            entry["Source"] = str(await asyncio.to_thread(mounting.bind_source, mount, self._daemon.socket))
+            entry["Propagation"] = (mount.bind_options or BindOptions()).propagation or "rprivate"
+        elif mount.type == "volume":
+            options = mount.volume_options or VolumeOptions()
+            driver = options.driver_config or DriverConfig()
+            volume = await self.catalog.create(mount.source, driver.name, options.labels, driver.options, container.id)
+            entry |= {"Name": volume.name, "Driver": DRIVER, "Source": str(self.catalog.directory(volume))}
+        return entry | {"RW": not mount.read_only}
+
+    async def _copy_up(self, container: Container, entries: list[JSONObject]) -> None:
+        for entry in entries:
+            volume = self.catalog.get(entry["Name"])
+            options = _spec(container, entry).volume_options or VolumeOptions()
+            if options.no_copy or options.subpath or volume.is_tmpfs or "ro" in volume.flags:
+                continue
+            async with self._store.rootfs(container) as rootfs, self.catalog.locks.hold(volume.name):
+                await asyncio.to_thread(mounting.copy_up, volume, Path(entry["Source"]), rootfs, entry["Destination"])
+
+    def add_to_pod(self, container: Container, pod: JSONObject) -> None:
+        claims, volume_mounts = {}, []
+        for entry in _volume_entries(container):
+            volume = self.catalog.get(entry["Name"])
+            if volume.claim:
+                mounting.require_directory(volume, self.catalog.directory(volume))  # or the pod would wait forever
+                claims[volume.claim] = {"name": volume.claim, "persistentVolumeClaim": {"claimName": volume.claim}}
+                place = {"mountPath": entry["Destination"], "readOnly": not entry["RW"]}
+                volume_mounts.append({"name": volume.claim} | place)
+        if claims:
+            pod["spec"]["volumes"] = list(claims.values())
+            pod["spec"]["containers"][0]["volumeMounts"] = volume_mounts
+
+    async def mount(self, container: Container, spec: JSONObject) -> None:
+        """Add the container's mounts to an OCI spec, in place of any others at their destinations."""
+        self._mounted.add(container.id)
+        requested = {}
+        for number, entry in enumerate(container.mounts):
+            async with self.catalog.locks.hold(entry["Name"]) if "Name" in entry else contextlib.nullcontext():
+                requested[entry["Destination"]] = await asyncio.to_thread(self._oci_mount, container, entry, number)
+        for path, text in (container.host_config.get("Tmpfs") or {}).items():
+            requested[mounts.clean_path(path)] = _tmpfs(mounts.clean_path(path), text)
+        spec["mounts"] = merge(spec["mounts"], list(requested.values()))
+        propagations = {entry["Propagation"].removeprefix("r") for entry in container.mounts}
+        if propagations & {"shared", "slave"}:
+            spec["linux"]["rootfsPropagation"] = "shared" if "shared" in propagations else "rslave"
+        for entry in _volume_entries(container):
+            details = {"destination": entry["Destination"], "read/write": str(entry["RW"]).lower(), "propagation": ""}
+            self.catalog.emit(entry["Name"], "mount", {"container": container.id} | details)
+
+    def _oci_mount(self, container: Container, entry: JSONObject, number: int) -> JSONObject:
+        mount, destination = _spec(container, entry), entry["Destination"]
+        flags = set() if entry["RW"] else {"ro"}
+        if mount.type == "tmpfs":
+            return _tmpfs(destination, mounts.tmpfs_text(mount))
+        if mount.type == "bind":
+            source = mounting.make_bind_source(mount, self._daemon.socket)
+        else:
+            volume = self.catalog.get(entry["Name"])
+            source = self.catalog.directory(volume)
+            flags |= volume.flags
+            if volume.is_tmpfs:
+                mounting.mount_tmpfs(volume, source)
+            mounting.require_directory(volume, source)
+            if path := _subpath(mount):
+                source = mounting.pin_subpath(source, path, self._mount_points / container.id / str(number))
+        options = mount.bind_options or BindOptions()
+        return mounting.oci_bind(source, destination, options, flags, self._daemon.context.findings)
+
+    async def unmount(self, container: Container) -> None:
+        """Undo ``mount`` at the end of a run. A tmpfs volume loses its files with its last running container."""
+        if container.id not in self._mounted:
+            return
+        self._mounted.remove(container.id)
+        for entry in _volume_entries(container):
+            name = entry["Name"]
+            if _subpath(_spec(container, entry)):
+                await asyncio.to_thread(mounting.remove_mounts, self._mount_points / container.id)
+            async with self.catalog.locks.hold(name):
+                volume = self.catalog.volumes.get(name)
+                if volume and volume.is_tmpfs and self._mounted.isdisjoint(self.catalog.users[name]):
+                    await asyncio.to_thread(mounting.remove_mounts, self.catalog.directory(volume))
+            self.catalog.emit(name, "unmount", {"container": container.id})
+
+    async def release(self, container: Container, remove_anonymous: bool) -> None:
+        """End a removed container's use of its volumes."""
+        await self.unmount(container)
+        for entry in _volume_entries(container):
+            self.catalog.users.get(entry["Name"], set()).discard(container.id)
+            if remove_anonymous and not _spec(container, entry).source:
+                await self.catalog.remove_if_unused(entry["Name"])
+
+    async def sources(self, container: Container) -> list[JSONObject]:
+        """Return the mounts that have files on the machine, each with the ``Source`` that the container would see."""
+        return await asyncio.to_thread(self._sources, container)
+
+    def _sources(self, container: Container) -> list[JSONObject]:
+        entries = []
+        for entry in container.mounts:
+            mount = _spec(container, entry)
+            if mount.type == "bind":
+                entries.append(entry | {"Source": str(mounting.make_bind_source(mount, self._daemon.socket))})
+            elif mount.type == "volume":
+                volume = self.catalog.get(entry["Name"])
+                directory = self.catalog.directory(volume)
+                if volume.is_tmpfs and not directory.exists():
+                    continue
+                mounting.require_directory(volume, directory)
+                source = mounting.find_subpath(directory, _subpath(mount))
+                entries.append(entry | {"Source": str(source), "RW": entry["RW"] and "ro" not in volume.flags})
+        return entries
+
+    async def disk_usage(self) -> list[JSONObject]:
+        report = []
+        for name, volume in sorted(self.catalog.volumes.items()):
+            if volume.claim:
+                usage = {"RefCount": len(self.catalog.users.get(name, ())), "Size": await self.catalog.size(volume)}
+                report.append(self.catalog.describe(volume) | {"UsageData": usage})
+        return report
+
+
+def _volume_entries(container: Container) -> list[JSONObject]:
+    return [entry for entry in container.mounts if entry["Type"] == "volume"]
+
+
+def _spec(container: Container, entry: JSONObject) -> Mount:
+    return msgspec.convert(container.mount_specs[entry["Destination"]], Mount)
+
+
+def _subpath(mount: Mount) -> str:
+    return mount.volume_options.subpath if mount.volume_options else ""
+
+
+def _tmpfs(destination: str, text: str) -> JSONObject:
+    return {"destination": destination, "type": "tmpfs", "source": "tmpfs", "options": mounts.tmpfs_options(text)}
