@@ -10,7 +10,7 @@ import hashlib
 import os
 import shutil
 import uuid
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterator, Sequence
 from pathlib import Path
 
 import orjson
@@ -51,6 +51,8 @@ class BuildCache:
         """Whether a Dockerfile's builder may take the result of a step from its own cache."""
         self.renews_bases = False
         """Whether the node's base images replace those that Podman or Docker has, as they have just been pulled."""
+        self.buildah_options: Sequence[str] = ()
+        """Further options of ``buildah build``, which override the usual ones."""
 
     @property
     def content(self) -> ContentStore:

@@ -89,7 +89,7 @@ def parse_challenges(fields: Iterable[str]) -> list[Challenge]:
 def merge_scopes(scopes: Iterable[str]) -> list[str]:
     """Return token scopes with one for each resource, which has all the actions that were asked for on it."""
     actions: dict[str, set[str]] = {}
-    for scope in scopes:
+    for scope in filter(None, scopes):
         resource, colon, names = scope.rpartition(":")
         actions.setdefault(resource if colon else scope, set()).update(names.split(",") if colon else ())
     return [f"{resource}:{','.join(sorted(names))}" if names else resource for resource, names in actions.items()]

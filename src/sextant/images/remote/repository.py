@@ -17,6 +17,7 @@ from sextant.images.oci.manifest import (
     Manifest,
     describe_referrer,
     digest_of,
+    load_object,
     parse_manifest,
     write_index,
 )
@@ -31,6 +32,7 @@ from sextant.wire.http.messages import TransportError
 CHUNK_BYTES = 32 << 20
 """The size of a chunk, for a registry that refuses a whole blob as too large."""
 _REFERRER_PAGES = 16
+_TAG_PAGES = 1000
 _NO_REFERRERS_API = frozenset({400, 405, 406})
 """What some registries answer in place of the specified 404."""
 _NEXT_PAGE = re.compile(r'<([^<>]*)>\s*;\s*rel="?next')
@@ -135,6 +137,24 @@ class Repository:
             if isinstance(problem, RegistryStatusError) and problem.status not in _NO_REFERRERS_API:
                 raise
             return await self._tagged_referrers(digest)
+
+    async def tags(self) -> list[str]:
+        async def read(registry: Registry) -> list[str]:
+            found: list[str] = []
+            path = "/tags/list"
+            for _ in range(_TAG_PAGES):
+                answer = await self._ask(registry, "GET", path)
+                found += map(str, load_object(answer.data, "the list of tags").get("tags") or ())
+                if not (link := _NEXT_PAGE.search(answer.headers.get("link"))):
+                    return found
+                path = registry.locate(answer.url, link[1])
+            raise ImageError(f"the tags of {self.reference.repository} fill more than {_TAG_PAGES} pages")
+
+        return await self._first(RESOLVE, read)
+
+    async def check_login(self) -> None:
+        """Raise ``PermissionDeniedError`` unless the registry itself accepts the credentials."""
+        await self._first(PUSH, lambda one: one.fetch("GET", Reference(self.reference.host, ""), "/", []))
 
     async def put_blob(self, descriptor: Descriptor, source: bytes | BinaryIO) -> None:
         """Upload a blob in one streamed request, unless the repository has it."""

@@ -69,6 +69,8 @@ class _Request:
 
     @property
     def scope(self) -> str:
+        if not self.reference.path:  # a login, which is for no repository
+            return ""
         return f"repository:{self.reference.path}:{'pull,push' if self.is_push else 'pull'}"
 
 
@@ -328,6 +330,8 @@ def _is_write(method: str) -> bool:
 
 
 def _failure(request: _Request) -> str:
+    if not request.reference.path:
+        return f"failed to log in to {request.reference.host}"
     return f'failed to push "{request.reference}"' if request.is_push else f'failed to pull image "{request.reference}"'
 
 
@@ -337,7 +341,7 @@ def _refusal(request: _Request, status: int, reason: str, retry_after: str, logi
         detail = f" ({reason})" if reason else ""
         return NotFoundError(f'failed to resolve image "{reference}": {reference}: not found{detail}')
     text += login_note if status in (401, 403) else ""
-    if status in (401, 403) and not request.is_push:
+    if status in (401, 403) and reference.path and not request.is_push:
         return PermissionDeniedError(
             f"{_failure(request)}: pull access denied, repository does not exist or may require authorization: {text}"
         )

@@ -32,15 +32,21 @@ def export(storage: Storage, call: Call, images: Sequence[JSONMapping], options:
         if is_distributable(blob) or not options["skipNonDistributable"]
     }
     entries = [_index_entry(name, one, storage.blob_info(call, one.digest)["labels"]) for name, one in targets.items()]
-    documents = {"index.json": write_index(entries), "oci-layout": b'{"imageLayoutVersion":"1.0.0"}'}
-    docker = _docker_entries(storage.blobs, targets, [preferred, wanted])
+    documents = {"index.json": write_index(entries)}
+    docker = docker_entries(storage.blobs, targets, [preferred, wanted])
     if not options["skipCompatibilityManifest"]:
         documents["manifest.json"] = orjson.dumps(docker)
+    yield from write_layout(storage.blobs, sizes, documents)
+
+
+def write_layout(blobs: ContentStore, sizes: dict[str, int], documents: dict[str, bytes]) -> Iterator[bytes]:
+    """Yield the pieces of an archive with the blobs that ``sizes`` names, and with ``documents`` at its top."""
+    documents = documents | {"oci-layout": b'{"imageLayoutVersion":"1.0.0"}'}
     for directory in map(tarfile.TarInfo, ("blobs", "blobs/sha256")):
         directory.type, directory.mode = tarfile.DIRTYPE, 0o755
         yield directory.tobuf()
     for digest, size in sorted(sizes.items()):
-        yield from _file(_path(digest), size, read_pieces(storage.blobs.path(digest)))
+        yield from _file(_path(digest), size, read_pieces(blobs.path(digest)))
     for name, data in sorted(documents.items()):
         yield from _file(name, len(data), [data])
     yield bytes(2 * tarfile.BLOCKSIZE)
@@ -51,7 +57,7 @@ def _index_entry(name: str, target: Descriptor, labels: dict[str, str]) -> Descr
     return replace(target, annotations=target.annotations | sources | name_annotations(name))
 
 
-def _docker_entries(blobs: ContentStore, targets: dict[str, Descriptor], choices: list[Selection]) -> list[JSONObject]:
+def docker_entries(blobs: ContentStore, targets: dict[str, Descriptor], choices: list[Selection]) -> list[JSONObject]:
     entries: dict[str, JSONObject] = {}
     for name, target in targets.items():
         manifest = next((one for choice in choices for one in choice.manifests(blobs, target)), None)

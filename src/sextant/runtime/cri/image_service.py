@@ -16,7 +16,7 @@ from sextant.runtime.errors import InvalidArgumentError
 from sextant.runtime.image.archive import import_archive
 from sextant.runtime.image.sharing import BorrowedImageStore
 from sextant.runtime.image.snapshots import Snapshotter
-from sextant.runtime.image.store import ImageStore
+from sextant.runtime.image.store import Image, ImageStore
 from sextant.runtime.image.transfer import Transfer
 from sextant.runtime.pods.state import State
 
@@ -49,14 +49,17 @@ class ImageService:
         name = str(((request.get("filter") or {}).get("image") or {}).get("image") or "")
         if name:
             image = self._images.find(name)
-            return {"images": [image.to_cri()] if image else []}
-        return {"images": [image.to_cri() for image in self._images.all()]}
+            return {"images": [self._to_cri(image)] if image else []}
+        return {"images": [self._to_cri(image) for image in self._images.all()]}
+
+    def _to_cri(self, image: Image) -> Message:
+        return image.to_cri() | {"pinned": image.pinned or self._images.is_claimed(image)}
 
     async def ImageStatus(self, request: Message) -> Message:
         image = self._images.find(_reference(request))
         if image is None:
             return {}
-        document: Message = {"image": image.to_cri()}
+        document: Message = {"image": self._to_cri(image)}
         if request.get("verbose"):
             info = {"chainID": image.chain_id, "imageSpec": orjson.loads(self._content.read(image.id))}
             document["info"] = {"info": orjson.dumps(info).decode()}
@@ -70,6 +73,7 @@ class ImageService:
         """Remove the image with all its names. Its content stays while a container uses it."""
         image = self._images.find(_reference(request))
         if image:
+            self._images.require_no_docker_container(image)
             self._images.remove(image)
             await self._images.collect_in_thread()
         return {}

@@ -63,16 +63,17 @@ def import_archive(archive: Path, content: ContentStore, host: Platform, name: s
     raise InvalidArgumentError(f"{archive}: neither an OCI layout (index.json) nor a docker archive (manifest.json)")
 
 
-def import_index(archive: Path, content: ContentStore) -> Descriptor:
+def import_index(archive: Path, content: ContentStore, *, prefers_docker: bool = False) -> Descriptor:
     """Import an archive's blobs, and return its index. One is made for a Docker archive, with the names annotated.
 
-    Files are staged beside the archive, and the caller removes that directory.
+    Files are staged beside the archive, and the caller removes that directory. With ``prefers_docker``, an archive
+    that has both formats is read as Docker's.
     """
     try:
         contents = _read(archive, content, archive.parent)
     except InvalidArgumentError as problem:  # the path of a temporary file would tell its sender nothing
         raise InvalidArgumentError(str(problem).replace(str(archive), "the file")) from problem
-    if "index.json" in contents.documents:
+    if "index.json" in contents.documents and not (prefers_docker and "manifest.json" in contents.documents):
         index = contents.documents["index.json"]
     elif "manifest.json" in contents.documents:
         index = write_index(_docker_descriptors(contents, content))

@@ -12,12 +12,14 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+import orjson
+
 from sextant.foundation.trees import remove_tree
 from sextant.images.content import ContentStore
 from sextant.images.oci.manifest import ImageConfig, Manifest, chain_ids, parse_config, parse_manifest
 from sextant.images.oci.platform import Platform, check_config
 from sextant.images.oci.reference import is_digest, parse_reference
-from sextant.runtime.errors import ImageError, InvalidArgumentError, NotFoundError
+from sextant.runtime.errors import FailedPreconditionError, ImageError, InvalidArgumentError, NotFoundError
 from sextant.runtime.image.differ import Differ, Download
 from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.system.keyed_lock import KeyedLocks
@@ -84,6 +86,8 @@ class ImageStore:
         self._leases: list[frozenset[str] | None] = []
         self._differ = differ or Differ()
         self._images = self._load()
+        self.claims = records.directory / "claims"
+        """Has a record for each image of Docker's clients. See docs/format/docker.md."""
         self.on_change: Callable[[], None] = lambda: None
         """Called after an image was added, named, pinned or removed."""
         self.held_elsewhere: Callable[[], set[str]] = set
@@ -193,6 +197,19 @@ class ImageStore:
             self._records.put(image.id, image.to_record())
             self.on_change()
 
+    def is_claimed(self, image: Image) -> bool:
+        """Whether Docker's clients have the image, which pins it. Their engine need not be loaded."""
+        return self._claim(image).exists()
+
+    def require_no_docker_container(self, image: Image) -> None:
+        """Raise ``FailedPreconditionError`` if a container of Docker's clients, running or not, has this image."""
+        if self.is_claimed(image) and (containers := orjson.loads(self._claim(image).read_bytes()).get("containers")):
+            name = (image.tags or [image.id])[0]
+            raise FailedPreconditionError(f"image {name} is used by the Docker container {containers[0][:12]}")
+
+    def _claim(self, image: Image) -> Path:
+        return self.claims / f"{image.id.replace(':', '-')}.json"
+
     def _name(self, image: Image, reference: str) -> None:
         parsed = parse_reference(reference)
         names = image.digests if parsed.digest else image.tags
@@ -207,6 +224,7 @@ class ImageStore:
 
     def remove(self, image: Image) -> None:
         """Remove an image and all its references; ``collect`` frees its unshared content."""
+        self._claim(image).unlink(missing_ok=True)
         self._records.delete(image.id)
         del self._images[image.id]
         self.on_change()

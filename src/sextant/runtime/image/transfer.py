@@ -26,6 +26,7 @@ from sextant.runtime.image.verification import Verifiers
 from sextant.runtime.system.keyed_lock import KeyedLocks
 
 _PARALLEL_BLOBS = 3
+_OnResolved = Callable[[str, Sequence[Descriptor]], None]
 
 logger = logging.getLogger("sextant.runtime.transfer")
 
@@ -71,7 +72,8 @@ class Transfer:
         self._blobs = KeyedLocks()
         self._references = KeyedLocks()
 
-    async def pull(self, text: str, auth: dict[str, Any]) -> Image:
+    async def pull(self, text: str, auth: dict[str, Any], on_resolved: _OnResolved = lambda *_: None) -> Image:
+        """Pull an image. ``on_resolved`` gets its verified digest and the layers to fetch, before they are fetched."""
         reference = parse_reference(text)
         if provider := next((provider for provider in self._providers if provider.offers(reference)), None):
             return await self._provided(provider, reference)
@@ -79,7 +81,9 @@ class Transfer:
         if self._control_planes and loopback_port(reference) and not is_configured(reference.host, self._directories):
             locations = await self._control_planes().locate(reference, credentials, self._clock)
         try:
-            return await self._pull_from(self._registries(reference, credentials, locations.hosts), reference)
+            return await self._pull_from(
+                self._registries(reference, credentials, locations.hosts), reference, on_resolved
+            )
         except (NotFoundError, UnavailableError) as problem:
             if locations.hosts or not locations.misses:
                 raise
@@ -123,13 +127,13 @@ class Transfer:
     def _is_insecure(self, host: str) -> bool:
         return is_loopback(host) or host in self._insecure
 
-    async def _pull_from(self, registries: list[Registry], reference: Reference) -> Image:
+    async def _pull_from(self, registries: list[Registry], reference: Reference, on_resolved: _OnResolved) -> Image:
         async with AsyncExitStack() as stack:
             for registry in registries:
                 stack.push_async_callback(registry.close)
             try:
                 async with self._references.hold(str(reference)):
-                    return await self._pull(Repository(reference, registries), reference)
+                    return await self._pull(Repository(reference, registries), reference, on_resolved)
             except BaseExceptionGroup as problems:
                 raise with_route_hint(problems.exceptions[0], reference.host) from None
             except UnavailableError as problem:
@@ -162,11 +166,12 @@ class Transfer:
             for server in servers
         ]
 
-    async def _pull(self, repository: Repository, reference: Reference) -> Image:
+    async def _pull(self, repository: Repository, reference: Reference, on_resolved: _OnResolved) -> Image:
         """Pull an image. The tag is resolved once, and everything else is fetched by digest."""
         claimed = await repository.claimed_digest()
         target = reference.digest or claimed
         if target and not self._verifiers and (known := await self._known(reference, target)):
+            on_resolved(target, ())
             return known
         top, top_data = await repository.manifest(target or reference.target)
         await self.verify(repository, top)
@@ -177,6 +182,7 @@ class Transfer:
             await self._blob(repository, document.config, limit)
             config = parse_config(self._content.read(document.config.digest), len(document.layers))
             self._images.check_platform(config)
+            on_resolved(top.digest, document.layers)
             async with self._images.lease(chain_ids(config.diff_ids)):
                 async with asyncio.TaskGroup() as group:
                     for blob in {layer.digest: layer for layer in document.layers}.values():
