@@ -24,6 +24,7 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.programs import find_program, run_program
 from sextant.foundation.trees import remove_tree
 from sextant.images.building._context_copy import copy_sources
+from sextant.images.building._features import unsupported_use
 from sextant.images.building._mount_targets import KEEPS_MOUNT_TARGETS, OccupiedTargets, layers_have
 from sextant.images.building._secrets import NO_SECRETS, BuildSecrets, short_path
 from sextant.images.building._size_limit import remove_build_cache
@@ -71,8 +72,11 @@ _OLDEST_COMPLETE = (1, 27)
 _STEP = re.compile(r"(?P<prefix>(?:\[(?P<stage>\d+)/\d+\] )?STEP )(?P<number>\d+)/(?P<total>\d+): (?P<instruction>.*)")
 
 
-async def find_builder() -> str:
-    """Return the builder that ``$SEXTANT_BUILDER`` names, else the first that works here; empty if there is none."""
+async def find_builder(dockerfile: Dockerfile | None = None) -> str:
+    """Return the builder that ``$SEXTANT_BUILDER`` names, else the first that works here; empty if there is none.
+
+    Docker comes first if buildah lacks something that ``dockerfile`` uses.
+    """
     chosen = os.environ.get(BUILDER_VARIABLE, "")
     if chosen and chosen not in BUILDERS:
         raise InvalidArgumentError(
@@ -83,12 +87,18 @@ async def find_builder() -> str:
     installed = list(filter(find_program, BUILDERS))
     if {"buildah", "docker"} <= set(installed):
         version = await asyncio.to_thread(_version_of, find_program("buildah"))
-        if version and version < _OLDEST_COMPLETE:  # a Podman beside it has the same code
+        needs_docker = dockerfile and unsupported_use(dockerfile, version) and not await _is_docker_sextant()
+        if needs_docker or (version and version < _OLDEST_COMPLETE):  # a Podman beside it has the same code
             installed = ["docker", "buildah"]
     for name in installed:
         if name != "docker" or (await run_program(find_program(name), "version")).code == 0:  # a client needs an engine
             return name
     return ""
+
+
+async def _is_docker_sextant() -> bool:
+    """Whether Docker's client leads to Sextant's own engine, which builds with buildah too."""
+    return b"Server: Sextant" in (await run_program(find_program("docker"), "version")).out
 
 
 async def build_dockerfile(
@@ -108,7 +118,7 @@ async def build_dockerfile(
     an untrusted project. A container may replace a context below one with a link, so buildah gets a copy of that,
     and the other builders a copy of any.
     """
-    builder = await find_builder()
+    builder = await find_builder(dockerfile)
     if not builder:
         raise UnavailableError(
             f"{dockerfile.path} needs {os.environ.get(BUILDER_VARIABLE) or 'buildah, Podman or a running Docker'}: "
@@ -137,7 +147,7 @@ async def build_dockerfile(
 async def has_triggers(dockerfile: Dockerfile, cache: BuildCache) -> bool:
     """Whether a Dockerfile that was just built may have read its context in an ``ONBUILD``, its own or a base's."""
     triggers = dockerfile.own_triggers()
-    builder = await find_builder()
+    builder = await find_builder(dockerfile)
     for name in (dockerfile.substitutes.get(name, name) for name in dockerfile.images()):
         if image := await cache.base_image(name) if builder == "buildah" else cache.node_image(name):
             triggers += image.config().process.get("OnBuild") or ()
@@ -218,6 +228,8 @@ class _Buildah:
             self._command = buildah_command(self._cache.root)
 
     async def build(self, dockerfile: Dockerfile, context: Path, work: Path, *, needs_copy: bool = False) -> LocalImage:
+        if lack := unsupported_use(dockerfile, await asyncio.to_thread(_version_of, self._command[0])):
+            raise BuildError(f"{lack}: rewrite that line, or build with a newer buildah or with Docker's BuildKit")
         async with self._cache.making("storage", "buildah's storage"):
             self._command = buildah_command(self._cache.root)  # a build beside this one may have created the storage
             await self._prefer_overlay()
@@ -262,6 +274,7 @@ class _Buildah:
         options += ["--layers", "--force-rm", "--format=docker", "--network=host", "--pull=never", *dialect.options]
         options += [] if self._cache.reuses_steps else ["--no-cache"]
         options += await ulimit_options(self._command[0])
+        options += self._cache.buildah_options
         options += [f"--ignorefile={ignore_file}"] if ignore_file.exists() else []
         options += [f"--file={work}/Dockerfile", *_build_arguments(dockerfile)]
         may_delete = version < KEEPS_MOUNT_TARGETS and "--mount=" in text
