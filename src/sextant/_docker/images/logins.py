@@ -1,0 +1,49 @@
+"""The logins that clients send for registries. The engine keeps none."""
+
+import base64
+from typing import TypeVar
+
+from sextant._docker.errors import InvalidParameterError
+from sextant._docker.model.decoding import Body, decode
+from sextant.images.oci.reference import DEFAULT_HOST
+from sextant.images.remote.auth import Credentials
+from sextant.images.remote.hosts import canonical_host
+
+Target = TypeVar("Target")
+
+
+class Login(Body):
+    """Docker's ``AuthConfig``."""
+
+    username: str = ""
+    password: str = ""
+    server_address: str = ""
+    identity_token: str = ""
+    registry_token: str = ""
+
+    @property
+    def credentials(self) -> Credentials:
+        return Credentials(self.username, self.password, self.identity_token, self.registry_token)
+
+
+def host_of(address: str) -> str:
+    """Return the registry that a login's address, which may be a URL, stands for."""
+    return canonical_host(address.rpartition("://")[2].partition("/")[0] or DEFAULT_HOST)
+
+
+def parse_login(header: str) -> Credentials:
+    """Read ``X-Registry-Auth``."""
+    return _decode_header(header, Login).credentials
+
+
+def parse_logins(header: str) -> dict[str, Credentials]:
+    """Read ``X-Registry-Config``, which has a login for each registry."""
+    logins = _decode_header(header, dict[str, Login])
+    return {host_of(address): login.credentials for address, login in logins.items()}
+
+
+def _decode_header(header: str, target: type[Target]) -> Target:
+    try:
+        return decode(base64.urlsafe_b64decode(f"{header}=="), target)
+    except (ValueError, InvalidParameterError):
+        return decode(b"", target)  # as in Docker: clients send placeholders where they have no login

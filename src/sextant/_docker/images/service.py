@@ -1,0 +1,110 @@
+"""What the engine's other services need of images."""
+
+import asyncio
+from collections import Counter
+
+from sextant._docker.container import Container
+from sextant._docker.daemon import Daemon
+from sextant._docker.errors import NotFoundError
+from sextant._docker.filters import Filters
+from sextant._docker.images import uploads, views
+from sextant._docker.images.catalog import Catalog
+from sextant._docker.images.names import parse_platform
+from sextant._docker.images.removal import Removal
+from sextant._docker.store.service import ContainerStore
+from sextant.foundation.jsonio import JSONObject
+from sextant.images.oci.platform import normalize
+from sextant.runtime.image.store import Image
+
+
+class Images:
+    """The images of containers."""
+
+    def __init__(self, daemon: Daemon, store: ContainerStore) -> None:
+        self.catalog = Catalog(daemon)
+        self._store = store
+
+    async def recover(self) -> None:
+        self.catalog.load()
+        await asyncio.to_thread(uploads.remove_leftovers, self.catalog.daemon)
+        containers = {container.id for container in self._store.all()}
+        for image in self.catalog.node.all():
+            self._set_containers(image, self.catalog.claim_of(image).containers & containers)
+        await self._sweep()
+
+    def resolve(self, reference: str, platform: str = "") -> Image:
+        """Return an image by its name or ID. One that only the cluster has is found too, and needs no pull."""
+        image = self.catalog.get(reference)
+        if platform:
+            wanted, config = parse_platform(platform), self.catalog.node.config(image)
+            actual = normalize(config.os, config.architecture, config.variant)
+            if (wanted.os, wanted.architecture) != (actual.os, actual.architecture):
+                raise NotFoundError(
+                    f"image with reference {reference} was found but does not match the specified platform: "
+                    f"wanted {wanted}, actual: {actual}"
+                )
+        return image
+
+    def find(self, reference: str) -> Image | None:
+        return self.catalog.find(reference)
+
+    def descendants(self, reference: str) -> set[str]:
+        """Return the IDs of an image and of those that were made from it."""
+        found = set()
+        pending = [image] if (image := self.find(reference)) else []
+        for parent in pending:
+            found.add(parent.id)
+            pending.extend(child for child in self.catalog.children(parent) if child.id not in found)
+        return found
+
+    def config(self, image: Image) -> JSONObject:
+        return views.docker_config(self.catalog.node.config(image).process)
+
+    def register(self, container: Container) -> None:
+        """List and pin the image of a new container."""
+        image = self.image_of(container)
+        if container.id in self.catalog.claim_of(image).containers:
+            return
+        self.catalog.adopt(image, container.config["Image"])
+        self._set_containers(image, self.catalog.claim_of(image).containers | {container.id})
+
+    def _set_containers(self, image: Image, containers: set[str]) -> None:
+        claim = self.catalog.claim_of(image)
+        if claim.containers != containers:
+            claim.containers = containers
+            self.catalog.save(image, claim)
+
+    def image_of(self, container: Container) -> Image:
+        image = self.catalog.node.find(container.image_id)
+        if image is None:
+            raise NotFoundError(f"No such image: {container.image_id}: pull or load {container.config['Image']} again")
+        return image
+
+    def pod_reference(self, container: Container) -> str:
+        """Return the image for a container's pod: a name that policies can judge, and that no moved tag changes."""
+        self.register(container)  # after a restore, the image may have come back without its claim
+        return self.catalog.pod_name(self.image_of(container), container.config["Image"])
+
+    async def release(self, container: Container) -> None:
+        if image := self.catalog.node.find(container.image_id):
+            self._set_containers(image, self.catalog.claim_of(image).containers - {container.id})
+            if self.catalog.claim_of(image).is_deleted:
+                await self._sweep()
+
+    async def _sweep(self) -> None:
+        """Free the images that were kept only for containers which are gone."""
+        if any(self.catalog.claim_of(image).is_deleted for image in self.catalog.node.all()):
+            removal = await Removal.begin(self.catalog, self._store)
+            removal.sweep()
+            await self.catalog.node.collect_in_thread()
+
+    def count(self) -> int:
+        return len(self.catalog.all())
+
+    async def layers_size(self) -> int:
+        return sum(self.catalog.layers(*self.catalog.all()).values())
+
+    async def disk_usage(self) -> list[JSONObject]:
+        users = Counter(container.image_id for container in self._store.all())
+        listed = views.summaries(self.catalog, Filters(), with_parents=False, with_shared_size=True)
+        return [summary | {"Containers": users[summary["Id"]]} for summary in listed]

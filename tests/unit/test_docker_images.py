@@ -1,0 +1,81 @@
+"""The engine's names, changes, logins and build contexts."""
+
+import base64
+import random
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from sextant._docker.errors import DockerError, InvalidParameterError
+from sextant._docker.images import logins, names
+from sextant._docker.images.building.context import read_dockerfile
+from sextant._docker.images.building.transcript import Transcript
+from sextant._docker.images.changes import apply_changes
+from sextant.images.building.dockerfile import Dockerfile
+from sextant.images.errors import InvalidArgumentError
+
+
+@pytest.mark.parametrize("name", ["a:1", "me/a:1", "library/a/b:1", "host:5000/library/a:1"])
+def test_a_name_is_shown_as_it_was_written(name):
+    assert names.familiar(names.parse_name(name)) == name
+
+
+@pytest.mark.parametrize(("pattern", "is_match"), [("me/app", True), ("*/a?p:1*", True), ("*", False), ("app", False)])
+def test_wildcards_stop_at_slashes(pattern, is_match):
+    assert names.matches(pattern, "me/app:1.0") == is_match
+
+
+@pytest.mark.parametrize(
+    ("change", "expected"),
+    [
+        ("cmd echo $A", {"Cmd": ["/bin/sh", "-c", "echo $A"]}),
+        ("ENTRYPOINT []", {"Entrypoint": [], "Cmd": None}),
+        ("""ENV B="x $A" C='$A' D=\\$A""", {"Env": ["A=1", "B=x 1", "C=$A", "D=$A"]}),
+        ("ENV A two words", {"Env": ["A=two words"]}),
+        ('LABEL "a b"=""', {"Labels": {"a b": ""}}),
+        ("EXPOSE 80-81 53/UDP", {"ExposedPorts": {"80/tcp": {}, "81/tcp": {}, "53/udp": {}}}),
+        ("WORKDIR a\nWORKDIR b$A", {"WorkingDir": "/a/b1"}),
+        ("HEALTHCHECK --interval=2s CMD a b", {"Healthcheck": {"Test": ["CMD-SHELL", "a b"], "Interval": 2 * 10**9}}),
+    ],
+)
+def test_a_change_sets_its_field(change, expected):
+    assert apply_changes({"Env": ["A=1"]}, [change]) == {"Env": ["A=1"]} | expected
+
+
+@pytest.mark.parametrize("change", ["RUN true", "FROM a", "ENV A", "ENV A='b", "EXPOSE x", "STOPSIGNAL NO", "USER"])
+def test_a_wrong_change_is_refused(change):
+    with pytest.raises(InvalidParameterError):
+        apply_changes({}, [change])
+
+
+def test_any_change_is_applied_or_refused():
+    generator = random.Random(1)
+    keywords = ["CMD", "ENV", "LABEL", "EXPOSE", "VOLUME", "HEALTHCHECK", "WORKDIR", "STOPSIGNAL"]
+    for _ in range(1000):
+        text = "".join(generator.choices([*"\"'\\$={}[] \n1a", "CMD ", "--timeout="], k=generator.randrange(7)))
+        with suppress(InvalidParameterError, InvalidArgumentError):
+            assert apply_changes({}, [f"{generator.choice(keywords)} {text}"])
+
+
+def test_logins_are_found_by_their_registry():
+    header = base64.urlsafe_b64encode(b'{"https://index.docker.io/v1/": {"username": "me", "identitytoken": "t"}}')
+    login = logins.parse_logins(header.decode().rstrip("="))["docker.io"]
+    assert (login.username, login.identity_token) == ("me", "t")
+    assert not logins.parse_login("null").username
+
+
+def test_steps_are_numbered_through_the_stages():
+    transcript = Transcript(
+        Dockerfile(Path("Dockerfile"), target="b", text="FROM a\nRUN x\nFROM a AS b\nRUN y\nFROM c")
+    )
+    assert transcript.reword("[2/2] STEP 2/2: RUN y") == "Step 4/4 : RUN y"
+
+
+@pytest.mark.parametrize("name", ["../outside", "link", "."])
+def test_a_dockerfile_is_a_file_of_the_context(tmp_path, name):
+    (tmp_path / "outside").write_text("FROM scratch")
+    (tmp_path / "context").mkdir()
+    (tmp_path / "context/link").symlink_to(tmp_path / "outside")
+    with pytest.raises(DockerError, match="Cannot locate"):
+        read_dockerfile(tmp_path / "context", name)
