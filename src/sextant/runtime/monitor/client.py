@@ -2,19 +2,27 @@
 
 Requests and replies are JSON lines; an exec request also passes file descriptors. After ``attach``, both sides send
 frames: a one-byte stream number, a four-byte big-endian length, and the data.
+
+A client that falls behind is disconnected, unless it attached as ``lossless``: then the container waits for it.
 """
 
+import contextlib
 import json
 import os
 import selectors
 import socket
 import struct
+from collections.abc import Callable
 from typing import Any, Protocol
 
 from sextant.runtime.monitor.container import Container
+from sextant.runtime.monitor.log import STDERR, STDOUT
 
 READ_BYTES = 65536
 CLIENT_BUFFER_BYTES = 1 << 20
+_LOSSLESS_BUFFER_BYTES = 1 << 24
+"""More than the pipes hold, which are emptied when the container exits."""
+_LAST_DELIVERY_SECONDS = 5
 STDIN_BUFFER_BYTES = 1 << 18
 REQUEST_BYTES = 1 << 20
 
@@ -42,6 +50,10 @@ class Client:
         self.outbox = b""
         self.fds: list[int] = []
         self.attached: Container | None = None
+        self.streams = [STDOUT, STDERR]
+        self.closes_stdin = False
+        self.on_backlog: Callable[[Client], None] | None = None
+        """For a lossless client: called when its pending output may have changed."""
         self.is_closing = False
         self.is_closed = False
         connection.setblocking(False)
@@ -62,13 +74,14 @@ class Client:
             self.finish()
 
     def frame(self, stream: int, data: bytes) -> None:
-        self.send(struct.pack(">BI", stream, len(data)) + data)
+        if stream in self.streams:
+            self.send(struct.pack(">BI", stream, len(data)) + data)
 
     def send(self, data: bytes) -> None:
         if self.is_closed:
             return
         self.outbox += data
-        if len(self.outbox) > CLIENT_BUFFER_BYTES:
+        if len(self.outbox) > (_LOSSLESS_BUFFER_BYTES if self.on_backlog else CLIENT_BUFFER_BYTES):
             self.close()  # too slow: the container and the other clients go on
             return
         try:
@@ -81,6 +94,13 @@ class Client:
         self.is_closing = True
         if not self.outbox:
             self.close()
+
+    def deliver_rest(self) -> None:
+        """Block for a short time to send the pending output, before the monitor exits."""
+        with contextlib.suppress(OSError):  # the client has gone, or takes nothing
+            self.socket.settimeout(_LAST_DELIVERY_SECONDS)
+            self.socket.sendall(self.outbox)
+        self.close()
 
     def close(self) -> None:
         if self.is_closed:
@@ -100,6 +120,8 @@ class Client:
         full = self.attached is not None and len(self.attached.stdin_buffer) > STDIN_BUFFER_BYTES
         mask = (0 if full else selectors.EVENT_READ) | (selectors.EVENT_WRITE if self.outbox else 0)
         self._select(mask)
+        if self.on_backlog:
+            self.on_backlog(self)
 
     def _select(self, mask: int) -> None:
         selector = self.monitor.selector

@@ -33,6 +33,8 @@ class Container:
         self.stdin_buffer = b""
         self.stdin_closing = False
         self.clients: list[Follower] = []
+        self.awaited: set[Follower] = set()
+        """The lossless clients that are behind. The output is not read while there are any."""
 
     def describe(self) -> dict[str, Any]:
         return {"pid": self.pid, "exit": self.exit, "tty": self.tty, "lostLogBytes": self.log.lost}

@@ -21,6 +21,8 @@ class Log:
         """
         self.path = path
         self._max_bytes, self._max_files, self._size = max_bytes, max_files, 0
+        self.copy: Log | None = None
+        """A log with limits of its own that gets the same entries."""
         self.lost = 0
         self._lost_lines: dict[int, int] = {}
         """For each stream with an unreported loss, the number of line ends in it."""
@@ -36,10 +38,15 @@ class Log:
         if self.path:
             flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
             opened = os.open(self.path, flags, 0o640)
-            self.close()
+            self._close_file()
             self._fd, self._size = opened, os.fstat(opened).st_size
 
     def close(self) -> None:
+        if self.copy:
+            self.copy.close()
+        self._close_file()
+
+    def _close_file(self) -> None:
         if self._fd >= 0:
             os.close(self._fd)
         self._fd = -1
@@ -73,6 +80,8 @@ class Log:
         self._log(stream, _entry(stream, b"P", rest) if rest else b"")
 
     def _log(self, stream: int, entries: bytes) -> None:
+        if self.copy:
+            Log._log(self.copy, stream, entries)
         dropped = self._write(stream, entries) if self._report_loss(stream) else entries
         if dropped:
             self.lost += len(dropped)

@@ -17,7 +17,7 @@ from typing import Any
 
 from sextant.runtime.monitor.client import Client
 from sextant.runtime.monitor.container import Container
-from sextant.runtime.monitor.log import STDERR, STDOUT
+from sextant.runtime.monitor.log import STDERR, STDOUT, Log
 from sextant.runtime.monitor.process import (
     exit_code,
     has_input,
@@ -43,6 +43,7 @@ class Monitor:
         self.selector = selectors.DefaultSelector()
         self.containers: dict[str, Container] = {}
         self.subscribers: list[Client] = []
+        self._lossless: set[Client] = set()
         self.children: dict[int, Callable[[int], None]] = {}
         self.unclaimed: dict[int, int] = {}
         self._jobs = 0
@@ -188,7 +189,7 @@ class Monitor:
                 container.outputs[master] = STDOUT
                 container.stdin = master if request.get("stdin") else -1
             for fd in container.outputs:
-                self.selector.register(fd, selectors.EVENT_READ, lambda _, fd=fd: self._on_output(container, fd))
+                self._watch_output(container, fd)
             client.reply({"pid": container.pid})
             self.watch_child(container.pid, lambda status: self._on_exit(container, status))
 
@@ -263,11 +264,32 @@ class Monitor:
         self.containers[request["id"]].log.reopen()
         client.reply({"ok": True})
 
+    def op_configure(self, client: Client, request: dict[str, Any]) -> None:
+        """Set up a created container for Docker's engine, whose clients decide when stdin closes.
+
+        The output also goes to the log ``logPath``, which outlasts the pod. Without that path, nothing is logged.
+        """
+        container = self.containers[request["id"]]
+        container.stdin_once = False
+        if request["logPath"]:
+            container.log.copy = Log(request["logPath"], *request["logLimits"])
+        else:
+            container.log.close()
+            container.log = Log("")
+        client.reply({"ok": True})
+
     def op_attach(self, client: Client, request: dict[str, Any]) -> None:
         container = self.containers[request["id"]]
         client.attached = container
         container.clients.append(client)
-        client.reply({"ok": True, "tty": container.tty}, last=False)
+        client.streams = request.get("streams", client.streams)
+        client.closes_stdin = request.get("closesStdin", False)
+        reply: dict[str, Any] = {"ok": True, "tty": container.tty}
+        if request.get("lossless"):
+            self._lossless.add(client)
+            client.on_backlog = self._apply_backpressure
+            reply["time"] = time.time_ns()  # the log has the lines from before
+        client.reply(reply, last=False)
         if container.exit is not None and not container.outputs:
             client.finish()
             return
@@ -287,6 +309,8 @@ class Monitor:
         client.reply({"ok": True})
 
     def op_shutdown(self, client: Client, _: dict[str, Any]) -> None:
+        for attached in list(self._lossless):
+            attached.deliver_rest()
         if self.pause_pid:
             os.kill(self.pause_pid, signal.SIGKILL)
         os.unlink(os.path.join(self.directory, "monitor.sock"))  # noqa: PTH108, PTH118
@@ -294,6 +318,31 @@ class Monitor:
         self.is_running = False
 
     # --- streams --------------------------------------------------------------------------------------------------
+
+    def _apply_backpressure(self, client: Client) -> None:
+        """Stop reading a container's output while its lossless ``client`` is behind."""
+        container = client.attached
+        is_behind = bool(client.outbox) and not client.is_closed
+        if container is None or is_behind == (client in container.awaited):
+            return
+        if is_behind:
+            container.awaited.add(client)
+        else:
+            container.awaited.remove(client)
+        for fd in container.outputs:
+            self._watch_output(container, fd)
+
+    def _watch_output(self, container: Container, fd: int) -> None:
+        mask = 0 if container.awaited else selectors.EVENT_READ
+        if fd == container.stdin and container.stdin_buffer:  # a terminal is both directions of one descriptor
+            mask |= selectors.EVENT_WRITE
+        self._unwatch(fd)
+        if mask:
+            self.selector.register(fd, mask, lambda ready: self._on_ready(container, fd, ready))
+
+    def _unwatch(self, fd: int) -> None:
+        if fd in self.selector.get_map():
+            self.selector.unregister(fd)
 
     def _on_output(self, container: Container, fd: int) -> None:
         try:
@@ -314,7 +363,7 @@ class Monitor:
 
     def _end_output(self, container: Container, fd: int) -> None:
         container.log.finish(container.outputs.pop(fd))
-        self.selector.unregister(fd)
+        self._unwatch(fd)
         if fd == container.stdin:
             container.stdin = -1
         os.close(fd)
@@ -384,15 +433,14 @@ class Monitor:
         fd, waiting = container.stdin, bool(container.stdin_buffer)
         if fd < 0:
             return
-        if fd in container.outputs:  # a terminal is both directions of one descriptor
-            mask = selectors.EVENT_READ | (selectors.EVENT_WRITE if waiting else 0)
-            self.selector.modify(fd, mask, lambda mask: self._on_terminal(container, fd, mask))
+        if fd in container.outputs:
+            self._watch_output(container, fd)
         elif waiting and fd not in self.selector.get_map():
             self.selector.register(fd, selectors.EVENT_WRITE, lambda _: self._flush_stdin(container))
-        elif not waiting and fd in self.selector.get_map():
-            self.selector.unregister(fd)
+        elif not waiting:
+            self._unwatch(fd)
 
-    def _on_terminal(self, container: Container, fd: int, mask: int) -> None:
+    def _on_ready(self, container: Container, fd: int, mask: int) -> None:
         if mask & selectors.EVENT_WRITE:
             self._flush_stdin(container)
         if mask & selectors.EVENT_READ and fd in container.outputs:
@@ -400,9 +448,10 @@ class Monitor:
 
     def _close_stdin(self, container: Container) -> None:
         fd, container.stdin, container.stdin_buffer = container.stdin, -1, b""
-        if fd >= 0 and fd not in container.outputs:
-            if fd in self.selector.get_map():
-                self.selector.unregister(fd)
+        if fd in container.outputs:
+            self._watch_output(container, fd)
+        elif fd >= 0:
+            self._unwatch(fd)
             os.close(fd)
         for client in container.clients:
             client.watch()
@@ -410,10 +459,14 @@ class Monitor:
     def on_client_closed(self, client: Client) -> None:
         if client in self.subscribers:
             self.subscribers.remove(client)
+        if client in self._lossless:
+            self._lossless.remove(client)
+            self._apply_backpressure(client)
         container = client.attached
         if container and client in container.clients:
             container.clients.remove(client)
-            if container.stdin_once and not container.clients and container.exit is None:
+            closes_stdin = client.closes_stdin or (container.stdin_once and not container.clients)
+            if closes_stdin and container.exit is None:
                 container.stdin_closing = True
                 self._flush_stdin(container)
 

@@ -10,8 +10,8 @@ import signal
 import socket
 import struct
 import termios
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -43,9 +43,12 @@ class ExecOverrides:
     user: str = ""
     cwd: str = ""
     env: tuple[str, ...] = ()
+    fields: Mapping[str, Any] = field(default_factory=dict, hash=False)
+    """These replace the fields of the OCI process."""
 
     def apply(self, spec: dict[str, Any]) -> None:
         process = spec["process"]
+        process.update(self.fields)
         if self.user:
             user = resolve_user(Path(spec["root"]["path"]), image_user=self.user)
             process["user"] = {"uid": user.uid, "gid": user.gid, "additionalGids": list(user.groups)}
@@ -67,6 +70,7 @@ class Exec:
     stdout: Descriptor
     stderr: Descriptor | None
     tty: bool
+    pid: int = 0
 
     async def wait(self) -> int:
         """Wait for the exec process and return its exit code; 137 if the pod monitor died."""
@@ -152,7 +156,7 @@ class ExecService:
         theirs = [inner[0], out[1], err[1]]
         ours = [Descriptor(number) for number in (inner[1], out[0], err[0]) if number >= 0]
         try:
-            talk, key = await self._launch(container, scratch, theirs, None)
+            talk, key, pid = await self._launch(container, scratch, theirs, None)
         except BaseException:
             for stream in ours:
                 stream.close()
@@ -160,7 +164,7 @@ class ExecService:
         finally:
             for number in theirs:
                 os.close(number)
-        return Exec(key, container, talk, ours[0] if stdin else None, ours[-2], ours[-1], tty=False)
+        return Exec(key, container, talk, ours[0] if stdin else None, ours[-2], ours[-1], tty=False, pid=pid)
 
     async def _start_on_terminal(self, container: Container, scratch: Path) -> Exec:
         console = scratch / "console"
@@ -168,18 +172,18 @@ class ExecService:
             listener.bind(str(console))
             listener.listen(1)
             listener.setblocking(False)
-            talk, key = await self._launch(container, scratch, [], console)
+            talk, key, pid = await self._launch(container, scratch, [], console)
             loop = asyncio.get_running_loop()
             connection, _ = await loop.sock_accept(listener)
         with connection:
             connection.setblocking(True)
             fds = (await asyncio.to_thread(socket.recv_fds, connection, 4096, 1))[1]
         terminal = Descriptor(fds[0])
-        return Exec(key, container, talk, terminal, terminal, None, tty=True)
+        return Exec(key, container, talk, terminal, terminal, None, tty=True, pid=pid)
 
     async def _launch(
         self, container: Container, scratch: Path, fds: list[int], console: Path | None
-    ) -> tuple[MonitorConnection, str]:
+    ) -> tuple[MonitorConnection, str, int]:
         key = f"exec-{secrets.token_hex(8)}"
         log = scratch / "runc.log"
         argv = self._containers.handler(container).exec_argv(
@@ -187,11 +191,11 @@ class ExecService:
         )
         talk = await self._containers.link(container).open("exec", fds, id=key, argv=argv, pidFile=str(scratch / "pid"))
         try:
-            await _require_started(talk, log)
+            pid = await _require_started(talk, log)
         except BaseException:
             talk.close()
             raise
-        return talk, key
+        return talk, key, pid
 
     async def run(self, container: Container, command: list[str], timeout_seconds: float) -> tuple[bytes, bytes, int]:
         """Run a command in a container to completion (ExecSync); return stdout, stderr and the exit code.
@@ -258,10 +262,12 @@ class ExecService:
             await self._containers.link(process.container).request("signal", id=process.id, signal=int(signal.SIGKILL))
 
 
-async def _require_started(talk: MonitorConnection, log: Path) -> None:
+async def _require_started(talk: MonitorConnection, log: Path) -> int:
+    """Return the pid of the started process."""
     reply = await talk.line()
     if reply is None or "error" in reply:
         raise runtime_error("exec", log, "" if reply is None else str(reply["error"]))
+    return int(reply["pid"])
 
 
 async def _discard(stream: Descriptor) -> None:

@@ -59,9 +59,10 @@ class AppliedLayer:
 
 
 class LayerApplier:
-    """Extracts one image layer's tar entries below ``root``."""
+    """Extracts one image layer's tar entries below ``root``. Without ``has_whiteouts``, no name is special."""
 
-    def __init__(self, root: Path, limits: UnpackLimits) -> None:
+    def __init__(self, root: Path, limits: UnpackLimits, *, has_whiteouts: bool = True) -> None:
+        self._has_whiteouts = has_whiteouts
         self._root = os.open(root, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         self._limits = limits
         self._directories: OrderedDict[str, int] = OrderedDict()
@@ -88,7 +89,7 @@ class LayerApplier:
                 continue
             parent_path, _, base = path.rpartition("/")
             parent = self._parent(parent_path)
-            if base.startswith(WHITEOUT):
+            if base.startswith(WHITEOUT) and self._has_whiteouts:
                 self._whiteout(parent, base)
             else:
                 self._entry(parent, base, path, entry, reader)

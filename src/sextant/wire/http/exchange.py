@@ -333,32 +333,34 @@ class Exchange:
         if refusal is not None:
             await self._send(refusal)
             return
-        raw = await self._switch(fields, reply.patience_seconds)
+        raw = await self._switch(101, fields, reply.patience_seconds)
         if raw is not None:
             await serve_websocket(reply, raw, self._connection.state.limits.websocket_message_bytes, self._failed)
 
     async def _serve_raw(self, reply: UpgradeResponse) -> None:
-        raw = await self._switch(list(reply.headers), reply.patience_seconds)
+        raw = await self._switch(reply.status, list(reply.headers), reply.patience_seconds)
         if raw is None:
             return
         await reply.serve(raw)
         await raw.close()
 
-    async def _switch(self, fields: list[tuple[str, str]], patience_seconds: float) -> RawConnection | None:
-        """Send 101 Switching Protocols with the headers ``fields``, and return the raw connection.
+    async def _switch(
+        self, status: int, fields: list[tuple[str, str]], patience_seconds: float
+    ) -> RawConnection | None:
+        """Send ``status`` with the headers ``fields``, and return the raw connection.
 
-        If the request did not ask for an upgrade, it sends 400 and returns None.
+        If that is 101 and the request did not ask for an upgrade, it sends 400 and returns None.
         """
-        if not self._head.upgrade:
+        if status == 101 and not self._head.upgrade:
             await self._send(plain(400, "upgrade request required"))
             return None
         async for _ in self.request.body_stream:
             if self.body_received > self._connection.state.limits.discarded_body_bytes:
                 raise ValueError("an upgrade request has too large a body")
-        if not any(name.lower() == "connection" for name, _ in fields):
+        if status == 101 and not any(name.lower() == "connection" for name, _ in fields):
             fields.append(("connection", "Upgrade"))
-        self._status = 101
-        self._connection.outbound.write(heads.reply_head(101, fields))
+        self._status = status
+        self._connection.outbound.write(heads.reply_head(status, fields))
         self._connection.outbound.flush()
         self.raw = self._connection.take_over()
         self.raw.patience_seconds = patience_seconds

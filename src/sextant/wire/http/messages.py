@@ -191,6 +191,8 @@ class UpgradeResponse:
     headers: list[tuple[str, str]] = field(default_factory=list)
     patience_seconds: float = 0.0
     """How long the peer may leave output unread, also at the end, if the server's own limits are too short."""
+    status: int = 101
+    """With another status, an HTTP/1.1 connection is handed over even if the request asked for no upgrade."""
 
 
 Reply = Response | StreamingResponse | WebSocketResponse | UpgradeResponse

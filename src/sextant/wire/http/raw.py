@@ -77,6 +77,16 @@ class RawConnection(asyncio.Protocol):
         if self._outbound.is_lost:
             raise ConnectionResetError("the peer has closed the connection")
 
+    def fileno(self) -> int:
+        """Return the socket's descriptor, or -1 once it is closing."""
+        return -1 if self._transport.is_closing() else self._descriptor()
+
+    async def write_eof(self) -> None:
+        """Flush the written data and half-close the connection, which must be without TLS."""
+        await self._outbound.drain()
+        if not self._transport.is_closing():
+            self._transport.write_eof()
+
     async def close(self) -> None:
         """Flush the written data and close the connection."""
         if self.patience_seconds and not self._ended and not is_being_cancelled():

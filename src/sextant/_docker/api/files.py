@@ -1,0 +1,132 @@
+"""The routes for a container's files: archives, export and changes."""
+
+import asyncio
+import base64
+import contextlib
+import json
+import os
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+from sextant._docker.api.calls import Call, Routes, json_reply
+from sextant._docker.container import Container
+from sextant._docker.errors import ConflictError, InvalidParameterError, NotFoundError
+from sextant._docker.files import archives
+from sextant._docker.files.changes import list_changes
+from sextant._docker.files.view import Mount, View
+from sextant._docker.oci.process import user_of
+from sextant.foundation.jsonio import JSONObject
+from sextant.wire.http.messages import Reply, Response
+
+ROUTES = Routes()
+_TAR_TYPE = ("content-type", "application/x-tar")
+_NETWORK_FILES = {"HostsPath": "/etc/hosts", "ResolvConfPath": "/etc/resolv.conf", "HostnamePath": "/etc/hostname"}
+_UNEXPORTABLE = {"dead": "Dead", "removing": "being removed"}
+
+
+@ROUTES.on("HEAD", "/containers/{name}/archive")
+async def stat_path(call: Call) -> Reply:
+    container, path = _target(call)
+    async with _view(call, container) as view:
+        return Response(200, [_stat_header(await archives.stat_path(view, path))])
+
+
+@ROUTES.on("GET", "/containers/{name}/archive")
+async def get_archive(call: Call) -> Reply:
+    container, path = _target(call)
+    headers = [_TAR_TYPE]
+
+    async def pieces() -> AsyncIterator[bytes]:
+        async with _view(call, container) as view, archives.read_path(view, path) as (path_stat, archive):
+            headers.append(_stat_header(path_stat))
+            call.engine.store.emit(container, "archive-path")
+            yield b""
+            async for piece in archive:
+                yield piece
+
+    return await _reply_when_ready(headers, pieces())
+
+
+@ROUTES.on("PUT", "/containers/{name}/archive")
+async def put_archive(call: Call) -> Reply:
+    container, path = _target(call)
+    async with _view(call, container) as view:
+        owner = None
+        if call.flag("copyUIDGID") and container.config.get("User"):
+            user = await asyncio.to_thread(user_of, Path(view.root), container.config["User"], ())
+            owner = user["uid"], user["gid"]
+        keeps_kinds = call.flag("noOverwriteDirNonDir")
+        await archives.extract(view, path, call.request.body_stream, owner=owner, keeps_kinds=keeps_kinds)
+    call.engine.store.emit(container, "extract-to-dir")
+    return Response(200)
+
+
+@ROUTES.on("GET", "/containers/{name}/export")
+async def export(call: Call) -> Reply:
+    store = call.engine.store
+    container = store.get(call.name)
+    if reason := _UNEXPORTABLE.get(container.state.status):
+        raise ConflictError(f"You cannot export container {container.id} which is {reason}")
+
+    async def pieces() -> AsyncIterator[bytes]:
+        async with store.rootfs(container) as rootfs, archives.export(rootfs) as archive:
+            yield b""
+            async for piece in archive:
+                yield piece
+        store.emit(container, "export")
+
+    return await _reply_when_ready([("content-type", "application/octet-stream")], pieces())
+
+
+@ROUTES.on("GET", "/containers/{name}/changes")
+async def changes(call: Call) -> Reply:
+    store = call.engine.store
+    container = store.get(call.name)
+    async with store.rootfs(container) as rootfs:
+        found = await list_changes(call.engine.daemon.metadata.snapshotter, store.layer_key(container), rootfs)
+    documents = [{"Path": os.fsencode(path).decode(errors="replace"), "Kind": kind} for path, kind in found]
+    return json_reply(documents or None)
+
+
+def _target(call: Call) -> tuple[Container, str]:
+    if not call.text("path"):
+        raise InvalidParameterError("bad parameter: path cannot be empty")
+    return call.engine.store.get(call.name), call.text("path")
+
+
+@contextlib.asynccontextmanager
+async def _view(call: Call, container: Container) -> AsyncIterator[View]:
+    """Give the container's root with its volumes. As in Docker, it has none of the container's tmpfs mounts."""
+    engine = call.engine
+    is_writable = not container.host_config.get("ReadonlyRootfs")
+    sources = await engine.volumes.sources(container)
+    mounts = await asyncio.to_thread(_mounts, container, engine.networks.paths(container), sources)
+    async with engine.store.rootfs(container) as rootfs:
+        try:
+            yield View(str(rootfs), mounts, is_writable)
+        except archives.PathNotFoundError:
+            raise NotFoundError(f"Could not find the file {call.text('path')} in container {call.name}") from None
+
+
+def _mounts(container: Container, network_files: dict[str, str], sources: list[JSONObject]) -> list[Mount]:
+    mounts = [
+        Mount(os.path.realpath(source), _NETWORK_FILES[key], is_writable=True)
+        for key, source in network_files.items()
+        if source
+    ]
+    for entry in sources:
+        is_resolved = entry["Type"] == "volume"
+        source = entry["Source"] if is_resolved else os.path.realpath(entry["Source"])
+        options = container.mount_specs[entry["Destination"]].get("BindOptions") or {}
+        mounts.append(Mount(source, entry["Destination"], entry["RW"], not options.get("NonRecursive")))
+    return mounts
+
+
+async def _reply_when_ready(headers: list[tuple[str, str]], body: AsyncIterator[bytes]) -> Reply:
+    """Wait for the empty piece with which ``body`` begins, so that a failure before it still gets its status."""
+    await anext(body)
+    return Response(200, headers, body)
+
+
+def _stat_header(path_stat: JSONObject) -> tuple[str, str]:
+    return "x-docker-container-path-stat", base64.b64encode(json.dumps(path_stat).encode()).decode()
