@@ -2,7 +2,7 @@
 
 import asyncio
 
-from sextant._docker.api.calls import JSON_TYPE, Call, Routes, json_line, json_reply
+from sextant._docker.api.calls import JSON_TYPE, MAX_JSON_BYTES, Call, Routes, json_line, json_reply
 from sextant._docker.container import Container
 from sextant._docker.containers.listing import FILTERS
 from sextant._docker.errors import ConflictError, DockerError, InvalidParameterError
@@ -53,7 +53,7 @@ async def prune(call: Call) -> Reply:
 
 @ROUTES.on("POST", "/containers/{name}/start")
 async def start(call: Call) -> Reply:
-    if len(await call.request.body()) > _MAX_START_BODY_BYTES:
+    if len(await call.request.body(MAX_JSON_BYTES)) > _MAX_START_BODY_BYTES:
         raise InvalidParameterError(
             "starting container with non-empty request body was deprecated since API v1.22 and removed in v1.24"
         )

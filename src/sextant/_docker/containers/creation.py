@@ -1,14 +1,19 @@
 """Makes and removes what a container has for its whole life: its name, record, files, volumes and image."""
 
+import asyncio
 import contextlib
+import os
 import secrets
 import socket
+from pathlib import Path
 
 from sextant._docker.container import Container
 from sextant._docker.containers import names, pods
 from sextant._docker.containers.parts import Parts
+from sextant._docker.errors import DockerError
 from sextant._docker.model.config import CreateRequest, merge_image
 from sextant._docker.oci import machine
+from sextant.runtime.unpack.inroot import open_directory
 
 
 async def create(parts: Parts, request: CreateRequest, name: str, platform: str) -> tuple[Container, list[str]]:
@@ -28,13 +33,25 @@ async def create(parts: Parts, request: CreateRequest, name: str, platform: str)
         parts.images.register(container)
         undo.push_async_callback(parts.images.release, container)
         undo.push_async_callback(store.remove_files, container)
-        await store.mount(container)
+        rootfs = await store.mount(container)
+        if config["WorkingDir"]:  # clients copy files into it before the first start
+            await asyncio.to_thread(_make_directory, rootfs, config["WorkingDir"])
         await parts.volumes.register(container)
         undo.push_async_callback(parts.volumes.release, container, remove_anonymous=True)
         await store.add(container)
         undo.pop_all()
     store.emit(container, "create")
     return container, warnings
+
+
+def _make_directory(rootfs: Path, path: str) -> None:
+    root = os.open(rootfs, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        os.close(open_directory(root, path, lambda parent, name, _: os.mkdir(name, 0o755, dir_fd=parent)))
+    except OSError as error:
+        raise DockerError(f"Cannot mkdir: {path}: {error.strerror}") from error
+    finally:
+        os.close(root)
 
 
 def _new_id() -> str:

@@ -123,7 +123,7 @@ class Launch:
             container.config[PINNED_LAYER] = self._parts.store.layer_key(self._container)
             self._run.task = container
 
-    async def adjust(self, container: Task, spec: JSONObject) -> None:
+    async def adjust(self, spec: JSONObject) -> None:
         parts, sandbox = self._parts, self._run.sandbox
         assert sandbox is not None, "a sandbox comes before its container"
         async with self._hook():
@@ -131,7 +131,6 @@ class Launch:
             await oci_spec.adjust(spec, self._container, sandbox, parts.daemon, parts.store, link_variables)
             parts.networks.adjust(self._container, spec)
             await parts.volumes.mount(self._container, spec)
-            parts.streams.prepare(self._container, container)
 
     async def before_start(self, container: Task) -> None:
         async with self._hook():

@@ -33,6 +33,7 @@ logger = logging.getLogger("sextant.docker")
 _DEFAULT_STOP_SECONDS = 10
 _MAX_STOP_SECONDS = 10**8
 _DEPENDENCY_SECONDS = 30
+_IMAGE_POLL_SECONDS = 2.0
 
 
 class Supervisor:
@@ -261,7 +262,13 @@ class Supervisor:
             container.is_stopped_by_user = False
 
     async def _restart_in_turn(self, container: Container, attempts: dict[str, asyncio.Event]) -> None:
-        """Restart a container after those whose namespaces it joins, or to which it has links."""
+        """Restart a container after those whose namespaces it joins, or to which it has links.
+
+        It also waits for its image, which a restored backup lacks.
+        """
+        while container.state.status == "restarting" and not self._parts.images.find(container.image_id):
+            container.state.error = f"waiting for its image: pull or load {container.config['Image']}"
+            await self._daemon.clock.sleep(_IMAGE_POLL_SECONDS)
         modes = (container.host_config[key] for key in ("NetworkMode", "PidMode", "IpcMode"))
         joined = [mode.removeprefix("container:") for mode in modes if mode.startswith("container:")]
         with contextlib.suppress(TimeoutError, NotFoundError):  # the start then names what is missing

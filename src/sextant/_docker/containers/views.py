@@ -23,7 +23,7 @@ def inspect(parts: Parts, container: Container, version: tuple[int, ...]) -> JSO
         "State": _describe_state(container.state, task.pid if task and container.state.is_running else 0),
         "Image": container.image_id,
         **parts.networks.paths(container),
-        "LogPath": str(parts.streams.log_path(container)),
+        "LogPath": parts.streams.log_path(container),
         "Name": f"/{container.name}",
         "RestartCount": container.restart_count,
         "Driver": driver["Name"],

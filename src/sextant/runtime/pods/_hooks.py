@@ -24,7 +24,7 @@ class PodHooks(Protocol):
         """Change a new container's record, before it gets its writable layer."""
         ...
 
-    async def adjust(self, container: Container, spec: dict[str, Any]) -> None:
+    async def adjust(self, spec: dict[str, Any]) -> None:
         """Change its OCI spec."""
         ...
 

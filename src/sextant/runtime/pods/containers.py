@@ -184,7 +184,7 @@ class ContainerService:
         if devices := cdi.requested(container.config):
             await asyncio.to_thread(cdi.inject, spec, devices, self._cdi_dirs)
         if hooks := self._sandboxes.hooks.find(sandbox):
-            await hooks.adjust(container, spec)
+            await hooks.adjust(spec)
         spec = self.handler(container).adapt(spec)
         is_frozen = spec["root"] == {"path": str(rootfs), "readonly": True}
         maps = id_maps(sandbox.config)

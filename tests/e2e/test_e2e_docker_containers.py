@@ -1,0 +1,221 @@
+"""The lifecycle of containers: failed starts, events, restart policies, and what crashes and restores leave."""
+
+import shutil
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tests.support.clusters import Kubectl, needs_node, until
+from tests.support.docker.client import tar_of
+from tests.support.docker.engines import our_engine
+from tests.support.docker.images import IMAGE
+
+pytestmark = [*needs_node, pytest.mark.long, pytest.mark.xdist_group("docker")]
+
+SERVER = "trap 'exit 0' TERM; echo run >>/runs; sleep 3600 & wait"
+UP = ("--only", "control-plane,node", "--node-name", "node-1")
+
+
+def policy(name, retries=0):
+    return {"RestartPolicy": {"Name": name, "MaximumRetryCount": retries}}
+
+
+def state(docker, container):
+    return docker.inspect(container)["State"]
+
+
+def reach(docker, container, status):
+    until(lambda: state(docker, container)["Status"] == status, what=f"the container is {status}")
+
+
+def has_run(docker, container, times):
+    reach(docker, container, "running")
+    until(lambda: docker.exec(container, "cat /runs").out == "run\n" * times, what=f"/runs has {times} lines")
+
+
+def actions(docker, container):
+    filters = {"container": [container], "type": ["container"]}
+    events = docker.request("GET", "/events", since=1, until=time.time(), filters=filters).documents
+    return [event["Action"] for event in events if not event["Action"].startswith("exec_")]
+
+
+def pods_of(container):
+    return f"pods -l sextant.dev/docker-container={container[:12]}"
+
+
+def kubectl_of(docker):
+    return Kubectl(docker.cluster, "sextant-docker")
+
+
+def test_a_container_keeps_its_files_through_its_life_and_reports_each_step(docker):
+    container = docker.start(SERVER, HostConfig=policy("always"))
+    path = f"/containers/{container}"
+    has_run(docker, container, 1)
+    assert docker.exec(container, "test -f /.dockerenv").code == 0
+    steps = {"start": 304, "pause": 204, "unpause": 204, "restart": 204}
+    assert {step: docker.request("POST", f"{path}/{step}").status for step in steps} == steps
+    has_run(docker, container, 2)
+    assert docker.request("DELETE", path).status == 409
+    docker.ok("POST", f"{path}/rename", name=f"Renamed_{container[:8]}")
+    docker.ok("POST", f"{path}/kill")
+    assert state(docker, container)["ExitCode"] == 137
+    assert docker.request("POST", f"{path}/stop").status == 304
+    docker.ok("DELETE", f"/containers/Renamed_{container[:8]}")
+    expected = "create start pause unpause kill die stop start restart rename kill die destroy"
+    assert " ".join(actions(docker, container)) == expected
+    until(lambda: not kubectl_of(docker).get(pods_of(container))["items"])
+    until(lambda: not (docker.cluster.data_dir / "runtime/docker/containers" / container).exists())
+
+
+def test_wait_answers_with_its_headers_before_the_start_and_with_the_code_after_the_removal(docker):
+    container = docker.create("exit 7", HostConfig={"AutoRemove": True})
+    with docker.stream("POST", f"/containers/{container}/wait", condition="removed") as response:
+        docker.ok("POST", f"/containers/{container}/start")
+        assert response.read() == b'{"StatusCode":7}\n'
+    assert docker.request("GET", f"/containers/{container}/json").status == 404
+
+
+@pytest.mark.parametrize(
+    ("config", "status", "code", "text"),
+    [
+        ({"Cmd": ["missing"]}, 400, 127, "executable file not found"),
+        ({"Cmd": ["/etc"]}, 400, 126, "permission denied"),
+        ({"HostConfig": {"Binds": ["/etc:/etc/passwd:ro"]}}, 400, 127, "not a directory"),
+        ({"User": "stranger"}, 500, 128, "stranger"),
+    ],
+)
+def test_a_failed_start_names_its_cause(docker, config, status, code, text):
+    container = docker.create(**config)
+    reply = docker.request("POST", f"/containers/{container}/start")
+    assert text in reply.message
+    assert reply.status == status
+    assert [state(docker, container)[key] for key in ("Status", "ExitCode")] == ["created", code]
+    docker.ok("DELETE", f"/containers/{container}")
+
+
+def test_a_start_fails_while_its_port_is_taken(docker):
+    ports = {"ExposedPorts": {"80/tcp": {}}, "HostConfig": {"PortBindings": {"80/tcp": [{"HostPort": "18731"}]}}}
+    first, second = docker.start(SERVER, **ports), docker.create(**ports)
+    assert "port is already allocated" in docker.request("POST", f"/containers/{second}/start").message
+    docker.ok("DELETE", f"/containers/{first}", force=1)
+    docker.ok("POST", f"/containers/{second}/start")
+    docker.ok("DELETE", f"/containers/{second}", force=1)
+
+
+def test_on_failure_gives_up_after_its_retries(docker):
+    container = docker.start("exit 3", HostConfig=policy("on-failure", 2))
+    reach(docker, container, "exited")
+    assert docker.inspect(container)["RestartCount"] == 2
+    assert actions(docker, container) == ["create", *["start", "die"] * 3]
+    docker.ok("DELETE", f"/containers/{container}")
+
+
+def test_simultaneous_requests_leave_nothing_running(docker):
+    container = docker.start("sleep 0.2", HostConfig=policy("always"))
+    steps = ["restart", "stop", "start", "kill", "pause", "start"] * 2
+    with ThreadPoolExecutor(6) as pool:
+        replies = list(pool.map(lambda step: docker.request("POST", f"/containers/{container}/{step}", t=0), steps))
+    assert all(reply.status in (204, 304, 409) or "pause" in reply.message for reply in replies)
+    docker.ok("DELETE", f"/containers/{container}", force=1)
+    until(lambda: not kubectl_of(docker).get(pods_of(container))["items"])
+
+
+def test_a_deleted_pod_ends_the_run_but_keeps_the_files(docker):
+    container = docker.start(SERVER)
+    has_run(docker, container, 1)
+    kubectl_of(docker).ok(f"delete {pods_of(container)}")
+    assert docker.wait(container) == 0
+    docker.ok("POST", f"/containers/{container}/start")
+    has_run(docker, container, 2)
+    docker.ok("DELETE", f"/containers/{container}", force=1)
+
+
+def test_an_ordinary_users_container_outlasts_a_restart_and_a_shutdown(rootless_docker):
+    container = rootless_docker.start(SERVER, HostConfig=policy("unless-stopped"))
+    has_run(rootless_docker, container, 1)
+    rootless_docker.ok("POST", f"/containers/{container}/restart", t=0)
+    has_run(rootless_docker, container, 2)
+    rootless_docker.cluster.stop()
+    start_cluster(rootless_docker)
+    has_run(rootless_docker, container, 3)
+    rootless_docker.ok("DELETE", f"/containers/{container}", force=1)
+
+
+@pytest.fixture
+def private():
+    with our_engine() as engine:
+        yield engine
+
+
+def start_cluster(docker):
+    docker.cluster.start(*UP)
+    until(docker.answers)
+
+
+def sextant(docker, *arguments):
+    result = docker.cluster.sextant(*arguments)
+    assert result.code == 0, result.err
+
+
+LIMITS = "{apiVersion: v1, kind: LimitRange, metadata: {name: huge}, spec: {limits: [%s]}}"
+
+
+def test_a_start_reports_a_refusal_by_admission_or_by_the_node(private):
+    kubectl, container = kubectl_of(private), private.create()
+    for limit, cause in [
+        ("{type: Pod, min: {cpu: 1}}", "minimum cpu usage"),
+        ("{type: Container, defaultRequest: {cpu: 9000}}", "enough resource: cpu"),
+    ]:
+        kubectl.apply(LIMITS % limit)
+        until(lambda cause=cause: cause in private.request("POST", f"/containers/{container}/start").text, what=cause)
+    kubectl.ok("delete limitrange huge")
+    until(lambda: private.request("POST", f"/containers/{container}/start").status == 204)
+
+
+def test_containers_outlast_a_crash_and_a_shutdown(private):
+    plain, paused = private.start(SERVER), private.start(SERVER, StopTimeout=1)
+    always = private.start(SERVER, HostConfig=policy("always"))
+    stopped = private.start(SERVER, HostConfig=policy("unless-stopped"))
+    created = private.create("test -f /app/copied", WorkingDir="/app")
+    private.ok("PUT", f"/containers/{created}/archive", tar_of({"copied": b""}), path="/app")
+    private.ok("POST", f"/containers/{stopped}/kill")
+    private.ok("POST", f"/containers/{paused}/pause")
+    containers = (plain, paused, always, stopped, created)
+    before = [state(private, container) for container in containers]
+    private.restart_node()
+    assert [state(private, container) for container in containers] == before
+
+    private.cluster.stop()
+    assert "/snapshots/" not in private.cluster.run(["grep", str(private.cluster.data_dir), "/proc/mounts"]).out
+    start_cluster(private)
+    has_run(private, always, 2)
+    ended = [(state(private, one)["Status"], state(private, one)["ExitCode"]) for one in (plain, stopped, created)]
+    assert ended == [("exited", 0), ("exited", 137), ("created", 0)]
+    assert state(private, paused)["Status"] == "exited"
+    private.ok("POST", f"/containers/{created}/start")
+    assert private.wait(created) == 0
+
+
+def test_containers_outlast_restores(private):
+    plain, always = private.start(SERVER), private.start(SERVER, HostConfig=policy("always"))
+    archive = str(private.cluster.root / "backup.tar.gz")
+    sextant(private, "backup", archive)
+    sextant(private, "snapshot save", "older", "--state-only")
+    newer = private.start(SERVER, HostConfig=policy("always"))
+    has_run(private, newer, 1)
+    sextant(private, "snapshot restore", "older")
+    until(private.answers)
+    assert state(private, newer)["Status"] == "created"
+    private.ok("POST", f"/containers/{newer}/start")
+    has_run(private, newer, 2)
+
+    private.cluster.stop()
+    shutil.rmtree(private.cluster.data_dir)
+    sextant(private, "restore", archive)
+    private.cluster.start(*UP)
+    until(lambda: not kubectl_of(private).get(pods_of(plain))["items"], what="the engine has loaded by itself")
+    assert [state(private, plain)[key] for key in ("Status", "ExitCode")] == ["exited", 255]
+    assert f"pull or load {IMAGE}" in private.request("POST", f"/containers/{plain}/start").message
+    private.pull_first_image()
+    has_run(private, always, 1)
