@@ -34,7 +34,7 @@ class PodRoute:
         """Return an unconnected socket in the pod network, or raise ``OSError``."""
         try:
             async with asyncio.timeout(ANSWER_SECONDS):
-                return await _receive_socket(self.broker)
+                return await receive_socket(self.broker)
         except OSError as error:
             cause = f"the node's listeners give no socket for {self.address}: {error.strerror or 'no answer'}"
             raise OSError(errno.ENETUNREACH, f"the rootless pod network is unreachable: {cause}") from error
@@ -65,7 +65,7 @@ def _parse(setting: str) -> tuple[tuple[IPv4Network, ...], Path]:
         raise invalid from error
 
 
-async def _receive_socket(broker: Path) -> socket.socket:
+async def receive_socket(broker: Path) -> socket.socket:
     if sys.platform != "linux":
         raise OSError(errno.ENOSYS, "a pod network needs Linux")
     with socket.socket(socket.AF_UNIX) as channel:

@@ -16,6 +16,7 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.nodes.members import MAX_NODES
 from sextant.cluster.rootless import support
 from sextant.cluster.rootless._proxies import proxy_forwarders
+from sextant.cluster.rootless._socket_broker import machine_brokers
 from sextant.cluster.settings import DEFAULT_PORT, LOOPBACK
 from sextant.cluster.supervision._code_copies import SWITCH_VARIABLE
 from sextant.cluster.supervision.forking import own_command
@@ -58,6 +59,7 @@ class EphemeralCluster:
 
     channel: socket.socket
     start_log: Path
+    layout: Layout
 
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[str]:
@@ -72,7 +74,8 @@ class EphemeralCluster:
                 report_warning(line.removeprefix("warning: "))
         self.channel.settimeout(_ANSWER_SECONDS)
         api = PortForwarder(LOOPBACK, 0, LOOPBACK, DEFAULT_PORT, far=self._open_socket, per_peer=MAX_CONNECTIONS)
-        async with running({"api": api, **proxy_forwarders(os.environ, self._open_socket)}):
+        proxies = proxy_forwarders(os.environ, self._open_socket)
+        async with running({"api": api, **proxies, **machine_brokers(self.layout)}):
             yield f"https://{LOOPBACK}:{api.port}"
 
     def _open_socket(self) -> socket.socket:
@@ -110,7 +113,7 @@ def launched(layout: Layout, flags: Sequence[str], environment: Mapping[str, str
                 start_new_session=True,
             )
         try:
-            yield EphemeralCluster(ours, start_log)
+            yield EphemeralCluster(ours, start_log, layout)
         finally:
             known_bytes = start_log.stat().st_size
             guard.communicate()

@@ -1,4 +1,7 @@
-"""Hands sockets of a rootless node's network to the cluster's systems. ``wire._pod_network`` is the other side."""
+"""Hands sockets of a rootless node's network to the cluster's systems, and those of the machine's to the node.
+
+``wire._pod_network`` and ``node.net._machine_network`` are the other sides.
+"""
 
 import asyncio
 import os
@@ -17,6 +20,7 @@ from sextant.foundation._unix_sockets import short_address
 from sextant.foundation.component import Host
 from sextant.foundation.netns import open_socket, run_inside
 from sextant.foundation.programs import ProgramError, search_path
+from sextant.node.net._machine_network import SOCKET_KINDS, MachineNetwork
 from sextant.node.net.routes import overlapping, read_routes
 from sextant.wire._pod_network import POD_NETWORK_VARIABLE
 
@@ -65,6 +69,15 @@ class SocketBroker:
                 except OSError as error:
                     host.logger.warning("a system gets no socket of the pod network: %s", error)
                     await host.clock.sleep(_RETRY_SECONDS)
+
+
+def machine_brokers(layout: Layout) -> dict[str, SocketBroker]:
+    """Return the brokers of this process's network, in which Docker's engine publishes its containers' ports."""
+    machine = MachineNetwork(layout.run)
+    return {
+        f"machine-{kind}": SocketBroker(machine.broker(kind), partial(socket.socket, *arguments))
+        for kind, arguments in SOCKET_KINDS.items()
+    }
 
 
 def pod_network_environment(layout: Layout, settings: ClusterSettings) -> dict[str, str]:

@@ -23,7 +23,7 @@ from pathlib import Path
 from sextant.client.kubeconfig import ClientConfig, load_file
 from sextant.cluster.layout import Layout
 from sextant.cluster.rootless._proxies import proxy_forwarders
-from sextant.cluster.rootless._socket_broker import prepare_broker
+from sextant.cluster.rootless._socket_broker import machine_brokers, prepare_broker
 from sextant.cluster.rootless.support import KEEPER, id_maps
 from sextant.cluster.sdnotify import DUMP_SIGNAL, Notifier
 from sextant.cluster.settings import LOOPBACK, ClusterSettings, lock_holder
@@ -135,7 +135,7 @@ async def _run(
     keeper: int, layout: Layout, settings: ClusterSettings, arguments: Sequence[str], listeners_kubeconfig: Path | None
 ) -> int:
     sockets = sockets_inside(keeper)
-    components: list[Component] = list(_node_forwarders(settings, sockets))
+    components: list[Component] = [*_node_forwarders(settings, sockets), *machine_brokers(layout).values()]
     if listeners_kubeconfig is not None:
         api = load_file(listeners_kubeconfig).client_config()
         components += _listeners(layout, settings, api, keeper, sockets).values()

@@ -51,7 +51,7 @@ class Forwarder:
     """A DNS forwarder. ``upstreams`` is called for each query and returns the resolvers in order of preference.
 
     With ``is_sticky``, the one that answered last is asked first. ``sockets`` opens the sockets to IPv4 resolvers that
-    are not on loopback.
+    are not on loopback; with ``is_confined``, to all resolvers.
 
     As in CoreDNS, a resolver that misses a query gets a health check, which runs in ``tasks``. If it misses that too,
     it is asked last until it passes one. So one slow name does not send a private zone's queries to the next resolver.
@@ -64,7 +64,9 @@ class Forwarder:
         *,
         is_sticky: bool = False,
         tasks: TaskSet | None = None,
+        is_confined: bool = False,
     ) -> None:
+        self._is_confined = is_confined
         self._tasks = tasks
         self._down: set[str] = set()
         self._in_check: set[str] = set()
@@ -129,7 +131,7 @@ class Forwarder:
         (host, port), kind = endpoint_of(upstream), socket.SOCK_STREAM if over_tcp else socket.SOCK_DGRAM
         family, _, _, _, address = socket.getaddrinfo(host, port, type=kind, flags=socket.AI_NUMERICHOST)[0]
         is_local = family != socket.AF_INET or host.startswith("127.")
-        sock = socket.socket(family, kind) if is_local else self._sockets(kind)
+        sock = socket.socket(family, kind) if is_local and not self._is_confined else self._sockets(kind)
         try:
             sock.setblocking(False)
             if over_tcp:

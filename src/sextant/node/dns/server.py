@@ -97,7 +97,7 @@ class DNSServer:
         query = _parse(data)
         if query is None:
             return
-        response = self.resolver.reply(data, query, over_tcp=False)
+        response = self._reply(data, query, over_tcp=False)
         if isinstance(response, bytes):
             reply(response)
         elif self._forwards < MAX_FORWARDS:
@@ -105,6 +105,10 @@ class DNSServer:
             self._tasks.spawn(self._reply_later(response, reply), name="forward")
         else:
             reply(dns.build_reply(query, dns.Answer(dns.REFUSED, is_authoritative=False)))
+
+    def _reply(self, data: bytes, query: dns.Query, *, over_tcp: bool) -> bytes | Callable[[], Awaitable[bytes]]:
+        """Return the reply to a query, or what asks other servers for it. A subclass may answer in its own way."""
+        return self.resolver.reply(data, query, over_tcp=over_tcp)
 
     async def _reply_later(self, ask: Callable[[], Awaitable[bytes]], reply: Callable[[bytes], None]) -> None:
         try:
@@ -134,7 +138,7 @@ class DNSServer:
             query = _parse(data)
             if query is None:
                 return
-            response = self.resolver.reply(data, query, over_tcp=True)
+            response = self._reply(data, query, over_tcp=True)
             reply = response if isinstance(response, bytes) else await response()
             writer.write(len(reply).to_bytes(2, "big") + reply)
             async with asyncio.timeout(TCP_IDLE_SECONDS):

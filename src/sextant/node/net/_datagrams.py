@@ -19,19 +19,22 @@ class DatagramForwarder:
     """Forwards datagrams from ``address`` to ``target``, and the replies back.
 
     Each client gets a socket from ``far``, which tells whose a reply is. Past ``MAX_CLIENTS``, the client that has been
-    silent for longest loses its socket. A datagram that cannot be sent at once is dropped.
+    silent for longest loses its socket. A datagram that cannot be sent at once is dropped. ``listener`` is a
+    socket that is bound to ``address`` already.
     """
 
-    def __init__(self, address: Address, target: Address, far: Callable[[], socket.socket]) -> None:
+    def __init__(
+        self, address: Address, target: Address, far: Callable[[], socket.socket], listener: socket.socket | None = None
+    ) -> None:
         self.address = address
         self._target = target
         self._far = far
-        self._listener: socket.socket | None = None
+        self._listener = listener
         self._clients: dict[Address, socket.socket] = {}
 
     async def start(self, host: Host) -> None:
         del host
-        self._listener = bound_socket(self.address)
+        self._listener = self._listener or bound_socket(self.address)
         self.address = self._listener.getsockname()
         read_with(self._listener, self._forward)
 

@@ -26,13 +26,13 @@ from sextant.node.net._datagrams import Address, bound_socket, close, read_with
 from sextant.node.pod.dns import DNSSettings
 from sextant.node.runtime_status import Sandbox
 
-_ADDRESS = "127.0.0.11"
-_PORT = 65053  # above the ephemeral ports, and fixed, as tracked connections outlast a restart of the agent
-_RULES = f"""\
+ADDRESS = "127.0.0.11"
+PORT = 65053  # above the ephemeral ports, and fixed, as tracked connections outlast a restart of the agent
+_TABLE = """\
 table ip sextant_resolver {{
  chain output {{
   type nat hook output priority -100
-  ip daddr {_ADDRESS} udp dport 53 dnat to {_ADDRESS}:{_PORT}
+  {rules}
  }}
 }}
 """
@@ -54,7 +54,7 @@ class DockerResolvers:
         """By pod UID, the sandbox in which a listener was last tried."""
         self._listeners: dict[str, socket.socket] = {}
         self._open_queries = Counter[socket.socket]()
-        self._tasks = TaskSet(lambda error: logger.info("a query at %s got no answer: %s", _ADDRESS, error))
+        self._tasks = TaskSet(lambda error: logger.info("a query at %s got no answer: %s", ADDRESS, error))
 
     async def sync(self, pod: JSONObject, sandbox: Sandbox | None, settings: DNSSettings) -> None:
         """Listen in the pod's ``sandbox`` while that is ready. Raise ``OSError`` or ``CRIError`` if that fails."""
@@ -111,8 +111,15 @@ async def resolve(server: Forwarder, domain: str, data: bytes) -> bytes:
 
 def _listen() -> socket.socket:
     """Set the rule and open the listener, in this thread's network namespace."""
+    redirect_queries("udp")
+    return bound_socket((ADDRESS, PORT))
+
+
+def redirect_queries(*protocols: str) -> None:
+    """Lead port 53 of ``ADDRESS`` to ``PORT``, in this thread's network namespace."""
+    rules = (f"ip daddr {ADDRESS} {protocol} dport 53 dnat to {ADDRESS}:{PORT}" for protocol in protocols)
+    script = _TABLE.format(rules="; ".join(rules))
     command = [find_program("nft") or "nft", "-f", "-"]
-    done = subprocess.run(command, input=_RULES, capture_output=True, text=True, check=False)  # noqa: S603 - fixed
+    done = subprocess.run(command, input=script, capture_output=True, text=True, check=False)  # noqa: S603 - fixed
     if done.returncode:
         raise OSError(f"nft: {done.stderr.strip()}")
-    return bound_socket((_ADDRESS, _PORT))

@@ -1,7 +1,6 @@
 """The bridge network of this node's pods."""
 
 import asyncio
-import errno
 import logging
 import socket
 from collections.abc import Set as AbstractSet
@@ -22,7 +21,7 @@ from sextant.foundation.programs import run_program
 from sextant.runtime.errors import InvalidArgumentError, UnavailableError
 from sextant.runtime.net.hostfirewall import firewall_version, let_through, take_back
 from sextant.runtime.net.ipam import AddressPool
-from sextant.runtime.net.netlink import NetlinkError, RouteSocket
+from sextant.runtime.net.netlink import RouteSocket
 
 logger = logging.getLogger("sextant.runtime.net")
 _POD_INTERFACE = "eth0"
@@ -338,13 +337,7 @@ table ip {self.table} {{
 
 def _delete_link(name: str) -> None:
     with RouteSocket() as route:
-        index = route.index(name)
-        try:
-            if index:
-                route.delete_link(index)
-        except NetlinkError as problem:
-            if problem.errno != errno.ENODEV:  # it went with its namespace meanwhile
-                raise
+        route.discard_link(name)
 
 
 def veth_name(pod: str) -> str:

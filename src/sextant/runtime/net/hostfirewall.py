@@ -29,14 +29,15 @@ Run = Callable[..., Awaitable[Outcome]]
 async def let_through(bridge: str, run: Run = run_program) -> bool:
     """Make the host's firewall accept traffic from ``bridge``, and traffic forwarded to it, if it would be dropped.
 
-    ``run`` runs the commands. Return True if something was changed.
+    A name that ends in ``*`` is a prefix. ``run`` runs the commands. Return True if something was changed.
 
     Raises:
         OSError: the firewall refuses the change.
 
     """
     changes = [await _let_through_nft(bridge, chain, run) for chain in _SIDES]
-    return any([*changes, await _let_through_legacy(bridge, run), await _trust_in_firewalld(bridge, run)])
+    changes.append(await _let_through_legacy(_iptables_name(bridge), run))
+    return any([*changes, await _trust_in_firewalld(bridge, run)])
 
 
 def firewall_version() -> int | None:
@@ -46,15 +47,22 @@ def firewall_version() -> int | None:
 
 async def take_back(bridge: str, run: Run = run_program) -> None:
     """Undo ``let_through``. ``run`` runs the commands."""
+    name = _iptables_name(bridge)
     if find_program("nft"):
+        own_rule = rf'[io]ifname "{re.escape(bridge)}" .*accept # handle (\d+)'
         for chain in (DOCKER_CHAIN, *_SIDES):
-            for handle in re.findall(rf'[io]ifname "{bridge}" .*accept # handle (\d+)', await _listing(chain, run)):
+            for handle in re.findall(own_rule, await _listing(chain, run)):
                 await run("nft", "delete", "rule", "ip", "filter", chain, "handle", handle)
     for rule in await _legacy_rules(run):
-        if re.fullmatch(rf"-A ({DOCKER_CHAIN}|FORWARD|INPUT) -[io] {bridge} -j ACCEPT", rule):
+        if re.fullmatch(rf"-A ({DOCKER_CHAIN}|FORWARD|INPUT) -[io] {re.escape(name)} -j ACCEPT", rule):
             await run("iptables-legacy", "-w", *rule.replace("-A ", "-D ", 1).split())
     if f'"{bridge}"' in await _firewalld_rules(run):
-        await run(find_program("firewall-cmd"), "--zone=trusted", f"--remove-interface={bridge}")
+        await run(find_program("firewall-cmd"), "--zone=trusted", f"--remove-interface={name}")
+
+
+def _iptables_name(bridge: str) -> str:
+    """Return an interface's name for iptables and firewalld, whose wildcard is ``+``."""
+    return bridge.replace("*", "+")
 
 
 async def _trust_in_firewalld(bridge: str, run: Run) -> bool:
@@ -65,7 +73,7 @@ async def _trust_in_firewalld(bridge: str, run: Run) -> bool:
     rules = await _firewalld_rules(run)
     if not rules or f'"{bridge}"' in rules:
         return False
-    await _change(run, find_program("firewall-cmd"), "--zone=trusted", f"--add-interface={bridge}")
+    await _change(run, find_program("firewall-cmd"), "--zone=trusted", f"--add-interface={_iptables_name(bridge)}")
     return True
 
 

@@ -1,10 +1,11 @@
 """A minimal rtnetlink client for setting up the bridge network without running external programs."""
 
+import errno
 import os
 import socket
 import struct
 from collections.abc import Iterator
-from ipaddress import IPv4Address, IPv4Interface
+from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from types import TracebackType
 from typing import Self
 
@@ -15,6 +16,9 @@ _ROUTE = struct.Struct("=BBBBBBBBI")
 _ERROR, _DONE = 2, 3
 _NEWLINK, _DELLINK, _GETLINK, _SETLINK, _NEWADDR, _NEWROUTE = 16, 17, 18, 19, 20, 24
 _REQUEST, _ACK, _EXCL, _CREATE, _REPLACE = 0x1, 0x4, 0x200, 0x400, 0x100
+_GETROUTE = 26
+_DUMP = 0x300
+_RTA_DST = 1
 _IFF_UP = 1
 _IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_MTU, _IFLA_MASTER, _IFLA_PROTINFO, _IFLA_LINKINFO = 1, 3, 4, 10, 12, 18
 _IFLA_NET_NS_FD = 28
@@ -96,6 +100,25 @@ class RouteSocket:
     def delete_link(self, index: int) -> None:
         self._change(_DELLINK, 0, _LINK.pack(0, 0, index, 0, 0), f"delete link {index}")
 
+    def discard_link(self, name: str) -> None:
+        """Delete a link, if it exists."""
+        try:
+            if index := self.index(name):
+                self.delete_link(index)
+        except NetlinkError as problem:
+            if problem.errno != errno.ENODEV:  # it went with its namespace meanwhile
+                raise
+
+    def destinations(self) -> list[IPv4Network]:
+        """Return the destinations of the IPv4 routes in all tables, without default routes."""
+        request = _ROUTE.pack(socket.AF_INET, 0, 0, 0, 0, 0, 0, 0, 0)
+        found = []
+        for kind, payload in self._ask(_GETROUTE, _REQUEST | _DUMP | _ACK, request, "list routes"):
+            if kind == _NEWROUTE and (address := dict(_attributes(payload[_ROUTE.size :])).get(_RTA_DST)):
+                prefix_length = _ROUTE.unpack_from(payload)[1]
+                found.append(IPv4Network((address, prefix_length)))
+        return found
+
     def add_address(self, index: int, address: IPv4Interface) -> None:
         """Add an IP address to a network interface. It is not an error if it already has the address."""
         body = _ADDRESS.pack(socket.AF_INET, address.network.prefixlen, 0, 0, index)
@@ -132,6 +155,14 @@ class RouteSocket:
                 yield answer, payload
                 if answer == _DONE or not flags & _ACK:
                     return
+
+
+def _attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
+    position = 0
+    while position < len(data):
+        length, kind = struct.unpack_from("=HH", data, position)
+        yield kind, data[position + 4 : position + length]
+        position += (length + 3) & ~3
 
 
 def _attribute(kind: int, data: bytes) -> bytes:

@@ -1,0 +1,142 @@
+"""The network of running containers. Upstream counterpart: libnetwork's ``Sandbox``.
+
+A container joins and leaves one network at a time. Its default route, name server and published ports depend on all
+of its endpoints, and ``refresh`` derives them anew.
+"""
+
+import asyncio
+import secrets
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+from sextant._docker.container import Container, Endpoint
+from sextant._docker.daemon import Daemon
+from sextant._docker.errors import DockerError, ForbiddenError
+from sextant._docker.networks import endpoints, etc_files, ipam, links
+from sextant._docker.networks.bridges import Bridges, delete_link, set_default_route
+from sextant._docker.networks.catalog import Catalog
+from sextant._docker.networks.network import HOST_BINDING, Network
+from sextant._docker.networks.ports import Ports
+from sextant._docker.networks.resolver import EmbeddedResolver
+from sextant._docker.store.service import ContainerStore
+from sextant.node.dns.resolvconf import read_resolv_conf
+from sextant.runtime.net.bridge import veth_name
+from sextant.runtime.pods.state import Sandbox
+
+
+class Sandboxes:
+    """Sets up and changes the network namespaces of the containers' pods."""
+
+    def __init__(self, daemon: Daemon, store: ContainerStore, catalog: Catalog, bridges: Bridges, ports: Ports) -> None:
+        self._daemon = daemon
+        self._store = store
+        self._catalog = catalog
+        self._bridges = bridges
+        self._ports = ports
+        self._resolvers: dict[str, EmbeddedResolver] = {}
+        self.running: dict[str, Sandbox] = {}
+        """By container ID."""
+
+    def netns(self, container: Container) -> str:
+        """Return the path of the network namespace of a container's pod; "" if it has none, or does not run."""
+        sandbox = self.running.get(container.id)
+        return sandbox.namespaces.get("net", "") if sandbox else ""
+
+    async def join(self, container: Container, network: Network) -> None:
+        """Activate a container's endpoint in a network. After a failure, ``leave`` removes what there is of it."""
+        endpoint = container.networks[network.name]
+        if network.pools:
+            self._assign_address(endpoint, network)
+        endpoint.id = secrets.token_hex(32)  # before the first await: the address and the network are now in use
+        endpoint.network_id = network.id
+        endpoint.has_names = True
+        if network.pools:
+            await self._bridges.ensure(self._catalog.get("bridge"), network)  # the first has ``host-gateway``
+            await self._bridges.plug(network, endpoint, Path(self.netns(container)))
+
+    async def leave(self, endpoint: Endpoint) -> None:
+        if endpoint.is_plugged:
+            await delete_link(veth_name(endpoint.id))
+        endpoint.id = ""
+
+    async def refresh(self, container: Container) -> None:
+        if routed := endpoints.routed(container):
+            await asyncio.to_thread(set_default_route, Path(self.netns(container)), routed[0].gateway)
+        await self.restore(container)
+
+    async def restore(self, container: Container) -> None:
+        """Start the name server and open the ports, which end with the node's process."""
+        if container.id not in self._resolvers and etc_files.needs_resolver(container, read_resolv_conf()):
+            resolver = EmbeddedResolver(container, self._store.all, Path(self.netns(container)))
+            await resolver.start(self._daemon.context.host)
+            self._resolvers[container.id] = resolver
+        routed = endpoints.routed(container)
+        if not routed:
+            await self._ports.withdraw(container)
+            container.ports = {}
+        elif all(endpoint.address != self._ports.target(container) for endpoint in routed):
+            await self._publish(container, routed[0])
+
+    async def release(self, container: Container) -> None:
+        """Deactivate all endpoints, and close the container's sockets, which would keep its namespace alive."""
+        self.running.pop(container.id, None)
+        for endpoint in container.networks.values():
+            if endpoint.is_plugged:  # the link is gone at once, but the call then waits for the kernel's grace periods
+                self._daemon.spawn(delete_link(veth_name(endpoint.id)), "delete a veth pair")
+            endpoint.id = ""
+        container.ports = {}
+        if resolver := self._resolvers.pop(container.id, None):
+            await resolver.stop()
+        await self._ports.withdraw(container)
+
+    async def close(self) -> None:
+        await self._ports.close()
+        while self._resolvers:
+            await self._resolvers.popitem()[1].stop()
+
+    async def write_files(self, container: Container) -> None:
+        for path, lines in self._files(container).items():
+            await asyncio.to_thread(etc_files.write, path, lines)
+
+    @asynccontextmanager
+    async def updating_files(self, container: Container) -> AsyncIterator[None]:
+        """Carry the changes that the block makes to a running container into its files."""
+        before = self._files(container)
+        yield
+        for path, lines in self._files(container).items():
+            if container.id in self.running and lines != before[path]:
+                await asyncio.to_thread(etc_files.edit, path, before[path], lines)
+
+    def _files(self, container: Container) -> dict[Path, list[str]]:
+        directory = self._store.directory(container)
+        host_gateway = "127.0.0.1" if "host" in container.networks else self._catalog.get("bridge").pools[0].gateway
+        has_resolver = container.id in self._resolvers
+        return {
+            directory / "hosts": etc_files.hosts(container, host_gateway, links.host_lines(container, self._store)),
+            directory / "resolv.conf": etc_files.resolv_conf(container, read_resolv_conf(), has_resolver=has_resolver),
+        }
+
+    def _assign_address(self, endpoint: Endpoint, network: Network) -> None:
+        """Give an endpoint the address that its client has fixed, else its last one, else a free one."""
+        known = [other.networks[network.name] for other in self._store.all() if network.name in other.networks]
+        in_use = {other.address for other in known if other.id}
+        pool = network.pools[0]
+        address = endpoint.fixed_address or endpoint.address
+        if not pool.has(address) or address in in_use | pool.reserved:
+            if endpoint.fixed_address:
+                raise ForbiddenError("Address already in use")
+            address = ipam.free_address(pool, in_use, {other.fixed_address or other.address for other in known})
+        endpoint.address = address
+        endpoint.prefix_length = pool.cidr.prefixlen
+        endpoint.gateway = "" if network.is_internal else str(pool.bridge_address.ip)
+
+    async def _publish(self, container: Container, endpoint: Endpoint) -> None:
+        default_host_ip = self._catalog.get(endpoint.network_id).options.get(HOST_BINDING, "")
+        try:
+            await self._ports.publish(container, endpoint.address, default_host_ip)
+        except DockerError as error:
+            subject = f"{container.name} ({endpoint.id})"
+            raise DockerError(
+                f"driver failed programming external connectivity on endpoint {subject}: {error}"
+            ) from None

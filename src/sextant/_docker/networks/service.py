@@ -1,0 +1,301 @@
+"""Connects containers to networks, from their creation to the end of each run."""
+
+import logging
+from collections.abc import Mapping
+from ipaddress import IPv4Network
+
+from sextant._docker.container import Container, Endpoint
+from sextant._docker.daemon import Daemon
+from sextant._docker.errors import ConflictError, DockerError, ForbiddenError, InvalidParameterError, NotFoundError
+from sextant._docker.model.decoding import convert
+from sextant._docker.networks import endpoints, etc_files, links, ports
+from sextant._docker.networks.bridges import Bridges
+from sextant._docker.networks.catalog import Catalog
+from sextant._docker.networks.endpoints import EndpointRequest
+from sextant._docker.networks.network import PREDEFINED, Network
+from sextant._docker.networks.sandboxes import Sandboxes
+from sextant._docker.store.service import ContainerStore
+from sextant.foundation.backoff import Backoff
+from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
+from sextant.node.net._machine_network import MachineNetwork
+from sextant.runtime.pods.state import READY, Sandbox
+
+logger = logging.getLogger("sextant.docker")
+_HOST_CONFLICT = "container cannot be disconnected from host network or connected to host network"
+_SHARED_CONFLICT = (
+    "container sharing network namespace with another container or host cannot be connected to any other network"
+)
+_NONE_CONFLICT = "container cannot be connected to multiple networks with one of the networks in private (none) mode"
+
+
+class Networks:
+    """The containers' endpoints. Only ``connect``, ``disconnect`` and ``remove_link`` lock and save a container."""
+
+    def __init__(self, daemon: Daemon, store: ContainerStore) -> None:
+        self._daemon = daemon
+        self._store = store
+        node = daemon.node
+        cluster = [IPv4Network(cidr) for cidr in (node.cluster_cidr, node.pod_cidr, node.network.service_cidr) if cidr]
+        machine = MachineNetwork(daemon.socket.parent)
+        self._bridges = Bridges(cluster, daemon.context.config.network.mtu)
+        self.catalog = Catalog(daemon, store, self._bridges, machine)
+        published = ports.Ports(daemon, self._bridges, machine)
+        self._sandboxes = Sandboxes(daemon, store, self.catalog, self._bridges, published)
+
+    async def recover(self) -> None:
+        """Read the networks, and give the running containers their name servers and ports again."""
+        self._daemon.spawn(self._serve(), "networks")
+        await self.catalog.recover()
+        for container in self._store.all():
+            sandbox = self._store.sandbox(container)
+            if container.state.is_running and sandbox is not None and sandbox.state == READY:
+                self._sandboxes.running[container.id] = sandbox
+                if not await self._restore(container):
+                    self._daemon.spawn(self._keep_restoring(container, sandbox), "restore a container's ports")
+            else:
+                await self._sandboxes.release(container)
+
+    async def _serve(self) -> None:
+        try:
+            await self._bridges.keep_rules(self._daemon.clock)
+        finally:
+            await self._sandboxes.close()
+
+    async def _restore(self, container: Container) -> bool:
+        try:
+            await self._sandboxes.restore(container)
+        except (SextantError, OSError) as error:
+            logger.warning("the container %s has not got its ports back yet: %s", container.name, error)
+            return False
+        return True
+
+    async def _keep_restoring(self, container: Container, sandbox: Sandbox) -> None:
+        """Wait for a port that another program has taken while the node's process was down."""
+        backoff = Backoff(1.0, 30.0)
+        while True:
+            await self._daemon.clock.sleep(backoff.next())
+            async with self._store.lock(container):
+                if self._sandboxes.running.get(container.id) is not sandbox or await self._restore(container):
+                    return
+
+    # --- a container's lifecycle --------------------------------------------------------------------------------------
+
+    def register(self, container: Container, requests: Mapping[str, JSONObject]) -> None:
+        """Validate and record the endpoints and links of a new container."""
+        if container.config.get("NetworkDisabled") or links.joined_container(container):
+            return
+        mode = container.host_config["NetworkMode"]
+        for term, request in (requests or {mode: {}}).items():
+            endpoint = endpoints.new_endpoint(convert(request, EndpointRequest))
+            network = self.catalog.find(term)
+            name = network.name if network else term
+            try:
+                endpoints.validate(endpoint, name, network)
+            except InvalidParameterError as error:
+                raise InvalidParameterError(f"invalid config for network {term}: {error}") from None
+            _require_compatible(container, name)
+            container.networks[name] = endpoint
+        if mode in PREDEFINED:
+            container.links = links.resolve(container, self._store)
+
+    async def check_start(self, container: Container) -> None:
+        """Refuse a start whose networks or other containers are missing, before it costs a pod."""
+        if links.joined_container(container):
+            owner = self._running_owner(container)
+            container.config |= {key: owner.config[key] for key in ("Hostname", "Domainname")}
+            return
+        if not container.networks:  # as in Docker, one that has left all networks returns to its first
+            self.register(container, {})
+        for name, endpoint in container.networks.items():
+            self._network_of(name, endpoint)
+        links.require_running(container, self._store)
+
+    def add_to_pod(self, container: Container, pod: JSONObject) -> None:
+        pod["spec"] |= {"hostNetwork": "host" in container.networks, "dnsPolicy": "Default"}
+
+    async def set_up(self, container: Container, sandbox: Sandbox) -> str:
+        """Give a new sandbox the container's interfaces, names and ports, or none. Return the pod's IP, if any."""
+        self._sandboxes.running[container.id] = sandbox
+        if links.joined_container(container):
+            return ""
+        try:
+            for name in sorted(container.networks, key=lambda name: name != "bridge"):
+                network = self._network_of(name, container.networks[name])
+                container.networks[network.name] = container.networks.pop(name)
+                await self._sandboxes.join(container, network)
+            await self._sandboxes.refresh(container)
+            await self._sandboxes.write_files(container)
+        except BaseException:
+            await self._sandboxes.release(container)
+            raise
+        for network in self._active_networks(container):
+            self.catalog.emit(network, "connect", container=container.id)
+        return next((endpoint.address for endpoint in container.networks.values()), "")
+
+    def adjust(self, container: Container, spec: JSONObject) -> None:
+        """Put the files of /etc into an OCI spec, and in the mode ``container:NAME`` that container's namespace."""
+        owner = container
+        if links.joined_container(container):
+            owner = self._running_owner(container)
+            namespaces = [entry for entry in spec["linux"]["namespaces"] if entry["type"] != "network"]
+            if netns := self._sandboxes.netns(owner):
+                namespaces.append({"type": "network", "path": netns})
+            spec["linux"]["namespaces"] = namespaces
+        access = "ro" if container.host_config.get("ReadonlyRootfs") else "rw"
+        for name in etc_files.NAMES:
+            destination = f"/etc/{name}"
+            if all(mount["Destination"] != destination for mount in container.mounts):
+                source = str(self._store.directory(owner) / name)
+                own = {"destination": destination, "type": "bind", "source": source}
+                others = [mount for mount in spec["mounts"] if mount["destination"] != destination]
+                spec["mounts"] = [*others, {**own, "options": ["rbind", "rprivate", access]}]
+
+    def environment(self, container: Container) -> list[str]:
+        return list(links.environment(container, self._store))
+
+    async def tear_down(self, container: Container) -> None:
+        """Undo ``set_up``, if that has run. The endpoints keep their addresses for the next run."""
+        networks = self._active_networks(container)
+        await self._sandboxes.release(container)
+        for network in networks:
+            self.catalog.emit(network, "disconnect", container=container.id)
+
+    def _network_of(self, name: str, endpoint: Endpoint) -> Network:
+        network = self.catalog.get(name if name in PREDEFINED else endpoint.network_id or name)
+        endpoints.validate(endpoint, network.name, network)
+        if network.name != name and network.name in PREDEFINED:
+            raise InvalidParameterError(f"the endpoint in the network {name} has the NetworkID of {network.name}")
+        return network
+
+    def _active_networks(self, container: Container) -> list[Network]:
+        found = (self.catalog.find(endpoint.network_id) for endpoint in container.networks.values() if endpoint.id)
+        return list(filter(None, found))
+
+    def _running_owner(self, container: Container) -> Container:
+        owner = links.namespace_owner(container, self._store)
+        if owner.id not in self._sandboxes.running:
+            raise ConflictError(f"cannot join network of a non running container: {links.joined_container(container)}")
+        return owner
+
+    # --- clients' changes ---------------------------------------------------------------------------------------------
+
+    async def connect(self, container: Container, term: str, request: EndpointRequest) -> None:
+        """Add an endpoint. The network of a container that does not run need not exist yet."""
+        endpoint = endpoints.new_endpoint(request)
+        async with self._store.lock(container):
+            self._require_kept(container)
+            is_running = container.id in self._sandboxes.running
+            network = self.catalog.get(term) if is_running else self.catalog.find(term)
+            name = network.name if network else term
+            endpoints.validate(endpoint, name, network)
+            _require_compatible(container, name)
+            if name in container.networks:
+                if is_running:
+                    raise ForbiddenError(f"endpoint with name {container.name} already exists in network {name}")
+                return
+            endpoint.has_names = network is not None
+            try:
+                await self._add_endpoint(container, name, endpoint, network if is_running else None)
+            except Exception:
+                await self._remove_endpoint(container, name)
+                raise
+
+    async def disconnect(self, container: Container, term: str, *, is_forced: bool) -> None:
+        async with self._store.lock(container):
+            self._require_kept(container)
+            is_running = container.id in self._sandboxes.running
+            network = self.catalog.get(term) if is_running and not is_forced else self.catalog.find(term)
+            name = network.name if network else term
+            if name not in container.networks:
+                subject = "network" if is_running and network else "the network"
+                raise DockerError(f"container {container.id} is not connected to {subject} {name}")
+            if name == "host" and is_running:
+                raise InvalidParameterError(_HOST_CONFLICT)
+            try:
+                await self._remove_endpoint(container, name)
+            finally:
+                await self._store.save(container)
+        if network is not None:
+            for _ in range(2 if is_running else 1):  # Docker reports the interface and the setting
+                self.catalog.emit(network, "disconnect", container=container.id)
+
+    async def remove_link(self, name: str) -> None:
+        """Remove the legacy link ``PARENT/ALIAS``."""
+        parent_name, _, alias = name.removeprefix("/").partition("/")
+        parent = self._store.get(parent_name)
+        if not alias:
+            raise DockerError("Conflict, cannot remove the default link name of the container")
+        async with self._store.lock(parent), self._sandboxes.updating_files(parent):
+            self._require_kept(parent)
+            if parent.links.pop(alias, None) is None:
+                raise NotFoundError(f"No such container: {name}")
+            await self._store.save(parent)
+
+    async def _add_endpoint(self, container: Container, name: str, endpoint: Endpoint, joined: Network | None) -> None:
+        """Record an endpoint. ``joined`` is its network if the container runs."""
+        async with self._sandboxes.updating_files(container):
+            container.networks[name] = endpoint
+            if joined is not None:
+                await self._sandboxes.join(container, joined)
+                await self._sandboxes.refresh(container)
+        await self._store.save(container)
+        if joined is not None:
+            self.catalog.emit(joined, "connect", container=container.id)
+
+    async def _remove_endpoint(self, container: Container, name: str) -> None:
+        async with self._sandboxes.updating_files(container):
+            await self._sandboxes.leave(container.networks[name])
+            del container.networks[name]
+            await self._sandboxes.refresh(container)
+
+    def _require_kept(self, container: Container) -> None:
+        if self._store.get(container.id).state.status in ("removing", "dead"):
+            raise DockerError(
+                f"Container {container.id} is marked for removal and cannot be connected or disconnected to the network"
+            )
+
+    # --- what inspect and the list of containers show -----------------------------------------------------------------
+
+    def settings(self, container: Container, version: tuple[int, ...]) -> JSONObject:
+        sandbox = None if links.joined_container(container) else self._sandboxes.running.get(container.id)
+        return {
+            "Bridge": "",
+            "SandboxID": sandbox.id if sandbox else "",
+            "SandboxKey": self._sandboxes.netns(container) if sandbox else "",
+            "Ports": container.ports,
+            "HairpinMode": False,
+            "LinkLocalIPv6Address": "",
+            "LinkLocalIPv6PrefixLen": 0,
+            "SecondaryIPAddresses": None,
+            "SecondaryIPv6Addresses": None,
+            **endpoints.describe_addresses(container.networks.get("bridge") or Endpoint()),
+            "Networks": {name: endpoints.describe(container, name, version) for name in sorted(container.networks)},
+        }
+
+    def summary(self, container: Container) -> JSONObject:
+        return {"Networks": {name: endpoints.summarize(endpoint) for name, endpoint in container.networks.items()}}
+
+    def port_summary(self, container: Container) -> list[JSONObject]:
+        return list(ports.summarize(container.ports))
+
+    def paths(self, container: Container) -> dict[str, str]:
+        names = {"HostsPath": "hosts", "ResolvConfPath": "resolv.conf", "HostnamePath": "hostname"}
+        files = {key: self._store.directory(container) / name for key, name in names.items()}
+        return {key: str(path) if path.exists() else "" for key, path in files.items()}
+
+    def links(self, container: Container) -> list[str] | None:
+        children = links.children(container, self._store)
+        return [f"/{child.name}:/{container.name}/{alias}" for alias, child in children.items()] or None
+
+
+def _require_compatible(container: Container, name: str) -> None:
+    """Refuse a network that the container's mode or its other networks rule out."""
+    is_on_host = container.host_config["NetworkMode"] == "host"
+    if name == "host" and not is_on_host:
+        raise InvalidParameterError(_HOST_CONFLICT)
+    if links.joined_container(container) or (is_on_host and name != "host"):
+        raise InvalidParameterError(_SHARED_CONFLICT)
+    together = {name, *container.networks}
+    if container.config.get("NetworkDisabled") or ("none" in together and len(together) > 1):
+        raise InvalidParameterError(_NONE_CONFLICT)

@@ -1,0 +1,196 @@
+"""Docker's networks and published ports, as containers and the machine see them."""
+
+import secrets
+import socket
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from sextant.foundation.netns import open_socket
+from tests.support.clusters import needs_node, until
+from tests.support.rootless import OUTSIDE
+
+pytestmark = [*needs_node, pytest.mark.long, pytest.mark.xdist_group("docker")]
+SERVER = "mkdir -p /www; echo served >/www/page; httpd -p 80 -h /www; exec sleep 900"
+SERVED = "served\n"
+
+
+class Site:
+    """Makes networks and containers, and remembers them for removal."""
+
+    def __init__(self, engine) -> None:
+        self.engine = engine
+        self.paths: list[str] = []
+
+    def network(self, **settings) -> str:
+        name = f"net-{secrets.token_hex(4)}"
+        self.engine.ok("POST", "/networks/create", {"Name": name, **settings})
+        self.paths.append(f"/networks/{name}")
+        return name
+
+    def create(self, mode="bridge", endpoint=None, script=SERVER, **host_config) -> str:
+        config = {"NetworkingConfig": {"EndpointsConfig": {mode: endpoint}}} if endpoint else {}
+        if ports := host_config.get("PortBindings"):
+            config["ExposedPorts"] = {port: {} for port in ports}
+        name = f"net-{secrets.token_hex(4)}"
+        self.engine.create(script, name=name, HostConfig={"NetworkMode": mode, **host_config}, **config)
+        self.paths.insert(0, f"/containers/{name}")
+        return name
+
+    def start(self, *arguments, **settings) -> str:
+        name = self.create(*arguments, **settings)
+        self.engine.ok("POST", f"/containers/{name}/start")
+        until(lambda: self.fetch(name, "127.0.0.1") == SERVED)
+        return name
+
+    def fetch(self, container: str, host: str) -> str:
+        return self.engine.exec(container, f"timeout 3 wget -qO- http://{host}/page").out
+
+    def settings(self, container: str) -> dict:
+        return self.engine.inspect(container)["NetworkSettings"]
+
+    def host_port(self, container: str, port: str = "80/tcp") -> int:
+        return int(self.settings(container)["Ports"][port][0]["HostPort"])
+
+    def socket(self, kind=socket.SOCK_STREAM):
+        opened = open_socket(self.engine.network_namespace, socket.AF_INET, kind)
+        opened.settimeout(20)
+        return opened
+
+    def is_served(self, port: int, address: str = "127.0.0.1") -> bool:
+        with self.socket() as client, client.makefile() as reply:
+            if client.connect_ex((address, port)):
+                return False
+            client.sendall(b"GET /page HTTP/1.0\r\n\r\n")
+            return reply.read().endswith(SERVED)
+
+
+@pytest.fixture
+def site(request):
+    site = Site(request.getfixturevalue(getattr(request, "param", "docker")))
+    yield site
+    for path in site.paths:
+        site.engine.ok("DELETE", path, force="1")
+
+
+with_and_without_root = pytest.mark.parametrize("site", ["docker", "rootless_docker"], indirect=True)
+
+
+@with_and_without_root
+def test_names_and_addresses_are_known_only_on_a_shared_network(site):
+    front, back = site.network(), site.network()
+    db, client = site.start(back, {"Aliases": ["db"]}), site.start(front)
+    address = site.settings(db)["Networks"][back]["IPAddress"]
+    assert site.fetch(client, "db") == site.fetch(client, address) == ""
+    site.engine.ok("POST", f"/networks/{back}/connect", {"Container": client})
+    for host in ("db", db, f"db.{back}", address):
+        assert site.fetch(client, host) == SERVED
+    assert site.engine.request("DELETE", f"/networks/{back}").status == 403
+    site.engine.ok("POST", f"/networks/{back}/disconnect", {"Container": client})
+    assert site.fetch(client, "db") == ""
+    gateway = site.settings(client)["Networks"][front]["Gateway"]
+    assert f"default via {gateway} dev eth0" in site.engine.exec(client, "ip route").out
+
+
+def test_fixed_addresses_are_set_and_a_refused_connect_changes_nothing(site):
+    network = site.network(IPAM={"Config": [{"Subnet": "10.77.0.0/24"}]}, Internal=True)
+    fixed = {"IPAMConfig": {"IPv4Address": "10.77.0.9"}, "MacAddress": "02:00:00:00:00:09"}
+    seen = site.engine.exec(site.start(network, fixed), "ip address; ip route").out
+    assert "10.77.0.9/24" in seen
+    assert "02:00:00:00:00:09" in seen
+    assert "default via" not in seen
+    second = site.start()
+    before = site.settings(second)["Networks"]["bridge"]
+    reply = site.engine.request("POST", f"/networks/{network}/connect", {"Container": second, "EndpointConfig": fixed})
+    assert (reply.status, reply.message) == (403, "Address already in use")
+    assert site.settings(second)["Networks"] == {"bridge": before}
+
+
+def test_the_modes_none_host_and_container(site):
+    def output(script, **host_config):
+        return site.engine.run(script, HostConfig=host_config).out
+
+    assert output("ip -o -4 address | wc -l", NetworkMode="none") == "1\n"
+    assert OUTSIDE in output("ip address", NetworkMode="host")
+    owner = site.start(site.network(), {"Aliases": ["owner"]})
+    script = "wget -qO- 127.0.0.1/page owner/page; hostname"
+    assert output(script, NetworkMode=f"container:{owner}") == site.engine.exec(owner, script).out
+
+
+def test_links_extra_hosts_and_dns_settings(site):
+    child = site.start(PortBindings={"80/tcp": []})
+    dns = {"Dns": [OUTSIDE], "DnsSearch": ["a.test"], "DnsOptions": ["ndots:2"]}
+    parent = site.start(Links=[f"{child}:db"], ExtraHosts=["me:127.0.0.1"], **dns)
+    assert site.fetch(parent, "db") == site.fetch(parent, "me") == site.fetch(parent, "$DB_PORT_80_TCP_ADDR") == SERVED
+    assert (
+        f"nameserver {OUTSIDE}\nsearch a.test\noptions ndots:2\n"
+        in site.engine.exec(parent, "cat /etc/resolv.conf").out
+    )
+
+
+@with_and_without_root
+def test_published_ports_answer_on_the_machine_and_at_the_gateway(site):
+    with site.socket() as taken:
+        taken.bind(("127.0.0.1", 18300))
+        taken.listen()
+        bindings = [{"HostPort": "18300-18305"}, {"HostIp": OUTSIDE, "HostPort": "18310"}]
+        web = site.start(PortBindings={"80/tcp": bindings})
+        port = site.host_port(web)
+        for wanted, text in ((18300, "address already in use"), (port, "port is already allocated")):
+            late = site.create(PortBindings={"80/tcp": [{"HostPort": str(wanted)}]})
+            reply = site.engine.request("POST", f"/containers/{late}/start")
+            assert reply.status == 500
+            assert text in reply.message
+    assert site.is_served(port)
+    assert site.is_served(18310, OUTSIDE)
+    assert not site.is_served(18310)
+    client = site.start(site.network(), ExtraHosts=["machine:host-gateway"])
+    assert site.fetch(client, f"machine:{port}") == SERVED
+    site.engine.ok("POST", f"/containers/{web}/stop", t="0")
+    assert not site.is_served(port)
+
+
+@with_and_without_root
+def test_a_udp_port_is_published(site):
+    seconds = 10**8 + secrets.randbelow(10**8)  # tells the process, whose number is another one without root
+    name = site.start(script=SERVER.replace("900", str(seconds)), PortBindings={"69/udp": []}, PublishAllPorts=True)
+    process = int(subprocess.check_output(["pgrep", "-fx", f"sleep {seconds}"]))
+    netns = Path(f"/proc/{process}/ns/net")
+    with open_socket(netns, socket.AF_INET, socket.SOCK_DGRAM) as server, site.socket(socket.SOCK_DGRAM) as client:
+        server.settimeout(20)  # BusyBox has no UDP server
+        server.bind(("", 69))
+        client.sendto(b"echo", ("127.0.0.1", site.host_port(name, "69/udp")))
+        server.sendto(*server.recvfrom(10))
+        assert client.recv(10) == b"echo"
+
+
+def test_a_port_is_on_loopback_by_default_and_follows_its_container_to_another_network(site):
+    web = site.start(PortBindings={"80/tcp": [{}]})
+    port = site.host_port(web)
+    assert not site.is_served(port, OUTSIDE)
+    site.engine.ok("POST", f"/networks/{site.network()}/connect", {"Container": web})
+    site.engine.ok("POST", "/networks/bridge/disconnect", {"Container": web})
+    assert site.is_served(port)
+    assert site.fetch(web, web) == SERVED
+
+
+def test_a_stopped_container_keeps_its_address(site):
+    network = site.network()
+    web = site.start(network)
+    address = site.settings(web)["Networks"][network]["IPAddress"]
+    site.engine.ok("POST", f"/containers/{web}/stop", t="0")
+    client = site.start(network)
+    site.engine.ok("POST", f"/containers/{web}/start")
+    assert site.settings(web)["Networks"][network]["IPAddress"] == address
+    until(lambda: site.fetch(client, web) == SERVED)
+
+
+@with_and_without_root
+def test_ports_and_names_return_after_a_kill_of_the_node(site):
+    web = site.start(site.network(), PortBindings={"80/tcp": [{}]})
+    before = site.settings(web)
+    site.engine.restart_node()
+    assert site.settings(web) == before
+    assert site.is_served(site.host_port(web))
+    assert site.fetch(web, web) == SERVED
