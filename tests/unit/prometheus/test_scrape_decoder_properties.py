@@ -47,13 +47,10 @@ def exemplars(*holders):
 
 def side(spans, counts):
     require(sum(span.length for span in spans) == len(counts))
-    require(not any(count < 0 for count in counts))
+    require(not any(count < 0 for count in counts) and all(span.offset >= 0 for span in spans[1:]))
     ends = accumulate(span.offset + span.length for span in spans)
     indexes = [index for span, end in zip(spans, ends, strict=True) for index in range(end - span.length, end)]
-    buckets = dict.fromkeys(sorted(indexes), 0.0)
-    for index, count in zip(indexes, counts, strict=True):
-        buckets[index] += count
-    return {index: count for index, count in buckets.items() if count}
+    return {index: float(count) for index, count in zip(indexes, counts, strict=True) if count}
 
 
 def native(source):

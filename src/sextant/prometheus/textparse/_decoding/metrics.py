@@ -170,6 +170,8 @@ class _Histogram:
 def _check_spans(side: str, buckets: Buckets, max_buckets: i64) -> None:
     wanted: i64 = 0
     for at in range(i64(1), len(buckets.spans), 2):
+        if at > 1 and buckets.spans[at - 1] < 0:
+            raise HistogramError(f"{side} side: a span's offset is negative")
         wanted += buckets.spans[at]
     if wanted != len(buckets.float_counts):
         raise HistogramError(f"{side} side: spans require {wanted} buckets, have {len(buckets.float_counts)}")
