@@ -177,7 +177,11 @@ def sorted_with_checkpoints(
 
 
 async def run_in_slices(
-    function: Callable[[], _T], *, is_repeatable: bool, seconds: float = SLICE_SECONDS, clock: Clock | None = None
+    function: Callable[[], _T],
+    *,
+    is_repeatable: bool = False,
+    seconds: float = SLICE_SECONDS,
+    clock: Clock | None = None,
 ) -> _T:
     """Run a synchronous function that calls ``checkpoint()``, and let other tasks run at those calls.
 
