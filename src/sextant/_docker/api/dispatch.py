@@ -8,7 +8,7 @@ from urllib.parse import unquote
 from sextant._docker.api import containers, files, images, networks, streams, system, volumes
 from sextant._docker.api.calls import MAX_JSON_BYTES, Call, Route, Version, json_reply
 from sextant._docker.engine import Engine
-from sextant._docker.errors import DockerError, InvalidParameterError, NotFoundError, UnsupportedError
+from sextant._docker.errors import DockerError, InvalidParameterError, NotFoundError, UnavailableError, UnsupportedError
 from sextant.apimachinery.status import StatusError
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.images.errors import CodedError
@@ -71,7 +71,8 @@ async def _call(engine: Engine, request: Request, routes: Sequence[Route]) -> Re
             name = match.groupdict().get("name", "")
             return await route.handler(Call(engine, request, version, name, request.query()))
     if part := _REFUSED_PARTS.get(path.lstrip("/").partition("/")[0]):
-        raise UnsupportedError(f"Sextant does not support {part}")
+        refusal = UnavailableError if part == "Swarm" else UnsupportedError  # 503 tells clients "not in a swarm"
+        raise refusal(f"Sextant does not support {part}")
     raise NotFoundError("page not found")
 
 
