@@ -1,0 +1,102 @@
+"""Plays sequences on both engines in step, and keeps an example of each kind of difference."""
+
+import secrets
+from collections import Counter
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+
+from tests.support.docker.differential.comparison import Difference, differences
+from tests.support.docker.differential.generator import Generator, Step
+from tests.support.docker.differential.session import Session
+from tests.support.docker.engines import Engine
+
+STEPS = 60
+
+
+@dataclass(frozen=True)
+class Finding:
+    difference: Difference
+    seed: int
+    step: int
+
+    def __str__(self) -> str:
+        return f"[seed {self.seed}, step {self.step}] {str(self.difference)[:600]}"
+
+
+@dataclass
+class Play:
+    """One sequence's statuses on Docker, and its first finding of each kind."""
+
+    statuses: Counter = field(default_factory=Counter)
+    findings: dict[str, Finding] = field(default_factory=dict)
+
+
+def compare(step: Step, theirs: dict, ours: dict) -> Iterator[Difference]:
+    if theirs["status"] == ours["status"]:
+        yield from differences(step.operation, theirs, ours)
+    else:
+        messages = (seen.get(f"message of {seen['status']}") for seen in (theirs, ours))
+        yield Difference(f"{step.operation}({step.variant}) {theirs['status']} is {ours['status']}", *messages)
+
+
+def have_diverged(step: Step, theirs: dict, ours: dict) -> bool:
+    """Whether later differences could be mere consequences of this step's."""
+    successes = {seen["status"] in range(300) for seen in (theirs, ours)}
+    return theirs.get("state") != ours.get("state") or (len(successes) == 2 and step.method not in ("GET", "HEAD"))
+
+
+class Runner:
+    """A new kind of difference is one of the ``findings`` if a replay shows it again, and else of the ``races``.
+
+    Docker has races of its own: it can, for one, report a quick pause and unpause twice.
+    """
+
+    def __init__(self, theirs: Engine, ours: Engine, trace: Callable[[str], None] = lambda _line: None) -> None:
+        self.engines = (theirs, ours)
+        self.trace = trace
+        self.statuses: Counter = Counter()
+        self.sequences_by_kind: Counter[str] = Counter()
+        self.findings: dict[str, Finding] = {}
+        self.races: dict[str, Finding] = {}
+
+    def check(self, seed: int, *, replays: bool = True) -> None:
+        first = self.play(seed)
+        self.statuses += first.statuses
+        self.sequences_by_kind.update(first.findings.keys())
+        if new := first.findings.keys() - self.findings.keys():
+            second = self.play(seed) if replays else first
+            for kind in new:
+                self.races.pop(kind, None)
+                (self.findings if kind in second.findings else self.races)[kind] = first.findings[kind]
+
+    def play(self, seed: int) -> Play:
+        def note(found: Iterator[Difference]) -> None:
+            for difference in found:
+                self.trace(f"      {'accepted' if difference.is_accepted else 'DIFFERENT'} {difference}")
+                if not difference.is_accepted:
+                    play.findings.setdefault(difference.kind, Finding(difference, seed, play.statuses.total()))
+
+        play, generator = Play(), Generator(seed)
+        prefix = f"seq{secrets.token_hex(3)}"
+        theirs, ours = (Session(engine, prefix) for engine in self.engines)
+        with theirs.opened(), ours.opened(), ThreadPoolExecutor(1) as thread:
+            for number in range(1, STEPS + 1):
+                step = generator.draw(theirs.state)
+                playing = thread.submit(ours.play, step)
+                expected, actual = theirs.play(step), playing.result()
+                self.trace(f"{number:2} {expected['status']} {step}")
+                play.statuses[expected["status"]] += 1
+                note(compare(step, expected, actual))
+                if have_diverged(step, expected, actual):
+                    return play
+        for action in sorted(theirs.events.keys() | ours.events.keys()):
+            note(differences(f"events.{action}", theirs.events.get(action, []), ours.events.get(action, [])))
+        return play
+
+    def report(self) -> str:
+        lines = [f"{self.statuses.total()} requests; Docker's statuses: {dict(self.statuses.most_common())}"]
+        for title, found in (("kinds of difference", self.findings), ("more that a replay did not show", self.races)):
+            lines.append(f"{len(found)} {title}")
+            lines += [f"{self.sequences_by_kind[kind]:3}x {found[kind]}" for kind in sorted(found)]
+        return "\n".join(lines)
