@@ -21,7 +21,7 @@ MODIFIED, ADDED, DELETED = 0, 1, 2
 Change = tuple[str, int]
 """An absolute path, and the kind of its change."""
 
-_ENGINE_PATHS = {"/.dockerenv", "/dev", "/proc", "/sys", "/etc/hosts", "/etc/hostname", "/etc/resolv.conf"}
+_ENGINE_PATHS = {"/.dockerenv", "/dev", "/proc", "/sys", "/etc/hosts", "/etc/hostname", "/etc/mtab", "/etc/resolv.conf"}
 """What the engine creates in every container."""
 
 
