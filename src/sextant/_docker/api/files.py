@@ -99,9 +99,8 @@ async def _view(call: Call, container: Container) -> AsyncIterator[View]:
     """Give the container's root with its volumes. As in Docker, it has none of the container's tmpfs mounts."""
     engine = call.engine
     is_writable = not container.host_config.get("ReadonlyRootfs")
-    sources = await engine.volumes.sources(container)
-    mounts = await asyncio.to_thread(_mounts, container, engine.networks.paths(container), sources)
-    async with engine.store.rootfs(container) as rootfs:
+    async with engine.volumes.sources(container) as sources, engine.store.rootfs(container) as rootfs:
+        mounts = await asyncio.to_thread(_mounts, container, engine.networks.paths(container), sources)
         try:
             yield View(str(rootfs), mounts, is_writable)
         except archives.PathNotFoundError:

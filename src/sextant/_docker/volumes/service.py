@@ -6,6 +6,7 @@ lists only the claims, so that snapshots freeze their writers. The mounts themse
 
 import asyncio
 import contextlib
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 import msgspec
@@ -131,6 +132,9 @@ class Volumes:
         propagations = {entry["Propagation"].removeprefix("r") for entry in container.mounts}
         if propagations & {"shared", "slave"}:
             spec["linux"]["rootfsPropagation"] = "shared" if "shared" in propagations else "rslave"
+        self._emit_mounts(container)
+
+    def _emit_mounts(self, container: Container) -> None:
         for entry in _volume_entries(container):
             details = {"destination": entry["Destination"], "read/write": str(entry["RW"]).lower(), "propagation": ""}
             self.catalog.emit(entry["Name"], "mount", {"container": container.id} | details)
@@ -177,9 +181,16 @@ class Volumes:
             if remove_anonymous and not _spec(container, entry).source:
                 await self.catalog.remove_if_unused(entry["Name"])
 
-    async def sources(self, container: Container) -> list[JSONObject]:
-        """Return the mounts that have files on the machine, each with the ``Source`` that the container would see."""
-        return await asyncio.to_thread(self._sources, container)
+    @contextlib.asynccontextmanager
+    async def sources(self, container: Container) -> AsyncIterator[list[JSONObject]]:
+        """Give the mounts that have files on the machine, each with the ``Source`` that the container would see."""
+        entries = await asyncio.to_thread(self._sources, container)
+        self._emit_mounts(container)
+        try:
+            yield entries
+        finally:
+            for entry in _volume_entries(container):
+                self.catalog.emit(entry["Name"], "unmount", {"container": container.id})
 
     def _sources(self, container: Container) -> list[JSONObject]:
         entries = []
