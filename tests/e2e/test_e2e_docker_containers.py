@@ -1,11 +1,12 @@
 """The lifecycle of containers: failed starts, events, restart policies, and what crashes and restores leave."""
 
+import json
 import shutil
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from sextant.foundation.clock import SystemClock
 from tests.support.clusters import Kubectl, needs_node, until
 from tests.support.docker.client import tar_of
 from tests.support.docker.engines import our_engine
@@ -36,7 +37,7 @@ def has_run(docker, container, times):
 
 def actions(docker, container):
     filters = {"container": [container], "type": ["container"]}
-    events = docker.request("GET", "/events", since=1, until=time.time(), filters=filters).documents
+    events = docker.request("GET", "/events", since=1, until=SystemClock().now(), filters=filters).documents
     return [event["Action"] for event in events if not event["Action"].startswith("exec_")]
 
 
@@ -131,6 +132,27 @@ def test_a_deleted_pod_ends_the_run_but_keeps_the_files(docker):
     docker.ok("DELETE", f"/containers/{container}", force=1)
 
 
+def test_a_copy_of_a_containers_pod_does_not_start(docker):
+    container, kubectl = docker.start("true"), kubectl_of(docker)
+    [pod] = kubectl.get(pods_of(container))["items"]
+    pod["metadata"] = {"name": "copy", "annotations": pod["metadata"]["annotations"]}
+    kubectl.apply(json.dumps(pod))
+    until(lambda: "only 'docker start' can start this pod" in kubectl.ok("events --for pod/copy"))
+    kubectl.ok("delete pod copy")
+    docker.ok("DELETE", f"/containers/{container}", force=1)
+
+
+def test_health_follows_the_check(docker):
+    check = {"Test": ["CMD", "test", "-e", "/well"], "Interval": 200_000_000, "Retries": 1}
+    container = docker.start(SERVER, Healthcheck=check)
+    until(lambda: state(docker, container)["Health"]["Status"] == "unhealthy")
+    docker.exec(container, "touch /well")
+    [listed] = until(lambda: docker.ok("GET", "/containers/json", filters={"health": ["healthy"], "id": [container]}))
+    assert listed["Status"].endswith("(healthy)")
+    assert actions(docker, container) == ["create", "start", "health_status: unhealthy", "health_status: healthy"]
+    docker.ok("DELETE", f"/containers/{container}", force=1)
+
+
 def test_an_ordinary_users_container_outlasts_a_restart_and_a_shutdown(rootless_docker):
     container = rootless_docker.start(SERVER, HostConfig=policy("unless-stopped"))
     has_run(rootless_docker, container, 1)
@@ -174,7 +196,7 @@ def test_a_start_reports_a_refusal_by_admission_or_by_the_node(private):
 
 
 def test_containers_outlast_a_crash_and_a_shutdown(private):
-    plain, paused = private.start(SERVER), private.start(SERVER, StopTimeout=1)
+    plain, paused = private.start(SERVER), private.start(SERVER, StopTimeout=1, Volumes={"/data": {}})
     always = private.start(SERVER, HostConfig=policy("always"))
     stopped = private.start(SERVER, HostConfig=policy("unless-stopped"))
     created = private.create("test -f /app/copied", WorkingDir="/app")
@@ -183,6 +205,7 @@ def test_containers_outlast_a_crash_and_a_shutdown(private):
     private.ok("POST", f"/containers/{paused}/pause")
     containers = (plain, paused, always, stopped, created)
     before = [state(private, container) for container in containers]
+    sextant(private, "snapshot save", "with-volumes")  # freezes and thaws their users
     private.restart_node()
     assert [state(private, container) for container in containers] == before
 

@@ -160,6 +160,15 @@ class CgroupTree:
         """Whether the group exists and has a freezer, as on cgroup v2 since Linux 5.2."""
         return bool(self.version) and self._freezer(path).exists()
 
+    def is_frozen(self, path: str) -> bool:
+        """Whether the group exists and was told to freeze."""
+        try:
+            return read_kernel_file(self._freezer(path)).strip() in ("1", "FROZEN")
+        except OSError as problem:
+            if problem.errno not in (errno.ENOENT, errno.ENODEV):
+                raise
+            return False
+
     def set_frozen(self, path: str, *, frozen: bool) -> bool:
         """Begin to freeze the group's processes, or thaw them; return whether that is complete or the group gone."""
         control = self._freezer(path)

@@ -5,7 +5,7 @@ import asyncio
 from sextant._docker.api.calls import JSON_TYPE, MAX_JSON_BYTES, Call, Routes, json_line, json_reply
 from sextant._docker.container import Container
 from sextant._docker.containers.listing import FILTERS
-from sextant._docker.errors import ConflictError, DockerError, InvalidParameterError
+from sextant._docker.errors import DockerError, InvalidParameterError
 from sextant._docker.model.config import parse_create
 from sextant._docker.model.signals import parse_signal
 from sextant._docker.store.service import WAIT_CONDITIONS
@@ -87,11 +87,11 @@ async def restart(call: Call) -> Reply:
 
 @ROUTES.on("POST", "/containers/{name}/kill")
 async def kill(call: Call) -> Reply:
-    number = parse_signal(call.text("signal") or "KILL")
     try:
+        number = parse_signal(call.text("signal") or "KILL")
         await call.engine.containers.supervisor.kill(_container(call), number)
-    except ConflictError as error:
-        raise ConflictError(f"cannot kill container: {call.name}: {error}") from error
+    except DockerError as error:
+        raise type(error)(f"cannot kill container: {call.name}: {error}") from error
     return Response(204)
 
 

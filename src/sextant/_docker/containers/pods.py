@@ -21,6 +21,7 @@ from sextant.runtime.pods._hooks import NEEDS_HOOKS
 
 CONTAINER_LABEL = "sextant.dev/docker-container"
 """Its value is the container's short ID."""
+_RETRY_SECONDS = 20
 _CORE_EVENTS = replace(EVENTS, group="")
 _FATAL_WARNINGS = ("FailedMount", "FailedCreatePodSandBox")
 
@@ -52,7 +53,7 @@ async def create(daemon: Daemon, pod: JSONObject) -> None:
         with suppress_status(409):  # the reply to an earlier attempt was lost
             await daemon.client.create(PODS, pod)
 
-    await retrying("creating a container's pod", request, daemon.clock)
+    await retrying("creating a container's pod", request, daemon.clock, _RETRY_SECONDS)
 
 
 def delete_later(daemon: Daemon, name: str) -> None:
@@ -67,13 +68,16 @@ def delete_later(daemon: Daemon, name: str) -> None:
 
 
 async def remove_strays(daemon: Daemon, recorded: set[str]) -> None:
-    """End the engine's pods that are not ``recorded``, such as that of a start that a crash has cut short."""
+    """End the engine's pods that are not ``recorded``, as after a crash, or have no sandbox, as after a restore."""
+    kept = set()
     for sandbox in list(daemon.metadata.state.sandboxes.values()):
         is_own = sandbox.metadata.get("namespace") == NAMESPACE and CONTAINER_LABEL in sandbox.config.get("labels", ())
-        if is_own and sandbox.metadata["name"] not in recorded:
+        if is_own and sandbox.metadata["name"] in recorded:
+            kept.add(sandbox.metadata["name"])
+        elif is_own:
             await daemon.pods.sandboxes.stop(sandbox)
     async for page in daemon.client.list_pages(PODS, NAMESPACE, selection=Selection(labels=CONTAINER_LABEL)):
-        for name in {pod["metadata"]["name"] for pod in page["items"]} - recorded:
+        for name in {pod["metadata"]["name"] for pod in page["items"]} - kept:
             delete_later(daemon, name)
 
 

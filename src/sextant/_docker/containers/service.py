@@ -38,7 +38,10 @@ class Containers:
             old_name = self._store.get(container.id).name
             if requested.removeprefix("/") == old_name:
                 raise InvalidParameterError("Renaming a container with the same name as its current name")
-            container.name = names.reserve(self._store.names, requested, container.id)
+            try:
+                container.name = names.reserve(self._store.names, requested, container.id)
+            except DockerError as error:
+                raise type(error)(f"Error when allocating new name: {error}") from None
             try:
                 await self._store.save(container)
             except Exception:

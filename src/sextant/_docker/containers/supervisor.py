@@ -26,6 +26,7 @@ from sextant.client.retries import retrying
 from sextant.foundation.clock import timeout
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.tasks import first_of
+from sextant.node.lifecycle.freezer import Freezer
 from sextant.runtime.pods.containers import LOST_CODE
 from sextant.runtime.pods.state import EXITED, RUNNING
 
@@ -224,7 +225,7 @@ class Supervisor:
         if run.task.state == RUNNING:
             await (runtime.kill(run.task) if number == signal.SIGKILL else runtime.send_signal(run.task, number))
         self._store.emit(container, "kill", signal=str(int(number)))
-        if is_stop and container.state.status == "paused":
+        if is_stop and container.state.status == "paused" and run.task.state == RUNNING:
             await self._store.set_paused(container, is_paused=False)
 
     # --- recovery -----------------------------------------------------------------------------------------------------
@@ -244,9 +245,10 @@ class Supervisor:
     async def _recover_state(self, container: Container) -> None:
         if run := self._store.runs.get(container.id):
             if run.task is not None and run.task.state == RUNNING:
-                if self._store.can_pause(container):  # the crash may have come between a pause and its record
-                    is_paused = container.state.status == "paused"
-                    self._daemon.context.cgroups.set_frozen(run.task.cgroups_path, frozen=is_paused)
+                is_in_backup = Freezer(self._daemon.node.data_dir, None).epoch() is None
+                if not is_in_backup:  # the crash may have come between a pause and its record
+                    is_paused = self._daemon.context.cgroups.is_frozen(run.task.cgroups_path)
+                    container.state.status = "paused" if is_paused else "running"
                 return
             await self._record_exit(container, run)
             await self._store.save(container)

@@ -65,6 +65,8 @@ class Freezer:
             FreezeError: a process still runs after ``FREEZE_SECONDS``.
 
         """
+        # A paused container is left out, since it must not be thawed afterwards.
+        groups = [group for group in groups if not (self._cgroups and self._cgroups.is_frozen(group))]
         for group in groups:
             self._note(f"cgroup {group}")
         clock = SystemClock()
