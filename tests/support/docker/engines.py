@@ -116,6 +116,11 @@ def sextant_on(engine: Engine) -> Iterator[None]:
     cluster.data_dir.mkdir(mode=0o700)
     write(cluster.data_dir / "certs.d/docker.io/hosts.toml", f'server = "http://{MIRROR}"\n'.encode())
     subprocess.run(["chown", "-R", f"--reference={cluster.root}", cluster.data_dir], check=True)
+    if cluster.root.owner() != USER:  # it gets Docker's init program, and the engine without root does without
+        programs = cluster.root / "init"
+        programs.mkdir()
+        (programs / "docker-init").symlink_to(DOCKER.with_name("docker-init"))
+        cluster.prefix += ["env", f"PATH={os.environ['PATH']}:{programs}"]
     try:
         cluster.start("--only", "control-plane,node", "--node-name", "node-1")
         yield
