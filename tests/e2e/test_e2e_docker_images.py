@@ -26,7 +26,7 @@ def name():
 
 
 def kubectl(docker, line, stdin=None):
-    command = [sys.executable, "-m", "sextant", "kubectl", *line.split()]
+    command = [sys.executable, "-m", "sextant", *line.split()]
     result = docker.cluster.run(
         command, stdin=stdin, env={"KUBECONFIG": str(Layout(docker.cluster.data_dir).kubeconfig)}
     )
@@ -77,6 +77,12 @@ def test_a_build_is_cached_and_runs(docker, name):
 @needs_buildah
 def test_a_build_without_root(rootless_docker, name):
     check_a_build(rootless_docker, name)
+
+
+@needs_buildah
+def test_an_image_needs_no_layer(docker, name):
+    build(docker, "FROM scratch\nUSER 7", t=name)
+    assert docker.ok("GET", f"/images/{name}/json")["Config"]["User"] == "7"
 
 
 @needs_buildah
@@ -143,7 +149,9 @@ def test_the_clusters_image_is_only_borrowed(docker, name, tmp_path):
 def test_the_clusters_pod_keeps_its_image(docker, name):
     image = imported(docker, name)
     filters = {"dangling": ["false"], "label": [f"of={name}"]}
-    kubectl(docker, f'run {name} --image={name} --overrides={{"spec":{{"schedulerName":"none"}}}}')
+    spec = {"schedulerName": "none", "containers": [{"name": "a", "image": name}]}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+    kubectl(docker, "apply -f -", json.dumps(pod))
     assert docker.ok("POST", "/images/prune", filters=filters)["ImagesDeleted"] is None
     assert f"default/{name}" in docker.request("DELETE", f"/images/{name}", force=1).message
     kubectl(docker, f"delete pod {name}")

@@ -61,8 +61,11 @@ async def commit(
             async with aclosing(read_layer(rootfs, changes)) as pieces:
                 archive = await stack.enter_async_context(received(catalog.daemon, pieces))
         layer, diff_id = await asyncio.to_thread(_store_layer, catalog.content, archive)
-        _add_step(document, diff_id, wanted, catalog.daemon.now(), " ".join(container.config.get("Cmd") or ()))
-        layers = [*catalog.node.read(parent.manifest)[0].layers, layer]
+        command = " ".join(container.config.get("Cmd") or ())
+        _add_step(document, diff_id if changes else "", wanted, catalog.daemon.now(), command)
+        layers = list(catalog.node.read(parent.manifest)[0].layers)
+        if changes:
+            layers.append(layer)
         manifest = await asyncio.to_thread(store_manifest, catalog.content, document, layers)
         image = await catalog.add(manifest, parent=parent.id)
         if wanted.tag:
@@ -101,8 +104,9 @@ def _add_step(document: JSONObject, diff_id: str, wanted: NewImage, now: int, co
     facts = {"created": format_time(now), "author": wanted.author, "comment": wanted.comment}
     diff_ids = document["rootfs"]["diff_ids"]
     earlier = document.get("history") or [{} for _ in diff_ids]
-    document.update(facts, history=[*earlier, facts | {"created_by": command}])
-    diff_ids.append(diff_id)
+    document.update(facts, history=[*earlier, facts | {"created_by": command, "empty_layer": not diff_id}])
+    if diff_id:
+        diff_ids.append(diff_id)
 
 
 def _store_layer(content: ContentStore, archive: Path) -> tuple[Descriptor, str]:

@@ -130,8 +130,10 @@ async def push(catalog: Catalog, reference: Reference, login: Credentials) -> Me
     if reference.digest:
         raise DockerError("cannot push a digest reference")
     images = tagged_images(catalog, reference)
+    if not images and tagged_images(catalog, replace(reference, tag="")):
+        raise DockerError(f"tag does not exist: {familiar(reference)}")
     if not images:
-        raise DockerError(f"An image does not exist locally with the tag: {familiar(reference)}")
+        raise DockerError(f"An image does not exist locally with the tag: {familiar(reference.repository)}")
     async with catalog.node.lease(), _transfer(catalog).connect(reference, login) as repository:
         for name, image in images.items():
             manifest, _ = catalog.node.read(image.manifest)

@@ -180,17 +180,19 @@ class _StepNumbering:
     def __init__(self, added: list[list[str]]) -> None:
         self._added = dict(enumerate(added, 1))
         self._hidden: dict[int, set[str]] = {}
+        self._is_hidden = False
         self.position = (1, 0)
         """The stage that is being built, and how many steps follow the present one in it."""
 
     def renumber(self, line: str) -> str:
         """Return a line of buildah's output as it is to be shown, or "" for an added step."""
         if not (step := _STEP.fullmatch(line)):
-            return line
+            return "" if self._is_hidden and line.startswith("--> Using cache") else line
         stage, instruction = int(step["stage"] or 1), step["instruction"]
         self.position = (stage, int(step["total"]) - int(step["number"]))
         added, hidden = self._added.get(stage, []), self._hidden.setdefault(stage, set())
-        if instruction in added and instruction not in hidden:
+        self._is_hidden = instruction in added and instruction not in hidden
+        if self._is_hidden:
             hidden.add(instruction)
             return ""
         return f"{step['prefix']}{int(step['number']) - len(hidden)}/{int(step['total']) - len(added)}: {instruction}"
@@ -435,7 +437,7 @@ class _Buildah:
         manifest = parse_manifest((blobs / _hex(index.manifests[0])).read_bytes())
         assert isinstance(manifest, Manifest)
         config = (blobs / _hex(manifest.config)).read_bytes()
-        if settings or volumes:
+        if settings or volumes or not manifest.layers:
             config = _completed(config, settings, volumes)
         content.put(config)
         layers = []
@@ -453,6 +455,7 @@ class _Buildah:
 def _completed(config: bytes, settings: JSONObject, volumes: Collection[str]) -> bytes:
     """Return an image's config with what buildah drops, or was not told."""
     document = load_object(config, "image config")
+    document["rootfs"]["diff_ids"] = document["rootfs"].get("diff_ids") or []  # null for an image without layers
     process = document.setdefault("config", {})
     process |= settings
     if volumes:

@@ -47,15 +47,18 @@ def parse_options(query: Mapping[str, list[str]], catalog: Catalog) -> BuildOpti
     if given.get("version", "") not in ("", "1"):
         raise UnsupportedError("Sextant does not support BuildKit's protocol: set DOCKER_BUILDKIT=0")
     limits = {key for key in _LIMITS if key in enabled or (key.startswith("cpuset") and given.get(key))}
-    refused = enabled.intersection(_REFUSED) | (limits if catalog.daemon.context.findings.clamps.is_rootless else set())
-    if refused:
+    extra_hosts = list(filter(None, query.get("extrahosts", ())))
+    privileged = limits | {f"extrahosts={entry}" for entry in extra_hosts if entry.endswith(hosts.HOST_GATEWAY)}
+    if privileged and catalog.daemon.context.findings.clamps.is_rootless:
+        raise InvalidParameterError(f"the build option {min(privileged)} is not supported by Sextant without root")
+    if refused := enabled.intersection(_REFUSED):
         raise InvalidParameterError(f"the build option {min(refused)} is not supported by Sextant")
     require_host_platform(given.get("platform", ""))
     options = [f"--{_LIMITS[key]}={given[key]}" for key in sorted(limits)]
     options += [f"--shm-size={given['shmsize']}"] if "shmsize" in enabled else []
     for limit in decode(given.get("ulimits", "").encode(), list[_Ulimit]):
         options.append(f"--ulimit={limit.name}={limit.soft}:{limit.hard}")
-    options += _network_options(given.get("networkmode", ""), list(filter(None, query.get("extrahosts", ()))))
+    options += _network_options(given.get("networkmode", ""), extra_hosts)
     arguments = decode(given.get("buildargs", "").encode(), dict[str, str | None])
     sources = decode(given.get("cachefrom", "").encode(), list[str])
     # As in Docker, naming sources of the cache turns off the local one, unless an image of those is here.

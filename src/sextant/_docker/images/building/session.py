@@ -137,6 +137,9 @@ class Build:
                 link_or_copy(source.path(layer.digest), staged)
                 staged.replace(target.path(layer.digest))
         document = load_object(source.read(manifest.config.digest), "image config")
+        for step in document.get("history") or ():
+            if step.get("comment", "").startswith("FROM "):  # names an image in buildah's storage
+                del step["comment"]
         settings = document.setdefault("config", {})
         labels = settings.get("Labels") or {}
         labels.pop("io.buildah.version", None)
