@@ -5,6 +5,7 @@ import json
 import pytest
 
 from tests.support.clusters import needs_node
+from tests.support.docker.engines import DOCKER, installed
 
 pytestmark = [*needs_node, pytest.mark.long, pytest.mark.xdist_group("docker")]
 
@@ -21,10 +22,10 @@ def words(docker, script, **settings):
 
 
 def test_a_container_has_dockers_defaults_and_no_sign_of_kubernetes(docker):
-    script = """env | cut -d= -f1 | sort; ls /.dockerenv /dev/termination-log /var/run/secrets
+    script = """env | cut -d= -f1 | sort; ls /.dockerenv /etc/mtab /dev/termination-log /var/run/secrets
         echo $$; grep -E '^(CapEff|NoNewPrivs|Seccomp):' /proc/self/status"""
     assert words(docker, script) == (
-        "HOME HOSTNAME PATH PWD SHLVL /.dockerenv 1 CapEff: 00000000a80425fb NoNewPrivs: 0 Seccomp: 2"
+        "HOME HOSTNAME PATH PWD SHLVL /.dockerenv /etc/mtab 1 CapEff: 00000000a80425fb NoNewPrivs: 0 Seccomp: 2"
     )
 
 
@@ -77,6 +78,11 @@ def test_memory_file_systems_in_a_read_only_root(docker):
 
 def test_with_init_a_signal_has_its_default_action(docker):
     assert docker.run("kill $$; echo alive", HostConfig={"Init": True}).code == 143
+
+
+def test_the_machines_init_program_becomes_pid_1(docker):
+    installed(DOCKER)
+    assert words(docker, "cat /proc/1/comm > /proc/1/fd/1", HostConfig={"Init": True}) == "docker-init"
 
 
 def test_a_container_joins_the_processes_and_shared_memory_of_another(docker):

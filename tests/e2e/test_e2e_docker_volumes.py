@@ -1,6 +1,8 @@
 """Volumes and bind mounts of the Engine API."""
 
 import secrets
+import sys
+import tarfile
 from pathlib import Path
 
 import pytest
@@ -40,11 +42,31 @@ def test_a_volume_is_a_claim_that_survives_a_kill_and_goes_with_its_data(docker,
     docker.restart_node()
     assert docker.ok("GET", f"/volumes/{name}") == volume
     assert docker.request("DELETE", f"/volumes/{name}").status == 409
-    assert "Bound" in docker.cluster.sextant("get", "pvc", "-n", "sextant-docker", directory.name).out
+    listing = docker.cluster.run(
+        [sys.executable, "-m", "sextant", "get", "pvc", "-n", "sextant-docker", directory.name]
+    )
+    assert "Bound" in listing.out
     docker.ok("DELETE", f"/containers/{container}")
     docker.ok("DELETE", f"/volumes/{name}")
     assert docker.ok("POST", "/volumes/create", {"Name": name})["Mountpoint"] != str(directory)
     until(lambda: not directory.exists(), what="the data is deleted")
+
+
+def test_backups_and_snapshots_have_a_volumes_files(docker, name, tmp_path):
+    def sextant(*arguments):
+        result = docker.cluster.sextant(*arguments, timeout=200)
+        assert result.code == 0, result
+
+    docker.run("echo before > /data/saved", **binds(f"{name}:/data"))
+    sextant("backup", str(tmp_path / "backup.tar.gz"))
+    with tarfile.open(tmp_path / "backup.tar.gz") as archive:
+        assert [archive.extractfile(one).read() for one in archive if one.name.endswith("/saved")] == [b"before\n"]
+    sextant("snapshot save", "volumes")
+    docker.run("echo after > /data/saved", **binds(f"{name}:/data"))
+    docker.ok("DELETE", f"/volumes/{name}")
+    sextant("snapshot restore", "volumes")
+    until(docker.answers)
+    assert docker.run("cat /data/saved", **binds(f"{name}:/data")).out == "before\n"
 
 
 def test_only_an_empty_volume_gets_the_images_files(docker, name):

@@ -2,6 +2,7 @@
 
 import os
 import re
+from pathlib import Path
 
 from sextant._docker.daemon import Daemon
 from sextant._docker.errors import InvalidParameterError, NotFoundError
@@ -19,6 +20,7 @@ _LIMITS_BY_CONTROLLER: dict[str, JSONObject] = {
     "io weight": {"BlkioWeight": 0, "BlkioWeightDevice": None},
 }
 """The fields that need a cgroup controller, with their values where it is absent."""
+_MEMORY_NODES = Path("/sys/devices/system/node/online")
 _CPUSET_ENTRY = re.compile(r"([0-9]{1,4})(?:-([0-9]{1,4}))?")
 
 
@@ -70,7 +72,12 @@ def _validate_cpus(host_config: JSONMapping) -> None:
         raise InvalidParameterError(
             f"Requested CPUs are not available - requested {requested}, available: 0-{count - 1}"
         )
-    _highest(host_config["CpusetMems"], "mems")
+    if requested := host_config["CpusetMems"]:
+        available = _MEMORY_NODES.read_text().strip() if _MEMORY_NODES.exists() else "0"
+        if _highest(requested, "mems") > _highest(available, "mems"):
+            raise InvalidParameterError(
+                f"Requested memory nodes are not available - requested {requested}, available: {available}"
+            )
 
 
 def _highest(cpuset: str, kind: str) -> int:

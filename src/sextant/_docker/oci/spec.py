@@ -18,10 +18,13 @@ from sextant._docker.oci.devices import add_devices
 from sextant._docker.oci.process import confine, user_of
 from sextant._docker.store.service import ContainerStore
 from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.programs import find_program
 from sextant.runtime.pods.state import Sandbox
 from sextant.runtime.spec.oci_spec import HostLimits
 from sextant.runtime.system import mounts
 
+_INIT = "/sbin/docker-init"
+_STATIC_INITS = ("docker-init", "/usr/libexec/docker/docker-init", "tini-static", "catatonit")
 _SHM = "/dev/shm"  # noqa: S108 - the name inside the container
 
 
@@ -63,6 +66,27 @@ def _adjust_by_files(spec: JSONObject, container: Container, clamps: HostLimits)
     spec["process"]["user"] = user_of(rootfs, container.config["User"], container.host_config["GroupAdd"])
     confine(spec, container.host_config, clamps)
     add_devices(spec["linux"], container.host_config)
+    _add_engine_files(rootfs)
+    if container.host_config.get("Init") and not container.host_config["PidMode"]:
+        _add_init(spec)
+
+
+def _add_init(spec: JSONObject) -> None:
+    """Run the command under the machine's init program. Without one, the pod's pause process stays PID 1."""
+    program = next(filter(None, map(find_program, _STATIC_INITS)), None)
+    if program is None:
+        return
+    spec["process"]["args"][:0] = [_INIT, "--"]
+    spec["mounts"].append({"destination": _INIT, "type": "bind", "source": program, "options": ["bind", "ro"]})
+    others = [entry for entry in spec["linux"]["namespaces"] if entry["type"] != "pid"]
+    spec["linux"]["namespaces"] = [*others, {"type": "pid"}]
+
+
+def _add_engine_files(rootfs: Path) -> None:
+    """Add what Docker puts into each container. No link of the image is followed, and the container does not run."""
+    etc = rootfs / "etc"
+    if not etc.is_symlink() and etc.is_dir() and not os.path.lexists(etc / "mtab"):
+        (etc / "mtab").symlink_to("/proc/mounts")
     with contextlib.suppress(FileExistsError):  # by this file, programs tell that they run in Docker
         os.close(os.open(rootfs / ".dockerenv", os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o755))
 
