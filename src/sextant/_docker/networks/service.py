@@ -105,8 +105,6 @@ class Networks:
             owner = self._running_owner(container)
             container.config |= {key: owner.config[key] for key in ("Hostname", "Domainname")}
             return
-        if not container.networks:  # as in Docker, one that has left all networks returns to its first
-            self.register(container, {})
         for name, endpoint in container.networks.items():
             self._network_of(name, endpoint)
         links.require_running(container, self._store)
