@@ -6,6 +6,7 @@ import gzip
 import io
 import json
 import lzma
+import os
 import tarfile
 
 import pytest
@@ -111,6 +112,13 @@ def test_links_stay_inside_the_container(docker, running, tmp_path):
     assert put(docker, running, "/", link_entry("own", tmp_path) + tar_of({"own/own": b""})).status == 200
     assert docker.exec(running, f"ls {tmp_path}").out.split() == ["absolute", "own", "relative"]
     assert [path.name for path in tmp_path.iterdir()] == ["outside"]
+
+
+def test_a_mounted_procfs_leads_nowhere_else(docker, tmp_path):
+    (tmp_path / "outside").write_text("kept")
+    container = docker.create(HostConfig={"Binds": [f"/proc/{os.getpid()}:/process:ro"]})
+    assert get(docker, container, f"/process/root{tmp_path}/outside").status == 404
+    docker.ok("DELETE", f"/containers/{container}")
 
 
 def test_a_directory_that_keeps_becoming_a_link_leads_nowhere_else(docker, tmp_path):

@@ -2,6 +2,7 @@
 
 import random
 import socket
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -171,3 +172,32 @@ def test_top_and_stats(docker, running):
     assert sample["cpu_stats"]["cpu_usage"]["total_usage"] > 0
     assert 0 < sample["memory_stats"]["usage"] < sample["memory_stats"]["limit"]
     assert "eth0" in sample["networks"]
+
+
+def test_attach_through_a_websocket(docker, create):
+    container = create("echo hello")
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.settimeout(60)
+        connection.connect(str(docker.socket))
+        connection.sendall(
+            f"GET /containers/{container}/attach/ws?stream=1&stdout=1 HTTP/1.1\r\nHost: docker\r\n"
+            "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
+            f"Sec-WebSocket-Key: {'A' * 22}==\r\n\r\n".encode()
+        )
+        receive_until(connection, b"\r\n\r\n")
+        start(docker, container)
+        receive_until(connection, b"\x82\x06hello\n")
+
+
+def test_stdio_and_both_logs_outlast_the_engine(docker, create):
+    container = start(docker, create("echo before; head -n 1", name="outlasting", OpenStdin=True))
+    until(lambda: logs(docker, container)[0])
+    docker.restart_node()
+    with attach(docker, container, stdin=1, logs=1) as connection:
+        connection.sendall(b"after\n")
+        assert demultiplex(receive_all(connection))[0] == b"before\nafter\n"
+    assert logs(docker, container)[0] == b"before\nafter\n"
+    sextant, namespace = [sys.executable, "-m", "sextant"], "--namespace=sextant-docker"
+    pods = docker.cluster.run([*sextant, "get", "pods", "-o", "name", namespace]).out.split()
+    [pod] = [name for name in pods if "outlasting" in name]
+    until(lambda: docker.cluster.run([*sextant, "logs", pod, namespace]).out == "before\nafter\n")

@@ -46,7 +46,7 @@ def details(config: JSONMapping, host_config: JSONMapping) -> str:
     """Return the labels and variables that the options select, as ``docker logs --details`` shows them."""
     options = host_config["LogConfig"]["Config"]
     variables = dict(entry.split("=", 1) for entry in config.get("Env") or () if "=" in entry)
-    selected = {}
+    selected: dict[str, str] = {}
     for option, values in (("labels", config.get("Labels") or {}), ("env", variables)):
         names = options.get(option, "").split(",")
         if pattern := options.get(f"{option}-regex"):

@@ -48,7 +48,7 @@ class Streams:
     async def connect(self, container: Container, task: Task) -> None:
         """Connect a task that has been created and does not run yet, so that no output is missed."""
         await self._request(
-            task, "configure", logPath=self.log_path(container), logLimits=limits(container.host_config)
+            task, "configure", logPath=self._log_file(container), logLimits=limits(container.host_config)
         )
         run = self._runs[container.id] = _Run(task, self._daemon.pods.containers.link(task))
         while waiting := self._waiting.get(container.id):
@@ -77,13 +77,17 @@ class Streams:
         return [instance.id for instance in self.execs.of(container) if instance.exit_code is None]
 
     def log_path(self, container: Container) -> str:
-        """Return the path of the log's current file, or "" if the container has no log."""
+        """Return the path of the log's current file, or "" if the container has no log yet."""
+        was_started = container.state.started_at or container.state.error
+        return self._log_file(container) if was_started else ""
+
+    def _log_file(self, container: Container) -> str:
         has_log = container.host_config["LogConfig"]["Type"] != "none"
         return str(self._store.directory(container) / "output-v1.log") if has_log else ""
 
     def read_log(self, container: Container, query: LogQuery, *, follow: bool) -> AsyncGenerator[list[Message], None]:
         """Return batches of messages. With ``follow`` they go on to the end of the current run."""
-        path = self.log_path(container)
+        path = self._log_file(container)
         if not path:
             raise UnsupportedError("configured logging driver does not support reading")
         run = self._runs.get(container.id) if follow else None
