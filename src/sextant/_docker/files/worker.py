@@ -11,11 +11,17 @@ import stat
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from sextant._docker.errors import DockerError, NotFoundError
 from sextant._docker.files.packing import TarWriter
 from sextant._docker.files.view import Mount, View, enter
+from sextant.foundation.deferred import DeferredModule
+
+if TYPE_CHECKING:
+    from sextant._docker.files import extraction
+else:
+    extraction = DeferredModule("sextant._docker.files.extraction")
 
 PATH_NOT_FOUND = 4
 """The exit code if the requested path does not exist."""
@@ -73,8 +79,7 @@ def _read_layer(view: View, paths: list[tuple[str, bool]]) -> None:
 
 
 def _extract(view: View, path: str, owner: list[int] | None, *, keeps_kinds: bool) -> None:
-    from sextant._docker.files.extraction import extract  # noqa: PLC0415 - the other operations start faster without
-
+    extract = extraction.extract  # imports the module while that is still possible
     _confine(view)
     directory = os.path.realpath(_absolute(path))
     if not stat.S_ISDIR(_status(directory).st_mode):
