@@ -3,11 +3,13 @@
 import secrets
 import socket
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
 from sextant.foundation.netns import open_socket
+from sextant.node.dns import message as dns
 from tests.support.clusters import needs_node, until
 from tests.support.rootless import OUTSIDE
 
@@ -93,6 +95,19 @@ def test_names_and_addresses_are_known_only_on_a_shared_network(site):
     assert f"default via {gateway} dev eth0" in site.engine.exec(client, "ip route").out
 
 
+@with_and_without_root
+@pytest.mark.parametrize("servers", [[], [OUTSIDE]], ids=["the machine's", "its own"])
+def test_other_names_go_to_a_name_server(site, servers):
+    client = site.start(site.network(), Dns=servers)
+    with site.socket(socket.SOCK_DGRAM) as server, ThreadPoolExecutor(1) as thread:
+        server.bind((OUTSIDE, 53))
+        lookup = thread.submit(site.engine.exec, client, "nslookup -type=a outside.test")
+        data, sender = server.recvfrom(512)
+        answer = dns.Answer(records=[dns.address_record("outside.test", "192.0.2.77")])
+        server.sendto(dns.build_reply(dns.parse_query(data), answer), sender)
+        assert "192.0.2.77" in lookup.result().out
+
+
 def test_fixed_addresses_are_set_and_a_refused_connect_changes_nothing(site):
     network = site.network(IPAM={"Config": [{"Subnet": "10.77.0.0/24"}]}, Internal=True)
     fixed = {"IPAMConfig": {"IPv4Address": "10.77.0.9"}, "MacAddress": "02:00:00:00:00:09"}
@@ -116,6 +131,13 @@ def test_the_modes_none_host_and_container(site):
     owner = site.start(site.network(), {"Aliases": ["owner"]})
     script = "wget -qO- 127.0.0.1/page owner/page; hostname"
     assert output(script, NetworkMode=f"container:{owner}") == site.engine.exec(owner, script).out
+
+
+def test_a_container_that_has_left_all_networks_starts_without_one(site):
+    name = site.create()
+    site.engine.ok("POST", "/networks/bridge/disconnect", {"Container": name})
+    site.engine.ok("POST", f"/containers/{name}/start")
+    assert site.engine.exec(name, "ip -o -4 address | wc -l").out == "1\n"
 
 
 def test_links_extra_hosts_and_dns_settings(site):
@@ -194,3 +216,19 @@ def test_ports_and_names_return_after_a_kill_of_the_node(site):
     assert site.settings(web) == before
     assert site.is_served(site.host_port(web))
     assert site.fetch(web, web) == SERVED
+
+
+def test_down_removes_bridges_and_rules_and_up_brings_the_network_back(site):
+    network, cluster = site.network(), site.engine.cluster
+    web = site.start(network, PortBindings={"80/tcp": [{"HostPort": "18320"}]}, Init=True)
+    address = site.settings(web)["Networks"][network]["IPAddress"]
+    listing = ["sh", "-ec", "ip link; nft list ruleset"]
+    assert "sextant-dk" in cluster.run(listing).out
+    cluster.stop()
+    left = cluster.run(listing).out
+    cluster.start("--only", "control-plane,node", "--node-name", "node-1")
+    until(site.engine.answers)
+    assert "sextant-dk" not in left
+    site.engine.ok("POST", f"/containers/{web}/start")
+    until(lambda: site.fetch(web, address) == SERVED)
+    assert site.is_served(18320)
