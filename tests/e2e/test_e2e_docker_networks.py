@@ -140,6 +140,17 @@ def test_a_container_that_has_left_all_networks_starts_without_one(site):
     assert site.engine.exec(name, "ip -o -4 address | wc -l").out == "1\n"
 
 
+def test_connect_mends_a_container_whose_network_was_recreated(site):
+    network = site.network()
+    name = site.start(network)
+    site.engine.ok("POST", f"/containers/{name}/stop", t="0")
+    site.engine.ok("DELETE", f"/networks/{network}")
+    site.engine.ok("POST", "/networks/create", {"Name": network})
+    assert site.engine.request("POST", f"/containers/{name}/start").status == 404
+    site.engine.ok("POST", f"/networks/{network}/connect", {"Container": name})
+    site.engine.ok("POST", f"/containers/{name}/start")
+
+
 def test_links_extra_hosts_and_dns_settings(site):
     child = site.start(PortBindings={"80/tcp": []})
     dns = {"Dns": [OUTSIDE], "DnsSearch": ["a.test"], "DnsOptions": ["ndots:2"]}

@@ -191,7 +191,8 @@ class Networks:
             if name in container.networks:
                 if is_running:
                     raise ForbiddenError(f"endpoint with name {container.name} already exists in network {name}")
-                return
+                if self.catalog.find(container.networks[name].network_id or name):
+                    return  # only the endpoint of a network that is gone is replaced
             endpoint.has_names = network is not None
             try:
                 await self._add_endpoint(container, name, endpoint, network if is_running else None)
