@@ -12,8 +12,9 @@ import msgspec
 
 from sextant._docker.errors import DockerError, InvalidParameterError
 from sextant.apimachinery.status import suppress_status
-from sextant.client.resources import NAMESPACES, SECRETS
+from sextant.client.resources import NAMESPACES, SECRETS, ResourceType
 from sextant.client.rest import RestClient, Selection
+from sextant.foundation.jsonio import JSONObject
 from sextant.runtime.system.keyed_lock import KeyedLocks
 
 NAMESPACE = "sextant-docker"
@@ -29,6 +30,14 @@ async def create_namespace(client: RestClient) -> None:
     labels = {"pod-security.kubernetes.io/enforce": "privileged", "istio-injection": "disabled"}
     with suppress_status(409):
         await client.create(NAMESPACES, {"metadata": {"name": NAMESPACE, "labels": labels}})
+
+
+async def create_object(client: RestClient, resource: ResourceType, obj: JSONObject) -> JSONObject:
+    """Create an object in the engine's namespace, and that namespace too if somebody has deleted it."""
+    with suppress_status(404):
+        return await client.create(resource, obj, NAMESPACE)
+    await create_namespace(client)
+    return await client.create(resource, obj, NAMESPACE)
 
 
 class Records(Generic[Record]):
@@ -73,7 +82,7 @@ class Records(Generic[Record]):
                     await self._client.update(SECRETS, secret)
                     return
             self._stored.add(name)  # before the request, whose reply may be lost
-            await self._client.create(SECRETS, secret)
+            await create_object(self._client, SECRETS, secret)
 
     async def delete(self, key: str) -> None:
         name = self._name(key)

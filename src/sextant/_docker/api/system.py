@@ -167,6 +167,10 @@ def stream_events(call: Call, source: Events) -> Reply:
         stream.on_closed(lambda: source.listeners.discard(send))
         if until:
             timer = call_later(daemon.clock, (until - daemon.now()) / SECOND, stream.close)
-            stream.on_closed(timer.cancel)
+
+            def cancel_timer() -> None:
+                timer.cancel()
+
+            stream.on_closed(cancel_timer)
 
     return StreamingResponse(start, 200, [JSON_TYPE])

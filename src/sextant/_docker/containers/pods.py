@@ -10,7 +10,7 @@ from sextant._docker.containers.parts import Parts
 from sextant._docker.daemon import Daemon
 from sextant._docker.errors import DockerError
 from sextant._docker.model.pod import pod_template
-from sextant._docker.objects import NAMESPACE
+from sextant._docker.objects import NAMESPACE, create_object
 from sextant.apimachinery.status import suppress_status
 from sextant.client.resources import EVENTS, PODS
 from sextant.client.rest import DeleteOptions, Selection
@@ -51,7 +51,7 @@ def new_pod(container: Container, parts: Parts) -> JSONObject:
 async def create(daemon: Daemon, pod: JSONObject) -> None:
     async def request() -> None:
         with suppress_status(409):  # the reply to an earlier attempt was lost
-            await daemon.client.create(PODS, pod)
+            await create_object(daemon.client, PODS, pod)
 
     await retrying("creating a container's pod", request, daemon.clock, _RETRY_SECONDS)
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from sextant._docker.daemon import Daemon
 from sextant._docker.errors import DockerError, UnavailableError
-from sextant._docker.objects import KIND_LABEL, NAMESPACE
+from sextant._docker.objects import KIND_LABEL, NAMESPACE, create_object
 from sextant.apimachinery.status import suppress_status
 from sextant.client.resources import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
 from sextant.client.rest import Selection
@@ -61,7 +61,7 @@ class Claims:
             "storageClassName": "",
             "volumeName": name,
         }
-        claim = await self._client.create(PERSISTENTVOLUMECLAIMS, {"metadata": metadata, "spec": spec})
+        claim = await create_object(self._client, PERSISTENTVOLUMECLAIMS, {"metadata": metadata, "spec": spec})
         volume = volume_for(claim, {"reclaimPolicy": "Delete"}, await self._client.get(NODES, self._node.name))
         volume["metadata"]["name"] = name
         volume["spec"]["local"]["path"] = str(self.directory(name))
