@@ -121,11 +121,9 @@ async def test_an_unrecorded_image_of_a_dockerfile_is_not_read(project, data):
     assert (await project.remove(), project.said, project.client.ends) == ([], [], [])
 
 
-async def test_an_image_that_does_not_answer_is_read_or_named(project):
+async def test_an_image_that_does_not_answer_is_read_or_kept(project):
     project.client.ends = [KILLED, KILLED]
     assert await project.remove() == [(project.api, interpreters.NODE)]
     project.add_dockerfile()
-    await project.remove()
-    assert project.said == [
-        "warning: what api-1 has written, if anything, is not saved: its image cannot be examined: OOMKilled"
-    ]
+    with pytest.raises(DevError, match=r"api-1 is kept.*its image cannot be examined: OOMKilled"):
+        await project.remove()

@@ -119,19 +119,18 @@ class FetchedFiles:
             if image in images or (folder and writer.is_copied):  # ``application_data`` reads such a container
                 continue
             images[image] = None
-            unsaved = f"warning: what {writer.name} has written, if anything, is not saved"
             try:
                 language = await probe_image(self.client, writer)
             except FAILURES as error:
                 if root and folder:
                     images[image] = await asyncio.to_thread(copy_of, root / folder, root)
                 else:
-                    self.tell(f"{unsaved}: {one_sentence(error)}")
+                    await require_consent(writer.name, one_sentence(error), self.tell, self.confirm)
                 continue
             if language and root:
                 images[image] = SourceCopy(folder or ".", language)
             elif language:  # 0.1.0 recorded no folder
-                self.tell(f"{unsaved}: its folder is unknown")
+                await require_consent(writer.name, "its folder is unknown", self.tell, self.confirm)
         return images
 
     async def _unsalvaged(self, is_ending: Callable[[JSONObject], bool]) -> list[Writer]:
