@@ -59,7 +59,7 @@ def serve_node(
     chores = [] if socket else [partial(load_images, layout)]
     if settings.joined:  # a worker has no API server to report its backups
         chores.append(partial(expose_backup_metrics, layout))
-    elif not (socket or kubeconfig):
+    if settings.has_docker_engine and not (socket or kubeconfig):
         chores.append(partial(_serve_docker_api, layout, agent))
     return serve([lambda: configs], {"apiserver": endpoint}, log_format=log_format, level=level, chores=chores)
 
@@ -70,7 +70,10 @@ async def _serve_docker_api(layout: Layout, node: "NodeConfig", components: Mapp
     from sextant.client.endpoint import connect
 
     def connect_as_owner() -> "RestClient":
-        return connect(load_file(layout.kubeconfig).client_config(), user_agent="sextant-docker", is_direct=True)
+        kubeconfig = load_file(layout.kubeconfig)
+        kubeconfig.current_context = ""  # the owner may have switched it to another cluster
+        config = kubeconfig.client_config(cluster="sextant", user="admin")
+        return connect(config, user_agent="sextant-docker", is_direct=True)
 
     context = components["runtime"].context
     if context.findings.problem:  # no container can run, and the runtime has reported why

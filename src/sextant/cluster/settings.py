@@ -129,6 +129,13 @@ class ClusterSettings(msgspec.Struct, frozen=True):
         return bool(self.store and self.advertise_address)
 
     @property
+    def has_docker_engine(self) -> bool:
+        """Whether this machine's node may serve Docker's API. Only the first does: the records allow one writer."""
+        if self.is_shared:
+            return IPv4Network(self.pod_cidr)[0] == IPv4Network(self.cluster_cidr)[0]
+        return not self.joined
+
+    @property
     def has_balancer(self) -> bool:
         """Whether this machine's clients reach the API through the API balancer."""
         return self.is_shared or (bool(self.joined) and self.node_number == 1)

@@ -1,0 +1,43 @@
+"""Which node serves the Engine API, and to which cluster its engine connects."""
+
+import asyncio
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from sextant.client.kubeconfig import single_user, write
+from sextant.cluster import _node_process
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import ClusterSettings
+
+SHARED = {"store": "etcd://127.0.0.1:2379", "advertise_address": "192.0.2.1", "cluster_cidr": "10.8.0.0/16"}
+
+
+@pytest.mark.parametrize(
+    ("settings", "expected"),
+    [
+        ({}, True),
+        (SHARED | {"pod_cidr": "10.8.0.0/17"}, True),
+        (SHARED | {"pod_cidr": "10.8.128.0/24"}, False),
+        ({"joined": "https://192.0.2.1:6443"}, False),
+    ],
+)
+def test_only_one_machine_of_a_cluster_has_the_engine(settings, expected):
+    assert ClusterSettings(**settings).has_docker_engine is expected
+
+
+@pytest.mark.parametrize("current", ["production", "deleted"])
+def test_the_engine_ignores_the_current_context(tmp_path, monkeypatch, current):
+    layout = Layout(tmp_path)
+    kubeconfig = single_user("https://own.invalid", "admin", b"ca", b"own", b"key")
+    kubeconfig.merge(single_user("https://other.invalid", "me", b"ca", b"other", b"key", "production"))
+    kubeconfig.current_context = current
+    write(layout.kubeconfig, kubeconfig)
+    server = Mock(return_value=AsyncMock())
+    monkeypatch.setattr("sextant._docker.server.EngineServer", server)
+    monkeypatch.setattr("sextant.client.endpoint.connect", lambda config, **_: config)
+    runtime = SimpleNamespace(context=Mock(findings=SimpleNamespace(problem="")))
+    asyncio.run(_node_process._serve_docker_api(layout, None, {"runtime": runtime}))
+    config = server.call_args.args[0]()
+    assert (config.server, config.cert_data) == ("https://own.invalid", b"own")
