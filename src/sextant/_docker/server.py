@@ -1,7 +1,8 @@
 """Serves the Engine API on a Unix socket. The engine loads at its first use, so that an idle node does not grow."""
 
 import asyncio
-from collections.abc import Callable
+import logging
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -14,9 +15,10 @@ from sextant.foundation.backoff import Backoff
 from sextant.foundation.component import Host
 from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.errors import SextantError, one_sentence
-from sextant.foundation.tasks import guard
+from sextant.foundation.tasks import TaskSet, guard
 from sextant.node.config import NodeConfig
-from sextant.runtime.plugins.graph import Context
+from sextant.runtime.plugins.graph import Context, Plugins
+from sextant.runtime.pods.state import Sandbox
 from sextant.wire.http.messages import Reply, Request, Response, TransportError
 from sextant.wire.http.server import HttpServer, UnixListener
 from sextant.wire.limits import SESSION_PATIENCE_SECONDS, HeadLimits, Limits
@@ -24,10 +26,15 @@ from sextant.wire.limits import SESSION_PATIENCE_SECONDS, HeadLimits, Limits
 if TYPE_CHECKING:
     from sextant._docker import daemon, engine
     from sextant._docker.api import dispatch
+    from sextant._docker.api.calls import Route
+    from sextant._docker.projects import sockets
 else:
     daemon = DeferredModule("sextant._docker.daemon")
     engine = DeferredModule("sextant._docker.engine")
     dispatch = DeferredModule("sextant._docker.api.dispatch")
+    sockets = DeferredModule("sextant._docker.projects.sockets")
+
+logger = logging.getLogger("sextant.docker")
 
 LIMITS = Limits(
     head=HeadLimits(target_bytes=1 << 20, head_bytes=1 << 20),  # a build has its arguments and logins there
@@ -42,7 +49,10 @@ LIMITS = Limits(
 
 
 class EngineServer:
-    """The component that listens on ``socket``, for its owner alone. ``connect`` makes a client of the API server."""
+    """The component that listens on ``socket``, for its owner alone. ``connect`` makes a client of the API server.
+
+    It also serves the read-only views of ``projects`` to the pods that ask for one.
+    """
 
     def __init__(self, connect: Callable[[], RestClient], context: Context, node: NodeConfig, socket: Path) -> None:
         self._connect = connect
@@ -50,15 +60,21 @@ class EngineServer:
         self._node = node
         self._socket = socket
         self._directory = context.config.root / "docker"
-        self._http = HttpServer(self._handle, [UnixListener(str(socket), 0o600)], LIMITS, context.clock, guard=None)
+        listener = UnixListener(str(socket), 0o600)
+        self._http = HttpServer(self._handle_owner, [listener], LIMITS, context.clock, guard=None)
         self._loading = asyncio.Lock()
         self._engine: engine.Engine | None = None
+        self._views = TaskSet(lambda error: logger.error("a pod's view of its project has failed", exc_info=error))
+        self._view_starts: dict[str, asyncio.Event] = {}
+        """By the sandbox's ID: set when its view listens, or has failed."""
 
     async def start(self, host: Host) -> None:
         await self._http.start(host)
         host.spawn(guard("docker engine", self._resume, host.clock, Backoff(1.0, 30.0), host.logger), name="docker")
+        await Plugins("sandbox", self._context.plugins).single().containers.docker_sockets.serve_with(self._open_view)
 
     async def stop(self) -> None:
+        await self._views.cancel()
         await self._http.stop()
         if self._engine is not None:
             await self._engine.daemon.close()
@@ -86,11 +102,27 @@ class EngineServer:
                 raise
             self._engine = loaded
 
-    async def _handle(self, request: Request) -> Reply:
+    async def _open_view(self, sandbox: Sandbox, socket: Path) -> None:
+        if sandbox.id not in self._view_starts:
+            self._view_starts[sandbox.id] = asyncio.Event()
+            self._views.spawn(self._serve_view(sandbox, socket), name="docker view")
+        await self._view_starts[sandbox.id].wait()
+
+    async def _serve_view(self, sandbox: Sandbox, socket: Path) -> None:
+        try:
+            async with self._connect() as client:
+                await sockets.serve(sandbox, socket, client, self._handle, self._view_starts[sandbox.id])
+        finally:
+            self._view_starts.pop(sandbox.id).set()
+
+    async def _handle_owner(self, request: Request) -> Reply:
+        return await self._handle(dispatch.ROUTES, request)
+
+    async def _handle(self, routes: "Sequence[Route]", request: Request) -> Reply:
         try:
             await self._load()
         except (SextantError, TransportError, OSError) as error:
             message = f"Sextant's engine cannot start: {one_sentence(error)}"
             return Response(503, [("content-type", "application/json")], orjson.dumps({"message": message}))
         assert self._engine is not None
-        return await dispatch.handle(self._engine, request)
+        return await dispatch.handle(self._engine, request, routes)

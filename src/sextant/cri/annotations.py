@@ -17,6 +17,8 @@ DIRECT_STREAMS = "sextant.dev/direct-streams"
 
 The value is the first size of its terminal, as in ``80x24``, or empty.
 """
+DOCKER_SOCKET = "sextant.dev/docker-socket"
+"""On a sandbox: ``PATH,...``, where its containers get Docker's API, as a read-only view of their project."""
 TERMINATION_LOG = "io.kubernetes.container.terminationMessagePath"
 """The container path of the termination log, under the key that Kubernetes uses."""
 UNSET_VARIABLES = "SEXTANT_UNSET_VARIABLES"

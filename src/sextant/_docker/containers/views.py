@@ -20,7 +20,7 @@ def inspect(parts: Parts, container: Container, version: tuple[int, ...]) -> JSO
         "Created": format_time(container.created_at),
         "Path": path,
         "Args": arguments,
-        "State": _describe_state(container.state, task.pid if task and container.state.is_running else 0),
+        "State": describe_state(container.state, task.pid if task and container.state.is_running else 0),
         "Image": container.image_id,
         **parts.networks.paths(container),
         "LogPath": parts.streams.log_path(container),
@@ -48,7 +48,7 @@ def _graph_driver(parts: Parts, container: Container) -> JSONObject:
     return {"Name": "overlay2", "Data": {"UpperDir": str(snapshotter.files(snapshot))} if snapshot else None}
 
 
-def _describe_state(state: State, pid: int) -> JSONObject:
+def describe_state(state: State, pid: int) -> JSONObject:
     described: JSONObject = {
         "Status": state.status,
         "Running": state.is_running,

@@ -7,8 +7,9 @@ from pathlib import Path
 
 from sextant.api import docker_annotations
 from sextant.api._workloads.templates import pod_template
+from sextant.cri.annotations import DOCKER_SOCKET
 from sextant.dev import workloads
-from sextant.dev.compose import volumes
+from sextant.dev.compose import _docker_view, volumes
 from sextant.dev.compose.health import add_health_probes, limit_start
 from sextant.dev.compose.translation import Deferred, Translation
 from sextant.dev.ordering import DEPENDS_ON_ANNOTATION
@@ -56,6 +57,7 @@ def complete(
         if node:
             limit_start(template, deferred.healthcheck, config)
             _ask_for_docker_network(template)
+            _docker_view.add_image(obj, config)
             workloads.keep_files(obj, container)
         may_complete = docker_annotations.annotation(template, docker_annotations.STAYS_COMPLETED)
         if runs_the_images_server(container, config) and not deferred.has_restart_policy:
@@ -88,7 +90,7 @@ def keep_together(
     One that was left free could take a volume that they share to another node.
     """
     own = _own_workloads(translation, objects)
-    if node.name and (has_images or any(_needs_machine(obj["spec"]["template"]["spec"], node) for obj in own)):
+    if node.name and (has_images or any(_needs_machine(obj["spec"]["template"], node) for obj in own)):
         for obj in own:
             workloads.pin(obj, node.name)
 
@@ -100,9 +102,11 @@ def _own_workloads(translation: Translation, objects: Sequence[JSONObject]) -> l
     return [obj for obj in namesakes if DEPENDS_ON_ANNOTATION in (obj["metadata"].get("annotations") or {})]
 
 
-def _needs_machine(pod: JSONMapping, node: LocalNode) -> bool:
+def _needs_machine(template: JSONMapping, node: LocalNode) -> bool:
+    pod = template["spec"]
     return (
         any(pod.get(key) for key in ("hostNetwork", "hostPID", "hostIPC"))
+        or bool(docker_annotations.annotation(template, DOCKER_SOCKET))
         or any("hostPath" in volume for volume in pod.get("volumes", ()))
         or any(alias["ip"] == node.gateway for alias in pod.get("hostAliases", ()))
     )

@@ -12,7 +12,7 @@ from pathlib import Path
 from sextant.api import docker_annotations
 from sextant.api._projects import VOLUME_ANNOTATION
 from sextant.dev.boundary import Boundary, OutsideProjectError
-from sextant.dev.compose import volumes
+from sextant.dev.compose import _docker_view, volumes
 from sextant.dev.compose.service import Service, list_in_annotation, take, unread_keys
 from sextant.dev.composefile.loading import Model
 from sextant.dev.composefile.syntax import byte_size
@@ -181,6 +181,12 @@ class Mounter:
     def _bind(self, service: Service, source: Path, entry: JSONObject, target: str, *, read_only: bool) -> None:
         take(entry, "bind.selinux")  # the specification has it ignored where SELinux is not in use
         may_create = take(entry, "bind.create_host_path") is not False
+        if self._is_local and _docker_view.is_replaced(source, self._boundary):
+            if engine_socket := _docker_view.allowed_engine_socket(self._boundary):
+                source = engine_socket
+            elif "," not in target:  # which separates the paths in the annotation
+                _docker_view.mount(service, target)
+                return
         try:
             self._boundary.check(source, "the path")
         except OutsideProjectError as error:

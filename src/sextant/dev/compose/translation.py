@@ -10,7 +10,7 @@ from sextant.api import _projects
 from sextant.api.docker_annotations import OWN_NETWORK
 from sextant.dev import workloads
 from sextant.dev.boundary import UNBOUNDED, Boundary
-from sextant.dev.compose import lifecycle, network, volumes
+from sextant.dev.compose import _docker_view, lifecycle, network, volumes
 from sextant.dev.compose._isolation import network_labels, network_policies, shared_keys
 from sextant.dev.compose.builds import take_source
 from sextant.dev.compose.health import add_health_probes
@@ -110,6 +110,7 @@ class _Translator:
         self._result = Translation(name=model.document["name"], files=files, is_exact=is_exact)
         self._mounter = Mounter(model, boundary, self._result.warnings, is_local=is_local)
         self._result.external_claims = self._mounter.external_claims
+        self._has_docker_view = is_local and _docker_view.is_wanted(model.document, boundary)
 
     def run(self) -> Translation:
         result, services = self._result, self._services()
@@ -214,7 +215,7 @@ class _Translator:
         if not service.source and result.sources:  # `image: nginx` is not the build of a service called nginx
             workload["metadata"]["annotations"][workloads.PULLED_ANNOTATION] = "true"
         if self._is_local:
-            workload["metadata"]["annotations"] |= self._compose_names(service)
+            workload["metadata"]["annotations"] |= self._compose_names(service) | self._view_of(service, ports)
         healthcheck = service.take("healthcheck", {})
         is_awaited = service.is_exact or "service_healthy" in service.awaited  # by `ps` and `up --wait`
         add_health_probes(service.container, healthcheck, {}, is_awaited=is_awaited)
@@ -247,6 +248,9 @@ class _Translator:
         self._result.namespace_labels |= labels
         if service.is_exact:
             workloads.section(service.template, "metadata", "labels").update(shared)
+
+    def _view_of(self, service: Service, ports: network.Ports) -> dict[str, str]:
+        return _docker_view.take_description(service, self._model.document, ports) if self._has_docker_view else {}
 
     def _compose_names(self, service: Service) -> dict[str, str]:
         names = {_projects.SERVICE_ANNOTATION: service.key, _projects.COMPOSE_PROJECT_ANNOTATION: self._result.name}

@@ -23,6 +23,7 @@ from sextant.runtime.image.snapshots import Snapshotter
 from sextant.runtime.image.store import Image, ImageStore
 from sextant.runtime.image.volumes import ImageVolumes
 from sextant.runtime.pods._direct_streams import DirectStreams
+from sextant.runtime.pods._docker_sockets import DockerSockets
 from sextant.runtime.pods._writable_layers import WritableLayers
 from sextant.runtime.pods.sandboxes import SandboxService
 from sextant.runtime.pods.state import CREATED, EXITED, READY, RUNNING, UNKNOWN, Container, Sandbox, State
@@ -78,6 +79,7 @@ class ContainerService:
         self.handlers = handlers or {"runc": runc}
         self._user_mounts = IDMappedMounts(state_dir / "userns", snapshotter)
         self._layers = WritableLayers(state, images, snapshotter, self._user_mounts)
+        self.docker_sockets = DockerSockets(state)
         self._cdi_dirs = cdi_dirs
         self._cgroups = cgroups
         self._clamps = clamps
@@ -181,6 +183,7 @@ class ContainerService:
             )
         )
         await self._prepare_volumes(container, sandbox, spec, rootfs)  # first, as a device may replace a mount
+        await self.docker_sockets.add(sandbox, spec, rootfs)
         if devices := cdi.requested(container.config):
             await asyncio.to_thread(cdi.inject, spec, devices, self._cdi_dirs)
         if hooks := self._sandboxes.hooks.find(sandbox):

@@ -1,0 +1,60 @@
+"""Follows the workloads and pods of one project."""
+
+from sextant._docker.errors import NotFoundError
+from sextant._docker.events import Events
+from sextant._docker.projects.containers import ShownContainer, actions_between, containers_of
+from sextant.api._projects import PROJECT_LABEL
+from sextant.client.cache.factory import InformerFactory
+from sextant.client.cache.informer import EventHandler
+from sextant.client.resources import DEPLOYMENTS, JOBS, PODS
+from sextant.client.rest import Selection
+
+_SYNC_SECONDS = 30.0
+
+
+class ProjectView:
+    """The ``containers`` of a project in one namespace, by ID, and their ``events``, while ``informers`` runs."""
+
+    def __init__(self, informers: InformerFactory, namespace: str, project: str) -> None:
+        if not namespace:  # an informer would watch them all
+            raise ValueError("a view needs a namespace")
+        self.containers: dict[str, ShownContainer] = {}
+        self.events = Events(informers.client.clock)
+        self._informers = informers
+        self._is_loaded = False
+        selection = Selection(labels=f"{PROJECT_LABEL}={project}")
+        self._pods = informers.informer(PODS, namespace, selection)
+        self._workloads = [informers.informer(kind, namespace, selection) for kind in (DEPLOYMENTS, JOBS)]
+        for informer in (self._pods, *self._workloads):
+            informer.add_handler(EventHandler(self._update, self._update, self._update))
+
+    async def load(self) -> None:
+        """Wait until the containers are known."""
+        await self._informers.wait_synced(_SYNC_SECONDS)
+        if not self._is_loaded:
+            self.containers = self._read()
+            self._is_loaded = True
+
+    def get(self, term: str) -> ShownContainer:
+        """Return the container that has this name, or the only one whose ID begins so."""
+        named = [one for one in self.containers.values() if one.name == term.removeprefix("/")]
+        found = named[:1] or [one for one in self.containers.values() if term and one.id.startswith(term)]
+        if len(found) != 1:
+            raise NotFoundError(f"No such container: {term}")
+        return found[0]
+
+    def _read(self) -> dict[str, ShownContainer]:
+        workloads = [workload for informer in self._workloads for workload in informer.store.list()]
+        return {container.id: container for container in containers_of(workloads, self._pods.store.list())}
+
+    def _update(self, *_: object) -> None:
+        if not self._is_loaded:
+            return
+        earlier = self.containers
+        self.containers = self._read()
+        for key, container in (earlier | self.containers).items():
+            for action in actions_between(earlier.get(key), self.containers.get(key)):
+                attributes = container.labels | {"name": container.name, "image": container.image}
+                if action == "die" and container.state.finished_at:
+                    attributes["exitCode"] = str(container.state.exit_code)
+                self.events.publish("container", action, key, attributes)

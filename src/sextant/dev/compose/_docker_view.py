@@ -1,0 +1,64 @@
+"""What a mount of Docker's socket becomes: a read-only view of the project, or if allowed Sextant's own socket.
+
+What the view shows of a service is on its workload, not on its pods, so that adding a proxy restarts no other service.
+"""
+
+import json
+import re
+from pathlib import Path
+
+from sextant.api.docker_annotations import DOCKER_VIEW, annotation
+from sextant.cri.annotations import DOCKER_SOCKET
+from sextant.dev.boundary import Boundary
+from sextant.dev.compose.network import Ports
+from sextant.dev.compose.service import Service, list_in_annotation
+from sextant.foundation.jsonio import JSONMapping, JSONObject
+
+_DOCKERS_SOCKET = re.compile(r"/+(var/)?run/(user/[0-9]+/)?docker\.sock(\.raw)?")
+_EXPOSED_PORT = re.compile(r"([0-9]{1,5})(/[a-z]+)?")
+
+
+def is_replaced(source: Path, boundary: Boundary) -> bool:
+    """Whether a bind mount's source is the socket of the machine's Docker, and the user has not allowed that one."""
+    return bool(_DOCKERS_SOCKET.fullmatch(str(source))) and not boundary.contains(source)
+
+
+def allowed_engine_socket(boundary: Boundary) -> Path | None:
+    """Return the socket in a cluster's data directory, if the user has allowed it by name."""
+    sockets = (path for path in boundary.allowed if path.match("run/docker.sock"))
+    return next((path for path in sockets if (path.parents[1] / "kubeconfig").is_file()), None)
+
+
+def is_wanted(document: JSONMapping, boundary: Boundary) -> bool:
+    """Whether a service of the project gets the view."""
+    mounts = (mount for service in document["services"].values() for mount in service.get("volumes", ()))
+    sources = (Path(mount["source"]) for mount in mounts if mount["type"] == "bind")
+    return any(is_replaced(source, boundary) for source in sources) and not allowed_engine_socket(boundary)
+
+
+def mount(service: Service, target: str) -> None:
+    list_in_annotation(service.template, DOCKER_SOCKET, target)
+    service.warn(f"Docker's socket at {target} is a read-only view of this project, without variables and logs")
+
+
+def take_description(service: Service, document: JSONMapping, ports: Ports) -> dict[str, str]:
+    """Return the annotation that puts a service's workload into the view."""
+    networks = [document["networks"][key]["name"] for key in document["services"][service.key].get("networks", ())]
+    description = {
+        "labels": {key: value or "" for key, value in service.take("labels", {}).items()},
+        "networks": networks or ["host" if service.pod.get("hostNetwork") else "bridge"],
+        "ports": [f"{number}/{protocol.lower()}" for number, protocol in ports.listed],
+    }
+    return {DOCKER_VIEW: json.dumps(description, sort_keys=True)}
+
+
+def add_image(workload: JSONObject, config: JSONMapping) -> None:
+    """Add the labels and ports of its image's ``config`` to a workload that is in the view."""
+    if not (text := annotation(workload, DOCKER_VIEW)):
+        return
+    description = json.loads(text)
+    matches = (_EXPOSED_PORT.fullmatch(port.lower()) for port in config.get("ExposedPorts") or ())
+    exposed = {match[1] + (match[2] or "/tcp") for match in matches if match}
+    description["ports"] = sorted(exposed.union(description["ports"]))
+    description["labels"] = (config.get("Labels") or {}) | description["labels"]
+    workload["metadata"]["annotations"][DOCKER_VIEW] = json.dumps(description, sort_keys=True)
