@@ -34,7 +34,7 @@ REMEDIES = {
     r"umoci|containerd is": f"run `{BY_NAME} image-tools`",
     (
         r"kubectl|kube-\w+|helm|cosign|coredns|docker-compose|redis|age|etcd\w*|docker-registry|containerd-shim|ctr"
-        r"|node_exporter|victoria-metrics|aetcd|grpcio-\w+|pandas|pyarrow|uv|h2spec|prometheus|promtool|otelcol"
+        r"|node_exporter|victoria-metrics|aetcd|grpcio-\w+|pandas|pyarrow|uv|h2spec|prometheus|promtool|otelcol|dockerd"
     ): "run `make peers`",
     (
         r"runc|nft|nftables|iptables|ip|newuidmap|slirp4netns|containernetworking-plugins|busybox|curl|nghttp|h2load"

@@ -2,11 +2,12 @@
 
 import argparse
 import contextlib
+import math
 import secrets
 import sys
 from pathlib import Path
 
-from tests.support.docker.differential.runner import Runner
+from tests.support.docker.differential.runner import STEPS, Runner
 from tests.support.docker.engines import Engine, our_engine, real_engine
 
 
@@ -19,7 +20,8 @@ def main() -> int:
     parser.add_argument("--requests", type=int, default=10_000)
     parser.add_argument("--seed", type=int, default=secrets.randbelow(10**6), help="of the first sequence")
     parser.add_argument("--show", type=int, metavar="SEED", help="play one sequence, and print every step")
-    parser.add_argument("--no-replay", action="store_true", help="do not tell races from other differences")
+    parser.add_argument("--verbose", action="store_true", help="print every step")
+    parser.add_argument("--jobs", type=int, default=4, help="sequences that are played at once")
     parser.add_argument("--control", action="store_true", help="compare Docker with Docker, to test the tester")
     for side in ("--ours", "--theirs"):
         parser.add_argument(side, type=Path, metavar="FOLDER", help="of a test engine that is already running")
@@ -31,14 +33,18 @@ def main() -> int:
         for engine in (theirs, ours):
             engine.pull_first_image()
         if arguments.show is not None:
-            return bool(Runner(theirs, ours, show).play(arguments.show).findings)
-        runner, seed = Runner(theirs, ours), arguments.seed
+            play = Runner(theirs, ours).play(arguments.show)
+            show("\n".join(play.transcript))
+            return bool(play.findings)
+        runner = Runner(theirs, ours, show) if arguments.verbose else Runner(theirs, ours)
+        seed = arguments.seed
         try:
-            while runner.statuses.total() < arguments.requests:
-                runner.check(seed, replays=not arguments.no_replay)
-                seed += 1
+            while (remaining := arguments.requests - runner.statuses.total()) > 0:  # a divergence ends a sequence
+                seeds = range(seed, seed + math.ceil(remaining / STEPS))
+                runner.check_all(seeds, arguments.jobs)
+                seed = seeds.stop
         finally:
-            show(f"seeds {arguments.seed} to {seed - 1}: {runner.report()}")
+            show(f"seeds from {arguments.seed}: {runner.report()}")
     return bool(runner.findings)
 
 

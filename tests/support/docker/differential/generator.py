@@ -46,6 +46,7 @@ class Generator:
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)
         self.state: State = {}
+        self.is_start_due = False
 
     def draw(self, state: State) -> Step:
         self.state = state
@@ -59,7 +60,8 @@ class Generator:
             return Generator.network_create
         if not containers:
             return Generator.container_create
-        if "created" in containers.values() and self.chance(0.25):
+        if self.is_start_due and "created" in containers.values() and self.chance(0.3):
+            self.is_start_due = False
             return Generator.container_start
         if "created" in self.state["execs"].values() and self.chance(0.6):
             return Generator.exec_start
@@ -115,6 +117,7 @@ class Generator:
         return Step("GET", path, query={"filters": OWN | chosen, **query}, variant=" ".join(chosen))
 
     def container_create(self) -> Step:
+        self.is_start_due = True
         is_server = self.chance(0.7)
         script = settings.SERVER if is_server else self.one(*settings.JOBS)
         body = {"Image": self.image(), "Cmd": ["sh", "-c", script], "Labels": LABELS, "HostConfig": {}}
@@ -132,7 +135,7 @@ class Generator:
         return Step("POST", "/containers/create", body, {"name": name})
 
     def container_start(self) -> Step:
-        return Step("POST", f"{self.container(*STOPPED)}/start")
+        return Step("POST", f"{self.container('created')}/start")
 
     def container_stop(self) -> Step:
         query = self.one({}, {"t": "30"}, {"signal": "KILL"}, {"t": "soon"})

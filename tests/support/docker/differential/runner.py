@@ -1,8 +1,10 @@
 """Plays sequences on both engines in step, and keeps an example of each kind of difference."""
 
+import itertools
 import secrets
+import threading
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
@@ -30,6 +32,7 @@ class Play:
 
     statuses: Counter = field(default_factory=Counter)
     findings: dict[str, Finding] = field(default_factory=dict)
+    transcript: list[str] = field(default_factory=list)
 
 
 def compare(step: Step, theirs: dict, ours: dict) -> Iterator[Difference]:
@@ -49,7 +52,7 @@ def have_diverged(step: Step, theirs: dict, ours: dict) -> bool:
 class Runner:
     """A new kind of difference is one of the ``findings`` if a replay shows it again, and else of the ``races``.
 
-    Docker has races of its own: it can, for one, report a quick pause and unpause twice.
+    Docker does not always agree with itself: of two missing networks, for one, it names either.
     """
 
     def __init__(self, theirs: Engine, ours: Engine, trace: Callable[[str], None] = lambda _line: None) -> None:
@@ -59,33 +62,45 @@ class Runner:
         self.sequences_by_kind: Counter[str] = Counter()
         self.findings: dict[str, Finding] = {}
         self.races: dict[str, Finding] = {}
+        self._numbers = itertools.cycle(range(100, 250))
+        self._lock = threading.Lock()
 
-    def check(self, seed: int, *, replays: bool = True) -> None:
+    def check_all(self, seeds: Iterable[int], jobs: int = 4) -> None:
+        """Play several sequences at once: much of a container's start is waiting."""
+        with ThreadPoolExecutor(jobs) as threads:
+            list(threads.map(self.check, seeds))
+
+    def check(self, seed: int) -> None:
         first = self.play(seed)
-        self.statuses += first.statuses
-        self.sequences_by_kind.update(first.findings.keys())
-        if new := first.findings.keys() - self.findings.keys():
-            second = self.play(seed) if replays else first
-            for kind in new:
+        with self._lock:
+            self.trace("\n".join(first.transcript))
+            self.statuses += first.statuses
+            self.sequences_by_kind.update(first.findings.keys())
+            new = first.findings.keys() - self.findings.keys()
+        repeated = self.play(seed).findings if new else {}
+        with self._lock:
+            for kind in new - self.findings.keys():
                 self.races.pop(kind, None)
-                (self.findings if kind in second.findings else self.races)[kind] = first.findings[kind]
+                (self.findings if kind in repeated else self.races)[kind] = first.findings[kind]
 
     def play(self, seed: int) -> Play:
         def note(found: Iterator[Difference]) -> None:
             for difference in found:
-                self.trace(f"      {'accepted' if difference.is_accepted else 'DIFFERENT'} {difference}")
+                play.transcript.append(f"      {'accepted' if difference.is_accepted else 'DIFFERENT'} {difference}")
                 if not difference.is_accepted:
                     play.findings.setdefault(difference.kind, Finding(difference, seed, play.statuses.total()))
 
         play, generator = Play(), Generator(seed)
+        play.transcript.append(f"seed {seed}")
+        own_number = next(self._numbers)
         prefix = f"seq{secrets.token_hex(3)}"
-        theirs, ours = (Session(engine, prefix) for engine in self.engines)
+        theirs, ours = (Session(engine, prefix, own_number) for engine in self.engines)
         with theirs.opened(), ours.opened(), ThreadPoolExecutor(1) as thread:
             for number in range(1, STEPS + 1):
                 step = generator.draw(theirs.state)
                 playing = thread.submit(ours.play, step)
                 expected, actual = theirs.play(step), playing.result()
-                self.trace(f"{number:2} {expected['status']} {step}")
+                play.transcript.append(f"{number:2} {expected['status']} {step}")
                 play.statuses[expected["status"]] += 1
                 note(compare(step, expected, actual))
                 if have_diverged(step, expected, actual):

@@ -8,10 +8,10 @@ import base64
 import contextlib
 import io
 import json
-import os
 import socket
 import stat
 import tarfile
+import threading
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator
@@ -22,7 +22,7 @@ from typing import Any
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.netns import open_socket
 from tests.support.docker.client import Reply
-from tests.support.docker.differential.generator import State, Step
+from tests.support.docker.differential.generator import STOPPED, State, Step
 from tests.support.docker.differential.settings import SERVER, VIEWS
 from tests.support.docker.differential.symbols import Symbols, in_order
 from tests.support.docker.engines import Engine
@@ -32,6 +32,8 @@ CLOCK = SystemClock()
 SETTLING_SECONDS = 20
 ORDERED_ACTIONS = {"create", "start", "die", "pause", "rename", "update", "commit", "destroy"}
 """Docker reports other actions, such as ``kill`` and ``stop``, before or after ``die``."""
+PRUNING = threading.Lock()
+"""Docker refuses a second prune while one runs."""
 UNORDERED_REPLIES = ("network_list", "image_list")
 LOOK = "exec 2>&1\n" + "\n".join(f"echo '=={name}'; ({script})" for name, script in VIEWS.items())
 
@@ -56,6 +58,10 @@ def content_of(step: Step, reply: Reply) -> dict[str, Any]:
         return {"failed": any("errorDetail" in line for line in reply.documents)}
     if step.operation == "changes":
         return {"body": sorted(f"{'CAD'[change['Kind']]} {change['Path']}" for change in reply.json or ())}
+    if step.operation == "container_list":
+        running = [one for one in reply.json if one["State"] not in STOPPED]
+        stopped = [one for one in reply.json if one["State"] in STOPPED]
+        return {"order": [one["Id"] for one in reply.json], "running": running, "stopped": stopped}
     if media_type == "application/json":
         return {"body": reply.json}
     if media_type == "application/x-tar":
@@ -64,11 +70,23 @@ def content_of(step: Step, reply: Reply) -> dict[str, Any]:
     return {"media type": media_type, "is framed": out != reply.text, "stdout": out, "stderr": err}
 
 
+def with_unmounts_paired(events: list[dict]) -> Iterator[dict]:
+    """Give the unmount of a volume that was not mounted an action of its own."""
+    mounts = Counter()
+    for event in events:
+        use = (event["Actor"]["ID"], (event["Actor"]["Attributes"] or {}).get("container"))
+        if event["Action"] == "unmount" and not mounts[use]:
+            yield event | {"Action": "unmount without mount"}
+        else:
+            mounts[use] += {"mount": 1, "unmount": -1}.get(event["Action"], 0)
+            yield event
+
+
 class Session:
-    def __init__(self, engine: Engine, prefix: str) -> None:
+    def __init__(self, engine: Engine, prefix: str, number: int) -> None:
         self.engine = engine
         self.prefix = prefix
-        self.symbols = Symbols(prefix, 100 + os.getpid() % 150, str(engine.cluster.data_dir))
+        self.symbols = Symbols(prefix, number, str(engine.cluster.data_dir))
         self.state: State = {kind: {} for kind in ("containers", "execs", "images", "networks", "volumes")}
         self.events: dict[str, Any] = {}
         self._starts: Counter[str] = Counter()
@@ -94,7 +112,8 @@ class Session:
         if step.method == "LOOK":
             return self.symbols.abstract(self._look(path))
         try:
-            reply = self.engine.request(step.method, path, body, **query)
+            with PRUNING if step.operation == "prune" else contextlib.nullcontext():
+                reply = self.engine.request(step.method, path, body, **query)
         except (HTTPException, OSError) as error:
             return {"status": type(error).__name__}
         seen = {"status": reply.status, **content_of(step, reply)}
@@ -168,7 +187,9 @@ class Session:
             seen[name] = sorted(lines)
         if bindings := (reply.json["NetworkSettings"]["Ports"] or {}).get("8080/tcp"):
             port = int(bindings[0]["HostPort"])
-            seen["published"] = [address for address in ("127.0.0.1", OUTSIDE) if self._is_served(address, port)]
+            is_public = bindings[0]["HostIp"] != "127.0.0.1"
+            seen["served on loopback"] = self._is_served("127.0.0.1", port)
+            seen["served elsewhere as inspect says"] = self._is_served(OUTSIDE, port) == is_public
         return seen
 
     def _is_served(self, address: str, port: int) -> bool:
@@ -191,7 +212,8 @@ class Session:
                 self.engine.request("DELETE", f"/{kind}/{name}")
         for name in self._mounted_volumes:
             self.engine.request("DELETE", f"/volumes/{name}")
-        self.engine.request("POST", "/images/prune", filters={"label": [f"sequence={self.prefix}"]})
+        with PRUNING:
+            self.engine.request("POST", "/images/prune", filters={"label": [f"sequence={self.prefix}"]})
 
     @staticmethod
     def _read_events(lines, last: str) -> list[dict]:
@@ -205,7 +227,7 @@ class Session:
     def _summary(self, events: list[dict]) -> dict[str, Any]:
         """Return the sequence's own events by type and action, and the order of each container's main events."""
         by_action, order = defaultdict(list), defaultdict(list)
-        for event in self.symbols.abstract(events):
+        for event in self.symbols.abstract(list(with_unmounts_paired(events))):
             actor, attributes = event["Actor"]["ID"], event["Actor"]["Attributes"] or {}
             names = f"{actor} {attributes.get('name')} {attributes.get('container')}"
             if "@@" not in names and "<id " not in names:

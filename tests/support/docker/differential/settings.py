@@ -1,4 +1,4 @@
-"""The parts that requests are made of. ``@@`` stands for the sequence's prefix, and ``##`` for its number below 250."""
+"""The parts that requests are made of. ``@@`` stands for the sequence's prefix, and ``##`` for a number from 100 to 249."""
 
 HOUR = 3600 * 10**9
 SERVER = "trap 'exit 7' TERM USR1; httpd -p 8080 -h /opt; echo ready; sleep 1000 & wait"
@@ -29,7 +29,7 @@ OF_SERVERS = {
     "restart unless stopped": host(RestartPolicy={"Name": "unless-stopped"}),
     "random port": published(),
     "loopback port": published(HostIp="127.0.0.1"),
-    "fixed port": published(HostPort="20##"),
+    "fixed port": published(HostIp="0.0.0.0", HostPort="20##"),
     "all ports": {"ExposedPorts": {"8080/tcp": {}, "53/udp": {}}, **host(PublishAllPorts=True)},
     "stop signal": {"StopSignal": "SIGUSR1", "StopTimeout": 20},
 }

@@ -12,6 +12,7 @@ PATTERNS = [
         r"\b2\d{3}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)": "<time>",
         r"\b([0-9a-f]{2}:){5}[0-9a-f]{2}\b": "<mac>",
         r"\b(172\.\d+|192\.168|10\.(?!213\.)\d+)\.\d+\.\d+\b": "<address>",
+        r"(?<=volume is in use - ).*": "<containers in any order>",
         r"Less than a second|About a minute|\d+ (seconds?|minutes)": "<duration>",
     }.items()
 ]
