@@ -10,7 +10,7 @@ PORTABLE_VERBS = frozenset(
         "explain", "get", "init", "logs", "plan", "port-forward", "test", "version", "wait", "whatif", "why",
     }
 )  # fmt: skip
-_CONTAINER_VERBS = ("compose", "dev")
+_CONTAINER_VERBS = ("compose", "dev", "docker-host")
 """Refused on macOS too. The rest is not supported there, but not refused either, since much of it needs only Unix."""
 
 

@@ -1,4 +1,4 @@
-"""``sextant test --containers``: its flags, and those that it refuses."""
+"""``sextant test --containers`` and ``--docker``: their flags, and those that they refuse."""
 
 from pathlib import Path
 
@@ -7,7 +7,9 @@ from click.core import ParameterSource
 
 from sextant.cli._linux_only import require_linux
 
-_APPLICABLE = frozenset({"containers", "images", "nodes", "files", "report", "kubernetes_version", "system_pods"})
+_APPLICABLE = frozenset(
+    {"containers", "docker", "images", "nodes", "files", "report", "kubernetes_version", "system_pods"}
+)
 
 
 def _archives(_ctx: click.Context, _param: click.Parameter, paths: tuple[Path, ...]) -> tuple[Path, ...]:
@@ -20,6 +22,9 @@ def _archives(_ctx: click.Context, _param: click.Parameter, paths: tuple[Path, .
 
 
 containers_option = click.option("--containers", is_flag=True, help="Run real containers, as kind does. Needs Linux.")
+docker_option = click.option(
+    "--docker", is_flag=True, help="As --containers, and set DOCKER_HOST to the cluster's engine, for Testcontainers."
+)
 image_option = click.option(
     "--image",
     "images",
@@ -27,22 +32,23 @@ image_option = click.option(
     metavar="ARCHIVE",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     callback=_archives,
-    help="With --containers, load this OCI or docker-save archive first; repeatable.",
+    help="With --containers or --docker, load this OCI or docker-save archive first; repeatable.",
 )
 
 
 def check_container_flags(ctx: click.Context) -> None:
     """Refuse flags that would have no effect."""
-    if not ctx.params["containers"]:
+    if not (ctx.params["containers"] or ctx.params["docker"]):
         if ctx.params["images"]:
             raise click.UsageError("--image needs --containers")
         return
-    require_linux("--containers")
+    mode = "--docker" if ctx.params["docker"] else "--containers"
+    require_linux(mode)
     from sextant.cluster.nodes.members import MAX_NODES
 
     for option in ctx.command.params:
         is_given = ctx.get_parameter_source(option.name or "") is ParameterSource.COMMANDLINE
         if is_given and option.name not in _APPLICABLE:
-            raise click.UsageError(f"{option.opts[-1]} does not work with --containers")
+            raise click.UsageError(f"{option.opts[-1]} does not work with {mode}")
     if ctx.params["nodes"] not in map(str, range(1, MAX_NODES + 1)):
-        raise click.UsageError(f"with --containers, --nodes takes a number from 1 to {MAX_NODES}")
+        raise click.UsageError(f"with {mode}, --nodes takes a number from 1 to {MAX_NODES}")

@@ -5,6 +5,7 @@ import os
 import sys
 import traceback
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, NoReturn
 
 import click
@@ -25,6 +26,7 @@ GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "init": ("dev:init", "Write a small Python service with its manifests."),
         "dev": ("dev:dev", "Build a folder, run it in the cluster, and follow its changes."),
         "compose": ("_compose:compose", "Run a project with Docker Compose's commands."),
+        "docker-host": ("_docker_host:docker_host", "Print the DOCKER_HOST for Docker's own clients."),
         "test": ("test:test", "Run any test suite against a private, simulated cluster."),
         "plan": ("plan:plan", "Rehearse a change on a copy of any cluster."),
     },
@@ -229,7 +231,7 @@ def _run(arguments: list[str], *, is_docker: bool) -> Any:
         require_linux("Sextant's docker")
         from sextant.cli._compose.docker.syntax import docker
 
-        return docker.main(args=arguments, prog_name="docker", standalone_mode=False)
+        return docker.main(arguments, "docker", standalone_mode=False, obj=SimpleNamespace(arguments=arguments))
     return cli.main(args=arguments, prog_name="sextant", standalone_mode=False)
 
 

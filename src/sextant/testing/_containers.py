@@ -1,18 +1,20 @@
 """The session of ``sextant test --containers``: an ephemeral cluster with what kind has, its images and manifests.
 
 The command's ``SEXTANT_DATA_DIR`` is not the cluster's data directory, whose process ids and ports mean something else
-outside its namespaces. It only leads to the node's images, for ``sextant image``.
+outside its namespaces. It only leads to the node's images and engine, for ``sextant image`` and ``docker-host``.
 """
 
 import gzip
 import json
 import os
+import re
 import shutil
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from sextant._docker.access import client_environment, wait_for_engine
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
 from sextant.client.rest import RestClient
@@ -26,6 +28,7 @@ from sextant.foundation._reporting import CommandError, report_warning
 from sextant.foundation._secrets import mask_secrets
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import write_atomic
+from sextant.foundation.programs import find_program
 from sextant.images._blob_cache import CACHE_LINK
 from sextant.node.logs.reader import rotated_files
 from sextant.testing._placeholder_pods import run_placeholder_pods, write_placeholder_image
@@ -36,7 +39,7 @@ from sextant.testing.options import SessionOptions
 
 _FIRST_NODE = "node"
 _PARTS_OF_KIND = (parts.CLUSTER_DNS, parts.LOCAL_STORAGE, parts.NETWORK_POLICY, parts.POD_NETWORK)
-_IMAGE_PATHS = ("run/cri.sock", "runtime/content", "runtime/images")
+_IMAGE_PATHS = ("run/cri.sock", "run/docker.sock", "runtime/content", "runtime/images")
 _AUDIT_POLICY = {
     "apiVersion": "audit.k8s.io/v1",
     "kind": "Policy",
@@ -80,7 +83,27 @@ async def container_session(options: SessionOptions, report: Path | None) -> Asy
         await apply_manifests(client, options.manifests)
         if options.kubernetes_version:  # for the clusters of the pytest fixture
             environment["SEXTANT_KUBERNETES_VERSION"] = options.kubernetes_version
+        if options.docker:
+            await wait_for_engine(layout.docker_socket)
+            environment = _docker_environment(layout.docker_socket, environment)
+            if real_client := find_program("docker"):  # before a link to Sextant, whose compose needs the local cluster
+                (directory / "bin/docker").symlink_to(Path.cwd() / real_client)
         yield ContainerSession(client, environment)
+
+
+def _docker_environment(socket: Path, inherited: Mapping[str, str]) -> dict[str, str]:
+    """Return a command's environment, with Docker's clients and Testcontainers set to the engine at ``socket``."""
+    properties = Path(inherited.get("HOME", "/"), ".testcontainers.properties")
+    if os.access(properties, os.R_OK) and re.search(rb"(?m)^\s*tc\.host\b", properties.read_bytes()):
+        report_warning(f"Testcontainers will not use the private engine until you remove tc.host from {properties}")
+    return {
+        "TESTCONTAINERS_RYUK_DISABLED": "true",  # the whole engine is removed anyway
+        **client_environment(socket, inherited),
+        "TESTCONTAINERS_DOCKER_SOCKET_OVERRIDE": str(socket),
+        # In a CI job's container, they would look for published ports at a gateway.
+        "TESTCONTAINERS_HOST_OVERRIDE": "localhost",
+        "TESTCONTAINERS_CONNECTION_MODE": "docker_host",
+    }
 
 
 def _prepare(directory: Path, *, is_audited: bool) -> Layout:

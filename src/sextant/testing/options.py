@@ -30,3 +30,5 @@ class SessionOptions:
     containers: bool = False
     """Whether the session is one of ``sextant test --containers``, which first loads the archives ``images``."""
     images: Sequence[Path] = ()
+    docker: bool = False
+    """Whether, with ``containers``, the command's Docker clients are set to the cluster's engine."""

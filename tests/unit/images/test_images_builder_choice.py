@@ -72,3 +72,11 @@ async def test_without_docker_it_is_refused_before_the_build(docker_version, tmp
     cache.root.mkdir(parents=True)
     with pytest.raises(BuildError, match=r"Dockerfile:3: .* a Git repository in ADD"):
         await builders.build_dockerfile(dockerfile("ADD https://a.example/b.git /b"), tmp_path, cache)
+
+
+async def test_a_docker_that_leads_to_sextant_is_no_builder(docker_version, monkeypatch):
+    docker_version.out = b"Server: Sextant"
+    monkeypatch.setattr(builders, "_version_of", lambda _: (1, 23))
+    assert await builders.find_builder() == "buildah"
+    monkeypatch.setattr(builders, "find_program", lambda name: name if name == "docker" else "")
+    assert await builders.find_builder() == ""

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 from sextant._docker.times import human_duration
 from sextant.api._projects import PROJECT_LABEL, Health, PublishedPort, Replica, State, published_ports
 from sextant.apimachinery import meta
-from sextant.cli._compose.errors import RefusalError
+from sextant.cli._compose.errors import RefusalError, UnknownFieldError
 from sextant.cli._compose.session import Container, Session, containers_of
 from sextant.cli.output import show
 from sextant.client.resources import SERVICES
@@ -185,7 +185,7 @@ def format_rows(rows: list[JSONObject], form: str) -> list[str]:
         "PublishedPort",
         "Protocol",
     }:
-        raise RefusalError(f"template: can't evaluate field {min(unknown)}; the fields are {', '.join(_FIELDS)}")
+        raise UnknownFieldError(f"template: can't evaluate field {min(unknown)}; the fields are {', '.join(_FIELDS)}")
     functions: dict[str, Function] = {
         "json": _json,
         "upper": lambda text: str(text).upper(),

@@ -56,7 +56,10 @@ class ComposeGroup(click.Group):
 
     def invoke(self, ctx: click.Context) -> Any:
         with _failing_plainly():
-            return super().invoke(ctx)
+            return self.invoke_verb(ctx)
+
+    def invoke_verb(self, ctx: click.Context) -> Any:
+        return super().invoke(ctx)
 
 
 class Verb(click.Command):

@@ -12,7 +12,7 @@ from click.core import ParameterSource
 
 from sextant.cli._kubernetes_version import kubernetes_version_option
 from sextant.cli._local_programs import local_exec_option, local_option, with_programs
-from sextant.cli._real_containers import check_container_flags, containers_option, image_option
+from sextant.cli._real_containers import check_container_flags, containers_option, docker_option, image_option
 from sextant.cli.commands import test_explore
 from sextant.cli.durations import AGE
 from sextant.foundation import exit_codes
@@ -53,6 +53,7 @@ class _CommandOrVerb(click.Group):
 @local_option
 @local_exec_option
 @containers_option
+@docker_option
 @image_option
 @click.option(
     "--api-only", is_flag=True, help="Run only the API server, as envtest does. --controllers and --nodes add to it."
@@ -68,7 +69,7 @@ def test(ctx: click.Context, /, nodes: str, pod_rules: Path | None, files: tuple
     """Run a command with KUBECONFIG set to a private cluster, remove the cluster, and exit with the command's code.
 
     The API server, controllers, scheduler and node agents are real. Containers are simulated, except with
-    --containers. It needs no root. The subcommands work inside the command.
+    --containers or --docker. It needs no root. The subcommands work inside the command.
 
     \b
     Examples:
@@ -77,6 +78,7 @@ def test(ctx: click.Context, /, nodes: str, pod_rules: Path | None, files: tuple
       sextant test --envtest --api-only -- go test ./...
       sextant test --local example.com/operator=bin/manager -- ./install-chart-and-test.sh
       sextant test --containers --image operator.tar -- go test ./test/e2e
+      sextant test --docker -- mvn verify
       sextant test --explore -f config/crd/bases --controller bin/manager -- ./scenario.sh
     """
     if ctx.invoked_subcommand:
@@ -127,7 +129,8 @@ def _session_options(
         api_only=flags["api_only"],
         ip_families=_ip_families(flags),
         system_pods=flags["system_pods"],
-        containers=flags["containers"],
+        containers=flags["containers"] or flags["docker"],
+        docker=flags["docker"],
         images=flags["images"],
     )
 

@@ -87,18 +87,19 @@ async def find_builder(dockerfile: Dockerfile | None = None) -> str:
     installed = list(filter(find_program, BUILDERS))
     if {"buildah", "docker"} <= set(installed):
         version = await asyncio.to_thread(_version_of, find_program("buildah"))
-        needs_docker = dockerfile and unsupported_use(dockerfile, version) and not await _is_docker_sextant()
+        needs_docker = dockerfile and unsupported_use(dockerfile, version)
         if needs_docker or (version and version < _OLDEST_COMPLETE):  # a Podman beside it has the same code
             installed = ["docker", "buildah"]
     for name in installed:
-        if name != "docker" or (await run_program(find_program(name), "version")).code == 0:  # a client needs an engine
+        if name != "docker" or await _has_foreign_engine():
             return name
     return ""
 
 
-async def _is_docker_sextant() -> bool:
-    """Whether Docker's client leads to Sextant's own engine, which builds with buildah too."""
-    return b"Server: Sextant" in (await run_program(find_program("docker"), "version")).out
+async def _has_foreign_engine() -> bool:
+    """Whether Docker's client reaches an engine other than Sextant's own, which builds with buildah too."""
+    outcome = await run_program(find_program("docker"), "version")
+    return outcome.code == 0 and b"Server: Sextant" not in getattr(outcome, "out", b"")
 
 
 async def build_dockerfile(

@@ -1,7 +1,9 @@
 """``docker ps``, ``exec``, ``logs``, ``cp``, ``start``, ``stop``, ``restart`` and ``rm``."""
 
 import asyncio
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from datetime import datetime
 from functools import partial
 from types import SimpleNamespace
 from typing import NamedTuple
@@ -9,8 +11,9 @@ from typing import NamedTuple
 from sextant.api._projects import ProjectService, State, wanted_replicas
 from sextant.apimachinery import meta
 from sextant.cli._compose.copying import copied_name, copy_with
+from sextant.cli._compose.docker import engine
 from sextant.cli._compose.docker.selecting import Filters, choose_owner, for_each
-from sextant.cli._compose.errors import RefusalError
+from sextant.cli._compose.errors import NotBuiltInError, RefusalError
 from sextant.cli._compose.executing import execute_in
 from sextant.cli._compose.lifecycle import save_unkept_files
 from sextant.cli._compose.listing import ACTIVE, format_rows, row_of
@@ -23,6 +26,7 @@ from sextant.dev._services.definition import Choice, load_definition
 from sextant.dev.records import Record, list_records
 from sextant.foundation.clock import timeout
 from sextant.foundation.errors import SextantError
+from sextant.foundation.jsonio import JSONObject
 
 _SHORTEST_ID = 3  # or "db" could reach any container
 _TABLE = "table {{.ID}}\t{{.Image}}\t{{.Command}}\t{{.RunningFor}}\t{{.Status}}\t{{.Ports}}\t{{.Names}}"
@@ -32,6 +36,14 @@ class _NoSuchContainerError(RefusalError):
     """No container has a name or an id."""
 
 
+class _EngineContainerError(NotBuiltInError):
+    """A name or an id is that of a container of the engine."""
+
+    def __init__(self, name: str, container_id: str) -> None:
+        super().__init__(f"{name} is a container of the Docker engine, not of 'sextant compose'")
+        self.container_id = container_id
+
+
 class _Found(NamedTuple):
     record: Record
     container: Container
@@ -39,22 +51,29 @@ class _Found(NamedTuple):
 
 async def ps(session: Session, flags: SimpleNamespace) -> None:
     filters = Filters(flags.filter, {"name": (), "id": (), "status": (*State, "paused", "dead")})
-    states = tuple(State) if flags.all or "status" in filters.patterns else ACTIVE
-    found = await _all_containers(session)
-    found.sort(key=lambda one: meta.creation_timestamp(one.container.replica.pod) or "", reverse=True)
-    rows = []
-    for record, container in found:
-        state, names = container.replica.state, [container.name, f"/{container.name}"]
-        if state not in states or not filters.admit(name=names, id=[container.id], status=[state]):
-            continue
-        if not flags.quiet:
+
+    def is_listed(name: str, container_id: str, state: str) -> bool:
+        is_in_state = flags.all or "status" in filters.patterns or state in (*ACTIVE, "paused")
+        return is_in_state and filters.admit(name=[name, f"/{name}"], id=[container_id], status=[state])
+
+    dated_rows: list[tuple[float, JSONObject]] = []
+    for record, container in await _all_containers(session):
+        if is_listed(container.name, container.id, container.replica.state):
             session.record = record
-            rows.append(await row_of(session, container, is_whole=flags.no_trunc))
-        elif container.id:
-            show(container.id if flags.no_trunc else container.id[:12])
-    if not flags.quiet:
-        for line in format_rows(rows, _TABLE if flags.format == "table" else flags.format):
-            show(line)
+            row = {"ID": container.id} if flags.quiet else await row_of(session, container, is_whole=flags.no_trunc)
+            created = meta.creation_timestamp(container.replica.pod)
+            dated_rows.append((datetime.fromisoformat(created).timestamp() if created else 0, row))
+    for summary in await engine.list_containers(session):
+        row = engine.row_of(summary, is_whole=flags.no_trunc)
+        if is_listed(row["Name"], summary["Id"], summary["State"]):
+            dated_rows.append((summary["Created"], row))
+    rows = [row for _, row in sorted(dated_rows, key=lambda dated: -dated[0])]
+    if flags.quiet:
+        lines = [row["ID"] if flags.no_trunc else row["ID"][:12] for row in rows if row["ID"]]
+    else:
+        lines = format_rows(rows, _TABLE if flags.format == "table" else flags.format)
+    for line in lines:
+        show(line)
 
 
 async def execute(session: Session, flags: SimpleNamespace) -> int:
@@ -80,25 +99,41 @@ async def copy(session: Session, flags: SimpleNamespace) -> None:
 
 async def start(session: Session, flags: SimpleNamespace) -> int:
     await session.wake()
-    return await for_each(flags.names, partial(_start, session))
+    return await for_each(flags.names, _or_in_engine(session, partial(_start, session), "POST", "/start"))
 
 
 async def stop(session: Session, flags: SimpleNamespace) -> int:
     async def stop_one(name: str) -> None:
         await _stop(session, await _open(session, name), flags.timeout)
 
-    return await for_each(flags.names, stop_one)
+    return await for_each(flags.names, _or_in_engine(session, stop_one, "POST", "/stop", t=flags.timeout))
 
 
 async def restart(session: Session, flags: SimpleNamespace) -> int:
     await session.wake()
-    return await for_each(flags.names, partial(_start, session, stops_first=True, grace_seconds=flags.timeout))
+    restart_one = partial(_start, session, stops_first=True, grace_seconds=flags.timeout)
+    return await for_each(flags.names, _or_in_engine(session, restart_one, "POST", "/restart", t=flags.timeout))
 
 
 async def remove(session: Session, flags: SimpleNamespace) -> int:
     await session.wake()
     harmless = (_NoSuchContainerError,) if flags.force else ()
-    return await for_each(flags.names, partial(_remove, session, flags), harmless)
+    act = _or_in_engine(session, partial(_remove, session, flags), "DELETE", "", force=flags.force, v=flags.volumes)
+    return await for_each(flags.names, act, harmless)
+
+
+def _or_in_engine(
+    session: Session, act: Callable[[str], Awaitable[None]], method: str, action: str, **query: object
+) -> Callable[[str], Awaitable[None]]:
+    """Extend ``act`` to the engine's containers, for which it is one request. A command may name both kinds."""
+
+    async def act_on_either(name: str) -> None:
+        try:
+            await act(name)
+        except _EngineContainerError as found:
+            await engine.call(session, method, f"/containers/{found.container_id}{action}", **query)
+
+    return act_on_either
 
 
 async def _remove(session: Session, flags: SimpleNamespace, name: str) -> None:
@@ -192,9 +227,21 @@ async def _open(session: Session, name: str) -> Container:
         matches = [namesakes[index]]
     else:
         matches = [one for one in every if len(name) >= _SHORTEST_ID and one.container.id.startswith(name)]
+        await _raise_if_in_engine(session, name, other_matches=len(matches))
     if not matches:
         raise _NoSuchContainerError(f"No such container: {name}")
-    if matches[1:]:
-        raise RefusalError(f"multiple IDs found with provided prefix: {name}")
     session.record, container = matches[0]
     return container
+
+
+async def _raise_if_in_engine(session: Session, name: str, *, other_matches: int) -> None:
+    """Look for a name, and then for an id, with which ``other_matches`` of Compose's ids begin."""
+    summaries = await engine.list_containers(session)
+    for summary in summaries:
+        if f"/{name.removeprefix('/')}" in summary["Names"]:
+            raise _EngineContainerError(name, summary["Id"])
+    ids = [one["Id"] for one in summaries if len(name) >= _SHORTEST_ID and one["Id"].startswith(name)]
+    if len(ids) + other_matches > 1:
+        raise RefusalError(f"multiple IDs found with provided prefix: {name}")
+    if ids:
+        raise _EngineContainerError(name, ids[0])

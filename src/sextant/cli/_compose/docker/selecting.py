@@ -4,7 +4,7 @@ import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 
-from sextant.cli._compose.errors import RefusalError
+from sextant.cli._compose.errors import RefusalError, UnknownFieldError
 from sextant.cli._compose.session import Session
 from sextant.cli.output import show
 from sextant.dev.records import Record, list_records, path_text
@@ -58,7 +58,8 @@ class Filters:
             key, equals, value = text.partition("=")
             if not equals or key not in known or (known[key] and value not in known[key]):
                 forms = ", ".join(f"{name}={'|'.join(values) or 'PATTERN'}" for name, values in known.items())
-                raise RefusalError(f"invalid filter '{text}': supported are {forms}")
+                refusal = UnknownFieldError if equals and key not in known else RefusalError
+                raise refusal(f"invalid filter '{text}': supported are {forms}")
             try:
                 self.patterns.setdefault(key, []).append(re.compile(f"^{value}" if key == "id" else value))
             except re.error as error:

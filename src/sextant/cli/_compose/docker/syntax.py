@@ -1,16 +1,19 @@
 """The verbs and flags. Upstream counterpart: docker/cli's ``cli/command/container`` and ``volume``."""
 
 from types import SimpleNamespace
+from typing import Any
 
 import click
 
 from sextant import __version__
-from sextant.cli._compose.errors import RefusalError
+from sextant.cli._compose.errors import NotBuiltInError, UnknownFieldError
 from sextant.cli._compose.parsing import ComposeGroup, Verb, switch, valued
 from sextant.cli._compose.syntax import compose
+from sextant.cli.output import show
+from sextant.cluster.layout import Layout
 
-_INSTEAD = {"images": "image", "rmi": "image"}
-_INSTEAD |= {verb: f"compose {verb}" for verb in ("build", "kill", "port", "pull", "run")}
+_INSTEAD = {"images": "image", "rmi": "image", "build": "image build"}
+_INSTEAD |= {verb: f"compose {verb}" for verb in ("kill", "port", "pull", "run")}
 
 
 class _Group(ComposeGroup):
@@ -20,8 +23,28 @@ class _Group(ComposeGroup):
         if (verb := args[0]) not in self.commands:
             instead = "image" if self.name == "image" else _INSTEAD.get(verb)
             hint = f"see 'sextant {instead} --help'" if instead else "--help lists what it has"
-            raise RefusalError(f"this docker is a link to Sextant, which lacks '{ctx.command_path} {verb}': {hint}")
+            raise NotBuiltInError(f"this docker is a link to Sextant, which lacks '{ctx.command_path} {verb}': {hint}")
         return super().resolve_command(ctx, args)
+
+    def invoke_verb(self, ctx: click.Context) -> Any:
+        """Run a verb, or else Docker's client, if the process is the link: ``obj`` then has its ``arguments``."""
+        try:
+            return super().invoke_verb(ctx)
+        except (NotBuiltInError, click.NoSuchOption) as error:
+            if not hasattr(ctx.obj, "arguments"):
+                raise
+            from sextant.cli._compose.docker.real_client import find_client, run_client
+
+            reason = f"unknown flag: {error.option_name}" if isinstance(error, click.NoSuchOption) else str(error)
+            program = find_client(ctx.obj.arguments, reason)
+            is_for_a_flag = isinstance(error, click.NoSuchOption | UnknownFieldError)
+            if is_for_a_flag and ctx.invoked_subcommand in ("ps", "ls", "prune"):
+                show("note: with these flags, what 'sextant compose' has made is left out", err=True)
+            run_client(program, ctx.obj.arguments, Layout(_default_settings()["data_dir"]))
+
+
+def _default_settings() -> dict[str, Any]:
+    return compose.make_context("compose", ["ps"]).params
 
 
 def _flags_of(verb: str, names: str) -> list[click.Parameter]:
@@ -34,7 +57,7 @@ _CONTAINER = click.Argument(["container"])
 _NAMES = click.Argument(["names"], nargs=-1, required=True)
 _TIMEOUT = valued("-t --timeout --time", "SECONDS", "How long a container may take to stop.", type=click.IntRange(0))
 _PS = Verb(
-    "ps", "docker.containers:ps", "List the containers of all projects.",
+    "ps", "docker.containers:ps", "List the containers of all projects and of the engine.",
     switch("-a --all", "Also stopped containers."),
     valued("-f --filter", "KEY=VALUE", "Only those with this name, id or status; repeatable.", multiple=True),
     *_flags_of("ps", "quiet format no_trunc"),
@@ -92,13 +115,15 @@ _ABOUT = [
 _IMAGES = _Group("image", [_IMAGE_PRUNE], help="Remove unused images.")
 _CONTAINERS = _Group("container", _CONTAINER_VERBS, help="The same verbs, and ls for ps.")
 _CONTAINERS.add_command(_PS, "ls")
-_VOLUMES = _Group("volume", _VOLUME_VERBS, help="List and remove the volumes of Compose projects.")
+_VOLUMES = _Group("volume", _VOLUME_VERBS, help="List and remove volumes.")
 
 
 @click.group(cls=_Group, commands=[compose, *_CONTAINER_VERBS, _CONTAINERS, _VOLUMES, _IMAGES, *_ABOUT])
 @click.version_option(__version__, "-v", "--version", message="Sextant version %(version)s, linked as docker")
 @click.pass_context
 def docker(context: click.Context) -> None:
-    """Docker's commands for the containers and volumes of 'sextant compose'. This docker is a link to Sextant."""
-    defaults = compose.make_context("compose", ["ps"]).params
-    context.obj = SimpleNamespace(**defaults)
+    """Docker's commands for the local cluster. This docker is a link to Sextant.
+
+    Other commands, such as run and build, go to Docker's own client, which does not see what 'compose' has made.
+    """
+    vars(context.ensure_object(SimpleNamespace)).update(_default_settings())

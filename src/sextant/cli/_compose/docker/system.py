@@ -3,6 +3,7 @@
 from types import SimpleNamespace
 
 from sextant import __version__
+from sextant.cli._compose.docker import engine
 from sextant.cli._compose.docker.volumes import list_objects
 from sextant.cli._compose.errors import RefusalError
 from sextant.cli._compose.output import VERSION
@@ -18,7 +19,7 @@ async def describe(session: Session, _: SimpleNamespace) -> None:
     """Succeed also without a cluster: scripts ask this to learn whether ``compose up`` can work."""
     state = "running" if session.is_cluster_running() else "not running; 'docker compose up' starts it"
     show(f"Client: Sextant, linked as docker\n Version: {__version__}\n Compose: {VERSION}\n")
-    show(f"Server: Sextant's local cluster, not a Docker Engine\n State: {state}\n Data: {session.layout.root}")
+    show(f"Server: Sextant's local cluster\n State: {state}\n Data: {session.layout.root}")
 
 
 async def prune_images(session: Session, flags: SimpleNamespace) -> None:
@@ -34,7 +35,9 @@ async def prune_images(session: Session, flags: SimpleNamespace) -> None:
         is_built = any(tag.startswith(_BUILT) for tag in tags)
         return not tags or (flags.all and is_built and wanted.isdisjoint(tags))
 
-    removed = await NodeImageStore(session.layout).prune(is_unwanted) if session.is_cluster_running() else []
+    removed = await engine.prune_images(session)
+    if session.is_cluster_running():
+        removed += await NodeImageStore(session.layout).prune(is_unwanted)
     show("Deleted Images:" if removed else "Total reclaimed space: 0B")
     for name in removed:
         show(f"deleted: {name}")

@@ -1,4 +1,4 @@
-"""``docker volume ls``, ``rm`` and ``prune``. They see only what is marked as made from a Compose file."""
+"""``docker volume ls``, ``rm`` and ``prune``. They see only the engine's volumes and those marked as Compose's."""
 
 from types import SimpleNamespace
 from typing import NamedTuple
@@ -6,6 +6,7 @@ from typing import NamedTuple
 from sextant.api._projects import EXTERNAL_ANNOTATION, PROJECT_LABEL, VOLUME_ANNOTATION, ProjectService
 from sextant.api.docker_annotations import annotation
 from sextant.apimachinery import meta
+from sextant.cli._compose.docker import engine
 from sextant.cli._compose.docker.selecting import Filters, choose_owner, for_each
 from sextant.cli._compose.errors import RefusalError
 from sextant.cli._compose.session import Session, confirm
@@ -44,21 +45,30 @@ class _Volume(NamedTuple):
 
 async def ls(session: Session, flags: SimpleNamespace) -> None:
     filters = Filters(flags.filter, {"name": (), "dangling": ("true", "false", "1", "0")})
-    volumes = await _all_volumes(session)
+    volumes = [(volume.name, volume.is_used) for volume in await _all_volumes(session)]
+    volumes += (await engine.list_volumes(session)).items()
     if not flags.quiet:
         show("DRIVER    VOLUME NAME")
-    for volume in volumes:
-        if filters.admit(name=[volume.name], dangling=("false", "0") if volume.is_used else ("true", "1")):
-            show(volume.name if flags.quiet else f"local     {volume.name}")
+    for name, is_used in sorted(volumes):
+        if filters.admit(name=[name], dangling=("false", "0") if is_used else ("true", "1")):
+            show(name if flags.quiet else f"local     {name}")
 
 
 async def remove(session: Session, flags: SimpleNamespace) -> int:
     volumes = await _all_volumes(session)
+    of_engine = await engine.list_volumes(session)
 
     async def remove_one(name: str) -> None:
         if namesakes := [volume for volume in volumes if volume.name == name]:
+            if name in of_engine:
+                raise RefusalError(
+                    f"Compose and the engine each have a volume {name}: use 'docker compose down --volumes' for the "
+                    "first, or 'docker volume remove' for the second"
+                )
             index = await choose_owner(session, name, [volume.record for volume in namesakes])
             await _remove(session, namesakes[index])
+        elif name in of_engine:
+            await engine.call(session, "DELETE", f"/volumes/{name}")
         elif (claim := object_name(name)) in map(meta.name, await list_objects(session, PERSISTENTVOLUMECLAIMS)):
             raise RefusalError(f"the claim {claim} is not marked as Compose's volume {name}: see 'sextant get pvc -A'")
         elif not flags.force:
@@ -73,7 +83,10 @@ async def prune(session: Session, flags: SimpleNamespace) -> None:
     if not (flags.force or await confirm(f"{warning}\nAre you sure you want to continue?")):
         raise RefusalError("volume prune has been cancelled")
     unused = [one for one in await _all_volumes(session) if not one.is_used and (flags.all or one.is_anonymous)]
-    show("Deleted Volumes:" if unused else "Total reclaimed space: 0B")
+    pruned = await engine.prune_volumes(session, includes_named=flags.all)
+    show("Deleted Volumes:" if unused or pruned else "Total reclaimed space: 0B")
+    for name in pruned:
+        show(name)
     for volume in unused:
         await _remove(session, volume)
         show(volume.name)

@@ -1,0 +1,68 @@
+"""How programs on the machine reach the engine: the variables for Docker's clients, and Sextant's own few requests."""
+
+import re
+from collections.abc import Mapping
+from http import HTTPStatus
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote, urlencode
+
+import orjson
+
+from sextant.foundation._waiting import Patience
+from sextant.foundation.clock import SystemClock
+from sextant.foundation.errors import SextantError, one_sentence
+from sextant.wire.http.client import HttpClient
+from sextant.wire.http.messages import TransportError
+
+_NAMES_ANOTHER_ENGINE = re.compile(r"DOCKER_(CONTEXT|TLS|TLS_VERIFY|CERT_PATH|MACHINE_NAME)|BUILDX_BUILDER|TC_HOST")
+_READ_SECONDS = 60.0
+_LISTEN_SECONDS = 10.0
+
+
+class EngineError(SextantError):
+    """The engine has refused a request, or has not answered it."""
+
+
+class NoEngineError(EngineError):
+    """The engine's socket cannot be reached."""
+
+
+def client_environment(socket: Path, inherited: Mapping[str, str]) -> dict[str, str]:
+    """Return the whole environment of a client that is to use the engine at ``socket``, and its classic builder."""
+    kept = {name: value for name, value in inherited.items() if not _NAMES_ANOTHER_ENGINE.fullmatch(name)}
+    return kept | {"DOCKER_HOST": f"unix://{socket}", "DOCKER_BUILDKIT": "0"}
+
+
+async def call_engine(socket: Path, method: str, path: str, **query: object) -> Any:
+    """Send a request without a body, and return the JSON of its reply, if any. A parameter that is None is left out."""
+    parameters = urlencode({name: value for name, value in query.items() if value is not None})
+    seconds = _READ_SECONDS if method == "GET" else None  # a stop takes as long as its container asks for
+    client = HttpClient(f"unix://{socket}")
+    try:
+        reply = await client.request(method, f"{quote(path)}?{parameters}", timeout_seconds=seconds)
+    except TimeoutError as error:
+        raise EngineError(f"the engine at {socket} has not answered in time") from error
+    except (TransportError, OSError) as error:
+        raise NoEngineError(f"the engine does not answer: {one_sentence(error)}") from error
+    finally:
+        await client.close()
+    try:
+        document = orjson.loads(reply.body) if reply.body else None
+    except orjson.JSONDecodeError as error:
+        raise EngineError(f"the engine has answered with the status {reply.status}, and without JSON") from error
+    if reply.status >= HTTPStatus.BAD_REQUEST:
+        raise EngineError(document["message"] if document else f"the engine has answered {reply.status}")
+    return document
+
+
+async def wait_for_engine(socket: Path) -> None:
+    """Return once the engine has answered. A node that has just started listens a moment after its runtime does."""
+    patience = Patience(SystemClock(), _LISTEN_SECONDS)
+    while True:
+        try:
+            await call_engine(socket, "GET", "/version")
+        except NoEngineError as error:
+            await patience.sleep_or_raise(error)
+        else:
+            return
