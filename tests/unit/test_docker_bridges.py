@@ -78,6 +78,8 @@ async def test_a_container_reaches_its_network_published_ports_and_the_outside(t
         assert caller_seen(web, "192.0.2.1", outside) == "192.0.2.2"
         for client, gateway in ((web, "10.5.1.1"), (peer, "10.5.1.1"), (other, "10.5.2.1"), (other, "10.5.1.1")):
             assert caller_seen(client, gateway, server) == "10.5.1.1"
+        for gateway in ("10.5.1.1", "10.5.2.1"):
+            assert caller_seen(Path("/proc/thread-self/ns/net"), gateway, server) == "10.5.1.1"
     closed = [
         *((sender, "10.5.1.2", web) for sender in (other, pod, router)),
         (router, "10.5.1.1", None),

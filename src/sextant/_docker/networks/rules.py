@@ -18,7 +18,7 @@ _LOOPBACK = IPv4Network("127.0.0.0/8")
 
 
 class GatewayPort(NamedTuple):
-    """A published port that containers reach at the gateways' addresses."""
+    """A published port that containers and the node reach at the gateways' addresses."""
 
     protocol: str
     host_port: int
@@ -38,12 +38,10 @@ def ruleset(networks: Collection[Network], ports: Iterable[GatewayPort], cluster
             "type filter hook prerouting priority -110",
             f"iifname {ours} ip daddr {_set(collapse_addresses([_LOOPBACK, *cluster]))} drop",
         ],
-        "published": [
-            "type nat hook prerouting priority -105",
-            f"iifname != {ours} accept",
-            f"ip daddr != {gateways} accept",
-            *(f"{one.protocol} dport {one.host_port} dnat ip to {one.address}:{one.port}" for one in ports),
-        ],
+        "ports": [f"{one.protocol} dport {one.host_port} dnat ip to {one.address}:{one.port}" for one in ports],
+        "published": ["type nat hook prerouting priority -105", f"iifname {ours} ip daddr {gateways} goto ports"],
+        # Testcontainers connects to the gateway if the machine is itself a container, as in many CI jobs.
+        "published_locally": ["type nat hook output priority -105", f"ip daddr {gateways} goto ports"],
         # Network policies trust source addresses, and a container may have raw sockets.
         "own_source": [*(f'iifname "{one.bridge}" ip saddr {_subnets(one)} return' for one in networks), "drop"],
         "input": [
