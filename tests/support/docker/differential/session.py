@@ -34,6 +34,7 @@ ORDERED_ACTIONS = {"create", "start", "die", "pause", "rename", "update", "commi
 """Docker reports other actions, such as ``kill`` and ``stop``, before or after ``die``."""
 PRUNING = threading.Lock()
 """Docker refuses a second prune while one runs."""
+STARTS = ("container_start", "container_restart")
 UNORDERED_REPLIES = ("network_list", "image_list")
 LOOK = "exec 2>&1\n" + "\n".join(f"echo '=={name}'; ({script})" for name, script in VIEWS.items())
 
@@ -70,18 +71,6 @@ def content_of(step: Step, reply: Reply) -> dict[str, Any]:
     return {"media type": media_type, "is framed": out != reply.text, "stdout": out, "stderr": err}
 
 
-def with_unmounts_paired(events: list[dict]) -> Iterator[dict]:
-    """Give the unmount of a volume that was not mounted an action of its own."""
-    mounts = Counter()
-    for event in events:
-        use = (event["Actor"]["ID"], (event["Actor"]["Attributes"] or {}).get("container"))
-        if event["Action"] == "unmount" and not mounts[use]:
-            yield event | {"Action": "unmount without mount"}
-        else:
-            mounts[use] += {"mount": 1, "unmount": -1}.get(event["Action"], 0)
-            yield event
-
-
 class Session:
     def __init__(self, engine: Engine, prefix: str, number: int) -> None:
         self.engine = engine
@@ -90,6 +79,7 @@ class Session:
         self.state: State = {kind: {} for kind in ("containers", "execs", "images", "networks", "volumes")}
         self.events: dict[str, Any] = {}
         self._starts: Counter[str] = Counter()
+        self._failed_starts: list[tuple[float, float]] = []
         self._mounted_volumes: set[str] = set()
 
     @contextlib.contextmanager
@@ -111,11 +101,14 @@ class Session:
         path, body, query = map(self.symbols.expand, (step.path, step.body, step.query))
         if step.method == "LOOK":
             return self.symbols.abstract(self._look(path))
+        sent = CLOCK.now()
         try:
             with PRUNING if step.operation == "prune" else contextlib.nullcontext():
                 reply = self.engine.request(step.method, path, body, **query)
         except (HTTPException, OSError) as error:
             return {"status": type(error).__name__}
+        if step.operation in STARTS and reply.status >= 400:
+            self._failed_starts.append((sent, CLOCK.now()))
         seen = {"status": reply.status, **content_of(step, reply)}
         if header := reply.headers["X-Docker-Container-Path-Stat"]:
             seen["stat"] = json.loads(base64.b64decode(header))
@@ -136,7 +129,7 @@ class Session:
                 self.state["execs"][symbol] = "created"
         elif step.operation == "exec_start" and subject in self.state["execs"]:
             self.state["execs"][subject] = "tried"
-        elif step.operation in ("container_start", "container_restart") and reply.status == 204:
+        elif step.operation in STARTS and reply.status == 204:
             self._starts[self.engine.request("GET", f"{path.rpartition('/')[0]}/json").json.get("Id")] += 1
 
     def _containers(self) -> list[dict]:
@@ -227,12 +220,15 @@ class Session:
     def _summary(self, events: list[dict]) -> dict[str, Any]:
         """Return the sequence's own events by type and action, and the order of each container's main events."""
         by_action, order = defaultdict(list), defaultdict(list)
-        for event in self.symbols.abstract(list(with_unmounts_paired(events))):
+        for event in self.symbols.abstract(events):
             actor, attributes = event["Actor"]["ID"], event["Actor"]["Attributes"] or {}
             names = f"{actor} {attributes.get('name')} {attributes.get('container')}"
             if "@@" not in names and "<id " not in names:
                 continue
             action, _, detail = event["Action"].partition(":")
+            is_of_failed_start = any(begin < event["timeNano"] / 1e9 < end for begin, end in self._failed_starts)
+            if is_of_failed_start and event["Type"] in ("network", "volume"):
+                action += " in a failed start"
             if "execDuration" in attributes:
                 attributes["execDuration"] = "<seconds>"
             by_action[f"{event['Type']} {action}"].append({"Name": actor, "detail": detail[:40], **attributes})

@@ -1,4 +1,4 @@
-"""The parts that requests are made of. ``@@`` stands for the sequence's prefix, and ``##`` for a number from 100 to 249."""
+"""The parts of requests. ``@@`` stands for a sequence's prefix, and ``##`` for its number from 100 to 249."""
 
 HOUR = 3600 * 10**9
 SERVER = "trap 'exit 7' TERM USR1; httpd -p 8080 -h /opt; echo ready; sleep 1000 & wait"
