@@ -77,7 +77,7 @@ class RetrySender:
             async with timeout(self._clock, self._timeout):
                 return await self._push(payload) or 0
         except TimeoutError as error:
-            raise RefusedError(str(error) or f"no answer within {float(self._timeout):g} s") from error
+            raise RefusedError(str(error) or f"no answer within {self._timeout or 0:g} s") from error
 
     async def _wait(self, seconds: float, reason: Exception) -> None:
         await first_of(self._clock.sleep(seconds), self._stopping.wait())
