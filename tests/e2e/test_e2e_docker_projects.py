@@ -29,6 +29,15 @@ def engine(request):
     return request.getfixturevalue(request.param)
 
 
+def process_in(sandbox):
+    """Find a container's process by its mounts. Without root, the runtime's PIDs are of another namespace."""
+    for table in Path("/proc").glob("[0-9]*/mountinfo"):
+        with contextlib.suppress(OSError):  # the process has ended
+            if f"{sandbox}/hostname /etc/hostname " in table.read_text():
+                return table.parent.name
+    raise AssertionError(f"no process runs in {sandbox}")
+
+
 class Project:
     def __init__(self, engine, name):
         self.cluster = engine.cluster
@@ -48,9 +57,9 @@ class Project:
     def socket_of(self, service):
         """Return a client of what the service's container has at /run/docker.sock."""
         records = (json.loads(file.read_text()) for file in self.cluster.data_dir.glob("runtime/state/containers/*"))
-        wanted = {"io.kubernetes.pod.namespace": self.folder.name, "io.kubernetes.container.name": service}
         running = (record for record in records if record["state"] == "CONTAINER_RUNNING")
-        pid = next(record["pid"] for record in running if wanted.items() <= record["config"]["labels"].items())
+        [sandbox] = (record["sandbox_id"] for record in running if record["config"]["metadata"]["name"] == service)
+        pid = process_in(sandbox)
         path = Path(f"/proc/{pid}/root/run/docker.sock")
         return Client(Path(f"/proc/{pid}/root{path.readlink()}") if path.is_symlink() else path)
 
@@ -60,6 +69,9 @@ def project(engine, name):
     made = Project(engine, name)
     try:
         yield made
+    except AssertionError as error:
+        error.add_note(made.compose("logs"))
+        raise
     finally:
         made.compose("down")
 
@@ -93,6 +105,16 @@ def test_a_service_reads_its_own_project_and_gets_more_only_if_allowed(engine):
         assert other.socket_of("tool").ok("GET", "/images/json")
 
 
+def test_dev_gives_the_view_and_a_namesake_in_another_namespace_has_its_own(engine):
+    for service in ("first", "second"):
+        made = Project(engine, service)
+        services = {service: IDLE | {"volumes": [SOCKET], "restart": "always"}}
+        (made.folder / "compose.yaml").write_text(json.dumps({"name": "twin", "services": services}))
+        result = engine.cluster.sextant("dev", str(made.folder), "--once", "--name", "twin", "--namespace", service)
+        assert result.code == 0, result.err
+        assert names(made.socket_of(service)) == [f"/twin-{service}-1"]
+
+
 def test_traefik_routes_by_labels_also_after_a_restart_of_the_node(engine):
     program = peer("traefik")
     flags = "--providers.docker --providers.docker.exposedByDefault=false --entryPoints.web.address=:8000"
@@ -106,10 +128,13 @@ def test_traefik_routes_by_labels_also_after_a_restart_of_the_node(engine):
 
         def page(host):
             fetch = f"wget -qO- --header 'Host: {host}' http://proxy:8000/name"
-            script = f"cat /mark; for i in $(seq 60); do {fetch} && break; sleep 1; done"
+            script = f"cat /mark; for i in $(seq 30); do {fetch} && break; sleep 1; done"
             return routed.compose("exec", "-T", "web", "sh", "-c", script)
 
         shutil.copy(program, routed.folder)
+        for loader in Path("/").glob("lib*/ld-linux-*"):  # a position-independent build needs it
+            shutil.copy(loader, routed.folder)
+            proxy["volumes"].append(f"./{loader.name}:{loader}:ro")
         routed.up(web=WEB)
         routed.compose("exec", "-T", "web", "sh", "-c", "echo kept >/mark")
         routed.up(web=WEB, proxy=proxy)
