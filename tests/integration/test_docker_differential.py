@@ -1,0 +1,17 @@
+"""Sextant's engine and Docker's answer a seeded round of request sequences alike."""
+
+import pytest
+
+from tests.support.clusters import needs_node
+from tests.support.docker.differential.runner import Runner
+
+pytestmark = [*needs_node, pytest.mark.ci, pytest.mark.timeout(400)]
+
+SEEDS = range(1, 5)
+
+
+def test_sequences_differ_only_in_accepted_ways(real_docker, docker):
+    runner = Runner(real_docker, docker)
+    runner.check_all(SEEDS)
+    assert not runner.findings, runner.report()
+    assert runner.statuses[200] + runner.statuses[201] + runner.statuses[204] > 100
