@@ -6,6 +6,7 @@ import pytest
 
 from tests.support.clusters import needs_node
 from tests.support.docker.engines import DOCKER, installed
+from tests.support.docker.images import IMAGE
 
 pytestmark = [*needs_node, pytest.mark.long, pytest.mark.xdist_group("docker")]
 
@@ -93,3 +94,10 @@ def test_a_container_joins_the_processes_and_shared_memory_of_another(docker):
     assert docker.run(f"{namespaces}; cat /dev/shm/a", HostConfig=modes).out == expected
     assert docker.inspect(donor)["State"]["Running"]
     docker.ok("DELETE", f"/containers/{donor}", force="1")
+
+
+@pytest.mark.parametrize("key", ["CpuShares", "BlkioWeight"])
+def test_a_weight_gets_a_warning(docker, key):
+    created = docker.ok("POST", "/containers/create", {"Image": IMAGE, "HostConfig": {key: 500}})
+    docker.ok("DELETE", f"/containers/{created['Id']}")
+    assert [warning.split()[0] for warning in created["Warnings"]] == [key]
