@@ -7,6 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from sextant.cluster._shutdown import stop_supervisor
+from sextant.cluster.layout import Layout
+from sextant.cluster.settings import supervisor_pid
 from tests.support.clusters import needs_node, until
 from tests.support.docker.client import tar_of
 from tests.support.docker.images import IMAGE
@@ -118,6 +121,85 @@ def test_a_subpath_must_exist_within_its_volume(docker, name, tmp_path):
         "/data/in:",
         "a",
     ]
+
+
+@pytest.mark.parametrize("kind", ["bind", "volume of a folder", "subpath"])
+def test_a_source_that_the_container_swaps_for_a_link_leads_nowhere(docker, name, tmp_path, kind):
+    project, outside = tmp_path / "project", tmp_path / "outside"
+    (project / "a/b").mkdir(parents=True)
+    outside.mkdir()
+    device = project if kind == "subpath" else project / "a/b"
+    options = {"type": "none", "o": "bind", "device": str(device)}
+    docker.ok("POST", "/volumes/create", {"Name": name, "DriverOpts": options})
+    inner = {
+        "bind": {"Type": "bind", "Source": str(device), "BindOptions": {"CreateMountpoint": True}},
+        "volume of a folder": {"Type": "volume", "Source": name},
+        "subpath": {"Type": "volume", "Source": name, "VolumeOptions": {"Subpath": "a/b"}},
+    }[kind]
+    host_config = {"Binds": [f"{project}:/project"], "Mounts": [inner | {"Target": "/inner"}]}
+    container = docker.start("sleep 600", HostConfig=host_config)
+
+    def copy():
+        return docker.request("PUT", f"/containers/{container}/archive", tar_of({"file": b""}), path="/inner").status
+
+    try:
+        assert copy() == 200
+        assert docker.exec(container, f"mv /project/a /project/old && ln -s {outside} /project/a").code == 0
+        assert copy() >= 400
+        (outside / "b").mkdir()  # which the engine has not made either
+        assert copy() >= 400
+        assert docker.request("POST", f"/containers/{container}/restart", t=0).status >= 400
+        assert copy() >= 400
+        assert not any((outside / "b").iterdir())
+    finally:
+        docker.ok("DELETE", f"/containers/{container}", force="1")
+
+
+def test_the_owners_link_is_followed_anew_at_each_start(docker, tmp_path):
+    link = tmp_path / "current"
+    for release in ("1", "2"):
+        (tmp_path / release).mkdir()
+    link.symlink_to("1")
+    container = docker.start("sleep 600", **binds(f"{link}:/app", f"{tmp_path}:/all:ro"))
+    link.unlink()
+    link.symlink_to("2")
+    docker.ok("PUT", f"/containers/{container}/archive", tar_of({"before": b""}), path="/app")
+    docker.ok("POST", f"/containers/{container}/restart", t=0)
+    docker.ok("PUT", f"/containers/{container}/archive", tar_of({"after": b""}), path="/app")
+    assert docker.exec(container, "echo /all/?/* /app/*").out == "/all/1/before /all/2/after /app/after\n"
+    docker.ok("DELETE", f"/containers/{container}", force="1")
+
+
+def test_only_the_volumes_of_the_config_are_labelled_as_anonymous(docker):
+    host_config = {"Binds": ["/b"], "Mounts": [{"Type": "volume", "Target": "/c"}]}
+    container = docker.create("true", Volumes={"/a": {}}, HostConfig=host_config)
+    routes = {mount["Destination"]: f"/volumes/{mount['Name']}" for mount in docker.inspect(container)["Mounts"]}
+    labels = {path: docker.ok("GET", route)["Labels"] for path, route in routes.items()}
+    docker.ok("DELETE", f"/containers/{container}", v="1")
+    assert labels == {"/a": {"com.docker.volume.anonymous": ""}, "/b": None, "/c": None}
+    assert {docker.request("GET", route).status for route in routes.values()} == {404}
+
+
+def test_an_empty_exclusion_prunes_nothing(docker, name):
+    docker.ok("POST", "/volumes/create", {"Name": name, "Labels": {name: ""}})
+    filters = {"label": [name], "label!": [], "all": ["true"]}
+    assert docker.ok("POST", "/volumes/prune", filters=filters)["VolumesDeleted"] == []
+
+
+def test_down_unmounts_the_volumes_of_an_engine_that_has_stopped_first(docker, name):
+    cluster = docker.cluster
+    options = {"type": "tmpfs", "device": "tmpfs", "o": "size=1m"}
+    docker.ok("POST", "/volumes/create", {"Name": name, "DriverOpts": options})
+    container = docker.start("sleep 600", StopTimeout=0, **binds(f"{name}:/data"))
+    layout = Layout(cluster.data_dir)
+    stop_supervisor(layout, supervisor_pid(layout))
+    assert name in cluster.run(["cat", "/proc/mounts"]).out
+    cluster.stop()
+    left = cluster.run(["grep", name, "/proc/mounts"]).out
+    cluster.start("--only", "control-plane,node", "--node-name", "node-1")
+    until(docker.answers)
+    docker.ok("DELETE", f"/containers/{container}")
+    assert left == ""
 
 
 def test_removing_a_volume_of_a_folder_keeps_the_files(docker, name, tmp_path):

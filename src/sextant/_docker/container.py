@@ -70,6 +70,8 @@ class Container(msgspec.Struct, rename="camel"):
     mounts: list[JSONObject] = []
     mount_specs: dict[str, JSONObject] = {}
     """The request behind each of the ``mounts``, as an entry of ``HostConfig.Mounts``, by its destination."""
+    resolved_sources: dict[str, str] = {}
+    """By destination, where each mounted path of the machine led at the last start, or else at ``create``."""
     networks: dict[str, Endpoint] = {}
     """By the network's name."""
     links: dict[str, str] = {}

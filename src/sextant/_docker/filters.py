@@ -60,8 +60,7 @@ class Filters:
 
     def matches_labels(self, labels: Mapping[str, str]) -> bool:
         """Whether ``labels`` has every entry of the filter ``label``, and not every entry of ``label!``."""
-        excluded = self.get("label!")
-        if excluded and all(_has_label(labels, entry) for entry in excluded):
+        if "label!" in self._values and all(_has_label(labels, entry) for entry in self.get("label!")):
             return False
         return all(_has_label(labels, entry) for entry in self.get("label"))
 

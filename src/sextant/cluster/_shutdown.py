@@ -60,6 +60,7 @@ def stop_supervisor(layout: Layout, pid: int) -> None:
 def stop_containers(layout: Layout) -> None:
     """Stop and remove every sandbox of this data directory, its network and the service rules."""
     from sextant._docker.networks.bridges import remove_bridges
+    from sextant._docker.volumes.mounting import remove_mounts
     from sextant.cluster.installed import installed
     from sextant.cluster.serve import run_loop
     from sextant.cluster.wiring.nodeconfig import runtime_config
@@ -92,10 +93,11 @@ def stop_containers(layout: Layout) -> None:
                 await transport.close()
                 await server.stop()
         await remove_rules(POD_BRIDGE)
-        await remove_bridges()
         pods_cgroup = _pods_cgroup(layout)
         await asyncio.to_thread(release_pods, layout.node / "pods", CgroupTree(), pods_cgroup)
         await asyncio.to_thread(_release_cgroups, layout, CgroupTree(), pods_cgroup)
+        await asyncio.to_thread(remove_mounts, server.config.root / "docker/mounts")
+        await remove_bridges()
         return exit_codes.OK
 
     try:

@@ -114,10 +114,8 @@ def _mounts(container: Container, network_files: dict[str, str], sources: list[J
         if source
     ]
     for entry in sources:
-        is_resolved = entry["Type"] == "volume"
-        source = entry["Source"] if is_resolved else os.path.realpath(entry["Source"])
         options = container.mount_specs[entry["Destination"]].get("BindOptions") or {}
-        mounts.append(Mount(source, entry["Destination"], entry["RW"], not options.get("NonRecursive")))
+        mounts.append(Mount(entry["Source"], entry["Destination"], entry["RW"], not options.get("NonRecursive")))
     return mounts
 
 

@@ -83,7 +83,7 @@ def _clone(mount: Mount) -> int:
 
 
 def _open_without_links(path: str) -> int:
-    """Open a resolved path. A container with the whole volume may have put a link into a subpath since."""
+    """Open a resolved path. A container that mounts a folder above it may have put a link into it since."""
     current = os.open("/", os.O_PATH)
     for name in Path(path).parts[1:]:
         parent = current

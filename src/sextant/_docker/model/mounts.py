@@ -63,6 +63,8 @@ class MountPoint(NamedTuple):
 
     spec: Mount
     mode: str
+    is_from_config: bool = False
+    """Whether it is an entry of ``Config.Volumes``."""
 
 
 def clean_path(path: str) -> str:
@@ -86,7 +88,7 @@ def mount_points(config: JSONMapping, host_config: JSONMapping, borrowed: Sequen
     requested = [parse_bind(text, driver) for text in host_config["Binds"] or ()]
     requested += [MountPoint(mount, "") for mount in _declared(host_config)]
     points = {}
-    for mount, mode in requested:
+    for mount, mode, _ in requested:
         destination = clean_path(mount.target)
         if destination in points or destination in tmpfs:
             raise InvalidParameterError(f"Duplicate mount point: {destination}")
@@ -97,7 +99,8 @@ def mount_points(config: JSONMapping, host_config: JSONMapping, borrowed: Sequen
             raise InvalidParameterError(problem)
         if destination not in taken:
             options = VolumeOptions(driver_config=DriverConfig(driver))
-            points[destination] = MountPoint(Mount("volume", target=destination, volume_options=options), "")
+            mount = Mount("volume", target=destination, volume_options=options)
+            points[destination] = MountPoint(mount, "", is_from_config=True)
     return points
 
 

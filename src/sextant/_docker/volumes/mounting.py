@@ -1,6 +1,8 @@
 """The work on the machine's files behind a container's mounts. These functions block."""
 
+import contextlib
 import os
+from collections.abc import Collection
 from pathlib import Path
 
 from sextant._docker.errors import DockerError, InvalidParameterError, NotFoundError
@@ -31,17 +33,46 @@ def bind_source(mount: Mount, own_socket: Path) -> Path:
     return source
 
 
-def make_bind_source(mount: Mount, own_socket: Path) -> Path:
-    """Return ``bind_source``, which becomes a directory if it is missing."""
-    source = bind_source(mount, own_socket)
+def make_bind_source(source: Path) -> None:
+    """Create a directory at a resolved path if nothing is there. No link is followed."""
+    if source.exists():
+        return
+    parent = None
     try:
-        for path in () if source == own_socket else reversed([source, *source.parents]):
-            if not path.exists():
-                path.mkdir(exist_ok=True)
-                path.chmod(0o755)  # whatever the umask
+        with contextlib.ExitStack() as stack:
+            for name in source.parts:
+                with contextlib.suppress(FileExistsError):
+                    os.mkdir(name, 0o755, dir_fd=parent)
+                parent = os.open(name, os.O_PATH | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
+                stack.callback(os.close, parent)
     except OSError as error:
         raise DockerError(f"error while creating mount source path '{source}': {error.strerror}") from error
-    return source
+
+
+def resolve_source(source: Path, earlier: str, writable: Collection[Path]) -> str:
+    """Return a path without links. No link in the container's ``writable`` folders may lead away from ``earlier``."""
+    resolved = os.path.realpath(source)
+    if earlier and resolved != earlier:
+        for link in _links_on_the_way(source):
+            if any(folder in link.parents for folder in writable):
+                raise DockerError(
+                    f"the mount source {source} no longer leads to {earlier}, and the container may have changed "
+                    f"the link {link}: check that link, and create the container again"
+                )
+    return resolved
+
+
+def _links_on_the_way(source: Path) -> set[Path]:
+    links = set()
+    pending = [source]
+    while pending:
+        path = pending.pop()
+        for part in filter(Path.is_symlink, (path, *path.parents)):
+            link = part.parent.resolve() / part.name
+            if link not in links:
+                links.add(link)
+                pending.append(link.parent / link.readlink())
+    return links
 
 
 def oci_bind(source: Path, destination: str, options: BindOptions, flags: set[str], host: HostFeatures) -> JSONObject:
@@ -70,15 +101,18 @@ def mount_tmpfs(volume: Volume, directory: Path) -> None:
 
 
 def find_subpath(directory: Path, path: str) -> Path:
-    """Resolve a path that must exist in a volume."""
+    """Resolve a path that must exist in a volume, whose ``directory`` is resolved."""
     try:
         descriptor = subpath.open_beneath(directory, os.path.normpath(path), create=False)
     except subpath.SubPathError as error:
         raise NotFoundError(f"cannot access path {directory / path}: {error}") from error
     try:
-        return Path(f"/proc/self/fd/{descriptor}").readlink()
+        found = Path(f"/proc/self/fd/{descriptor}").readlink()
     finally:
         os.close(descriptor)
+    if not found.is_relative_to(directory):
+        raise DockerError(f"cannot access path {directory}: a part of it has become a symbolic link")
+    return found
 
 
 def pin_subpath(directory: Path, path: str, place: Path) -> Path:

@@ -2,10 +2,15 @@
 
 A container's ``mounts`` are as ``inspect`` shows them, and its ``mount_specs`` have the request behind each. Its pod
 lists only the claims, so that snapshots freeze their writers. The mounts themselves are set in the OCI spec.
+
+A source may lie inside another mount, where the container can swap it for a link. So a path of the machine is resolved
+only at ``create`` and at each start, and archives use that result.
 """
 
 import asyncio
 import contextlib
+import os
+import secrets
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -44,10 +49,6 @@ class Volumes:
                 self.catalog.users.setdefault(entry["Name"], set()).add(container.id)
                 if volume := self.catalog.volumes.get(entry["Name"]):
                     entry["Source"] = str(self.catalog.directory(volume))  # the data directory may have moved
-        self._daemon.pods.containers.on_release.append(self._unmount_all)
-
-    async def _unmount_all(self) -> None:
-        await asyncio.to_thread(mounting.remove_mounts, self._mount_points)
 
     async def register(self, container: Container) -> None:
         """Set a new container's mounts, and create and fill its volumes. A failure removes those that it created."""
@@ -62,6 +63,8 @@ class Volumes:
             for destination in sorted(points, key=lambda path: points[path].spec.type == "volume"):
                 container.mounts.append(await self._new_entry(container, destination, points[destination]))
                 container.mount_specs[destination] = msgspec.to_builtins(points[destination].spec)
+                container.resolved_sources.pop(destination, None)  # a lender's
+            await asyncio.to_thread(self._resolve_sources, container)
             await self._copy_up(container, [one for one in _volume_entries(container) if one["Destination"] in points])
         except Exception:
             await self.release(container, remove_anonymous=False)
@@ -82,6 +85,7 @@ class Volumes:
             for entry in lender.mounts:
                 entries[entry["Destination"]] = entry | {"Mode": "", "RW": entry["RW"] and not is_read_only}
             container.mount_specs |= lender.mount_specs
+            container.resolved_sources |= lender.resolved_sources
         return entries
 
     async def _new_entry(self, container: Container, destination: str, point: MountPoint) -> JSONObject:
@@ -93,9 +97,36 @@ class Volumes:
         elif mount.type == "volume":
             options = mount.volume_options or VolumeOptions()
             driver = options.driver_config or DriverConfig()
-            volume = await self.catalog.create(mount.source, driver.name, options.labels, driver.options, container.id)
+            # As in Docker 26, a volume that gets its name here lacks the label by which a default prune selects.
+            name = "" if point.is_from_config else mount.source or secrets.token_hex(32)
+            volume = await self.catalog.create(name, driver.name, options.labels, driver.options, container.id)
             entry |= {"Name": volume.name, "Driver": DRIVER, "Source": str(self.catalog.directory(volume))}
         return entry | {"RW": not mount.read_only}
+
+    def _resolve_sources(self, container: Container) -> None:
+        """Update ``resolved_sources``, while the container does not run."""
+        entries = [entry for entry in container.mounts if entry["Type"] != "tmpfs"]
+        writable = [self._source(container, entry) for entry in entries if not _spec(container, entry).read_only]
+        resolved = {}
+        for entry in entries:
+            if entry["Type"] == "bind" or self.catalog.get(entry["Name"]).is_bind:
+                earlier = container.resolved_sources.get(entry["Destination"], "")
+                resolved[entry["Destination"]] = mounting.resolve_source(Path(entry["Source"]), earlier, writable)
+        container.resolved_sources = resolved
+
+    def _source(self, container: Container, entry: JSONObject) -> Path:
+        """Return the path of a volume or bind mount, without links."""
+        if "Name" in entry and not (volume := self.catalog.get(entry["Name"])).is_bind:
+            return self.catalog.directory(volume).resolve()
+        return Path(container.resolved_sources.get(entry["Destination"]) or os.path.realpath(entry["Source"]))
+
+    def _bind_source(self, container: Container, entry: JSONObject) -> Path:
+        """Return the resolved source of a bind mount, which is created if the mount allows that."""
+        if mounting.bind_source(_spec(container, entry), self._daemon.socket) == self._daemon.socket:
+            return self._daemon.socket.resolve()
+        source = self._source(container, entry)
+        mounting.make_bind_source(source)
+        return source
 
     async def _copy_up(self, container: Container, entries: list[JSONObject]) -> None:
         for entry in entries:
@@ -122,6 +153,7 @@ class Volumes:
     async def mount(self, container: Container, spec: JSONObject) -> None:
         """Add the container's mounts to an OCI spec, in place of any others at their destinations."""
         self._mounted.add(container.id)
+        await asyncio.to_thread(self._resolve_sources, container)
         requested = {}
         for number, entry in enumerate(container.mounts):
             async with self.catalog.locks.hold(entry["Name"]) if "Name" in entry else contextlib.nullcontext():
@@ -145,10 +177,10 @@ class Volumes:
         if mount.type == "tmpfs":
             return _tmpfs(destination, mounts.tmpfs_text(mount))
         if mount.type == "bind":
-            source = mounting.make_bind_source(mount, self._daemon.socket)
+            source = self._bind_source(container, entry)
         else:
             volume = self.catalog.get(entry["Name"])
-            source = self.catalog.directory(volume)
+            source = self._source(container, entry)
             flags |= volume.flags
             if volume.is_tmpfs:
                 mounting.mount_tmpfs(volume, source)
@@ -183,7 +215,7 @@ class Volumes:
 
     @contextlib.asynccontextmanager
     async def sources(self, container: Container) -> AsyncIterator[list[JSONObject]]:
-        """Give the mounts that have files on the machine, each with the ``Source`` that the container would see."""
+        """Give the mounts that have files on the machine, each with its ``Source`` as a path without links."""
         entries = await asyncio.to_thread(self._sources, container)
         self._emit_mounts(container)
         try:
@@ -197,10 +229,10 @@ class Volumes:
         for entry in container.mounts:
             mount = _spec(container, entry)
             if mount.type == "bind":
-                entries.append(entry | {"Source": str(mounting.make_bind_source(mount, self._daemon.socket))})
+                entries.append(entry | {"Source": str(self._bind_source(container, entry))})
             elif mount.type == "volume":
                 volume = self.catalog.get(entry["Name"])
-                directory = self.catalog.directory(volume)
+                directory = self._source(container, entry)
                 if volume.is_tmpfs and not directory.exists():
                     continue
                 mounting.require_directory(volume, directory)
