@@ -1,11 +1,14 @@
 """Which node serves the Engine API, and to which cluster its engine connects."""
 
 import asyncio
+from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from sextant.cli._compose.docker import starting
+from sextant.cli._compose.errors import RefusalError
 from sextant.client.kubeconfig import single_user, write
 from sextant.cluster import _node_process
 from sextant.cluster.layout import Layout
@@ -41,3 +44,12 @@ def test_the_engine_ignores_the_current_context(tmp_path, monkeypatch, current):
     asyncio.run(_node_process._serve_docker_api(layout, None, {"runtime": runtime}))
     config = server.call_args.args[0]()
     assert (config.server, config.cert_data) == ("https://own.invalid", b"own")
+
+
+def test_a_further_control_plane_says_where_the_engine_is(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)  # for a short path
+    monkeypatch.setattr(starting, "load_settings", lambda _: ClusterSettings(**SHARED, pod_cidr="10.8.128.0/24"))
+    monkeypatch.setattr(starting, "call_engine", AsyncMock(side_effect=starting.NoEngineError("none")))
+    monkeypatch.delattr("sextant.dev.target.start_cluster")
+    with pytest.raises(RefusalError, match="first machine"):
+        starting.start_engine(Layout(Path("data")), may_install=False)

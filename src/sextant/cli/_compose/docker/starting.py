@@ -20,10 +20,10 @@ def start_engine(layout: Layout, *, may_install: bool) -> None:
     with contextlib.suppress(NoEngineError):
         asyncio.run(call_engine(socket, "GET", "/version"))
         return
-    if (settings := load_settings(layout)) and settings.joined:
+    if (settings := load_settings(layout)) and not settings.has_docker_engine:
         raise RefusalError(
-            f"this machine is a worker of the cluster at {settings.joined}, and has no Docker engine: "
-            "use a control plane, or 'sextant test --docker -- COMMAND'"
+            "this machine has joined a cluster, and has no Docker engine: "
+            "use the cluster's first machine, or 'sextant test --docker -- COMMAND'"
         )
     from sextant.dev.target import start_cluster
 
