@@ -19,6 +19,7 @@ from sextant.apimachinery.admission import Review, admission_rule
 from sextant.cli._compose.docker.syntax import docker
 from sextant.cli.main import cli
 from sextant.client.controller import Context, Operator, crd
+from sextant.dev.compose.process import _CONFIG_KEYS, _HOST_CONFIG_KEYS
 from sextant.dev.composefile.schema import SERVICE
 from sextant.dev.composefile.shapes import Record
 from sextant.plan.consequences._harm.checks import _JUDGES
@@ -41,7 +42,7 @@ def compose_keys() -> str:
     """Divide the schema's keys by whether the translation takes them. It warns of those that it leaves."""
     code = "".join(path.read_text() for path in (SOURCE / "dev/compose").glob("*.py"))
     taken = READ_INDIRECTLY.union(re.findall(r'service\.take\("([\w.]+)"', code))
-    taken.discard("label_file")  # it only adds to the labels
+    taken.update(_CONFIG_KEYS.values(), _HOST_CONFIG_KEYS.values())
     keys = set(_compose_paths(SERVICE)) - {"provider"}  # such a service is left out
     return (
         f"**Supported:** {names(sorted(keys & taken))}.\n\n**Ignored with a warning:** {names(sorted(keys - taken))}."
