@@ -155,7 +155,7 @@ READ_INDIRECTLY = {
 }
 COMPILED_PARTS = {
     "connectors.service_graph": ["telemetry/_wiresteps/calls.py"],
-    "processors.metricstransform": ["telemetry/_datapoints/transforms.py"],
+    "processors.metricstransform": ["telemetry/_datapoints"],
 }
 
 
