@@ -13,6 +13,8 @@ PATTERNS = [
         r"\b([0-9a-f]{2}:){5}[0-9a-f]{2}\b": "<mac>",
         r"\b(172\.\d+|192\.168|10\.(?!213\.)\d+)\.\d+\.\d+\b": "<address>",
         r"(?<=volume is in use - ).*": "<containers in any order>",
+        r"\b10\.213\.\d+\.[1-9]\b": "<address>",  # picked by the engine, in a subnet of the tester
+        r"tini \(\d+\)": "tini (<pid>)",
         r"Less than a second|About a minute|\d+ (seconds?|minutes)": "<duration>",
     }.items()
 ]
