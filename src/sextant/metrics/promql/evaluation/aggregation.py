@@ -19,7 +19,7 @@ from sextant.metrics.promql.columns.reductions import (
 )
 from sextant.metrics.promql.columns.slices import has_negative_zero
 from sextant.metrics.promql.evaluation.histogram_aggregation import aggregate_histograms
-from sextant.metrics.promql.histograms.buckets import describe_table
+from sextant.metrics.promql.histograms._table_text import describe_table
 from sextant.metrics.promql.syntax.ast import Aggregation, Call, Expr, StringLiteral, walk
 from sextant.metrics.promql.syntax.errors import QueryError
 from sextant.metrics.promql.syntax.text import is_label_name

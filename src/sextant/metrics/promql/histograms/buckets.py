@@ -7,10 +7,7 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Final
 
-import numpy as np
-
 from sextant.foundation.go.floats import format_general
-from sextant.metrics.model.histogram_table import COUNT, FIRST_BUCKET, SUM, ZERO_COUNT, HistogramTable
 from sextant.prometheus.model.histogram import CUSTOM_BUCKETS, Histogram
 
 _LARGEST_EXPONENT: Final = 1024
@@ -113,41 +110,20 @@ def describe(histogram: Histogram) -> str:
     return "{" + ", ".join(_parts(histogram)) + "}"
 
 
-def describe_table(table: HistogramTable) -> list[str]:
-    """Format each histogram as ``describe`` does. Each distinct number of a column is formatted once."""
-    schema, width, bounds = table.schema
-    negative = enumerate(table.negative, FIRST_BUCKET + len(table.positive))
-    positive = enumerate(table.positive, FIRST_BUCKET)
-    prefixes = {COUNT: "{count:", SUM: ", sum:"}
-    for column, index in reversed(list(negative)):
-        prefixes[column] = ", " + _interval(schema, bounds, index, is_negative=True)
-    prefixes[ZERO_COUNT] = f", [{format_general(-width)},{format_general(width)}]:"
-    for column, index in positive:
-        prefixes[column] = ", " + _interval(schema, bounds, index, is_negative=False)
-    columns = []
-    for column, prefix in prefixes.items():
-        bits, ids = np.unique(table.numbers[:, column].view(np.int64), return_inverse=True)
-        shows_zero = column in (COUNT, SUM)
-        numbers = bits.view(np.float64).tolist()
-        texts = [prefix + format_general(number) if number or shows_zero else "" for number in numbers]
-        columns.append(np.array(texts, object)[ids].tolist())
-    return ["".join(parts) + "}" for parts in zip(*columns, strict=True)]
-
-
 def _parts(histogram: Histogram) -> Iterator[str]:
     yield f"count:{format_general(histogram.count)}"
     yield f"sum:{format_general(histogram.sum)}"
     schema, bounds, width = histogram.schema, histogram.custom_values, histogram.zero_threshold
     for index, count in sorted(histogram.negative.items(), reverse=True):
-        yield _interval(schema, bounds, index, is_negative=True) + format_general(count)
+        yield interval_text(schema, bounds, index, is_negative=True) + format_general(count)
     if histogram.zero_count:
         yield f"[{format_general(-width)},{format_general(width)}]:{format_general(histogram.zero_count)}"
     for index, count in sorted(histogram.positive.items()):
-        yield _interval(schema, bounds, index, is_negative=False) + format_general(count)
+        yield interval_text(schema, bounds, index, is_negative=False) + format_general(count)
 
 
 @lru_cache(maxsize=1024)
-def _interval(schema: int, custom_values: tuple[float, ...], index: int, *, is_negative: bool) -> str:
+def interval_text(schema: int, custom_values: tuple[float, ...], index: int, *, is_negative: bool) -> str:
     model = Histogram(schema, custom_values=custom_values)
     lower, upper = bound(model, index - 1), bound(model, index)
     if is_negative:
