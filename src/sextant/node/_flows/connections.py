@@ -140,7 +140,8 @@ def _protocol_is(family: _Family, protocol: int) -> bytes:
 
 
 def _flags(among: int, flags: int, operator: int = nft.EQUAL) -> bytes:
-    return nft.load(TRANSPORT_HEADER, 13, 1) + nft.mask(among) + nft.compare(flags, 1, operator)
+    """Compare TCP's flags, which are the second byte of the header's fourth word."""
+    return nft.load(TRANSPORT_HEADER, 12, 4) + nft.mask(among << 16) + nft.compare(flags << 16, 4, operator)
 
 
 def _ports(source_operator: int, destination_operator: int) -> bytes:

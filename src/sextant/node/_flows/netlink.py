@@ -63,10 +63,10 @@ def load(header: int, offset: int, length: int, word: int = 0) -> bytes:
 
 
 def mask(bits: int) -> bytes:
-    """Clear all other bits of the loaded byte."""
-    kept = _fields(value=bytes([bits]))
-    flipped = _fields(value=b"\0")
-    return _expression("bitwise", source=_FIRST_REGISTER, target=_FIRST_REGISTER, length=1, mask=kept, xor=flipped)
+    """Clear all other bits of the loaded 32-bit word. The kernel inlines a mask of no other length."""
+    kept = _fields(value=bits.to_bytes(4))
+    flipped = _fields(value=bytes(4))
+    return _expression("bitwise", source=_FIRST_REGISTER, target=_FIRST_REGISTER, length=4, mask=kept, xor=flipped)
 
 
 def compare(value: int, length: int = 1, operator: int = EQUAL) -> bytes:
