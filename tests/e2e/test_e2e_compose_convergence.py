@@ -106,6 +106,18 @@ def test_a_new_build_keeps_the_address_and_volumes_except_for_dependencies(compo
     until(lambda: len(objects(compose, "persistentvolumeclaims")) == 2, 60)
 
 
+@needs_buildah
+def test_up_builds_again_after_the_image_was_removed(compose):
+    compose.define(web=service(build={"dockerfile_inline": f"FROM {IMAGE}\nRUN touch /built"}))
+    assert "Built" in compose("up -d").err
+    compose("down")
+    assert "Built" not in compose("create").err
+    compose("down")
+    engine_of(compose).delete(f"/images/{compose.name}-web")
+    assert "Built" in compose("up -d").err
+    assert engine_of(compose).get(f"/images/{compose.name}-web/json")["Id"]
+
+
 def test_a_changed_network_keeps_its_containers_and_a_changed_volume_its_data(compose):
     def define(subnet, label):
         networks = {"default": {"ipam": {"config": [{"subnet": subnet}]}}}

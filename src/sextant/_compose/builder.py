@@ -80,13 +80,13 @@ class ServiceBuilder(ReleaseBuilder):
         if self._policy is Building.ALWAYS or (is_asked and self._policy is Building.MISSING):
             return False
         async with self._cache.locked(is_shared=True):
-            image = await asyncio.to_thread(self._cache.node_image, definition.node_image(keys[0]))
-            if image is None and self._policy is Building.NEVER:  # it may have been pulled
-                image = await asyncio.to_thread(self._cache.node_image, definition.image(keys[0]))
-                if image is None:
-                    raise DevError(f"No such image: {definition.image(keys[0])}")
-            if image is None:
+            built = await asyncio.to_thread(self._cache.node_image, definition.node_image(keys[0]))
+            named = await asyncio.to_thread(self._cache.node_image, definition.image(keys[0]))
+            if self._policy is not Building.NEVER and not (built and named):  # `docker rmi` removes only the name
                 return False
+            image = built or named  # it may have been pulled
+            if image is None:
+                raise DevError(f"No such image: {definition.image(keys[0])}")
             if not await self._node.has(name := self.target.image_name(source.name, image)):
                 await self._node.load(image, name)
             release.artifacts[source.name] = Artifact(source, image, image.config().process, {}, lambda _: None)
@@ -101,9 +101,9 @@ class ServiceBuilder(ReleaseBuilder):
         private = {self._definition.node_image(key) for source in sources for key in self._services[source.name]}
         entries = (self._definition.services[key] for source in sources for key in self._services[source.name])
         tags = [tag for entry in entries for tag in entry.get("build", {}).get("tags", ())]
+        references = [str(parse_reference(name)) for name in (*private, *images, *tags)]
         async with self._delivery, self._cache.locked(is_shared=True):
-            for name in (*private, *images, *tags):
-                await self._node.load(artifacts[0].image, str(parse_reference(name)))
+            await self._node.load(artifacts[0].image, *references)
         for name in images:
             self._event("Image", name, "Built")
         return artifacts

@@ -88,12 +88,12 @@ class NodeImageStore:
             raise CRIError(error.code, with_login_source(str(error), login.source)) from error
         return str(reply.get("imageRef", ""))
 
-    async def load(self, image: LocalImage, name: str) -> None:
-        """Import the image under ``name``, sending only the blobs that the node lacks."""
+    async def load(self, image: LocalImage, name: str, *aliases: str) -> None:
+        """Import the image under ``name`` and its ``aliases``, sending only the blobs that the node lacks."""
         self.require_node()
         present = set(ContentStore(self._layout.runtime / "content").digests())
         with tempfile.NamedTemporaryFile(dir=self._layout.run, prefix="image-", suffix=".tar") as archive:
-            await asyncio.to_thread(image.save, Path(archive.name), name, present)
+            await asyncio.to_thread(image.save, Path(archive.name), name, present, aliases=aliases)
             await self.call("ImportImage", {"path": archive.name})
 
     async def prune(self, is_unwanted: Callable[[list[str]], bool]) -> list[str]:

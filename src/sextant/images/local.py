@@ -7,7 +7,7 @@ import io
 import posixpath
 import shutil
 import tarfile
-from collections.abc import Callable, Container, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -80,12 +80,13 @@ class LocalImage:
                 with self.content.path(part.digest).open("rb") as file:
                     await repository.put_blob(part, file)
 
-    def save(self, target: Path, name: str, omit: Container[str] = ()) -> None:
-        """Save the image as an OCI layout archive.
+    def save(self, target: Path, name: str, omit: Container[str] = (), *, aliases: Iterable[str] = ()) -> None:
+        """Save the image as an OCI layout archive, under ``name`` and its ``aliases``.
 
         The blobs in ``omit``, which the receiver already has, are left out.
         """
-        index = write_index([replace(self.top, annotations=dict.fromkeys(_NAMES, name))])
+        names = dict.fromkeys([name, *aliases])
+        index = write_index([replace(self.top, annotations=dict.fromkeys(_NAMES, one)) for one in names])
         with tarfile.open(target, "w") as archive:
 
             def add(path: str, size: int, source: IO[bytes]) -> None:
