@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from functools import cache
-from importlib import resources
+from pathlib import Path
 from typing import Any
 
 import orjson
@@ -149,7 +149,7 @@ def _resource(row: dict[str, Any]) -> Resource:
 
 @cache
 def catalog() -> Catalog:
-    text = resources.files("sextant.api").joinpath("assets").joinpath("catalog.json").read_bytes()
+    text = (Path(__file__).parent / "assets/catalog.json").read_bytes()
     rows = tuple(_resource(row) for row in orjson.loads(text)["resources"])
     rank = {name: index for index, name in enumerate(traits.GROUP_ORDER)}
     return Catalog(tuple(sorted(rows, key=lambda r: (rank[r.group], r.version, r.plural))))

@@ -3,7 +3,6 @@
 import atexit
 import os
 import sys
-import traceback
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, NoReturn
@@ -18,6 +17,7 @@ from sextant.cli.lazy import LazyGroup
 from sextant.cli.options import global_options
 from sextant.cli.output import show
 from sextant.foundation import exit_codes
+from sextant.foundation._deferred_patterns import defer_yaml_patterns
 from sextant.foundation.deferred_methods import defer_dataclass_methods
 
 _RESOURCES = "Resources (as in kubectl)"
@@ -197,6 +197,7 @@ def main(arguments: list[str] | None = None) -> None:
     is_docker = arguments is None and Path(sys.argv[0]).name == "docker" and sys.argv[1:2] != ["compose"]
     if arguments is None:
         defer_dataclass_methods()
+        defer_yaml_patterns()
         arguments = _command_line(Path(sys.argv[0]).name, sys.argv[1:])
         atexit.register(shorten_exit, quick_exit)  # first, so that it runs last
     try:
@@ -254,6 +255,8 @@ def _program(name: str) -> list[str]:
 
 def _end_with(error: Exception, arguments: list[str]) -> NoReturn:
     """Print an error in kubectl's format and exit. An unexpected error is reported as a bug."""
+    import traceback
+
     from sextant.cli.errors import explain
     from sextant.foundation._platform.terminals import has_reader_left
 

@@ -22,7 +22,8 @@ from tests.unit.cli.test_cli_compose_command import compose, folder  # noqa: F40
 
 HEAD = b"HTTP/1.1 200 OK\r\nContent-Type: application/vnd.docker.multiplexed-stream\r\n"
 SLOW_IMPORTS = (
-    "asyncio", "ssl", "hashlib", "http.client", "logging", "msgspec", "tarfile", "sextant.wire", "sextant.client",
+    "asyncio", "ssl", "hashlib", "http.client", "logging", "msgspec", "tarfile", "subprocess", "traceback",
+    "sextant.wire", "sextant.client",
     "sextant.cluster.settings", "sextant.dev._pipeline", "sextant._compose.workloads", "sextant._compose.convergence",
 )  # fmt: skip
 

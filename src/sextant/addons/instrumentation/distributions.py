@@ -3,7 +3,7 @@
 import hashlib
 from dataclasses import dataclass
 from functools import cached_property
-from importlib import resources
+from pathlib import Path
 
 ANNOTATION_PREFIX = "instrumentation.opentelemetry.io/"
 _LAYOUT_VERSION = b"1"
@@ -11,7 +11,7 @@ _LAYOUT_VERSION = b"1"
 
 
 def package_file(path: str) -> bytes:
-    return resources.files("sextant.addons.instrumentation").joinpath(path).read_bytes()
+    return (Path(__file__).parent / path).read_bytes()
 
 
 @dataclass(frozen=True)

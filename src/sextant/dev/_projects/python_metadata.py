@@ -9,14 +9,18 @@ import contextlib
 import json
 import re
 from pathlib import Path
-from typing import Any
-
-from packaging.markers import default_environment
+from typing import TYPE_CHECKING, Any
 
 from sextant.dev._projects.boundary import UNBOUNDED, Boundary
 from sextant.dev.errors import DevError
+from sextant.foundation.deferred import DeferredModule
 from sextant.images.building.recipe import read_toml
 from sextant.images.oci.documents import as_utf8
+
+if TYPE_CHECKING:
+    from packaging import markers as pep508
+else:
+    pep508 = DeferredModule("packaging.markers")
 
 _PYPI = re.compile(r"https://pypi\.(python\.)?org/")
 _COMMENT = re.compile(r"(^|\s)#.*")
@@ -76,7 +80,7 @@ def _pipfile_requirements(packages: dict[str, Any], locked: dict[str, Any]) -> l
         table = entry if isinstance(entry, dict) else {"version": entry}
         extras = f"[{','.join(table['extras'])}]" if table.get("extras") else ""
         markers = [table["markers"]] if "markers" in table else []
-        markers += [f"{key} {table[key]}" for key in default_environment() if key in table]
+        markers += [f"{key} {table[key]}" for key in pep508.default_environment() if key in table]
         if "git" in table:
             version = f" @ git+{table['git'].removeprefix('git+')}" + (f"@{table['ref']}" if "ref" in table else "")
         else:

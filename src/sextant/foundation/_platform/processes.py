@@ -2,7 +2,6 @@
 
 import os
 import signal
-import subprocess
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
@@ -16,6 +15,8 @@ else:
     shutil = DeferredModule("shutil")  # it loads three compression libraries
 
 if sys.platform == "win32":
+    import subprocess
+
     from sextant.foundation._platform.windows import commands, jobs
 
 

@@ -3,6 +3,7 @@
 Containers need none. They let pods find and reach the containers, and tell ``why`` and the console of the service.
 """
 
+import asyncio
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from http import HTTPStatus
@@ -74,9 +75,9 @@ def withdraw(project: Project) -> None:
 async def _withdraw_others(session: Session, kept: set[str]) -> None:
     project, namespace = session.place
     selection = Selection(labels=f"{PROJECT_LABEL}={project}")
-    for obj in (await session.client.list(SERVICES, namespace, selection=selection))["items"] or ():
-        if DROPPED_ANNOTATION in meta.annotations(obj) and meta.name(obj) not in kept:
-            await _delete(session, SERVICES, obj)
+    services = (await session.client.list(SERVICES, namespace, selection=selection))["items"] or ()
+    unused = [one for one in services if DROPPED_ANNOTATION in meta.annotations(one) and meta.name(one) not in kept]
+    await asyncio.gather(*(_delete(session, SERVICES, one) for one in unused))
     if not kept:
         await session.client.delete_collection(NETWORKPOLICIES, namespace, selection=selection)
 
