@@ -8,13 +8,15 @@ import pytest
 
 from sextant.apimachinery.status import StatusError
 from sextant.client.resources import DEPLOYMENTS, NODES, PODS
+from sextant.client.rest import STRATEGIC_PATCH
 from sextant.controllers.pods import is_ready
 from sextant.plan.rehearsal import rehearsal
+from sextant.testing.cluster import Cluster, ClusterOptions, default_nodes
 from sextant.testing.kube_apiserver import SEXTANT, Commands, started
 from tests.support.apiservers import eventually
 from tests.support.peers import needs_peer, peer
-from tests.support.plans import apply, deployment, service, snapshot_of
-from tests.support.version_cases import disagreements
+from tests.support.plans import apply, deployment, manifest, service, snapshot_of
+from tests.support.version_cases import disagreements, pod
 from tests.support.waits import becomes
 
 pytestmark = pytest.mark.long
@@ -113,3 +115,15 @@ async def test_a_separate_manager_and_scheduler_work_with_the_oldest_version(tmp
         await becomes(placements, ["a", "a"], seconds=200)
     assert "service-cidr-controller waits" in log.read_text()
     assert "list or watch failed" not in log.read_text()
+
+
+async def test_an_older_version_leaves_an_infeasible_resize_to_the_kubelet():
+    async with Cluster(ClusterOptions(nodes=default_nodes(1), kubernetes_version="1.34")) as cluster:
+        client = cluster.client()
+        small, large = (pod({"resources": {"requests": {"cpu": cpu}}}) for cpu in ("1", "500"))
+        await apply(client, manifest("v1", "Pod", "web", spec=small))
+        await cluster.settle()
+        await client.patch(PODS, "web", {"spec": large}, "default", content_type=STRATEGIC_PATCH, subresource="resize")
+        await cluster.settle()
+        conditions = (await client.get(PODS, "web", "default"))["status"]["conditions"]
+        assert [one["reason"] for one in conditions if one["type"] == "PodResizePending"] == ["Infeasible"]

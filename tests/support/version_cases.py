@@ -6,7 +6,8 @@ import orjson
 
 from sextant.api.kinds import catalog
 from sextant.apimachinery.status import StatusError
-from sextant.client.resources import DEPLOYMENTS, PODS
+from sextant.client.resources import DEPLOYMENTS, NODES, PODS
+from sextant.client.rest import STRATEGIC_PATCH
 
 
 class Case(NamedTuple):
@@ -302,6 +303,16 @@ async def _older_behaviours(client):
     scale = {"metadata": named["metadata"] | {"labels": {"not valid": ""}}}
     scaled = client.call("PUT", DEPLOYMENTS.path("default", "older", "scale"), body=scale)
     yield "a Scale's labels", "1.35", "metadata.labels" in await _refusal(scaled)
+    await client.create(NODES, {"metadata": {"name": "small"}, "status": {"allocatable": {"cpu": "32"}}})
+    small, large = (pod({"resources": {"requests": {"cpu": cpu}}}, nodeName="small") for cpu in ("1", "500"))
+    await client.create(PODS, {"metadata": {"name": "resized"}, "spec": small}, "default")
+    resized = client.patch(
+        PODS, "resized", {"spec": large}, "default", content_type=STRATEGIC_PATCH, subresource="resize"
+    )
+    refusal = await _refusal(resized)
+    is_unserved = "could not find the requested resource" in refusal
+    yield "no resize", "1.33", is_unserved
+    yield "an infeasible resize", "1.36", is_unserved or not refusal
 
 
 async def disagreements(client, version):

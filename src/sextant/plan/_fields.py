@@ -1,6 +1,7 @@
 """The fields that a change sets in each object, without secrets, and how they are shown."""
 
 import re
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache
 from typing import Any
@@ -15,6 +16,11 @@ from sextant.plan.report import Write
 
 _VERSION_LABEL = re.compile(r'(^|\.)metadata\.labels(\.chart|\["(helm\.sh/chart|app\.kubernetes\.io/version)"\])$')
 _DERIVED = ("spec.template.spec.serviceAccount", 'metadata.annotations["deprecated.daemonset.template.generation"]')
+_BOOKKEEPING = re.compile(
+    r'^(spec\.template\.)?metadata\.\w+\["(app\.kubernetes\.io|(meta\.)?helm\.sh|[\w.]+\.fluxcd\.io)/'
+)
+_PROGRAM = re.compile(r"\]\.(image|command|args)$")
+_FLAG = re.compile(r"-[\w.-]+")
 _MAX_LINES = 20
 _REFERENCE = re.compile(r"(?i)name(space)?$|^(kind|path)$")
 _CHECKSUM = re.compile(r"(?i)(annotations|labels|env)[.\[].*(checksum|(hash|digest|sha\d*|md5)(sum)?(?![a-z]|-by))")
@@ -29,9 +35,18 @@ _DIRECTIVE = re.compile(
 )
 
 
-def changed(ref: ObjectRef, old: JSONObject, new: JSONObject, scrub: Callable[[str], str]) -> Write:
-    """Compare two states of an object. ``scrub`` masks the values of the cluster's Secrets."""
-    fields, truncated = diff(old, new)
+def changed(
+    ref: ObjectRef,
+    old: JSONObject | None,
+    new: JSONObject,
+    scrub: Callable[[str], str],
+    openapi: JSONObject | None = None,
+) -> Write:
+    """Compare two states of an object; a created one has no ``old``.
+
+    ``scrub`` masks the values of the cluster's Secrets. ``openapi`` is the schema of a custom resource.
+    """
+    fields, truncated = diff(old, new, openapi=openapi)
     # A value that is split into lines or cut short would not be recognized later.
     is_split = any(field.lines or "…" in f"{field.old}{field.new}" for field in fields)
 
@@ -40,10 +55,16 @@ def changed(ref: ObjectRef, old: JSONObject, new: JSONObject, scrub: Callable[[s
         text = scrub(text) if is_split else text
         return URL_LOGIN.sub(rf"\1{MASK}@", _DIRECTIVE.sub(rf"\1{MASK}", text))
 
-    safe = {field.path: field for field in diff(_scrubbed(old, mask), _scrubbed(new, mask))[0]}
+    safe = {field.path: field for field in diff(_scrubbed(old, mask), _scrubbed(new, mask), openapi=openapi)[0]}
     safe = {path: field for path, field in safe.items() if not _is_checksum(field)}
     fields = [safe.get(field.path) or FieldChange(field.path, field.op, concealed=True) for field in fields]
-    return Write(ref, "changed", tuple(field for field in fields if field.path not in _DERIVED), truncated)
+    fields = [field for field in fields if field.path not in _DERIVED and not _is_null(field)]
+    return Write(ref, "changed" if old else "created", tuple(fields), truncated)
+
+
+def _is_null(field: FieldChange) -> bool:
+    """Whether the field is added with the value null, as templates leave it."""
+    return field == FieldChange(field.path, "add")
 
 
 def _is_checksum(field: FieldChange) -> bool:
@@ -94,26 +115,44 @@ def versions(writes: Sequence[Write]) -> str:
 
 def described(write: Write) -> list[str]:
     """Return the lines that show an object's changed fields, other than its version labels."""
-    lines = [line for field in write.fields if not is_version_label(field) for line in _lines(field)]
+    fields = [field for field in write.fields if not is_version_label(field)]
+    if write.action == "created":
+        fields = sorted((field for field in fields if not _BOOKKEEPING.match(field.path)), key=_rank)
+    lines = [line for field in fields for line in _lines(field)]
     is_cut = write.truncated or len(lines) > _MAX_LINES
     return [*lines[:_MAX_LINES], "… and more"] if is_cut else lines
+
+
+def _rank(field: FieldChange) -> int:
+    """Order a created object's fields, of which only the first are shown: what it runs first, its metadata last."""
+    if _PROGRAM.search(field.path):
+        return 0
+    return 2 if "metadata." in field.path else 1
 
 
 def _lines(field: FieldChange) -> Iterator[str]:
     """Show a field. Of a list, such as a command line, only the items that go or come are shown."""
     if isinstance(field.old, list) and isinstance(field.new, list):
         old, new = _with_joined_flags(field.old), _with_joined_flags(field.new)
-        items = (*(f"-{item}" for item in old if item not in new), *(f"+{item}" for item in new if item not in old))
-        if items:
-            field = FieldChange(field.path, field.op, lines=items)
+        if items := _changed_items(old, new):
+            field = FieldChange(field.path, field.op, lines=tuple(items))
     return field_lines(field, "value not shown")
+
+
+def _changed_items(old: list[str], new: list[str]) -> list[str]:
+    """Return the items that go or come, and a remaining last use of the same flag, which may override them."""
+    removed, added = (list((Counter(one) - Counter(other)).elements()) for one, other in ((old, new), (new, old)))
+    last_uses = {flag[0]: item for item in new if (flag := _FLAG.match(item))}
+    flags = dict.fromkeys(flag[0] for item in added if (flag := _FLAG.match(item)))
+    overriding = [last_uses[flag] for flag in flags if last_uses[flag] not in added]
+    return [*(f"-{item}" for item in removed), *(f"+{item}" for item in added), *(f" {item}" for item in overriding)]
 
 
 def _with_joined_flags(arguments: Sequence[object]) -> list[str]:
     """Join each flag to the value that follows it."""
     joined: list[str] = []
     for word in map(str, arguments):
-        if joined and re.fullmatch(r"-[\w.-]+", joined[-1]) and not word.startswith("-"):
+        if joined and _FLAG.fullmatch(joined[-1]) and not word.startswith("-"):
             joined[-1] += f" {word}"
         else:
             joined.append(word)

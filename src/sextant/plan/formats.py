@@ -3,7 +3,7 @@
 import re
 import textwrap
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Hashable, Iterator, Sequence
 from typing import Any
 
 import msgspec
@@ -14,9 +14,10 @@ from sextant._diagnosis.wording import listing, shorten
 from sextant.foundation._secrets import mask_secrets
 from sextant.foundation.terminal import escape_terminal
 from sextant.plan import _fields
+from sextant.plan._grouping import cause_of, fair_share, folded
 from sextant.plan._verdict import Finding, failures, identify, outcome
 from sextant.plan.redaction import Redactor
-from sextant.plan.report import NOT_COPIED, Acceptance, Entry, Report, Requests, Restart, Unseen
+from sextant.plan.report import NOT_COPIED, Acceptance, Entry, Report, Requests, Restart, Unchecked, Unseen, Write
 from sextant.plan.source import FORBIDDEN
 
 _SIGNS = {"created": "+", "changed": "~", "deleted": "-"}
@@ -29,6 +30,10 @@ _MAX_MARKDOWN = 60_000  # a comment on GitHub has at most 65,536 characters
 _MIN_MARKDOWN_SECTION = 1500
 _DELETIONS = "Deletions"
 """The title of the section that is never cut."""
+_CHANGES = "Changes"
+_MAX_OPEN_LINES = 40
+"""The lines of changes after which Markdown folds the rest away, so that what follows them stays in sight."""
+_WRAPPER = textwrap.TextWrapper(110, break_long_words=False, break_on_hyphens=False)
 _MARKUP = re.compile(r"[^A-Za-z\d ,'./-]|(?<=[wW]{3})\.")  # GitHub links what starts with www
 """What the summary, which is a heading in Markdown, does not take from foreign text."""
 
@@ -88,13 +93,26 @@ def as_markdown(report: Report) -> str:
     """Return a comment for a pull request. All foreign text is in code blocks that it cannot close."""
     parts = [f"### {_summary(report)}", _fenced(escape_terminal(shorten(origin(report), _MAX_LINE)), "text")]
     bodies = {title: "\n".join(lines) for title, lines in _sections(report)}
-    room = _MAX_MARKDOWN - len(bodies.get(_DELETIONS, ""))
-    for title, whole in bodies.items():
-        share = max(room // len(bodies), _MIN_MARKDOWN_SECTION)
-        fits = title == _DELETIONS or len(whole) <= share
-        body = whole if fits else whole[:share].rpartition("\n")[0] + "\n… and more; -o json lists all"
-        parts.append(f"**{title}**\n\n{_fenced(body, 'diff')}")
+    for title, body in _fitted(bodies).items():
+        lines = body.split("\n")
+        shown = lines[:_MAX_OPEN_LINES] if title == _CHANGES else lines
+        parts += [f"**{title}**", _fenced("\n".join(shown), "diff")]
+        if rest := lines[len(shown) :]:
+            parts += ["<details><summary>More changes</summary>", _fenced("\n".join(rest), "diff"), "</details>"]
     return "\n\n".join(parts)
+
+
+def _fitted(bodies: dict[str, str]) -> dict[str, str]:
+    """Cut the sections to the size of a comment. A short one leaves the rest of its share to the longer ones."""
+    fitted = dict(bodies)
+    room = _MAX_MARKDOWN - len(bodies.get(_DELETIONS, ""))
+    titles = sorted((title for title in bodies if title != _DELETIONS), key=lambda title: len(bodies[title]))
+    for done, title in enumerate(titles):
+        share = max(room // (len(titles) - done), _MIN_MARKDOWN_SECTION)
+        if len(bodies[title]) > share:
+            fitted[title] = bodies[title][:share].rpartition("\n")[0] + "\n… and more; -o json lists all"
+        room -= len(fitted[title])
+    return fitted
 
 
 FORMATS = {"text": as_text, "json": as_json, "markdown": as_markdown}
@@ -116,12 +134,11 @@ def counted(number: int, noun: str) -> str:
 
 def _sections(report: Report) -> Iterator[tuple[str, list[str]]]:
     for title, items in _items(report).items():
-        shown = items if title == _DELETIONS else items[:_MAX_ITEMS]
-        lines = [("    " if index else "") + _one_line(line) for item in shown for index, line in enumerate(item)]
-        if len(items) > len(shown):
-            lines.append(f"… and {len(items) - len(shown)} more; -o json lists all")
-        if lines:
-            yield title, lines
+        if items:
+            yield (
+                title,
+                [("    " if index else "") + _one_line(line) for item in items for index, line in enumerate(item)],
+            )
 
 
 def _one_line(text: str) -> str:
@@ -130,43 +147,73 @@ def _one_line(text: str) -> str:
 
 
 def _items(report: Report) -> dict[str, list[Item]]:
-    def note(sign: str, entry: Entry) -> Item:
-        return _entry(sign, entry) + _id(entry, can_fail="notes" in report.fail_on)
-
+    """Return the sections in their order: the problems, the change, its other effects, and last the caveats."""
+    notes_fail, downtime_fails = "notes" in report.fail_on, "downtime" in report.fail_on
+    unused = [entry for entry in report.notes if entry.category == "unused"]
+    notes = [entry for entry in report.notes if entry.category != "unused"]
+    restarts = [_restart(one) + _id(one, can_fail=one.has_downtime and downtime_fails) for one in report.restarts]
     warnings = [(f"* warning: {text}",) for text in report.warnings]
+    existing = [msgspec.structs.replace(entry, details=()) for entry in report.existing]
     said = {unchecked.reason for unchecked in report.not_checked}
     return {
-        "Problems": [_entry("!", entry) + _id(entry, can_fail=True) for entry in report.problems],
-        "Data left behind": [note("!", entry) for entry in report.notes if entry.category == "unused"],
+        "Problems": _entries("!", report.problems, can_fail=True),
+        "Data left behind": _entries("!", unused, can_fail=notes_fail),
         _DELETIONS: _deletions(report),
+        _CHANGES: _changes(report),
+        "Restarts": _cut(restarts),
+        "Worth knowing": _entries("*", notes, can_fail=notes_fail) + _cut(warnings),
+        "Accepted": _cut(list(map(_acceptance, report.accepted))),
+        "Acceptances that match nothing": _cut(
+            [(f"? {one.id}: {one.reason}",) for one in report.unmatched_acceptances]
+        ),
+        "Problems that existed before": _entries("*", existing, can_fail=False),
         "Not checked": _not_checked(report),
-        "Restarts": [
-            _restart(restart) + _id(restart, can_fail=restart.has_downtime and "downtime" in report.fail_on)
-            for restart in report.restarts
-        ],
-        "Worth knowing": [*(note("*", entry) for entry in report.notes if entry.category != "unused"), *warnings],
-        "Accepted": list(map(_acceptance, report.accepted)),
-        "Acceptances that match nothing": [(f"? {one.id}: {one.reason}",) for one in report.unmatched_acceptances],
-        "Changes": _changes(report),
-        "Problems that existed before": [_entry("*", entry)[:1] for entry in report.existing],
-        "Not seen": _not_seen(report),
-        "Assumed": [(f"? {text}",) for text in report.assumptions if text not in said],
-        "Not run": [(f"? {text}",) for text in report.not_run if text not in said],
+        "Not seen": _cut(_not_seen(report)),
+        "Not run": _cut([(f"? {text}",) for text in report.not_run if text not in said]),
+        "Assumed": _cut([(f"? {text}",) for text in report.assumptions if text not in said]),
     }
+
+
+def _cut(items: list[Item], kinds: Sequence[str] = ()) -> list[Item]:
+    """Keep 30 items. If they have ``kinds``, a frequent kind does not push out a rare one."""
+    if len(items) <= _MAX_ITEMS:
+        return items
+    shown = [items[position] for position in fair_share(kinds or [""] * len(items), _MAX_ITEMS)]
+    return [*shown, (f"… and {len(items) - _MAX_ITEMS} more; -o json lists all",)]
+
+
+def _likewise(names: Sequence[str]) -> Item:
+    """Return the lines that name the rest of a group."""
+    return tuple(_WRAPPER.wrap(f"Likewise {len(names)} more: {listing(names, _MAX_ITEMS)}")) if names else ()
+
+
+def _subject(finding: Entry | Unchecked, *, can_fail: bool) -> str:
+    name = _name(finding.object) if finding.object else ""
+    return f"{name} (ID: {identify(finding)})" if can_fail else name
 
 
 def _id(finding: Finding, *, can_fail: bool) -> Item:
     return (f"ID: {identify(finding)}",) if can_fail else ()
 
 
+def _entries(sign: str, entries: Sequence[Entry], *, can_fail: bool) -> list[Item]:
+    groups = folded(entries, cause_of)
+    items = []
+    for first, *others in groups:
+        lines = (f"{sign} {_name(first.object)}: {first.message}", *first.details, *_id(first, can_fail=can_fail))
+        items.append(lines + _likewise([_subject(one, can_fail=can_fail) for one in others]))
+    return _cut(items, [alike[0].category for alike in groups])
+
+
 def _not_checked(report: Report) -> list[Item]:
-    return [
-        (
-            f"? {_name(one.object) if one.object else one.what}: {one.reason.removeprefix('Not checked: ')}",
-            *_id(one, can_fail="incomplete" in report.fail_on),
-        )
-        for one in report.not_checked
-    ]
+    can_fail = "incomplete" in report.fail_on
+    groups = folded(report.not_checked, lambda one: (one.what, one.reason))
+    items = []
+    for first, *others in groups:
+        line = f"? {_name(first.object) if first.object else first.what}: {first.reason.removeprefix('Not checked: ')}"
+        rest = _likewise([_subject(one, can_fail=can_fail) for one in others])
+        items.append((line, *_id(first, can_fail=can_fail), *rest))
+    return _cut(items, [alike[0].what for alike in groups])
 
 
 def _not_seen(report: Report) -> list[Item]:
@@ -196,12 +243,11 @@ def _deletions(report: Report) -> list[Item]:
         headings = _headings(report)
         return [(headings[ref],) for ref in deleted]
     alike = group((ObjectRef(ref.kind, ref.namespace, "…", ref.group), ref.name) for ref in deleted)
-    wrapper = textwrap.TextWrapper(110, break_long_words=False, break_on_hyphens=False)
-    return [(f"- {_name(ref, is_ambiguous=True)}:", *wrapper.wrap(", ".join(names))) for ref, names in alike.items()]
+    return [(f"- {_name(ref, is_ambiguous=True)}:", *_WRAPPER.wrap(", ".join(names))) for ref, names in alike.items()]
 
 
 def _changes(report: Report) -> list[Item]:
-    """List the changed objects with their fields, then the created ones. One item stands for all version labels."""
+    """List the changed objects, then the created ones, with their fields. One item stands for all version labels."""
     items: list[Item] = []
     if versions := _fields.versions(report.changes):
         relabelled = [_name(write.object) for write in report.changes if _fields.is_only_relabelled(write)]
@@ -210,17 +256,25 @@ def _changes(report: Report) -> list[Item]:
     headings = _headings(report)
     listed = [write for write in report.changes if write.action != "deleted" and not _fields.is_only_relabelled(write)]
     listed.sort(key=lambda write: write.action == "created")
-    return items + [(headings[write.object], *_fields.described(write)) for write in listed]
+    groups = folded(listed, _content)
+    writes = []
+    for first, *others in groups:
+        rest = _likewise([_name(write.object) for write in others])
+        writes.append((headings[first.object], *_fields.described(first), *rest))
+    return items + _cut(writes, [f"{alike[0].action} {alike[0].object.kind}" for alike in groups])
+
+
+def _content(write: Write) -> Hashable:
+    """Return what is equal for objects that get the same change. With fields unknown or masked, none is assumed to."""
+    fields = [field for field in write.fields if not _fields.is_version_label(field)]
+    is_known = fields and not write.truncated and not any(field.concealed for field in fields)
+    return (write.action, write.object.kind, msgspec.json.encode(fields)) if is_known else write.object
 
 
 def _name(ref: ObjectRef, *, is_ambiguous: bool = False) -> str:
     needs_group = ref.group and (is_ambiguous or ref.kind in CORE_KINDS)
     name = f"{ref.kind.lower()}.{ref.group}/{ref.name}" if needs_group else str(ref)
     return f"{name} in {ref.namespace}" if ref.namespace else name
-
-
-def _entry(sign: str, entry: Entry) -> Item:
-    return (f"{sign} {_name(entry.object)}: {entry.message}", *entry.details)
 
 
 def _restart(restart: Restart) -> Item:

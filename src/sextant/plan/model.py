@@ -83,3 +83,5 @@ class Applied:
     not_checked: list[Unchecked] = field(default_factory=list)
     followed: set[ObjectRef] = field(default_factory=set)
     """The custom resources, such as HelmReleases, for which the change has done their controller's work."""
+    manifests: dict[ObjectRef, JSONObject] = field(default_factory=dict)
+    """The created objects as they were sent, without the server's defaults. Secrets hold placeholders."""

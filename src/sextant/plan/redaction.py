@@ -11,6 +11,7 @@ from typing import Any
 
 import orjson
 
+from sextant.api.strategies.trust import key_pair_problem
 from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject
 
@@ -150,6 +151,17 @@ class Redactor:
 
     def _digest(self, value: bytes) -> str:
         return hmac.digest(self._key, value, "sha256")[:12].hex()
+
+
+def key_pair_warning(secret: JSONObject) -> str:
+    """Return the API server's warning about a TLS Secret's real values; "" if it lacks one, or has a placeholder."""
+    pair = []
+    for key in ("tls.crt", "tls.key"):
+        text, encoded = ((secret.get(section) or {}).get(key) for section in ("stringData", "data"))
+        if text is None and encoded is None:
+            return ""
+        pair.append(base64.b64decode(encoded) if text is None else text.encode())
+    return "" if any(map(_PLACEHOLDER.fullmatch, pair)) else key_pair_problem(*pair)
 
 
 def only(obj: JSONObject, *keys: str) -> JSONObject:

@@ -30,7 +30,7 @@ class Write(msgspec.Struct, frozen=True):
     object: ObjectRef
     action: str
     fields: tuple[FieldChange, ...] = ()
-    """Those of a changed object that differ. ``truncated`` means that there are more."""
+    """Those that differ, or that a created object sets. ``truncated`` means that there are more."""
     truncated: bool = False
 
 
@@ -90,10 +90,10 @@ class Report(msgspec.Struct, rename="camel", kw_only=True):
     taken_at: str
     namespaces: tuple[str, ...] | None = None
     problems: list[Entry] = []
+    changes: list[Write] = []
     restarts: list[Restart] = []
     notes: list[Entry] = []
     warnings: list[str] = []
-    changes: list[Write] = []
     requests: Requests = Requests()
     existing: list[Entry] = []
     not_seen: list[Unseen] = []

@@ -1,14 +1,16 @@
 """Harm in whole plans: from a running cluster, through the real helm, to the report."""
 
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
 
 from sextant.foundation import yamlio
-from sextant.plan.formats import as_text
+from sextant.plan.formats import as_json, as_text
 from sextant.plan.planner import make_plan
 from sextant.plan.redaction import Redactor
 from sextant.plan.source import read_only, read_snapshot
+from sextant.wire.selfsigned import self_signed
 from tests.integration.plan.test_plan_change import source  # noqa: F401 - a fixture
 from tests.support.peers import needs_peer
 from tests.support.plans import definition, deployment, manifest, service
@@ -112,3 +114,29 @@ async def test_the_nulls_that_templates_leave_are_judged(source):  # noqa: F811
     await source.apply(*objects("app"))
     report = await plan(source.cluster, source.manifests(*objects(None)))
     assert "container main now gets an empty variable A, flag --peer" in as_text(report)
+
+
+async def test_a_tls_secret_is_judged_by_its_real_values(source):  # noqa: F811
+    pairs = [self_signed(["a"], source.cluster.clock.now(), owner="test", valid=timedelta(days=1)) for _ in range(2)]
+    (certificate, key), (_, other_key) = ([part.decode() for part in pair] for pair in pairs)
+    secrets = [
+        manifest("v1", "Secret", name, type="kubernetes.io/tls", stringData={"tls.crt": certificate, "tls.key": used})
+        for name, used in (("valid", key), ("mixed", other_key))
+    ]
+    report = await plan(source.cluster, source.manifests(*secrets))
+    assert report.warnings == ["secret/mixed: tls: private key does not match public key"]
+    assert key.splitlines()[1] not in as_json(report)
+
+
+async def test_what_is_created_is_shown_masked_and_cut(source):  # noqa: F811
+    variables = [{"name": "LOGIN", "value": "correct-horse"}, *({"name": f"V{n}", "value": "a"} for n in range(30))]
+    objects = [
+        deployment("web", 1, {"env": variables}),
+        manifest("v1", "ConfigMap", "start", data={"start.sh": "cd /data\nexport DB_PASSWORD=hunter2\nrm -r old\n"}),
+        manifest("v1", "Secret", "login", stringData={"a": "correct-horse"}),
+    ]
+    report = await plan(source.cluster, source.chart(*objects))
+    text = as_text(report)
+    assert "+ deployment/web in default\n      + spec.template.spec.containers[main].image: app:1\n" in text
+    assert all(part in text for part in ("+     rm -r old", "… and more", "stringData.a (value not shown)"))
+    assert not any(part in as_json(report) for part in ("correct-horse", "hunter2", "terminationMessagePath"))

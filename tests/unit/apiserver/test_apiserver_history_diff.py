@@ -99,3 +99,36 @@ VALUES = st.recursive(
 def test_any_difference_is_found_and_can_be_concealed(old, new):
     assert bool(lines(obj(spec=old), obj(spec=new))) == (old != new)
     assert HIDDEN not in str(diff(obj(spec=old), obj(spec=new), conceal=True))
+
+
+def pod_with(**container):
+    return obj("Pod", spec={"containers": [{"name": "a", **container}]})
+
+
+def test_lists_without_distinct_names_are_matched_by_their_merge_keys():
+    first, second = ({"name": "data", "mountPath": f"/{name}", "subPath": name} for name in "ab")
+    assert lines(pod_with(volumeMounts=[first, second]), pod_with(volumeMounts=[second | {"subPath": "c"}, first])) == [
+        "~ spec.containers[a].volumeMounts[mountPath=/b].subPath: b -> c",
+        '~ spec.containers[a].volumeMounts: ["mountPath=/a","mountPath=/b"] -> ["mountPath=/b","mountPath=/a"]',
+    ]
+    udp, tcp = ({"containerPort": 53, "protocol": protocol} for protocol in ("UDP", "TCP"))
+    assert lines(pod_with(ports=[udp, tcp]), pod_with(ports=[tcp])) == [
+        "- spec.containers[a].ports[containerPort=53,protocol=UDP].containerPort: 53",
+        "- spec.containers[a].ports[containerPort=53,protocol=UDP].protocol: UDP",
+    ]
+
+
+def test_a_repeated_variable_is_told_apart_and_stays_concealed():
+    variables = [{"name": "DB_PASSWORD", "value": value} for value in ("a", HIDDEN)]
+    assert lines(pod_with(env=variables[:1]), pod_with(env=variables))[1:] == [
+        "+ spec.containers[a].env[name=DB_PASSWORD#2].value (value not recorded)"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("key", "conceal", "label"), [("host", False, "host=b"), ("host", True, 1), ("token", False, 1)]
+)
+def test_a_custom_resources_merge_keys_are_used_unless_they_are_secret(key, conceal, label):
+    openapi = {"properties": {"peers": {"x-kubernetes-list-map-keys": [key], "items": {}}}}
+    old, new = (obj(peers=[{key: "a"}, {key: "b", "weight": weight}]) for weight in (1, 2))
+    assert [field.path for field in diff(old, new, conceal=conceal, openapi=openapi)[0]] == [f"peers[{label}].weight"]

@@ -7,14 +7,15 @@ import orjson
 import pytest
 
 from sextant._diagnosis.findings import ObjectRef
+from sextant.api.changes import FieldChange
 from sextant.apimachinery.status import bad_request
 from sextant.cli import planrun
 from sextant.cli.main import main
 from sextant.plan.changes.refusals import refusal_of
-from sextant.plan.formats import FORMATS, as_json, as_markdown, scrubbed
+from sextant.plan.formats import FORMATS, as_json, as_markdown, as_text, scrubbed
 from sextant.plan.model import Snapshot
 from sextant.plan.redaction import Redactor
-from sextant.plan.report import Entry, Report
+from sextant.plan.report import Entry, Report, Unchecked, Write
 from sextant.store.errors import LogFailedError
 
 
@@ -101,3 +102,44 @@ def test_a_full_temporary_directory_is_named(monkeypatch, capsys):
     with pytest.raises(SystemExit, match=r"^2$"):
         main(["plan", "--from", "file"])
     assert f"no space for the copy in {tempfile.gettempdir()}" in capsys.readouterr().err
+
+
+def workload(number):
+    return ObjectRef("Deployment", f"team-{number}", f"web-{number}", "apps")
+
+
+@pytest.mark.parametrize("name", FORMATS)
+def test_the_change_stands_before_notes_and_caveats(name):
+    report = report_with("a problem")
+    report.warnings = []
+    report.changes = [Write(workload(0), "changed", (FieldChange("spec.a", "add", new="a change"),))]
+    report.notes = [Entry("setting", workload(0), "a note")]
+    report.not_checked = [Unchecked("scheduling", "a gap")]
+    output = FORMATS[name](report)
+    places = [output.index(text) for text in ("a problem", "a change", "a note", "a gap")]
+    assert places == sorted(places)
+
+
+@pytest.mark.parametrize("show", [as_text, as_markdown])
+def test_findings_are_grouped_by_cause_before_any_is_cut(show):
+    report = Report(context="", taken_at="")
+    for ref in map(workload, range(31)):
+        detail = f'Deployment.apps "{ref.name}" is invalid: spec.selector: field is immutable'
+        report.problems.append(Entry("refused", ref, "refused (immutable field)", (detail,)))
+        report.not_checked.append(Unchecked("plug-ins", "it uses a plug-in", ref))
+        report.changes.append(Write(ref, "changed", (FieldChange("spec.paused", "add", new=True),)))
+    report.problems += (Entry("pods", workload(0), f"Secret s{number} does not exist") for number in range(45))
+    report.problems.append(Entry("deleted", workload(0), "the claim is deleted"))
+    output = " ".join(show(report).split())
+    said = ("spec.selector", "it uses a plug-in", "spec.paused", "the claim is deleted", "… and 17 more")
+    assert [output.count(text) for text in said] == [1] * 5
+    assert output.count("Likewise 30 more: deployment/web-1 in team-1") == 3
+    assert f"web-30 in team-30 (ID: {orjson.loads(as_json(report))['problems'][30]['id']})" in output
+
+
+def test_markdown_folds_long_changes_away_but_not_the_notes_after_them():
+    changes = [Write(workload(number), "created", (FieldChange("a", "add", new=number),)) for number in range(25)]
+    report = Report(context="", taken_at="", changes=changes, notes=[Entry("setting", workload(0), "a note")])
+    shown, _, rest = as_markdown(report).partition("<details>")
+    hidden, _, after = rest.partition("</details>")
+    assert ("web-0" in shown, "web-24" in hidden, "a note" in after) == (True, True, True)

@@ -16,7 +16,7 @@ from sextant.plan.formats import as_json, as_text, conceal, scrubbed
 from sextant.plan.model import Applied, Snapshot
 from sextant.plan.redaction import Redactor
 from sextant.plan.report import Entry, Report, Unchecked
-from tests.support.plans import database, manifest
+from tests.support.plans import database, definition, manifest
 from tests.unit.plan.test_plan_unchecked_and_fields import placed, settings, transition, web
 
 RELEASE = ObjectRef("Release", "shop", "web")
@@ -102,3 +102,23 @@ def test_every_object_of_another_release_is_named():
     output = json.dumps({"name": "web", "manifest": "\n---\n".join(map(json.dumps, objects[:2]))})
     refusals = foreign_objects(output, Snapshot("test", {}, 0, objects={CONFIGMAPS: objects}), RELEASE, [])
     assert [one.message for one in refusals] == ["it exists and belongs to release api in shop"]
+
+
+def test_the_flag_that_overrides_a_changed_one_is_shown():
+    old, new = (web(args=[f"--port={port}", "--kept", "--port=4443"]) for port in (4443, 10250))
+    assert "-     --port=4443\n      +     --port=10250\n            --port=4443\n" in as_text(
+        analyze(transition((old, new)))
+    )
+
+
+def test_a_custom_resources_lists_are_matched_by_its_schema():
+    crd = placed(definition())
+    peers = {"x-kubernetes-list-map-keys": ["host"], "items": {}}
+    crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"] = {"peers": peers}
+    old, new = (
+        placed(manifest("example.com/v1", "Widget", "a", peers=[{"host": one} for one in hosts]))
+        for hosts in ("ab", "b")
+    )
+    change = transition((old, new))
+    change.baseline.append(crd)
+    assert [field.path for field in analyze(change).changes[0].fields] == ["peers[host=a].host"]

@@ -203,7 +203,7 @@ UNGATED: dict[str, WhenOff] = {
         quirks=(Quirk.RULE_ERRORS_SHOW_TYPE, Quirk.STATUS_RESETS_OWN_VERSION, Quirk.SCALE_VALIDATES_METADATA),
         tolerates={"ResourceQuota": "ResourceQuota .* should be less", "Service": "spec.externalIPs is deprecated"},
     ),
-    "1.36": WhenOff(quirks=(Quirk.STATUS_OWNS_METADATA,)),
+    "1.36": WhenOff(quirks=(Quirk.STATUS_OWNS_METADATA,), admission_plugin="PodResizeValidator"),
     "1.37": WhenOff(unserved="csinodes/status"),
 }
 """The features that came without a gate, by their first version."""

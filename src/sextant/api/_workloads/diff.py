@@ -5,13 +5,17 @@ The result is bounded in size, and the time to compute it is linear in the size 
 
 import difflib
 import re
+from collections import Counter
 from collections.abc import Iterator
 from typing import Any, Final
 
 import orjson
 
+from sextant.api import schemas
 from sextant.api.changes import FieldChange
+from sextant.api.kinds import catalog
 from sextant.apimachinery._steps import count_step
+from sextant.apimachinery.schema.navigation import References, SchemaNode
 from sextant.foundation._secrets import (
     PRIVATE_KEY,
     is_secret_name,
@@ -39,23 +43,28 @@ _IGNORED_ANNOTATIONS: Final = re.compile(
 )
 _PUBLIC_IN_SECRET: Final = re.compile(r"(type|immutable|metadata\.(labels|finalizers|ownerReferences))(?!\w)")
 _PLAIN_KEY: Final = re.compile(r"[\w-]+", re.ASCII)
+_PLAIN_VALUE: Final = re.compile(r"[\w./:-]+", re.ASCII)
 # The key or variable that a path ends with: data.KEY, data["a.key"], env[KEY].value
 _LAST_NAME: Final = re.compile(r'(?:\["(?P<quoted>[^"]*+)"\]|(?<![\w-])(?P<plain>[\w-]++)\]?)(?:\.value)?$')
+_BUILT_IN: Final = References(SchemaNode, schemas.resolve)
 
 _Leaf = tuple[str, Any, Any, bool]
 """A path, the old and the new value, and whether the place marks them as secret."""
 
 
-def diff(old: JSONObject | None, new: JSONObject | None, *, conceal: bool = False) -> tuple[list[FieldChange], bool]:
+def diff(
+    old: JSONObject | None, new: JSONObject | None, *, conceal: bool = False, openapi: JSONObject | None = None
+) -> tuple[list[FieldChange], bool]:
     """Return the changed fields, and whether there are more. Status and system metadata do not count.
 
     Of a Secret, and of a ConfigMap in which Helm keeps a release, only the type and the labels have values. With
-    ``conceal`` no field has one.
+    ``conceal`` no field has one. ``openapi`` is the schema of a custom resource, which has the merge keys of its lists.
     """
     is_secret = any(holds_secrets(obj) for obj in (old, new) if obj)
     fields: list[FieldChange] = []
     size = 0
-    for path, before, after, is_marked in _leaves("", _content(old), _content(new), is_marked=False):
+    schema = None if conceal else _schema(new or old or {}, openapi)  # a path has the values of merge keys
+    for path, before, after, is_marked in _leaves("", _content(old), _content(new), schema, is_marked=False):
         if len(fields) == MAX_FIELDS or size > _MAX_CHARACTERS:
             return fields, True
         is_concealed = conceal or is_marked or (is_secret and not _PUBLIC_IN_SECRET.match(path))
@@ -67,7 +76,7 @@ def diff(old: JSONObject | None, new: JSONObject | None, *, conceal: bool = Fals
 
 def template_diff(old: JSONObject, new: JSONObject) -> list[FieldChange]:
     """Return the fields in which two pod templates differ, without those that follow from others."""
-    fields, _ = diff(*({"kind": "Pod", "metadata": {}, **template} for template in (old, new)))
+    fields, _ = diff(*({"apiVersion": "v1", "kind": "Pod", "metadata": {}, **template} for template in (old, new)))
     return [field for field in fields if field.path not in ("spec.serviceAccount", "metadata.labels.pod-template-hash")]
 
 
@@ -95,6 +104,14 @@ def holds_secrets(obj: JSONObject) -> bool:
     return obj["kind"] == "Secret" or (obj["kind"] == "ConfigMap" and is_release)
 
 
+def _schema(obj: JSONObject, openapi: JSONObject | None) -> SchemaNode | None:
+    if openapi:
+        return _BUILT_IN.node(openapi)
+    group, _, version = str(obj.get("apiVersion")).rpartition("/")
+    resource = catalog().by_gvk(group, version, obj.get("kind", ""))
+    return _BUILT_IN.node({"$ref": schemas.REF_PREFIX + resource.schema}) if resource else None
+
+
 def _content(obj: JSONObject | None) -> JSONObject:
     if obj is None:
         return {}
@@ -105,22 +122,28 @@ def _content(obj: JSONObject | None) -> JSONObject:
     return {**content, "metadata": {key: value for key, value in metadata.items() if value}}
 
 
-def _leaves(path: str, old: Any, new: Any, *, is_marked: bool, name: str = "") -> Iterator[_Leaf]:
+def _leaves(
+    path: str, old: Any, new: Any, schema: SchemaNode | None, *, is_marked: bool, name: str = ""
+) -> Iterator[_Leaf]:
     """Yield the differing leaves. ``name`` is the key under which the values are, or the variable that they set."""
     one, other = (new, new) if old is _ABSENT else (old, old) if new is _ABSENT else (old, new)
     if type(one) not in _NESTED and type(other) not in _NESTED:
         can_be_secret = type(one) in _SECRET_TYPES or type(other) in _SECRET_TYPES
         yield path, old, new, is_marked or (can_be_secret and is_secret_name(name))
     elif (one or other) and type(one) is type(other) is dict:
-        yield from _members(path, _or(old, {}), _or(new, {}), is_marked=is_marked, name=name)
+        yield from _members(path, _or(old, {}), _or(new, {}), schema, is_marked=is_marked, name=name)
     elif (one or other) and type(one) is type(other) is list and all(type(item) is dict for item in (*one, *other)):
-        yield from _items(path, _or(old, []), _or(new, []), is_marked=is_marked)
+        yield from _items(
+            path, _or(old, []), _or(new, []), None if is_secret_name(name) else schema, is_marked=is_marked
+        )
     elif path != "metadata":
         is_deep = any(type(value) in _NESTED and value and not _is_flat(value) for value in (one, other))
         yield path, old, new, is_marked or is_deep or is_secret_name(name)
 
 
-def _members(path: str, old: JSONObject, new: JSONObject, *, is_marked: bool, name: str) -> Iterator[_Leaf]:
+def _members(
+    path: str, old: JSONObject, new: JSONObject, schema: SchemaNode | None, *, is_marked: bool, name: str
+) -> Iterator[_Leaf]:
     has_secret = "Secret" in (old.get("kind"), new.get("kind"))  # a manifest inside a custom resource
     for key in {**old, **new}:
         count_step()
@@ -128,25 +151,51 @@ def _members(path: str, old: JSONObject, new: JSONObject, *, is_marked: bool, na
         if before != after:
             inner = f"{path}.{key}".removeprefix(".") if _is_plain(key) else f"{path}[{_quoted(key)}]"
             is_secret = is_marked or (has_secret and key in ("data", "stringData"))
-            yield from _leaves(inner, before, after, is_marked=is_secret, name=name if key == "value" else key)
+            child = schema.child(key) if schema else None
+            yield from _leaves(inner, before, after, child, is_marked=is_secret, name=name if key == "value" else key)
 
 
-def _items(path: str, old: list[JSONObject], new: list[JSONObject], *, is_marked: bool) -> Iterator[_Leaf]:
-    """Compare two lists of objects: by name if each item has its own, otherwise by position."""
+def _items(
+    path: str, old: list[JSONObject], new: list[JSONObject], schema: SchemaNode | None, *, is_marked: bool
+) -> Iterator[_Leaf]:
+    """Compare two lists of objects: by name if each item has its own, else by merge keys, else by position."""
     names = [[item.get("name") for item in items] for items in (old, new)]
     is_named = all(all(isinstance(name, str) for name in side) and len(set(side)) == len(side) for side in names)
-    before, after = (
-        {item["name"] if is_named else str(index): item for index, item in enumerate(items)} for items in (old, new)
-    )
+    merge_keys = schema.list_map_keys if schema and max(len(old), len(new)) > 1 else ()
+    is_keyed = not is_named and bool(merge_keys) and not any(map(is_secret_name, merge_keys))
+    if is_named:
+        before, after = ({item["name"]: item for item in items} for items in (old, new))
+    elif is_keyed:
+        before, after = _by_merge_keys(old, merge_keys), _by_merge_keys(new, merge_keys)
+    else:
+        before, after = ({str(index): item for index, item in enumerate(items)} for items in (old, new))
     for key in {**before, **after}:
         count_step()
         if before.get(key) != after.get(key):
             pair = [_without_name(side.get(key)) if is_named else side.get(key, _ABSENT) for side in (before, after)]
             name = str((after.get(key) or before.get(key) or {}).get("name", ""))
-            inner = f"{path}[{key if _is_plain(key) else _quoted(key)}]"
-            yield from _leaves(inner, pair[0], pair[1], is_marked=is_marked, name=name)
+            inner = f"{path}[{key if is_keyed or _is_plain(key) else _quoted(key)}]"
+            yield from _leaves(
+                inner, pair[0], pair[1], schema.items if schema else None, is_marked=is_marked, name=name
+            )
     if [key for key in before if key in after] != [key for key in after if key in before]:
         yield path, list(before), list(after), is_marked
+
+
+def _by_merge_keys(items: list[JSONObject], merge_keys: tuple[str, ...]) -> dict[str, JSONObject]:
+    """Index items by labels such as ``port=53,protocol=UDP``. A repeated label gets a number, as in ``name=A#2``."""
+    counts: Counter[str] = Counter()
+    indexed = {}
+    for item in items:
+        label = ",".join(f"{key}={_merge_value(item[key])}" for key in merge_keys if key in item)
+        counts[label] += 1
+        indexed[label if counts[label] == 1 else f"{label}#{counts[label]}"] = item
+    return indexed
+
+
+def _merge_value(value: object) -> str:
+    text = mask(str(value))
+    return text if _PLAIN_VALUE.fullmatch(text) else _quoted(text)
 
 
 def _without_name(item: JSONObject | None) -> object:

@@ -112,6 +112,7 @@ class GitOps:
         return replace(
             applied,
             written=writes.written,
+            manifests=writes.manifests,
             warnings=writes.warnings,
             caveats=writes.caveats,
             not_checked=list(dict.fromkeys(not_checked)),

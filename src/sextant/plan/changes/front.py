@@ -44,7 +44,7 @@ from sextant.plan.changes.refusals import (
 )
 from sextant.plan.copy.skew import is_source_newer
 from sextant.plan.model import Applied, PlanError, Refusal
-from sextant.plan.redaction import Redactor
+from sextant.plan.redaction import Redactor, key_pair_warning
 from sextant.plan.rehearsal import Rehearsal
 from sextant.simulation.cluster import ADMIN
 from sextant.wire.http.messages import BodyTooLargeError, Reply, Request, Response
@@ -88,6 +88,7 @@ class Front:
         self.client = copy.cluster.client()
         self.refusals: dict[ObjectRef, Refusal] = {}
         self.written: dict[ObjectRef, str] = {}
+        self._manifests: dict[ObjectRef, JSONObject] = {}
         self.named: set[ObjectRef] = set()
         """The objects that the program has asked for by name, also those that it has left as they were."""
         self._earlier_refusals: list[Refusal] = []
@@ -156,6 +157,7 @@ class Front:
                 for caveat, refs in self._assumptions.items()
                 if refs
             ],
+            manifests=self._manifests,
         )
 
     async def _handle(self, request: Request) -> Reply:
@@ -229,6 +231,7 @@ class Front:
             return reply
         if not self.copy.snapshot.has_seen(write.resource, ref.namespace):
             self.assume(_UNSEEN, ref)
+        unredacted = write.body
         if write.resource == SECRETS and isinstance(write.body, dict):  # a JSON patch only migrates managedFields
             write = self._redacted(write, old or {})
         if old and isinstance(write.body, dict) and self._has_source_version(write.body, old):
@@ -239,6 +242,11 @@ class Front:
         new = await self.send(write)
         if old is None or _content(old) != _content(new):
             self.written.setdefault(ObjectRef.of(new), "changed" if old else "created")
+            is_key_pair = write.resource == SECRETS and new.get("type") == "kubernetes.io/tls"
+            if is_key_pair and isinstance(unredacted, dict) and (warning := key_pair_warning(unredacted)):
+                self._warnings.append(f"{ref}: {warning}")
+        if old is None:
+            self._manifests[ObjectRef.of(new)] = {**write.body, "apiVersion": new["apiVersion"], "kind": new["kind"]}
         return new
 
     async def send(self, write: WriteRequest, *, dry_run: bool = False) -> JSONObject:
@@ -253,7 +261,8 @@ class Front:
         )
         for warning in response.headers.get_all("warning"):
             text = re.sub(r"\\(.)", r"\1", warning.partition('"')[2].removesuffix('"'))
-            self._warnings.append(f"{write.ref}: {text}")
+            if write.resource != SECRETS or not text.startswith("tls: "):  # the copy has judged placeholders
+                self._warnings.append(f"{write.ref}: {text}")
         if response.status < 400:
             return dict(orjson.loads(response.body))
         error = error_from_response(response.status, response.headers, response.body)

@@ -52,7 +52,7 @@ def _sets_built_in_fields(write: Write) -> bool:
 def _untested_settings(write: Write) -> list[str]:
     """The source ``flux-system`` stands for the checkout, whatever its address is."""
     is_checkout = write.object.name == write.object.namespace == "flux-system"
-    paths = (field.path for field in write.fields)
+    paths = (field.path for field in write.fields if write.action == "changed")
     return [path for path in paths if _ACCESS_SETTING.match(path) or (is_checkout and _OWN_ADDRESS.match(path))]
 
 

@@ -74,8 +74,21 @@ def _writes(transition: Transition, scrub: Callable[[str], str]) -> Iterator[Wri
     before = {ObjectRef.of(old): old for old, _, _ in transition.written if old}
     after = {ObjectRef.of(new): new for _, new, _ in transition.written if new}
     for ref, action in sorted(transition.applied.written.items()):
-        is_compared = action == "changed" and ref in before and ref in after
-        yield _fields.changed(ref, before[ref], after[ref], scrub) if is_compared else Write(ref, action)
+        if action == "changed" and ref in before and ref in after:
+            yield _fields.changed(ref, before[ref], after[ref], scrub, _custom_schema(transition, after[ref]))
+        elif action == "created" and (manifest := transition.applied.manifests.get(ref)):
+            yield _fields.changed(ref, None, manifest, scrub, _custom_schema(transition, manifest))
+        else:
+            yield Write(ref, action)
+
+
+def _custom_schema(transition: Transition, obj: JSONObject) -> JSONObject | None:
+    group, _, version = obj["apiVersion"].rpartition("/")
+    for spec in (definition["spec"] for definition in transition.after.all("CustomResourceDefinition")):
+        if (spec["group"], spec["names"]["kind"]) == (group, obj["kind"]):
+            schemas = {one["name"]: one.get("schema") or {} for one in spec["versions"]}
+            return schemas.get(version, {}).get("openAPIV3Schema")
+    return None
 
 
 def _is_absent(transition: Transition, namespace: str) -> bool:

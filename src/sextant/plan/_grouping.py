@@ -1,0 +1,46 @@
+"""Shortens a section of a report without hiding a cause: alike findings are folded first, and then the rest is cut."""
+
+import re
+from collections import Counter
+from collections.abc import Callable, Hashable, Sequence
+from typing import TypeVar
+
+from sextant._diagnosis.findings import ObjectRef
+from sextant._diagnosis.snapshot import group
+from sextant.plan.report import Entry
+
+T = TypeVar("T")
+
+_MOST_UNFOLDED = 3
+_POD_NAME = re.compile(r'[Pp]ods? "[^"]*"')
+
+
+def cause_of(entry: Entry) -> Hashable:
+    """Return what an entry says apart from its own object, such as that a selector is immutable."""
+    is_progress = entry.category == "pods" and "refused" not in entry.message  # then details count ready pods
+    texts = (entry.message, *(() if is_progress else entry.details))
+    return entry.category, _without_names(_POD_NAME.sub("", "\n".join(texts)), entry.object)
+
+
+def _without_names(text: str, ref: ObjectRef) -> str:
+    for name in filter(None, (ref.name, ref.namespace, ref.kind)):
+        text = re.sub(rf"(?<![\w-]){re.escape(name)}(?![\w-])", "", text)
+    return text
+
+
+def folded(findings: Sequence[T], cause: Callable[[T], Hashable]) -> list[list[T]]:
+    """Put findings of one cause into one group, if there are more than three. Each other one is a group of its own."""
+    groups: list[list[T]] = []
+    for alike in group((cause(one), one) for one in findings).values():
+        groups += [alike] if len(alike) > _MOST_UNFOLDED else ([one] for one in alike)
+    return groups
+
+
+def fair_share(kinds: Sequence[str], limit: int) -> list[int]:
+    """Choose the positions of ``limit`` items, taking from each kind in turn. They keep their order."""
+    taken: Counter[str] = Counter()
+    turns = []
+    for position, kind in enumerate(kinds):
+        turns.append((taken[kind], position))
+        taken[kind] += 1
+    return sorted(position for _, position in sorted(turns)[:limit])
