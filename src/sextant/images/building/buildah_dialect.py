@@ -16,11 +16,12 @@ from pathlib import Path
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.building._context_copy import copy_sources, copy_visible, from_root, paths_matching
 from sextant.images.building._mount_targets import KEEPS_MOUNT_TARGETS, link_option, through_link
+from sextant.images.building._references import rewrite_references
 from sextant.images.building._secrets import NO_SECRETS, BuildSecrets, with_variables
 from sextant.images.building._stage_mounts import StageMount
 from sextant.images.building.dockerfile import Dockerfile, Instruction, Scope, context_paths, paths_of
 from sextant.images.building.dockerignore import DockerIgnore
-from sextant.images.building.variables import expand, rewrite_references, with_colon_modifiers
+from sextant.images.building.variables import expand, with_colon_modifiers
 from sextant.images.errors import InvalidArgumentError
 
 KEEPS_VOLUME_WRITES = (1, 38)

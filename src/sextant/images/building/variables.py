@@ -2,12 +2,10 @@
 
 import fnmatch
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 
-_VARIABLE = re.compile(
-    r"\$(?:(?P<bare>\w+)|\{(?P<name>\w+)(?:(?P<modifier>:?[-+?]|##?|%%?|//?)(?P<word>(?:[^{}]|\{\w+\})*))?\})"
-)
-_TOKEN = re.compile(rf"""\\.|["']|{_VARIABLE.pattern}""")
+from sextant.images.building._references import VARIABLE, rewrite_references
+
 _PLAIN = re.compile(r"[\w@%+=:,./~-]*")
 
 
@@ -34,7 +32,7 @@ def expand(text: str, variables: Mapping[str, str], *, keep: bool = False) -> st
                 return _replaced(current, word, is_global=modifier == "//")
         return _trimmed(current, modifier, word)
 
-    return _VARIABLE.sub(value, text)
+    return VARIABLE.sub(value, text)
 
 
 def with_colon_modifiers(text: str, variables: Mapping[str, str]) -> str:
@@ -55,19 +53,6 @@ def with_colon_modifiers(text: str, variables: Mapping[str, str]) -> str:
         return f"${{{name}:+{result}}}" if _PLAIN.fullmatch(result) else match[0]
 
     return rewrite_references(text, rewrite)
-
-
-def rewrite_references(text: str, rewrite: Callable[[re.Match[str]], str]) -> str:
-    """Replace each reference to a variable that is neither escaped nor in single quotes."""
-    quote = ""
-
-    def replace(match: re.Match[str]) -> str:
-        nonlocal quote
-        if match[0] in ("'", '"') and quote in ("", match[0]):
-            quote = "" if quote else match[0]
-        return rewrite(match) if match[0].startswith("$") and quote != "'" else match[0]
-
-    return _TOKEN.sub(replace, text)
 
 
 def _matches(text: str, pattern: str) -> bool:

@@ -13,6 +13,8 @@ from sextant.dev.errors import DevError
 from sextant.foundation.jsonio import JSONObject
 
 MAX_VALUES = 1_000_000
+_FORMER_NAMES = {"x-develop": "develop", "x-initialSync": "initial_sync"}
+"""Keys that began as extensions, by the deprecated names that Compose still reads."""
 
 
 class ComposeError(DevError):
@@ -232,7 +234,9 @@ class Record(Shape):
         if not isinstance(value, dict):
             raise at.error("must be a mapping")
         for key in value:
-            if key not in self.fields and not key.startswith("x-"):
+            if _FORMER_NAMES.get(key) in self.fields:
+                at.warn(f"ignoring the deprecated key {key!r}; write {_FORMER_NAMES[key]!r}")
+            elif key not in self.fields and not key.startswith("x-"):
                 import difflib  # noqa: PLC0415 - every command of Compose loads this module
 
                 similar = difflib.get_close_matches(key[:100], self.fields, 1)
