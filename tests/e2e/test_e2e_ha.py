@@ -1,5 +1,6 @@
 """Control planes on their own etcd, each in a network namespace, set up by the documented commands alone."""
 
+import base64
 import json
 import os
 import signal
@@ -7,6 +8,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
@@ -14,6 +16,8 @@ import pytest
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import supervisor_pid
 from sextant.cluster.supervision.process_status import load_states
+from sextant.foundation.clock import SystemClock
+from sextant.wire.selfsigned import self_signed
 from tests.support.clusters import (
     CHECKOUT,
     IMAGE,
@@ -263,6 +267,114 @@ def test_a_workers_pod_is_reached_without_a_node_and_outlives_a_rotation(
     until(lambda: "ready:" in (worker.data_dir / "logs/node.log").read_text().partition("CA has changed")[2], 120)
     until(lambda: kubectl("exec far -- hostname").lines == ["far"], 120)
     assert kubectl.get("pod far")["status"]["containerStatuses"] == pod["status"]["containerStatuses"]
+
+
+EXTENSION = """
+import http.server, json, os, ssl, sys
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def do_GET(self):
+        self.answer({"resources": [], "user": self.headers["x-remote-user"]})
+
+    def do_POST(self):
+        review = json.loads(self.rfile.read(int(self.headers["content-length"])))
+        refusal = {"uid": review["request"]["uid"], "allowed": False, "status": {"message": os.environ["HOSTNAME"]}}
+        self.answer(review | {"response": refusal})
+
+    def answer(self, document):
+        body = json.dumps(document).encode()
+        self.send_response(200)
+        self.send_header("content-length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+context.load_cert_chain(sys.argv[1])
+server = http.server.ThreadingHTTPServer(("", 8443), Handler)
+server.socket = context.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
+server.serve_forever()
+"""
+EXTENSION_POD = """
+apiVersion: v1
+kind: Pod
+metadata: {{name: on-{node}, labels: {{app: extension}}}}
+spec:
+  nodeName: {node}
+  terminationGracePeriodSeconds: 1
+  volumes: [{{name: host, hostPath: {{path: /}}}}]
+  containers:
+  - name: server
+    image: {image}
+    command: {command}
+    volumeMounts: [{{name: host, mountPath: /host, readOnly: true}}]
+    readinessProbe: {{tcpSocket: {{port: 8443}}, periodSeconds: 1}}
+"""
+EXTENSION_OBJECTS = """
+apiVersion: v1
+kind: Service
+metadata: {{name: extension}}
+spec: {{selector: {{app: extension}}, ports: [{{port: 443, targetPort: 8443}}]}}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingWebhookConfiguration
+metadata: {{name: extension}}
+webhooks:
+- name: extension.example.com
+  admissionReviewVersions: [v1]
+  sideEffects: None
+  clientConfig: {{caBundle: {bundle}, service: {{namespace: default, name: extension}}}}
+  rules: [{{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [limitranges]}}]
+---
+apiVersion: apiregistration.k8s.io/v1
+kind: APIService
+metadata: {{name: v1.example.com}}
+spec:
+  group: example.com
+  version: v1
+  groupPriorityMinimum: 100
+  versionPriority: 100
+  caBundle: {bundle}
+  service: {{namespace: default, name: extension}}
+"""
+
+
+@long_test
+def test_a_control_plane_without_a_node_calls_webhooks_and_aggregated_apis_in_pods(
+    machines: list[Cluster], tmp_path: Path
+) -> None:
+    def deploy(machine: Cluster, node: str) -> None:
+        """Run the extension with this machine's Python, since the tests have no image with a TLS server."""
+        succeed(machine, "image load", str(tmp_path / "hello.tar"))
+        command = ["chroot", "/host", sys.executable, "-S", "-c", EXTENSION, str(tmp_path / "pair.pem")]
+        kubectl.apply(EXTENSION_POD.format(node=node, image=IMAGE, command=json.dumps(command)))
+        kubectl.ok(f"wait --for=condition=Ready pod/on-{node} --timeout=100s", timeout=120)
+
+    def is_denied_by(pod: str) -> bool:
+        manifest = json.dumps({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "limits"}})
+        result = kubectl(f"create {nodeless} --dry-run=server --validate=false -f -", stdin=manifest)
+        return f"denied the request: {pod}" in result.err
+
+    first, second, worker = machines
+    kubectl, nodeless = Kubectl(first, "default"), "--server https://192.0.2.2:6443"
+    subprocess.run([sys.executable, CHECKOUT / "examples/01-hello/build", tmp_path / "hello.tar"], check=True)
+    certificate, key = self_signed(
+        ["extension.default.svc"], SystemClock().now(), owner="test", valid=timedelta(days=1)
+    )
+    (tmp_path / "pair.pem").write_bytes(certificate + key)
+    succeed(first, "up", *FIRST, "--only", "node", "--node-name", "cp1")
+    succeed(second, "join", *join_words(first), "--no-node", "--node-name", "cp2")
+    succeed(worker, "join", *succeed(first, "token create", "--print-join-command").split()[2:], "--node-name", "far")
+    deploy(worker, "far")
+    kubectl.apply(EXTENSION_OBJECTS.format(bundle=base64.b64encode(certificate).decode()))
+    until(lambda: is_denied_by("on-far"))
+    until(lambda: '"user"' in kubectl(f"get {nodeless} --raw /apis/example.com/v1/things").out)
+
+    deploy(first, "cp1")
+    until(lambda: len(kubectl.get("endpoints extension")["subsets"][0]["addresses"]) == 2)
+    crash(worker)
+    assert all(is_denied_by("on-cp1") for _ in range(6)), "the lost node's endpoint is still listed, and is passed over"
 
 
 def run_pod(machine: Cluster, node: str, image: Path) -> dict:

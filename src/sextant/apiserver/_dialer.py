@@ -1,17 +1,31 @@
 """The API server's one way to the hosts that objects name: webhooks, extension API servers, nodes and pods."""
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
 from sextant.api._ip_families import Network
 from sextant.foundation.clock import Clock
-from sextant.wire.http.client import HttpClient
+from sextant.wire.http.client import Dial, HttpClient
 from sextant.wire.http.messages import Transport, TransportError
 from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS
 from sextant.wire.urls import is_ip_address
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceEndpoint:
+    """A ready endpoint of a Service in ``namespace``. ``pod`` is the name in its targetRef, if that is a pod."""
+
+    host: str
+    port: int
+    namespace: str
+    pod: str = ""
+
+
+EndpointSource = Callable[[], Awaitable[list[ServiceEndpoint]]]
+"""Returns a Service's current endpoints, at least one, in the order in which to try them."""
 
 
 @dataclass(slots=True)
@@ -23,17 +37,27 @@ class Dialer:
     refuses_all: bool = False
     loopback_ports: dict[str, Callable[[int], int]] = field(default_factory=dict)
     """For each simulated pod that runs a local program, by address: maps its ports to ports of this machine."""
+    tunnel: Callable[[EndpointSource], Dial] | None = None
+    """On a machine with no route to the pods: returns the function that connects to one of a Service's endpoints."""
 
     def connect(
-        self, url: str, tls: ClientTLS | None, clock: Clock, limits: ClientLimits | None = None, host: str = ""
+        self,
+        url: str,
+        tls: ClientTLS | None,
+        clock: Clock,
+        limits: ClientLimits | None = None,
+        host: str = "",
+        endpoints: EndpointSource | None = None,
     ) -> HttpClient:
+        """Return a client for ``url``. If that is an endpoint of a Service, ``endpoints`` gives all of them."""
         if self.refuses_all:
             raise TransportError(f"{url} is not called: this API server makes no connections", sent=False)
         parts = urlsplit(url)
         if loopback_port := self.loopback_ports.get(parts.hostname or ""):
             port = loopback_port(parts.port or (443 if parts.scheme == "https" else 80))
             url, host = f"{parts.scheme}://127.0.0.1:{port}", host or parts.netloc
-        return HttpClient(url, tls, clock=clock, limits=limits, host=host)
+        dial = self.tunnel(endpoints) if self.tunnel and endpoints else None
+        return HttpClient(url, tls, clock=clock, limits=limits, host=host, dial=dial)
 
     def refusal(self, host: str) -> str:
         """Return why the pod or node at ``host`` cannot be dialed, or ""."""

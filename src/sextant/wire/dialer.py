@@ -9,10 +9,11 @@ import asyncio
 import socket
 import ssl
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
+from functools import partial
 from ipaddress import ip_address
 from itertools import zip_longest
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from sextant.foundation._platform.sockets import for_transport
 from sextant.wire._lent_ports import is_lendable, mark_as_own
@@ -22,6 +23,7 @@ ATTEMPT_DELAY_SECONDS = 0.3
 """How long a connection attempt runs before the next one starts beside it. The value is Go's."""
 
 P = TypeVar("P", bound=asyncio.Protocol)
+T = TypeVar("T")
 
 
 async def connect(
@@ -45,7 +47,8 @@ async def connect(
     addresses = addresses or await look_up(host, port)
     if len(addresses) == 1 and pod_route(addresses[0]) is None and not is_lendable(addresses[0], port):
         return await loop.create_connection(make, addresses[0], port, ssl=context, server_hostname=name)
-    winner = await _race(_interleaved(addresses), port)
+    attempts = [partial(_attempt, address, port) for address in _interleaved(addresses)]
+    winner = await race(attempts, lambda loser: loser.close(), ATTEMPT_DELAY_SECONDS)
     return await loop.create_connection(make, sock=winner, ssl=context, server_hostname=name)
 
 
@@ -86,16 +89,23 @@ def _interleaved(addresses: Sequence[str]) -> list[str]:
     return [address for pair in zip_longest(preferred, others) for address in pair if address]
 
 
-async def _race(addresses: list[str], port: int) -> socket.socket:
-    """Return the first socket that connects, and close the others. A failure starts the next attempt at once."""
-    attempts: list[asyncio.Task[socket.socket]] = []
-    running: set[asyncio.Task[socket.socket]] = set()
+async def race(
+    starts: Sequence[Callable[[], Coroutine[Any, Any, T]]], close: Callable[[T], None], delay_seconds: float
+) -> T:
+    """Return the first connection that an attempt makes, and ``close`` the others.
+
+    The attempts start in order, ``delay_seconds`` apart. A failure starts the next one at once. If all fail, the error
+    of the first is raised.
+    """
+    waiting = list(starts)
+    attempts: list[asyncio.Task[T]] = []
+    running: set[asyncio.Task[T]] = set()
     try:
-        while addresses or running:
-            if addresses:
-                attempts.append(asyncio.create_task(_attempt(addresses.pop(0), port)))
+        while waiting or running:
+            if waiting:
+                attempts.append(asyncio.create_task(waiting.pop(0)()))
                 running.add(attempts[-1])
-            delay = ATTEMPT_DELAY_SECONDS if addresses else None
+            delay = delay_seconds if waiting else None
             done, running = await asyncio.wait(running, timeout=delay, return_when=asyncio.FIRST_COMPLETED)
             if winner := next((attempt for attempt in done if attempt.exception() is None), None):
                 attempts.remove(winner)
@@ -104,7 +114,7 @@ async def _race(addresses: list[str], port: int) -> socket.socket:
     finally:
         for loser in attempts:
             if not (loser.cancel() or loser.cancelled() or loser.exception()):
-                loser.result().close()
+                close(loser.result())
 
 
 async def _attempt(address: str, port: int) -> socket.socket:

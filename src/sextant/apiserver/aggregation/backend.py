@@ -101,7 +101,8 @@ class APIServiceProxy:
             insecure=bool(self.spec.get("insecureSkipTLSVerify")),
             server_name="{name}.{namespace}.svc".format_map(self.spec["service"]),
         )
-        return _Endpoint(url, self._services.dialer.connect(url, tls, self._clock, _LIMITS))
+        endpoints = self._services.endpoint_source(self.spec["service"], url)
+        return _Endpoint(url, self._services.dialer.connect(url, tls, self._clock, _LIMITS, endpoints=endpoints))
 
 
 def identity_headers(user: UserInfo) -> list[tuple[str, str]]:

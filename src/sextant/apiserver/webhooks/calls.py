@@ -70,7 +70,7 @@ class WebhookClient:
 
     async def _post(self, config: JSONObject, body: bytes, seconds: int, user: User) -> tuple[int, bytes]:
         origin, server_name, path = await self._target(config)
-        client = await self._client((origin, config.get("caBundle"), server_name, user))
+        client = await self._client((origin, config.get("caBundle"), server_name, user), config.get("service"))
         headers = [("content-type", "application/json"), ("accept", "application/json, */*"), *user.headers()]
         separator = "&" if "?" in path else "?"
         target = f"{path}{separator}timeout={seconds}s"
@@ -93,13 +93,15 @@ class WebhookClient:
             path if path.startswith("/") else f"/{path}",
         )
 
-    async def _client(self, key: _Key) -> Transport:
+    async def _client(self, key: _Key, service: JSONObject | None) -> Transport:
         client = self._clients.get(key)
         if client is None:
             origin, bundle, server_name, user = key
             tls = replace(user.tls(), ca_data=_certificates(bundle), server_name=server_name)
             limits = ClientLimits(response_bytes=_LONGEST_ANSWER)
-            client = self._clients[key] = self._services.dialer.connect(origin, tls, self.clock, limits, server_name)
+            endpoints = self._services.endpoint_source(service, origin) if service else None
+            client = self._services.dialer.connect(origin, tls, self.clock, limits, server_name, endpoints)
+            self._clients[key] = client
         self._clients.move_to_end(key)
         if len(self._clients) > _CLIENTS_KEPT:
             await self._clients.popitem(last=False)[1].close()

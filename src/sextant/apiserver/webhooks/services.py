@@ -1,9 +1,10 @@
 """Resolution of Services to endpoints, for webhooks and APIServices."""
 
 import random
+from urllib.parse import urlsplit
 
 from sextant.apimachinery import meta
-from sextant.apiserver._dialer import Dialer
+from sextant.apiserver._dialer import Dialer, EndpointSource, ServiceEndpoint
 from sextant.apiserver.admission.listers import ObjectLister
 from sextant.apiserver.subresources.streams import is_proxyable
 from sextant.foundation.errors import SextantError
@@ -33,12 +34,29 @@ class ServiceResolver:
             UnreachableServiceError: there is none.
 
         """
+        endpoint = self._rng.choice(await self._endpoints(namespace, name, port))
+        if refusal := self.dialer.refusal(endpoint.host):
+            raise UnreachableServiceError(f'service "{name}": {refusal}', "MissingEndpoints")
+        return endpoint.host, endpoint.port
+
+    def endpoint_source(self, reference: JSONObject, url: str) -> EndpointSource:
+        """Return the source of the endpoints of a service reference: the one at ``url``, then the others at random."""
+        preferred = urlsplit(url).hostname
+
+        async def endpoints() -> list[ServiceEndpoint]:
+            ready = await self._endpoints(reference["namespace"], reference["name"], reference.get("port") or 443)
+            self._rng.shuffle(ready)
+            return sorted(ready, key=lambda endpoint: endpoint.host != preferred)
+
+        return endpoints
+
+    async def _endpoints(self, namespace: str, name: str, port: int) -> list[ServiceEndpoint]:
         service = await self._objects.find("", "services", namespace, name)
         if service is None:
             raise UnreachableServiceError(f'service "{name}" not found', "ServiceNotFound")
         spec = service.get("spec") or {}
         if spec.get("type") == "ExternalName":
-            return str(spec.get("externalName", "")), port
+            return [ServiceEndpoint(str(spec.get("externalName", "")), port, namespace)]
         found = next(
             (service_port for service_port in spec.get("ports") or [] if service_port.get("port") == port), None
         )
@@ -46,18 +64,15 @@ class ServiceResolver:
             raise UnreachableServiceError(f'no service port {port} found for service "{name}"', "ServicePortError")
         endpoints = await self._objects.find("", "endpoints", namespace, name)
         port_name = str(found.get("name") or "")
-        ready = _ready(endpoints or {}, port_name) or await self._in_slices(namespace, name, port_name)
+        ready = _ready(endpoints or {}, namespace, port_name) or await self._in_slices(namespace, name, port_name)
         if not ready:
             raise UnreachableServiceError(f'no endpoints available for service "{name}"', "MissingEndpoints")
-        host, target_port = self._rng.choice(ready)
-        if refusal := self.dialer.refusal(host):
-            raise UnreachableServiceError(f'service "{name}": {refusal}', "MissingEndpoints")
-        return host, target_port
+        return ready
 
-    async def _in_slices(self, namespace: str, name: str, port_name: str) -> list[tuple[str, int]]:
+    async def _in_slices(self, namespace: str, name: str, port_name: str) -> list[ServiceEndpoint]:
         """Return a port's ready endpoints from EndpointSlices, which may be all that a selector-less Service has."""
         return [
-            (endpoint["addresses"][0], port["port"])
+            ServiceEndpoint(endpoint["addresses"][0], port["port"], namespace, _pod_name(endpoint))
             for endpoint_slice in await self._objects.list("discovery.k8s.io", "endpointslices", namespace)
             if meta.labels(endpoint_slice).get("kubernetes.io/service-name") == name
             for port in endpoint_slice.get("ports") or []
@@ -67,12 +82,17 @@ class ServiceResolver:
         ]
 
 
-def _ready(endpoints: JSONObject, port_name: str) -> list[tuple[str, int]]:
+def _ready(endpoints: JSONObject, namespace: str, port_name: str) -> list[ServiceEndpoint]:
     return [
-        (str(address["ip"]), int(port["port"]))
+        ServiceEndpoint(str(address["ip"]), int(port["port"]), namespace, _pod_name(address))
         for subset in endpoints.get("subsets") or []
         for port in subset.get("ports") or []
         if str(port.get("name") or "") == port_name
         for address in subset.get("addresses") or []
         if is_proxyable(str(address["ip"]))
     ]
+
+
+def _pod_name(endpoint: JSONObject) -> str:
+    target = endpoint.get("targetRef") or {}
+    return str(target.get("name", "")) if target.get("kind") == "Pod" else ""

@@ -10,7 +10,9 @@ from urllib.parse import quote
 import orjson
 
 from sextant.apimachinery import meta
+from sextant.apimachinery.status import service_unavailable
 from sextant.apiserver import endpoint_reconciler
+from sextant.apiserver.admission.listers import ObjectLister
 from sextant.apiserver.bootstrap import Bootstrap, BootstrapConfig
 from sextant.apiserver.objects.contract import WatchEvent
 from sextant.apiserver.objects.resources import RegisteredResource
@@ -20,6 +22,8 @@ from sextant.apiserver.request.context import RequestContext
 from sextant.apiserver.request.routes import SubresourceHandler
 from sextant.apiserver.request.user import UserInfo
 from sextant.apiserver.server import ApiServer
+from sextant.client.rest import RestClient
+from sextant.cluster.bundled._pod_tunnel import PodTunnel
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.tasks import guard
 from sextant.node.net.tunnel import ADDRESS_ANNOTATION
@@ -31,6 +35,7 @@ from sextant.wire.urls import join_host_port
 
 _ON_POD_NETWORK: Final = ("log", "exec", "attach", "portforward", "proxy")
 _FORWARDED: Final = "x-sextant-forwarded"
+_TUNNEL: Final = "x-sextant-tunnel"
 
 logger = logging.getLogger("sextant.cluster")
 
@@ -39,7 +44,7 @@ class NodelessServer:
     """Creates the nodes' objects when the first one joins, and passes on the requests that need the pod network.
 
     They go to a control plane that has a node, with this server's certificate ``tls`` and in their user's name. That
-    server authorizes and admits them.
+    server authorizes and admits them. Webhooks and aggregated APIs in pods are called through such a server too.
     """
 
     def __init__(self, server: ApiServer, bootstrap: BootstrapConfig, tls: ClientTLS) -> None:
@@ -50,6 +55,7 @@ class NodelessServer:
         """The address of each node's machine."""
         self._has_node = asyncio.Event()
         self._clients: dict[str, HttpClient] = {}
+        self._tunnel = PodTunnel(ObjectLister(server.registry), self._tunnel_peers, lambda node: node in self._machines)
 
     async def install(self) -> None:
         await self._server.registry.store_of("", "nodes").observe(self._observe, with_old=False)
@@ -57,6 +63,7 @@ class NodelessServer:
         for (group, plural, name), handler in list(handlers.items()):
             if not group and name in _ON_POD_NETWORK:
                 handlers[group, plural, name] = partial(self._handle, handler)
+        self._server.dialer.tunnel = lambda endpoints: partial(self._tunnel.dial, endpoints)
         self._server.spawn(self._run(), "other machines' nodes")
 
     def _observe(self, event: WatchEvent) -> None:
@@ -75,6 +82,7 @@ class NodelessServer:
             )
             await asyncio.Event().wait()
         finally:
+            await self._tunnel.close()
             for client in self._clients.values():
                 await client.close()
 
@@ -82,6 +90,8 @@ class NodelessServer:
         self, local: SubresourceHandler, context: RequestContext, registered: RegisteredResource
     ) -> Reply:
         request = context.request
+        if _TUNNEL in request.headers:  # refused before admission, whose webhooks would need another tunnel
+            raise service_unavailable("this control plane has no node")
         peers = [] if _FORWARDED in request.headers else await self._peers()
         if not peers:
             return await local(context, registered)
@@ -95,14 +105,20 @@ class NodelessServer:
         addresses = set(self._machines.values())
         return [f"https://{join_host_port(one['ip'], one['port'])}" for one in servers if one["ip"] in addresses]
 
-    async def _forward(self, context: RequestContext, url: str) -> Reply:
+    async def _tunnel_peers(self) -> list[RestClient]:
+        return [RestClient(self._client(url), headers=((_TUNNEL, "1"),), server=url) for url in await self._peers()]
+
+    def _client(self, url: str) -> HttpClient:
         if url not in self._clients:
             self._clients[url] = HttpClient(url, self._tls, clock=self._server.clock)
+        return self._clients[url]
+
+    async def _forward(self, context: RequestContext, url: str) -> Reply:
         request = context.request
         target = request.path + (f"?{request.raw_query}" if request.raw_query else "")
         send = forward_upgrade if request.headers.get("upgrade") else forward
         headers = [(_FORWARDED, "1"), *_impersonation(context.user)]
-        return await send(context, Kubelet(url, self._clients[url]), target, added=headers)
+        return await send(context, Kubelet(url, self._client(url)), target, added=headers)
 
 
 def _impersonation(user: UserInfo) -> list[tuple[str, str]]:

@@ -1,0 +1,134 @@
+"""Connections to a Service's pods, for the API server of a control plane without a node.
+
+That machine has no route to the pod network, in which the kubelets listen too. So it does what ``kubectl port-forward``
+does, at a peer: an API server whose machine has a node. The peer authorizes the request and passes it to the pod's
+kubelet. TLS with the pod runs inside this tunnel, so neither of them can read the calls or pose as the pod.
+
+    HTTP client -- socket pair -- WebSocket -- peer -- kubelet -- the pod's port
+"""
+
+import asyncio
+import logging
+import socket
+import ssl
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Final
+
+from sextant.apimachinery import meta
+from sextant.apiserver._dialer import EndpointSource, ServiceEndpoint
+from sextant.apiserver.admission.listers import ObjectLister
+from sextant.client.port_forward import open_port, relay
+from sextant.client.response_status import error_from_response
+from sextant.client.rest import RestClient
+from sextant.foundation.jsonio import JSONObject
+from sextant.foundation.tasks import TaskSet
+from sextant.wire.dialer import connect, race
+from sextant.wire.http.client_connection import ClientConnection
+from sextant.wire.http.messages import TransportError, UpgradeRefusedError, WebSocket
+from sextant.wire.tls import ClientTLS
+
+ATTEMPT_DELAY_SECONDS = 1.0
+"""How long an attempt runs before the next peer or endpoint is tried beside it. A lost node gives no answer at all."""
+_ENDPOINTS_TRIED: Final = 4
+
+_Handshake = Callable[..., Awaitable[tuple[asyncio.Transport, ClientConnection]]]
+
+logger = logging.getLogger("sextant.cluster")
+
+
+class PodTunnel:
+    """Dials a Service's endpoints. ``peers`` returns clients of the API servers that can reach the pods."""
+
+    def __init__(
+        self,
+        objects: ObjectLister,
+        peers: Callable[[], Awaitable[list[RestClient]]],
+        is_remote_node: Callable[[str], bool],
+    ) -> None:
+        self._objects = objects
+        self._peers = peers
+        self._is_remote_node = is_remote_node
+        self._relays = TaskSet(lambda error: logger.error("a tunnel to a pod failed", exc_info=error))
+
+    async def close(self) -> None:
+        await self._relays.cancel()
+
+    async def dial(
+        self,
+        endpoints: EndpointSource,
+        context: ssl.SSLContext | None,
+        tls: ClientTLS | None,
+        make: Callable[[], ClientConnection],
+    ) -> ClientConnection:
+        """Return a connection to the first endpoint that completes the TLS handshake. The caller sets the deadline.
+
+        Raises:
+            OSError: every endpoint failed; it is the error of the first.
+
+        """
+        server_name = tls.server_name if tls else None
+        candidates = (await endpoints())[:_ENDPOINTS_TRIED]
+        attempts = [partial(self._connect, endpoint, context, server_name, make) for endpoint in candidates]
+        return await race(attempts, ClientConnection.abort, ATTEMPT_DELAY_SECONDS)
+
+    async def _connect(
+        self,
+        endpoint: ServiceEndpoint,
+        context: ssl.SSLContext | None,
+        server_name: str | None,
+        make: Callable[[], ClientConnection],
+    ) -> ClientConnection:
+        pod = await self._remote_pod(endpoint)
+        if pod is None:
+            _, connection = await connect(make, endpoint.host, endpoint.port, context=context, server_name=server_name)
+            return connection
+        peers = await self._peers()
+        if not peers:
+            raise ConnectionError("this control plane has no node, and none that has one is running")
+        handshake = partial(
+            asyncio.get_running_loop().create_connection, make, ssl=context, server_hostname=server_name
+        )
+        attempts = [partial(self._through, peer, pod, endpoint.port, handshake) for peer in peers]
+        return await race(attempts, ClientConnection.abort, ATTEMPT_DELAY_SECONDS)
+
+    async def _remote_pod(self, endpoint: ServiceEndpoint) -> JSONObject | None:
+        """Return the endpoint's pod, if another machine runs it.
+
+        Users can write endpoints, so the pod must be in the Service's namespace and really have the address.
+        """
+        pod = await self._objects.find("", "pods", endpoint.namespace, endpoint.pod)
+        if pod is None or not self._is_remote_node(pod["spec"].get("nodeName", "")):
+            return None
+        addresses = [entry["ip"] for entry in pod.get("status", {}).get("podIPs") or ()]
+        return pod if endpoint.host in addresses else None
+
+    async def _through(self, peer: RestClient, pod: JSONObject, port: int, handshake: _Handshake) -> ClientConnection:
+        route = f"port-forward to pod {meta.key_of(pod)} through {peer.server}"
+        try:
+            websocket = await open_port(peer, pod, port)
+        except UpgradeRefusedError as error:
+            refusal = error_from_response(error.response.status, error.response.headers, error.response.body)
+            raise ConnectionError(f"{route}: {refusal}") from error
+        except TransportError as error:
+            raise ConnectionError(f"{route}: {error}") from error
+        near, far = socket.socketpair()
+        node_errors: list[str] = []
+        self._relays.spawn(_relay(websocket, far, node_errors.append), name=route)
+        try:
+            _, connection = await handshake(sock=near)
+        except ConnectionError as error:
+            reason = node_errors[0] if node_errors else "closed during the TLS handshake"
+            raise ConnectionError(f"{route}: {reason}") from error
+        return connection
+
+
+async def _relay(websocket: WebSocket, far: socket.socket, report: Callable[[str], None]) -> None:
+    """Copy between the tunnel and the socket pair until either ends, and then close both."""
+    reader, writer = await asyncio.open_connection(sock=far)
+    try:
+        await relay(websocket, reader, writer, report, ends_with_input=True)
+    except (OSError, TransportError) as error:
+        report(str(error))
+    finally:
+        writer.close()
