@@ -140,3 +140,53 @@ async def test_what_is_created_is_shown_masked_and_cut(source):  # noqa: F811
     assert "+ deployment/web in default\n      + spec.template.spec.containers[main].image: app:1\n" in text
     assert all(part in text for part in ("+     rm -r old", "… and more", "stringData.a (value not shown)"))
     assert not any(part in as_json(report) for part in ("correct-horse", "hunter2", "terminationMessagePath"))
+
+
+def as_hook(obj, events):
+    return obj | {"metadata": obj["metadata"] | {"annotations": {"helm.sh/hook": events}}}
+
+
+async def test_hooks_that_are_deleted_are_named(source):  # noqa: F811
+    events, settings = "post-install,post-upgrade", manifest("v1", "ConfigMap", "settings")
+    old = source.chart(as_hook(deployment("web", 1), events), settings)
+    await source.really("helm", "install", "shop", old.chart)
+    new = source.chart(as_hook(deployment("web", 1, {"image": "app:2"}), events), as_hook(settings, "pre-upgrade"))
+    text = as_text(await plan(source.cluster, new))
+    assert (
+        "DOWNTIME (ready: 1 before, 0 at fewest, 1 after)\n      it is deleted and created again, since it is a hook"
+        in text
+    )
+    assert "deployment/web in default: is a Helm hook (post-upgrade), so every upgrade deletes it" in text
+    assert "Deletions:\n  - configmap/settings" in text
+
+
+async def test_a_lost_separator_is_named(source):  # noqa: F811
+    web, crd = yamlio.dump(deployment("web", 1)), yamlio.dump(definition())
+    await source.really("helm", "install", "shop", source.chart(text=f"{web}---\n{crd}").chart)
+    (problem,) = (await plan(source.cluster, source.chart(text=web + crd))).problems
+    assert f"{problem.object}: {problem.message} {problem.details}" == (
+        "deployment/web: is deleted, because no --- separates it from customresourcedefinition/widgets.example.com: "
+        "their document has `kind` twice ('See shop/templates/all.yaml.',)"
+    )
+    refused = await plan(
+        source.cluster, source.chart(text=f"{crd}---\n{web}{yamlio.dump(manifest('v1', 'ConfigMap', 'a'))}")
+    )
+    assert "no --- separates it from configmap/a" in as_text(refused)
+
+
+async def test_what_a_later_key_or_object_replaces_is_named(source):  # noqa: F811
+    head = "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: %s}\n"
+    documents = [
+        head % "harmless" + "kind: ConfigMap\ndata: {a: a}\ndata: {a: b, c: c, c: d}\n",
+        head % "block" + "data: {a: a}\ndata: {b: b}\n",
+        head % "twice" + head % "twice" + "data: {a: a}\n",
+        head % "first" + (head % "second").removeprefix("---\n"),
+    ]
+    change = source.manifests()
+    Path(change.files[0]).write_text("".join(documents))
+    report = await plan(source.cluster, change)
+    assert [f"{one.object.name}: {one.message}" for one in report.notes] == [
+        "block: its manifest has data twice, so what the first one holds is dropped",
+        "first: is not applied, because no --- separates it from configmap/second: their document has `kind` twice",
+        "twice: is defined twice, with different contents, and the last definition wins",
+    ]

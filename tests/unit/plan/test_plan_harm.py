@@ -108,6 +108,30 @@ def limited(memory):
     return app(env={"JAVA_OPTS": "-Xmx900m"}, resources={"limits": {"memory": memory}})
 
 
+def with_secret(*args, mode=0o644, **pod):
+    volumes = [{"name": "tls", "secret": {"secretName": "login", "defaultMode": mode}}]
+    return app(*args, volumeMounts=[{"name": "tls", "mountPath": "/tls"}], pod={"volumes": volumes, **pod})
+
+
+def nesting(path):
+    workload = mounting()
+    mounts = workload["spec"]["template"]["spec"]["containers"][0]["volumeMounts"]
+    mounts.append({"name": "config", "mountPath": path, "subPath": "a.yaml"})
+    return workload
+
+
+def erasing(target):
+    return database(container={"args": [f"rm -rf {target}; exec db"], "env": [{"name": "DIR", "value": "/data"}]})
+
+
+def serving(port, *args):
+    return app(*args, ports=[{"containerPort": port}])
+
+
+def hooked(events):
+    return app() | {"metadata": {"name": "app", "annotations": {"helm.sh/hook": events}}}
+
+
 DB = [deployment("db"), service("db")]
 CLIENT = app(env={"DB_URL": "http://user:correct-horse@db:80"})
 ALIAS = service("new", selector={"app": "db"})
@@ -204,6 +228,41 @@ CASES = {
         [app(envFrom=[{"secretRef": {"name": "login"}}])], secret(password="YQ=="), secret(password="Yg=="),
         secret(password="YQ==", user="Yg=="),
     ),
+    "the flag --port has two values, 81 and 80": (
+        [], serving(80, "--port=80", "--port=80"), serving(81, "--port=81", "--port=80"),
+        serving(81, "--port=80", "--port=81"),
+    ),
+    "given again with the old one": ([], app("--a=1", "--a=1"), app("--a=2", "--a=1"), app("--a=1", "--a=2")),
+    "still has port 80, but the pod moves to 81": (
+        [], serving(80, "--to=http://localhost:80"), serving(81, "--to=http://localhost:80"),
+        serving(81, "--to=http://localhost:81"),
+    ),
+    "taken for the program's name": ([], app(), app(command=["app --serve"]), app(command=["sh", "-c", "app --serve"])),
+    "runs only the word after -c": (
+        [], app(), app("app", "--serve", command=["sh", "-c"]), app('app "$@"', "--", "a", command=["sh", "-c"]),
+    ),
+    "an empty argument after the flag --a": ([], app(), app("--a=1", ""), app("--save", "")),
+    "the TLS file /tls/tls.crt, from secret/login, is empty": (
+        [], app(), [with_secret(), secret(**{"tls.crt": ""})],
+        [with_secret(), secret(**{"tls.crt": "YQ==", "ca.crt": ""})],
+    ),
+    "/tls/a.key, which is on no volume": (
+        [secret(**{"a.key": "YQ=="})], app(), app("--a=/tls/a.key"), with_secret("--a=/tls/a.key"),
+    ),
+    "that file is mounted at /etc/app/a.yaml": (
+        [config("")], mounting(), mounting("-f=/a.yaml"), mounting("-f=/b.yaml"),
+    ),
+    "cannot read Secret login (mode 0o400)": (
+        [secret()], with_secret(mode=0o400), with_secret(mode=0o400, securityContext={"runAsUser": 1}),
+        with_secret(mode=0o400, securityContext={"runAsUser": 1, "fsGroup": 1}),
+    ),
+    "inside the read-only volume at /etc/app": ([config("")], mounting(), nesting("/etc/app/b"), nesting("/etc/b")),
+    "now starts with the script /etc/app/a.sh": (
+        [config("exec app", "a.sh")], mounting(), mounting("sh", "/etc/app/a.sh"), mounting("serve"),
+    ),
+    "its command names /etc/app/b.sh, but": ([config("")], mounting(), mounting("/etc/app/b.sh 5"), mounting("/b.sh")),
+    "can erase the data of claim data": ([], erasing("/tmp/a"), erasing('"${DIR}"/*'), erasing("$DIR/lost+found")),
+    "is a Helm hook (post-upgrade)": ([], [], hooked("post-install,post-upgrade"), hooked("test")),
 }  # fmt: skip
 
 

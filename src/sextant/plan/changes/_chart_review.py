@@ -32,8 +32,14 @@ def review(front: HelmFront, chart: Chart, storage: ResourceType) -> Iterator[En
             yield Entry("values", front.release, message, ("Apply them first, unless a hook does.",))
 
 
+def manifests(front: HelmFront, storage: ResourceType) -> tuple[str, str]:
+    """Return what the deployed revision has rendered, or "", and what the new one has."""
+    *deployed, new = (_manifest(release_in(record, storage.kind)) for record in front.records[-2:])
+    return "".join(deployed), new
+
+
 def _manifest(release: JSONObject) -> str:
-    return "\n".join(part.get("manifest") or "" for part in (release, *(release.get("hooks") or ())))
+    return "\n---\n".join(part.get("manifest") or "" for part in (release, *(release.get("hooks") or ())))
 
 
 def _apis(chart: Chart) -> Iterator[tuple[str, str]]:

@@ -10,9 +10,10 @@ from sextant.client.resources import CONFIGMAPS, SECRETS, ResourceType
 from sextant.client.rest import RestClient
 from sextant.foundation._children.processes import temporary_directory
 from sextant.plan._caveats import SkippedCheck
-from sextant.plan.changes._chart_review import review
+from sextant.plan.changes._chart_review import manifests, review
 from sextant.plan.changes._chart_values import Chart, read_chart
 from sextant.plan.changes._helm_failures import YAML_ERROR, foreign_objects, place_of_error
+from sextant.plan.changes._shadowed import report_shadowed
 from sextant.plan.changes.helm_front import HelmFront
 from sextant.plan.changes.programs import TEMPORARY_PREFIX, Exit, flags, read_input, run
 from sextant.plan.model import Applied, PlanError
@@ -84,7 +85,11 @@ class Release:
             applied.refusals += foreign_objects(rendered.output, copy.snapshot, front.release, applied.refusals)
         try:
             if front.records and not front.is_rendering:
+                former, rendered_now = manifests(front, _storage())
+                report_shadowed(applied, front, {"": rendered_now}, former)
                 applied.notes += review(front, await self._whole_chart(), _storage())
+            elif any(refusal.by in ("helm", "validation") for refusal in applied.refusals):
+                report_shadowed(applied, front, {"": (await self._run(front, "template")).output})
         except PlanError as error:
             applied.not_checked.append(Unchecked("the chart's values and CRDs", str(error), front.release))
         return applied

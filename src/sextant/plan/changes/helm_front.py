@@ -52,6 +52,8 @@ class HelmFront(Front):
         self._inferred = None if is_seen else inferred_records(copy.snapshot, self.release, storage)
         if self._inferred:
             self.assume(_INFERRED, self.release)
+        self._replaced: set[ObjectRef] = set()
+        """The deleted objects that were no hooks. One that a hook replaces still counts as a change."""
         self._unwatched: list[tuple[ResourceType, JSONObject]] = []
         self._awaited: asyncio.Queue[tuple[ResourceType, JSONObject]] = asyncio.Queue()
 
@@ -113,8 +115,14 @@ class HelmFront(Front):
         old = await find(self.client, write.resource, ref.name, ref.namespace) if method == "DELETE" else None
         reply = await super().write(write)
         obj = old or reply
-        if _HOOK in meta.annotations(obj):
+        is_hook = _HOOK in meta.annotations(obj)
+        if old and not is_hook:
+            self._replaced.add(ref)
+        if ref in self._replaced:
+            self.written[ref] = "deleted" if old else "changed"
+        elif is_hook:
             self.written.pop(ObjectRef.of(obj), None)
+        if is_hook:
             if old:
                 self._awaited.put_nowait((write.resource, old))
             elif write.resource in {JOBS, PODS}:

@@ -18,6 +18,7 @@ from sextant.foundation._platform.text import decode
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan._deployers import not_rendered
 from sextant.plan.changes._argo_hooks import HOOK, is_created_anew
+from sextant.plan.changes._shadowed import report_shadowed
 from sextant.plan.changes.front import Front
 from sextant.plan.changes.programs import TEMPORARY_PREFIX, Exit, find_program, flags, read_input, run
 from sextant.plan.changes.refusals import raise_if_disconnected, without_documents
@@ -52,6 +53,8 @@ class Manifests:
     enforces_namespace: bool = False
     _objects: list[JSONObject] = field(default_factory=list, init=False, repr=False, compare=False)
     """All objects to apply, since pipes can be read only once."""
+    _texts: dict[str, str] = field(default_factory=dict, init=False, repr=False, compare=False)
+    """What each local file holds."""
 
     @property
     def _folders(self) -> list[str]:
@@ -79,7 +82,14 @@ class Manifests:
         return [str(meta.name(obj) if obj["kind"] == "Namespace" else meta.namespace(obj)) for obj in self._objects]
 
     async def _manifests(self, name: str) -> list[Manifest]:
-        return await fetch_manifests([name]) if "://" in name else _read_path(name, recursive=self.recursive)
+        if "://" in name:
+            return await fetch_manifests([name])
+        manifests = []
+        for file in _files(name, recursive=self.recursive):
+            content = read_input(file)
+            manifests += _parse(file, content)
+            self._texts[file] = decode(content, "replace")
+        return manifests
 
     async def _run(self, front: Front, objects: Sequence[JSONObject], *, prune: bool) -> Exit:
         options = flags(
@@ -113,6 +123,7 @@ class Manifests:
             )
         applied = front.result(ended, ObjectRef("Manifests", "", ",".join([*self.files, *self._folders])), "kubectl")
         applied.not_checked += filter(None, map(not_rendered, sorted(front.named)))
+        report_shadowed(applied, front, self._texts)
         return applied
 
     async def _delete_argo_hooks(self, front: Front) -> set[ObjectRef]:
@@ -143,13 +154,16 @@ async def _build(folder: str) -> list[Manifest]:
         return list(parse_manifests(folder, output.read_bytes()))
 
 
-def _read_path(name: str, *, recursive: bool) -> list[Manifest]:
-    """Read a file, a directory or standard input. As for kubectl, the last of duplicate keys wins."""
-    if Path(name).is_dir():
-        paths = sorted(Path(name).glob("**/*" if recursive else "*"))
-        files = [str(path) for path in paths if path.suffix in SUFFIXES and path.is_file()]
-        return [found for file in files for found in _read_path(file, recursive=False)]
-    content = read_input(name)
+def _files(name: str, *, recursive: bool) -> list[str]:
+    """Return the manifests in a directory, or else the name itself, which may stand for standard input."""
+    if not Path(name).is_dir():
+        return [name]
+    paths = sorted(Path(name).glob("**/*" if recursive else "*"))
+    return [str(path) for path in paths if path.suffix in SUFFIXES and path.is_file()]
+
+
+def _parse(name: str, content: bytes) -> list[Manifest]:
+    """As for kubectl, the last of duplicate keys wins."""
     try:
         return list(parse_manifests(name, content))
     except ManifestError as error:

@@ -14,6 +14,7 @@ from sextant.api.podresources import pod_resources
 from sextant.apimachinery import meta
 from sextant.apimachinery.quantity import Quantity
 from sextant.foundation.jsonio import JSONObject
+from sextant.plan.changes._argo_hooks import is_hook
 from sextant.plan.consequences.transition import REPLICATED_KINDS, Transition, disruption, pods_by_owner, remaining
 from sextant.plan.report import Entry, Report, Requests, Restart
 
@@ -59,11 +60,21 @@ def _restarts(transition: Transition) -> Iterator[Restart]:
             continue
         fields = changed_fields(transition, ref)
         if turnover.stopped and (turnover.created or fields):
-            causes = (*fields, *sorted(set(filter(None, map(disruption, turnover.stopped.values())))))
+            causes = (
+                *_recreation(transition, ref),
+                *fields,
+                *sorted(set(filter(None, map(disruption, turnover.stopped.values())))),
+            )
             counts = turnover.ready_before, turnover.fewest_ready, turnover.ready
             yield Restart(ref, len(turnover.stopped), causes or ("its pods are deleted",), *counts)
         elif ref.kind == "Pod" and (images := tuple(field for field in fields if "].image: " in field)):
             yield Restart(ref, 1, images, turnover.ready_before, 0, turnover.ready)
+
+
+def _recreation(transition: Transition, ref: ObjectRef) -> Iterator[str]:
+    old, new = remaining(transition.before, ref), remaining(transition.after, ref)
+    if old and new and ref.kind != "Pod" and meta.uid(old) != meta.uid(new):
+        yield "it is deleted and created again" + (", since it is a hook" if is_hook(new) else "")
 
 
 def _untried_templates(transition: Transition) -> Iterator[Entry]:

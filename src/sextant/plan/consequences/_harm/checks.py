@@ -12,9 +12,12 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.plan.consequences._harm import (
     certificates,
     clients,
+    command_lines,
     debris,
     diagnosed,
     exposure,
+    files,
+    hooks,
     in_use,
     lost_settings,
     network,
@@ -31,8 +34,8 @@ from sextant.plan.consequences.transition import Transition
 from sextant.plan.report import Report, Unchecked
 
 _JUDGES = (
-    diagnosed, clients, network, exposure, certificates, selectors, rights, privileges, startup, debris, lost_settings,
-    storage, removals, in_use,
+    diagnosed, clients, network, exposure, certificates, selectors, rights, privileges, startup, command_lines, debris,
+    lost_settings, storage, files, hooks, removals, in_use,
 )  # fmt: skip
 _CUSTOM_KINDS = {
     ("security.istio.io", "AuthorizationPolicy"),
@@ -73,8 +76,8 @@ def _compare(transition: Transition) -> Comparison:
     before = list({meta.uid(obj): obj for obj in (*transition.baseline, *custom, *replaced)}.values())
     after = [obj for obj in before if meta.uid(obj) not in transition.net]
     after += (new for _, new, _ in transition.net.values() if new and not meta.deletion_timestamp(new))
-    hooks = (ObjectRef.of(new) for _, new, _ in transition.net.values() if new and _is_hook(new))
-    written = sorted({*transition.applied.written, *hooks})
+    new_hooks = (ObjectRef.of(new) for _, new, _ in transition.net.values() if new and _is_hook(new))
+    written = sorted({*transition.applied.written, *new_hooks})
     producer_of = Producers(transition).of
     return Comparison(_state(transition, before), _state(transition, after), written, producer_of, transition.flows)
 

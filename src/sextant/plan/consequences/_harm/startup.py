@@ -20,8 +20,8 @@ from sextant.plan.consequences._harm.settings import (
     variables_of,
 )
 
-_LISTENING = re.compile(r"(?i)port$|listen|bind|addr|host$")
-_LOCAL_PORT = re.compile(r"(?:(?:0\.0\.0\.0|\[::\]|\*)?:)?(\d{2,5})(?:/tcp)?")
+LISTENING = re.compile(r"(?i)port$|listen|bind|addr|host$")
+LOCAL_PORT = re.compile(r"(?:(?:0\.0\.0\.0|\[::\]|\*)?:)?(\d{2,5})(?:/tcp)?")
 _LEAST_MEMORY = 4 << 20
 
 
@@ -168,18 +168,19 @@ def _seconds_to_start(container: Container) -> int:
     return int(probe.get("initialDelaySeconds", 0) + probe.get("periodSeconds", 10) * probe.get("failureThreshold", 3))
 
 
+def ports_of(container: Container) -> set[str]:
+    """Return the ports that a container declares or probes."""
+    declared = (port["containerPort"] for port in container.spec.get("ports") or ())
+    return set(map(str, [*declared, *(action["port"] for action in _probes(container).values())]))
+
+
 def _moved_listeners(comparison: Comparison, old: Container, new: Container) -> Iterator[str]:
     """Report a setting and a declared port that agreed, and no longer do."""
-
-    def ports(container: Container) -> set[str]:
-        declared = (port["containerPort"] for port in container.spec.get("ports") or ())
-        return set(map(str, [*declared, *(action["port"] for action in _probes(container).values())]))
-
     before, after = settings_of(comparison.before, old), settings_of(comparison.after, new)
-    had, has = ports(old), ports(new)
-    configured = {match[1] for value in after.values() if (match := _LOCAL_PORT.fullmatch(value))}
-    for setting in (one for one in before if one in after and _LISTENING.search(one.name)):
-        was, now = _LOCAL_PORT.fullmatch(before[setting]), _LOCAL_PORT.fullmatch(after[setting])
+    had, has = ports_of(old), ports_of(new)
+    configured = {match[1] for value in after.values() if (match := LOCAL_PORT.fullmatch(value))}
+    for setting in (one for one in before if one in after and LISTENING.search(one.name)):
+        was, now = LOCAL_PORT.fullmatch(before[setting]), LOCAL_PORT.fullmatch(after[setting])
         is_exposed = was[1] in has if was else has and before[setting] in ("0.0.0.0", "::")  # noqa: S104 - not bound
         if is_exposed and after[setting].startswith(("127.0.0.1", "localhost")):
             yield f"{setting} now listens on the loopback address, which probes and Services do not reach"

@@ -14,7 +14,7 @@ from sextant._diagnosis.wording import listing
 from sextant.apimachinery import meta
 from sextant.foundation._secrets import is_secret_name
 from sextant.plan.consequences._harm.comparison import Comparison, Harm, harm, has_same_image, security_of
-from sextant.plan.consequences._harm.settings import scripts_of, settings_of
+from sextant.plan.consequences._harm.settings import PROBES, arguments_of, scripts_of, settings_of
 from sextant.plan.consequences._harm.startup import image_of, version_of
 
 _DATA_SETTING = re.compile(r"(?i)data$|(data|storage|db|tsdb|volume|log)[._-]?(dirs?|directory|path|folder)$")
@@ -25,7 +25,7 @@ _READ_ONLY_KINDS = ("configMap", "secret", "projected")
 _SYSTEM_FOLDERS = ("/etc", "/bin", "/sbin", "/lib", "/usr", "/usr/bin", "/usr/lib", "/usr/local/bin", "/etc/ssl/certs")
 
 
-class _Mount(NamedTuple):
+class Mount(NamedTuple):
     kind: str
     claim: str
     sub_path: str
@@ -47,7 +47,7 @@ def check(comparison: Comparison) -> Iterator[Harm]:
     yield from _new_credentials(comparison)
 
 
-def _mounts(container: Container) -> dict[str, _Mount]:
+def mounts_of(container: Container) -> dict[str, Mount]:
     volumes = {volume["name"]: volume for volume in container.pod["spec"]["volumes"]}
     found = {}
     for mount in container.spec.get("volumeMounts") or ():
@@ -55,21 +55,21 @@ def _mounts(container: Container) -> dict[str, _Mount]:
         kind = min(volume.keys() - {"name"}, default="emptyDir")
         claim = (volume.get("persistentVolumeClaim") or {}).get("claimName", "")
         sub_path = normpath(mount.get("subPath") or mount.get("subPathExpr") or ".")
-        found[normpath(mount["mountPath"])] = _Mount(kind, claim, sub_path, bool(mount.get("readOnly")))
+        found[normpath(mount["mountPath"])] = Mount(kind, claim, sub_path, bool(mount.get("readOnly")))
     return found
 
 
 def _claims(container: Container) -> set[str]:
-    return {mount.claim for mount in _mounts(container).values() if mount.claim}
+    return {mount.claim for mount in mounts_of(container).values() if mount.claim}
 
 
-def _is_within(path: str, folder: str) -> bool:
+def is_within(path: str, folder: str) -> bool:
     return f"{path}/".startswith(f"{folder.rstrip('/')}/")
 
 
 def _claim_changes(old: Container, new: Container) -> Iterator[str]:
-    mounts = _mounts(new)
-    for path, had in ((path, mount) for path, mount in _mounts(old).items() if mount.claim and not old.is_init):
+    mounts = mounts_of(new)
+    for path, had in ((path, mount) for path, mount in mounts_of(old).items() if mount.claim and not old.is_init):
         has = mounts.get(path)
         if has and has.claim == had.claim and has.sub_path != had.sub_path:
             yield f"mounts subPath {has.sub_path} of claim {had.claim} at {path}, but its data is in {had.sub_path}"
@@ -102,12 +102,12 @@ def _program_changes(old: Container, new: Container) -> Iterator[str]:
 
 def _setting_changes(comparison: Comparison, old: Container, new: Container) -> Iterator[str]:
     before = settings_of(comparison.before, old)
-    folders = [path for path, mount in _mounts(old).items() if mount.claim]
+    folders = [path for path, mount in mounts_of(old).items() if mount.claim]
     for setting, value in settings_of(comparison.after, new).items():
         former = before.get(setting, "")
         if normpath(former) == normpath(value):
             continue
-        was_stored = any(_is_within(former, folder) for folder in folders)
+        was_stored = any(is_within(former, folder) for folder in folders)
         if is_secret_name(setting.name) and not (was_stored and value.startswith("/")):
             continue
         is_first = setting.name == "PGDATA" and not former and normpath(value) != f"{POSTGRES.data_folder}/data"
@@ -118,10 +118,10 @@ def _setting_changes(comparison: Comparison, old: Container, new: Container) -> 
 
 
 def _lost_mounts(comparison: Comparison, ref: ObjectRef, old: Container, new: Container) -> Iterator[Harm]:
-    mounts, former = _mounts(new), _mounts(old)
+    mounts, former = mounts_of(new), mounts_of(old)
     added = mounts.keys() - former.keys()
     for path, had in former.items():
-        is_replaced = path in mounts or any(_is_within(path, one) or _is_within(one, path) for one in added)
+        is_replaced = path in mounts or any(is_within(path, one) or is_within(one, path) for one in added)
         if had.claim or is_replaced:
             continue
         mention = re.compile(rf"(?<![\w/.]){re.escape(path)}(?![\w.-])")
@@ -134,8 +134,8 @@ def _lost_mounts(comparison: Comparison, ref: ObjectRef, old: Container, new: Co
 
 
 def _changed_mounts(old: Container, new: Container) -> Iterator[str]:
-    former = _mounts(old)
-    for path, has in _mounts(new).items():
+    former = mounts_of(old)
+    for path, has in mounts_of(new).items():
         had = former.get(path)
         files = [one for one, mount in former.items() if mount.sub_path != "." and one.rpartition("/")[0] == path]
         if not had and files and has.kind in _READ_ONLY_KINDS and has.sub_path == ".":
@@ -162,9 +162,12 @@ def _unusable_mounts(_state: State, container: Container) -> Iterator[str]:
 
 def _absent_files(state: State, container: Container) -> Iterator[str]:
     """Find the settings that name a file in a mounted ConfigMap or Secret which has no such key."""
-    namespace, mounts = meta.namespace(container.pod), _mounts(container)
+    namespace, mounts = meta.namespace(container.pod), mounts_of(container)
     paths = {value: str(setting) for setting, value in settings_of(state, container).items()}
-    paths |= dict.fromkeys(container.spec.get("command") or (), "its command")
+    for probe in PROBES:
+        command = ((container.spec.get(probe) or {}).get("exec") or {}).get("command") or ()
+        paths |= {_first_word(text): f"its {probe}" for text in command}
+    paths = {_first_word(text): "its command" for text in arguments_of(container)} | paths
     by_folder = group((path.rpartition("/")[0], path) for path in paths if re.fullmatch(r"/[\w./-]+\w", path or ""))
     for mount in container.spec.get("volumeMounts") or ():
         kind, name, source = volume_source(container.pod, mount["name"])
@@ -172,8 +175,12 @@ def _absent_files(state: State, container: Container) -> Iterator[str]:
         keys = [key for part in ("data", "binaryData") for key in (obj or {}).get(part) or ()]
         files = [item["path"].partition("/")[0] for item in source.get("items") or ()] or keys
         for path in by_folder.get(normpath(mount["mountPath"]), ()) if keys else ():
-            if path.rpartition("/")[2] not in files and not any(_is_within(other, path) for other in mounts):
+            if path.rpartition("/")[2] not in files and not any(is_within(other, path) for other in mounts):
                 yield f"{paths[path]} names {path}, but the {kind} mounted there has no such file"
+
+
+def _first_word(text: str | None) -> str:
+    return (text or "").strip().partition(" ")[0]
 
 
 def _new_credentials(comparison: Comparison) -> Iterator[Harm]:
