@@ -68,3 +68,42 @@ SHAPES = (
 )
 TEMPLATES = Shape("50 templates", lambda number: {"cpu": f"{100 + number % 50}m"})
 DIFFERENT = Shape("all different", lambda number: {"cpu": f"{100 + number % 900}m", "memory": f"{100 + number}Mi"})
+
+DRIVER = "gpu.example.com"
+DEVICE_CLASS = {
+    "metadata": {"name": DRIVER},
+    "spec": {"selectors": [{"cel": {"expression": f'device.driver == "{DRIVER}"'}}]},
+}
+
+
+def eight_devices(node: JSONObject) -> JSONObject:
+    """Return a node's ResourceSlice. As in a real driver's, no two devices have the same attributes."""
+    name = node["metadata"]["name"]
+    devices = [
+        {
+            "name": f"gpu-{number}",
+            "attributes": {"uuid": {"string": f"{name}-{number}"}, "numa": {"int": number // 4}},
+            "capacity": {"memory": {"value": "80Gi" if number % 2 else "40Gi"}},
+        }
+        for number in range(8)
+    ]
+    pool = {"name": name, "generation": 1, "resourceSliceCount": 1}
+    return {"metadata": {"name": name}, "spec": {"driver": DRIVER, "nodeName": name, "pool": pool, "devices": devices}}
+
+
+def _claim_template(name: str, request: JSONObject, constraints: list[JSONObject]) -> JSONObject:
+    requests = [{"name": "gpu", "exactly": {"deviceClassName": DRIVER, **request}}]
+    spec = {"devices": {"requests": requests, "constraints": constraints}}
+    return {"metadata": {"name": name, "namespace": "default"}, "spec": {"spec": spec}}
+
+
+_IS_LARGE = f'device.capacity["{DRIVER}"].memory.isGreaterThan(quantity("64Gi"))'
+CLAIM_TEMPLATES = (
+    _claim_template("gpu-0", {}, []),
+    _claim_template("gpu-1", {"selectors": [{"cel": {"expression": _IS_LARGE}}]}, []),
+    _claim_template("gpu-2", {"count": 2}, [{"matchAttribute": f"{DRIVER}/numa"}]),
+)
+WITH_CLAIM = Shape(
+    "SchedulingWithResourceClaimTemplate",
+    lambda number: {"resourceClaims": [{"name": "gpu", "resourceClaimTemplateName": f"gpu-{number % 3}"}]},
+)

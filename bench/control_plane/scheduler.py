@@ -13,7 +13,8 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
 
@@ -24,7 +25,14 @@ from bench.control_plane import _scheduler_shapes as shapes
 from sextant.apimachinery.labels import NOTHING, selector_from_set
 from sextant.apimachinery.meta import key_of
 from sextant.client.cache.informer import SharedInformer
-from sextant.client.resources import PODS, SERVICES
+from sextant.client.resources import (
+    DEVICECLASSES,
+    PODS,
+    RESOURCECLAIMS,
+    RESOURCECLAIMTEMPLATES,
+    RESOURCESLICES,
+    SERVICES,
+)
 from sextant.client.rest import RestClient, Selection
 from sextant.foundation.jsonio import JSONObject
 from sextant.scheduler.columns import Columns
@@ -42,6 +50,7 @@ ORIGINAL = os.environ.get("SEXTANT_KUBE_SCHEDULER") or shutil.which("kube-schedu
 OURS = (sys.executable, "-m", "sextant", "run", "kube-scheduler")
 FLAGS = ("--leader-elect=false", "--secure-port=0", "--kube-api-qps=10000", "--kube-api-burst=10000")
 WRITERS = 32
+DEVICE_NODES = 1000
 PATIENCE_SECONDS = 1800
 
 
@@ -50,6 +59,7 @@ def scenarios() -> list[Scenario]:
     return [
         Scenario("cycle", "decisions in process, every node scored", cycle),
         Scenario("api", "pods created and bound through the API, beside kube-scheduler", through_api, peers),
+        Scenario("devices", "pods with resource claims, beside kube-scheduler", with_devices, peers),
     ]
 
 
@@ -114,10 +124,7 @@ async def _measure(
 ) -> dict[str, tuple[float, float]]:
     """Pods a second and processor seconds, by shape."""
     client, found = cluster.client(), {}
-    process = await asyncio.create_subprocess_exec(
-        *command, f"--kubeconfig={cluster.kubeconfig}", *FLAGS, stderr=subprocess.DEVNULL
-    )
-    try:
+    async with _scheduler(command, cluster) as pid:
         for shape in chosen:
             if shape.has_service:
                 await client.create(
@@ -127,17 +134,56 @@ async def _measure(
                 )
             await _place(client, [pod_document("caught-up", "0")])
             pods = shapes.pods(shape, min(POD_COUNT, len(nodes)))
-            began, cpu = CLOCK.monotonic(), cpu_of(process.pid)
+            began, cpu = CLOCK.monotonic(), cpu_of(pid)
             placed = await _place(client, pods)
-            found[shape.name] = len(pods) / (CLOCK.monotonic() - began), cpu_of(process.pid) - cpu
+            found[shape.name] = len(pods) / (CLOCK.monotonic() - began), cpu_of(pid) - cpu
             _check(nodes, placed)
             await client.delete_collection(PODS, "default")
             if shape.has_service:
                 await client.delete(SERVICES, "green", "default")
+    return found
+
+
+def with_devices() -> Iterator[Result]:
+    rate, cpu = asyncio.run(_allocate(OURS))
+    peer_rate, peer_cpu = asyncio.run(_allocate((ORIGINAL,))) if ORIGINAL else (None, None)
+    how = f"{POD_COUNT:,} pods with a claim from a template, {DEVICE_NODES:,} nodes of eight devices"
+    yield Result("scheduler.devices", rate, "pods/s", how, peer_rate, cpu, peer_cpu)
+    yield Result("scheduler.devices.cpu", cpu, "s", how, peer_cpu, label=f"The scheduler's CPU time for {how}")
+
+
+async def _allocate(command: Sequence[str]) -> tuple[float, float]:
+    """Pods a second and processor seconds, in a cluster of its own."""
+    options = ClusterOptions(("serviceaccount-controller", "resourceclaim-controller"), scheduler=False, listen=True)
+    async with Cluster(options) as cluster:
+        client, nodes = cluster.client(), shapes.nodes(DEVICE_NODES)
+        await _each(partial(register_node, client), nodes)
+        await _each(partial(client.create, RESOURCESLICES), [shapes.eight_devices(node) for node in nodes])
+        await client.create(DEVICECLASSES, shapes.DEVICE_CLASS)
+        await _each(partial(client.create, RESOURCECLAIMTEMPLATES), shapes.CLAIM_TEMPLATES)
+        async with _scheduler(command, cluster) as pid:
+            await _place(client, [pod_document("caught-up", "0")])
+            began, cpu = CLOCK.monotonic(), cpu_of(pid)
+            await _place(client, shapes.pods(shapes.WITH_CLAIM, POD_COUNT))
+            measured = POD_COUNT / (CLOCK.monotonic() - began), cpu_of(pid) - cpu
+        claims = (await client.list(RESOURCECLAIMS))["items"]
+    results = [result for claim in claims for result in claim["status"]["allocation"]["devices"]["results"]]
+    if len({(result["pool"], result["device"]) for result in results}) < len(results):
+        raise RuntimeError("a device was allocated twice")
+    return measured
+
+
+@asynccontextmanager
+async def _scheduler(command: Sequence[str], cluster: Cluster) -> AsyncIterator[int]:
+    """Run a scheduler, and give its process ID."""
+    process = await asyncio.create_subprocess_exec(
+        *command, f"--kubeconfig={cluster.kubeconfig}", *FLAGS, stderr=subprocess.DEVNULL
+    )
+    try:
+        yield process.pid
     finally:
         process.kill()
         await process.wait()
-    return found
 
 
 async def _place(client: RestClient, pods: Sequence[JSONObject]) -> list[JSONObject]:

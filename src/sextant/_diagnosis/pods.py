@@ -18,7 +18,7 @@ from sextant.foundation.jsonio import JSONObject
 
 RECENT_SECONDS = 600
 MOUNT_FAILURES = ("FailedMount", "FailedAttachVolume", "FailedMapVolume")
-SETUP_FAILURES = (*MOUNT_FAILURES, "FailedCreatePodSandBox", "NetworkNotReady")
+SETUP_FAILURES = (*MOUNT_FAILURES, "FailedCreatePodSandBox", "NetworkNotReady", "FailedPrepareDynamicResources")
 _WORKER_LIFE_SECONDS = 120
 _SINGLE_RESTART_SECONDS = 60
 _LOG_LINES = 6

@@ -1,6 +1,6 @@
 """The ResourceClaim controller: creates pods' claims from templates, and releases the claims of finished pods.
 
-Devices are allocated by a scheduler, which Sextant's does not do. Upstream counterpart: pkg/controller/resourceclaim.
+The scheduler allocates the devices. Upstream counterpart: pkg/controller/resourceclaim.
 """
 
 from collections.abc import Iterable

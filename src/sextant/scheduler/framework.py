@@ -35,6 +35,10 @@ class Event(StrEnum):
     """The pending pod itself was updated."""
     VOLUME = "volume"
     """A volume, claim, storage class, CSI driver or storage capacity was added, updated or deleted."""
+    DEVICE = "device"
+    """A ResourceSlice, DeviceClass or DeviceTaintRule changed, or a device became free."""
+    CLAIM = "claim"
+    """A ResourceClaim of one pending pod appeared or changed. That pod is retried, whichever plug-in rejected it."""
     NAMESPACE = "namespace"
     BINDING_FAILED = "binding-failed"
 

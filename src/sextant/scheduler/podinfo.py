@@ -10,6 +10,7 @@ import orjson
 
 from sextant.apimachinery.labels import NOTHING, Selector
 from sextant.foundation.jsonio import JSONMapping
+from sextant.scheduler._devices.needs import DeviceNeeds, PodClaim, pod_claims
 from sextant.scheduler.fields import values_at
 from sextant.scheduler.requests import DEFAULT_MEMORY, DEFAULT_MILLI_CPU, amount, pod_requests
 from sextant.scheduler.selectors import (
@@ -103,6 +104,9 @@ class PodInfo:
     """The values of the Pod fields that plug-ins request through ``pod_fields``, by dotted path."""
     template: bytes = field(default=b"", compare=False, repr=False)
     """A signature shared by pending pods that differ only in their names."""
+    resource_claims: tuple[PodClaim, ...] = ()
+    devices: DeviceNeeds | None = field(default=None, compare=False, repr=False)
+    """Set for an attempt to schedule a pod with resource claims."""
 
     @property
     def key(self) -> str:
@@ -165,6 +169,7 @@ class PodInfo:
             group=f"{namespace}/{group}" if group else "",
             features=frozenset(_features(spec)),
             claims_devices=bool(spec.get("resourceClaims")),
+            resource_claims=tuple(pod_claims(spec, status)) if spec.get("resourceClaims") else (),
             fields=fields,
             template=b"" if spec.get("nodeName") else orjson.dumps((namespace, labels, controller, spec, fields), dict),
         )

@@ -82,6 +82,9 @@ class _Heap:
     def __len__(self) -> int:
         return len(self._tickets)
 
+    def __contains__(self, uid: str) -> bool:
+        return uid in self._tickets
+
     def push(self, queued: QueuedPod, *key: float) -> None:
         ticket = self._tickets[queued.pod.uid] = next(self._order)
         heapq.heappush(self._entries, (key, ticket, queued))
@@ -208,6 +211,13 @@ class SchedulingQueue:
             self._back_off(queued, cause)
         elif queued := self._in_flight.get(uid):
             queued.missed.add(Event.POD_CHANGED)
+
+    def hurry(self, uid: str, cause: str) -> None:
+        """Retry one waiting pod without backoff. An in-flight pod is retried if its attempt fails."""
+        if uid in self._unschedulable or uid in self._backoff:
+            self._activate(self._known[uid], cause)
+        else:
+            self.wake(uid, cause)
 
     def event(self, name: str, now: float, hint: Hint | None = None) -> None:
         """Handle a cluster event by requeuing the pods it may help. ``hint`` is called once for equivalent pods."""

@@ -298,21 +298,19 @@ async def test_pods_with_unusual_needs_start():
         "resources": {"limits": {"nvidia.com/gpu": "1"}},
         "volumeMounts": [{"name": "nfs", "mountPath": "/n", "readOnly": True, "recursiveReadOnly": "Enabled"}],
     }
-    claims = [{"name": "device", "resourceClaimName": "device"}]
     async with rehearsal(snapshot) as copy:
-        await change(
-            copy, deployment("web", 1, container, volumes=volumes, resourceClaims=claims, schedulerName="batch")
-        )
+        await change(copy, deployment("web", 1, container, volumes=volumes, schedulerName="batch"))
         assert ready(copy) == ["app:2"], [event["message"] for event in copy.objects(resources.CORE_EVENTS)]
-        assert len(copy.caveats) == 2
+        assert len(copy.caveats) == 1
 
 
 @pytest.mark.parametrize("points", [(), ("multiPoint", "filter")])
 @pytest.mark.long(but_every=2)
-async def test_resource_claims_are_met_with_the_profiles_of_a_file(points):
+async def test_claims_on_unread_devices_are_met_with_the_profiles_of_a_file(points):
     profile = ProfileConfig(plugins=dict.fromkeys(points, PluginSet(enabled=(NamedPlugin("DynamicResources"),))))
     config = SchedulerConfig(configuration=KubeSchedulerConfiguration(profiles=(profile,)))
     claims = [{"name": "device", "resourceClaimName": "device"}]
-    async with rehearsal(await snapshot_of(deployment("web", 1)), scheduler_config=config) as copy:
+    snapshot = without(await snapshot_of(deployment("web", 1)), resources.RESOURCESLICES)
+    async with rehearsal(snapshot, scheduler_config=config) as copy:
         await change(copy, deployment("web", 1, NEW, resourceClaims=claims))
         assert ready(copy) == ["app:2"]

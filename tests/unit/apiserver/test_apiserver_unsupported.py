@@ -4,7 +4,7 @@ import orjson
 import pytest
 
 from sextant.apimachinery.status import StatusError
-from sextant.client.resources import CONFIGMAPS, JOBS, ResourceType
+from sextant.client.resources import CONFIGMAPS, ResourceType
 from tests.support.apiservers import bare_cluster
 
 pytestmark = pytest.mark.slow
@@ -19,13 +19,9 @@ async def test_an_apply_with_an_unknown_field_is_refused():
             await cluster.client().apply(CONFIGMAPS, mistyped, field_manager="test")
 
 
-async def test_devices_and_ipv6_ranges_are_warned_about():
-    pod = {"containers": [{"name": "c", "image": "i"}], "resourceClaims": [{"name": "a", "resourceClaimName": "b"}]}
+async def test_a_device_taint_that_would_evict_is_warned_about():
+    body = {"apiVersion": TAINT_RULES.api_version, "kind": TAINT_RULES.kind, "metadata": {"name": "x"}}
+    body["spec"] = {"taint": {"key": "a", "effect": "NoExecute"}}
     async with bare_cluster() as cluster:
-        for resource, fields, warning in (
-            (JOBS, {"spec": {"template": {"spec": pod | {"restartPolicy": "Never"}}}}, "does not allocate devices"),
-            (TAINT_RULES, {"spec": {"taint": {"key": "a", "effect": "NoExecute"}}}, "does not evict"),
-        ):
-            body = {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": {"name": "x"}, **fields}
-            reply = await cluster.client().request("POST", resource.path("default"), body=orjson.dumps(body))
-            assert warning in reply.headers.get("warning")
+        reply = await cluster.client().request("POST", TAINT_RULES.path("default"), body=orjson.dumps(body))
+        assert "does not evict" in reply.headers.get("warning")

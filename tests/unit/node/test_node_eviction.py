@@ -299,6 +299,15 @@ async def test_ignored_fields_are_warned_about(world):
 
 
 @pytest.mark.slow
+async def test_a_pod_with_resource_claims_is_told_that_the_node_has_no_drivers(world):
+    await world.start()
+    await world.create(world.pod_of("web", resourceClaims=[{"name": "gpu", "resourceClaimName": "gpu"}]))
+    text = "Failed to prepare dynamic resources: Sextant's nodes run no drivers for spec.resourceClaims"
+    await world.until_told("web", "FailedPrepareDynamicResources", text)
+    assert not world.runtime.sandboxes
+
+
+@pytest.mark.slow
 async def test_a_run_stopped_for_a_new_image_is_followed_across_a_restart_of_the_node(world):
     await world.start()
     await world.create(world.pod_of("web", restartPolicy="Never"))

@@ -328,5 +328,6 @@ def scores(cluster: Cluster, pod: Doc, feasible: list[Doc], strategy: Doc) -> di
         "PodTopologySpread": spread_scores(cluster, pod, feasible),
         "InterPodAffinity": affinity_scores(cluster, pod, feasible),
         "NodeResourcesBalancedAllocation": [balance_score(cluster, pod, node) for node in feasible],
+        "DynamicResources": [0] * len(feasible),
         "ImageLocality": [image_score(cluster, pod, node) for node in feasible],
     }

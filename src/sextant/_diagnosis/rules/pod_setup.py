@@ -30,6 +30,7 @@ _REMEDIES = (
     ("hostPort .* administrator", "Remove these hostPorts from the pod, or have them allowed as the event says."),
     ("hostPath", "Create the path on the node, or use the type DirectoryOrCreate."),
     ("Multi-Attach", "A ReadWriteOnce volume serves one node: use the Recreate strategy, or a claim for each pod."),
+    ("run no drivers", "Use a device plug-in and an extended resource instead of resourceClaims."),
     ("registered CSI drivers", "Install the CSI driver on this node."),
     (
         "(?i)runtime.?(class|handler)|no runtime for",

@@ -39,6 +39,14 @@ _REASONS = (
     ),
     ("Too many pods", "the nodes run as many pods as they may", "Add a node, or raise the kubelet's maxPods."),
 )
+# The scheduler's own words are the cause. Nodes without any such device come last: the pod was not meant for them.
+_DEVICE_REASONS = (
+    (r"all claims \(([^)]* in use)\)", "Free a device, or add a node; in a rollout, allow maxUnavailable: 1."),
+    (r"all claims \(([^)]*)\)", "Compare the claim with 'kubectl get resourceslices -o yaml', and check the driver."),
+    (r"(cannot allocate all claims)", "Compare its claims with 'kubectl get resourceslices,resourceclaims -A'."),
+    (r'claim \S+: (ResourceClaim not created yet from template "[^"]+")', "Create the template, or correct its name."),
+    (r"(device class \S+ does not exist)", "Install its driver, or correct deviceClassName."),
+)
 
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
@@ -122,6 +130,9 @@ def _explain(snapshot: Snapshot, pod: JSONObject, message: str) -> tuple[str, st
     reasons = re.split(r"\.? (?:preemption:|no new claims)", message)[0]
     if scarce := re.findall(r"Insufficient ([\w./-]*\w)", reasons):
         return _shortage(snapshot, pod, scarce)
+    for pattern, step in _DEVICE_REASONS:
+        if found := re.findall(pattern, reasons):
+            return shorten(min(found, key=lambda reason: "no device" in reason)), step
     for pattern, cause, step in _REASONS:
         if re.search(pattern, reasons):
             return cause, step

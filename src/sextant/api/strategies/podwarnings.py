@@ -100,8 +100,6 @@ def _annotation_warnings(
 
 
 def _placement_warnings(spec: JSONObject, path: str) -> Iterator[str]:
-    if spec.get("resourceClaims"):
-        yield f"{path}.resourceClaims: Sextant does not allocate devices to claims, so the pod stays pending"
     for key in spec.get("nodeSelector") or ():
         if key in DEPRECATED_NODE_LABELS:
             yield f"{path}.nodeSelector[{key}]: {DEPRECATED_NODE_LABELS[key]}"

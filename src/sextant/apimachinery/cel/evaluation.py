@@ -19,6 +19,7 @@ from sextant.apimachinery.cel.types import BYTES, DOUBLE, DURATION, DYN, TIMESTA
 from sextant.apimachinery.cel.values import (
     NONE,
     EvaluationError,
+    MapOfMaps,
     Optional,
     TypeValue,
     parse_duration,
@@ -573,7 +574,7 @@ def _at(held: Any, key: Any, read: Callable[[Any], Any] | None) -> Any:
             raise _MissingError(f"index out of bounds: {place}")
         found = held[place]
     elif isinstance(held, Mapping):
-        if not key_in(held, key):
+        if not key_in(held, key) and not isinstance(held, MapOfMaps):
             raise _MissingError(f"no such key: {key}")
         found = held[key]
     else:

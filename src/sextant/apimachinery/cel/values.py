@@ -92,6 +92,13 @@ class Lazy(dict[str, Any]):
         return copy
 
 
+class MapOfMaps(dict[str, Any]):
+    """A CEL map in which indexing with an unknown key gives an empty map, such as a device's attributes by domain."""
+
+    def __missing__(self, _key: str) -> dict[str, Any]:
+        return {}
+
+
 def _not_yet() -> NoReturn:
     raise EvaluationError("not evaluated yet")
 

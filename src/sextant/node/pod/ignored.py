@@ -29,8 +29,6 @@ def ignored_fields(pod: JSONMapping) -> Iterator[str]:
     for name in ("seLinuxOptions", "seLinuxChangePolicy"):
         if (spec.get("securityContext") or {}).get(name):
             yield f"spec.securityContext.{name}"
-    if spec.get("resourceClaims"):
-        yield "spec.resourceClaims"
     for volume in spec.get("volumes") or ():
         if ((volume.get("emptyDir") or {}).get("medium") or "").startswith("HugePages"):
             yield f"spec.volumes[{volume['name']}].emptyDir.medium"

@@ -20,7 +20,7 @@ from sextant.api._workloads.rollout import condition, find_problem, is_rolled_ou
 from sextant.api._workloads.templates import template_of
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
-from sextant.plan.consequences import _stand_ins
+from sextant.plan.consequences import _devices, _stand_ins
 from sextant.plan.consequences.not_run import Producers
 from sextant.plan.consequences.restarts import changed_fields, desired_pods
 from sextant.plan.consequences.transition import (
@@ -61,12 +61,17 @@ def check(transition: Transition, report: Report) -> set[ObjectRef]:
             reported.add((ref, finding.object))
             claims = _CLAIM.findall(finding.cause)
             reported.update((ref, ObjectRef("PersistentVolumeClaim", ref.namespace, name)) for name in claims)
+            reported.update((ref, target) for target in _devices.missing_objects(transition, finding))
             gated = "" if finding.severity == "error" else _GATED
             autoscaling = _stand_ins.no_scale_up(transition, finding)
             if autoscaling.doubt and finding.cause.startswith("cannot be scheduled"):
                 undecided.add(ref)
                 report.notes.append(Entry("pods", ref, finding.cause, ("A node autoscaler may add a node for it.",)))
                 report.not_checked.append(Unchecked("node autoscaling", autoscaling.doubt, ref))
+            elif doubt := _devices.doubt(transition, finding):
+                report.notes.append(Entry("pods", ref, finding.cause))
+                report.not_checked.append(Unchecked("devices", doubt, ref))
+                undecided.add(ref)
             elif doubt := producers.of(finding.object) or gated:
                 undecided.add(ref)
                 report.notes.append(Entry("pods", ref, finding.cause, (doubt,)))
@@ -208,6 +213,7 @@ def _requirements(obj: JSONObject) -> Iterator[Reference]:
     for reference in required_references({"metadata": obj["metadata"], "spec": spec}):
         if reference.place not in replaced:
             yield reference
+    yield from _devices.references(obj)
     for kind, namespace, field in (
         ("ServiceAccount", meta.namespace(obj), "serviceAccountName"),
         ("PriorityClass", "", "priorityClassName"),

@@ -14,6 +14,7 @@ from sextant.apiserver.server import ApiServerConfig
 from sextant.client.resources import PODS
 from sextant.foundation.clock import SystemClock
 from sextant.plan._caveats import SkippedCheck
+from sextant.plan.copy._devices import can_allocate, without_devices
 from sextant.plan.copy._nodes import fargate
 from sextant.plan.copy._openshift import CONSTRAINTS, SecurityContextConstraints
 from sextant.plan.copy._ranges import service_ranges
@@ -24,7 +25,7 @@ from sextant.plan.copy.mirror import Mirror
 from sextant.plan.copy.skew import source_profile
 from sextant.plan.copy.workers import CopyWorkers
 from sextant.plan.model import Snapshot
-from sextant.scheduler.config.file import NamedPlugin, PluginSet, ProfileConfig
+from sextant.scheduler.config.file import ProfileConfig
 from sextant.scheduler.config.settings import SchedulerConfig
 from sextant.simulation._builder import Blueprint
 from sextant.simulation.clock import SimulationClock
@@ -97,7 +98,9 @@ class CopiedCluster(Cluster):
         names = {config.name, *(spec.get("schedulerName", config.name) for spec in specs)}
         names -= {fargate.SCHEDULER, *(profile.scheduler_name for profile in file.profiles)}
         profiles = (*file.profiles, *map(ProfileConfig, sorted(names)))
-        file = msgspec.structs.replace(file, profiles=tuple(map(_without_devices, profiles)), extenders=())
+        if not can_allocate(self._snapshot):
+            profiles = tuple(map(without_devices, profiles))
+        file = msgspec.structs.replace(file, profiles=profiles, extenders=())
         return replace(config, configuration=file, seed=config.seed or 0, leader_elect=False)
 
 
@@ -113,13 +116,3 @@ class _StoppedClock:
 
     async def sleep(self, seconds: float) -> None:
         await (asyncio.Event().wait() if seconds > 0 else SystemClock().sleep(0))
-
-
-def _without_devices(profile: ProfileConfig) -> ProfileConfig:
-    """Disable DynamicResources at every extension point, since it would refuse every pod with resource claims."""
-    devices, plugins = NamedPlugin("DynamicResources"), dict(profile.plugins)
-    plugins.setdefault("multiPoint", PluginSet())
-    for point, given in plugins.items():
-        enabled = tuple(plugin for plugin in given.enabled if plugin.name != devices.name)
-        plugins[point] = PluginSet(enabled, (*given.disabled, devices))
-    return msgspec.structs.replace(profile, plugins=plugins)

@@ -21,6 +21,7 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.node.lifecycle.shared import PodServices
 from sextant.node.pod.admission import Rejection, admit, forbidden_sysctl
 from sextant.plan._caveats import SkippedCheck
+from sextant.plan.copy._devices import allocation_gap
 from sextant.plan.copy._disks import is_exclusive
 from sextant.plan.copy._nodes import fargate
 from sextant.plan.copy._ranges import service_ranges
@@ -211,7 +212,7 @@ class Kubelets(StandIn):
     def _runnable(self, pod: JSONObject) -> JSONObject:
         """Return the pod without its needs for what the copy lacks. A Helm hook runs to completion."""
         pod = copy(pod)
-        for field in ("readinessGates", "os", "runtimeClassName", "imagePullSecrets", "resourceClaims"):
+        for field in ("readinessGates", "os", "runtimeClassName", "imagePullSecrets"):
             pod["spec"].pop(field, None)
         for projected in _certificate_projections(pod):
             projected["sources"] = [source for source in projected["sources"] if "podCertificate" not in source]
@@ -236,12 +237,8 @@ class Kubelets(StandIn):
             note(f"New pods are assumed to pass the readiness gate {gate['conditionType']}.")
         if _certificate_projections(pod):
             note("No signer was run: the certificates that new pods mount are assumed to be issued.")
-        if pod["spec"].get("resourceClaims"):
-            note(
-                SkippedCheck.of(
-                    "devices", "Devices were not allocated: resource claims are assumed to be met on any node."
-                )
-            )
+        if pod["spec"].get("resourceClaims") and (gap := allocation_gap(self._snapshot)):
+            self._assumptions.observations.not_checked.append((pod, Unchecked("devices", gap)))
         if (scheduler := pod["spec"]["schedulerName"]) not in {"default-scheduler", fargate.SCHEDULER}:
             note(SkippedCheck.of("scheduling", f"The scheduler {scheduler} was not run: Sextant's placed its pods."))
         if not self._snapshot.has_seen(NODES):

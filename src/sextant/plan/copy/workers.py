@@ -24,6 +24,7 @@ from sextant.controllers.nodes.health import ready_status
 from sextant.foundation.component import Host
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.copy import _openshift, stand_ins
+from sextant.plan.copy._devices import can_allocate
 from sextant.plan.copy._nodes.autoscaler import NodeAutoscaler
 from sextant.plan.copy._nodes.fargate import FargateScheduler, is_fargate
 from sextant.plan.copy._nodes.fleet import Fleet
@@ -130,6 +131,8 @@ class CopyWorkers(Workers):
 
     def _choose_controllers(self, built_in: dict[str, Constructor]) -> dict[str, Constructor]:
         chosen = {name: built_in[f"{name}-controller"] for name in (*_AWAITED, *_OTHERS)}
+        if can_allocate(self._snapshot):
+            chosen["resourceclaim"] = built_in["resourceclaim-controller"]
         kinds: list[type[stand_ins.StandIn]] = [
             stand_ins.Provisioner,
             stand_ins.Reclaimer,

@@ -109,6 +109,11 @@ class Columns:
         """Increases when a node or namespace changes or a new affinity term appears, invalidating cached results."""
         return self._node_version + self.namespaces.version + self.pod_counts.terms_version
 
+    @property
+    def node_version(self) -> int:
+        """Increases when a node is added, changed or removed."""
+        return self._node_version
+
     def changed_since(self, revision: int) -> list[int] | None:
         """Return the slots whose pods changed after ``revision``, or None if that is no longer known."""
         start = len(self._journal) - (self.revision - revision)

@@ -8,10 +8,13 @@ from dataclasses import replace
 from sextant.api._workloads.templates import template_of
 from sextant.apimachinery.meta import annotations, clone, controller_of, key_of
 from sextant.client.cache.indexer import NAMESPACE_INDEX
+from sextant.client.lookup import find
 from sextant.client.resources import (
     CRONJOBS,
     DAEMONSETS,
     DEPLOYMENTS,
+    DEVICECLASSES,
+    DEVICETAINTRULES,
     JOBS,
     PERSISTENTVOLUMECLAIMS,
     PERSISTENTVOLUMES,
@@ -20,6 +23,9 @@ from sextant.client.resources import (
     PRIORITYCLASSES,
     REPLICASETS,
     REPLICATIONCONTROLLERS,
+    RESOURCECLAIMS,
+    RESOURCECLAIMTEMPLATES,
+    RESOURCESLICES,
     SERVICES,
     STATEFULSETS,
     STORAGECLASSES,
@@ -28,6 +34,7 @@ from sextant.client.resources import (
 from sextant.client.rest import RestClient, WriteOptions
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
+from sextant.scheduler.explain._simulated_devices import generate_claim, release_claims
 from sextant.scheduler.live.snapshot import Snapshot
 from sextant.scheduler.plugins.node_affinity import eligible
 from sextant.scheduler.plugins.taint_toleration import tolerated
@@ -52,6 +59,10 @@ _NEEDED_BY_PODS = {
     resource_type.kind: resource_type
     for resource_type in (PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, STORAGECLASSES, PODGROUPS, SERVICES)
 }
+_OF_DEVICES = {
+    resource_type.kind: resource_type
+    for resource_type in (DEVICECLASSES, DEVICETAINTRULES, RESOURCECLAIMS, RESOURCECLAIMTEMPLATES, RESOURCESLICES)
+}
 _DAEMON_TOLERATIONS = [
     {"key": f"node.kubernetes.io/{state}", "operator": "Exists"}
     for state in ("unschedulable", "disk-pressure", "memory-pressure", "pid-pressure")
@@ -64,6 +75,7 @@ class PodSimulator:
     def __init__(self, snapshot: Snapshot, client: RestClient, namespace: str) -> None:
         self._snapshot, self._client, self._namespace = snapshot, client, namespace
         self._priorities: dict[str, JSONObject] = {}
+        self._claim_templates: dict[str, JSONObject | None] = {}
 
     async def pods_of(self, documents: Sequence[JSONObject]) -> list[PodInfo]:
         for document in documents:
@@ -74,6 +86,8 @@ class PodSimulator:
                 }
             elif resource := _among(_NEEDED_BY_PODS, document):
                 await self._add(resource, document)
+            elif resource := _among(_OF_DEVICES, document):
+                self._add_for_devices(resource, await self._admitted(resource, document))
         pods: list[PodInfo] = []
         for document in documents:
             if resource := _among(_WORKLOADS, document):
@@ -114,6 +128,29 @@ class PodSimulator:
         if store.get(key_of(self._located(resource, document))) is None:
             store.put(_settled(await self._admitted(resource, document)))
 
+    def _add_for_devices(self, resource: ResourceType, document: JSONObject) -> None:
+        devices = self._snapshot.devices
+        if resource is RESOURCECLAIMTEMPLATES:
+            self._claim_templates[key_of(document)] = document
+        elif resource is DEVICECLASSES:
+            devices.class_changed(None, document)
+        elif resource is RESOURCESLICES:
+            devices.slice_changed(None, document)
+        elif resource is DEVICETAINTRULES:
+            devices.taint_rule_changed(None, document)
+        elif key_of(document) not in devices.claims:
+            devices.claim_changed(None, document)
+
+    async def _add_resource_claims(self, pod: JSONObject) -> None:
+        namespace = pod["metadata"]["namespace"]
+        for entry in pod["spec"].get("resourceClaims") or ():
+            if name := entry.get("resourceClaimTemplateName"):
+                key = f"{namespace}/{name}"
+                if key not in self._claim_templates:
+                    self._claim_templates[key] = await find(self._client, RESOURCECLAIMTEMPLATES, name, namespace)
+                if template := self._claim_templates[key]:
+                    generate_claim(self._snapshot.devices, pod, entry["name"], template)
+
     async def _pods(self, workload: JSONObject) -> list[PodInfo]:
         kind, meta, spec = workload["kind"], workload["metadata"], workload.get("spec") or {}
         spec = spec["jobTemplate"]["spec"] if kind == "CronJob" else spec
@@ -131,6 +168,7 @@ class PodSimulator:
             pod["metadata"] |= {"name": meta["name"] + suffix, "uid": str(uuid.uuid4()), "ownerReferences": [owner]}
             pod["spec"].pop("nodeName", None)
             await self._add_claims(pod, claims)
+            await self._add_resource_claims(pod)
             self._snapshot.pods.put(pod)
             info = PodInfo.of(pod, self._snapshot.pod_fields)
             pods.append(replace(info, node_name=node, template=b"") if node else info)
@@ -197,6 +235,7 @@ class PodSimulator:
                 owner = {"kind": "Deployment", "name": owner["name"].removesuffix(f"-{revision}")}
             if (owner["kind"], owner["name"]) == (workload["kind"], meta["name"]):
                 self._snapshot.columns.remove_pod(pod["metadata"]["uid"])
+                release_claims(self._snapshot.devices, PodInfo.of(pod))
 
 
 def _settled(document: JSONObject) -> JSONObject:

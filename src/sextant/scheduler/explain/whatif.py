@@ -9,6 +9,7 @@ from sextant.client.rest import RestClient
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.scheduler.columns import CsiState
+from sextant.scheduler.explain._simulated_devices import copy_devices, release_claims
 from sextant.scheduler.explain.cluster_snapshot import ClusterSnapshot
 from sextant.scheduler.explain.simulated_pods import PodSimulator
 from sextant.scheduler.live.placer import Placer
@@ -48,6 +49,7 @@ async def drain(cluster: ClusterSnapshot, names: Sequence[str]) -> list[Move]:
         document = snapshot.document(pod)
         snapshot.pods.put({**document, "spec": {**document["spec"], "nodeName": ""}})
         snapshot.columns.remove_pod(pod.uid)
+        release_claims(snapshot.devices, pod)
     sources = {pod.uid: pod.node_name for pod in leaving}
     moves = await place_all(cluster, [replace(pod, node_name="") for pod in leaving if pod.uid not in lost])
     moves += (Move(pod, "", "", "no controller would replace it") for pod in leaving if pod.uid in lost)
@@ -57,7 +59,7 @@ async def drain(cluster: ClusterSnapshot, names: Sequence[str]) -> list[Move]:
 async def add_nodes(cluster: ClusterSnapshot, count: int, like: str = "") -> list[Move]:
     """Simulate adding ``count`` copies of the node named ``like``, and schedule the pending pods.
 
-    The copies also get its DaemonSet pods. Without ``like``, the first node by name is copied.
+    The copies also get its devices and DaemonSet pods. Without ``like``, the first node by name is copied.
     """
     columns = cluster.snapshot.columns
     model = find_node(cluster.snapshot.nodes.get, like or min(columns.slot_of, default=""))
@@ -73,6 +75,7 @@ async def add_nodes(cluster: ClusterSnapshot, count: int, like: str = "") -> lis
         }
         cluster.snapshot.nodes.put(node)
         columns.set_node(node, CsiState(slot.csi.limits))
+        copy_devices(cluster.snapshot.devices, slot.name, name)
         for pod in slot.pods.values():
             if pod.controller[0] == "DaemonSet":
                 columns.add_pod(replace(pod, uid=f"{pod.uid}@{name}"), name)

@@ -16,12 +16,16 @@ from sextant.client.rest import RestClient
 from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
+from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.tasks import TaskSet
+from sextant.scheduler._devices.manager import Hold
+from sextant.scheduler._devices.needs import NOT_AVAILABLE
 from sextant.scheduler.config.settings import SchedulerConfig
 from sextant.scheduler.cycle import Decision, availability
 from sextant.scheduler.framework import Change, Event
 from sextant.scheduler.gangs import PodGroup, placed_count
 from sextant.scheduler.live import metrics
+from sextant.scheduler.live._claim_writer import ClaimWriteError, ClaimWriter
 from sextant.scheduler.live.api_writer import API_ERRORS, ApiWriter, SchedulingCondition
 from sextant.scheduler.live.extenders import ExtenderError
 from sextant.scheduler.live.placer import Placement, Placer
@@ -36,6 +40,8 @@ from sextant.scheduler.volumes.binding import VolumeBinder, VolumeError
 TURN_SECONDS = 0.005
 """How long scheduling attempts may run back to back before yielding to the event loop."""
 FREE_ATTEMPTS = 3
+CLAIM_GRACE_SECONDS = 1.0
+"""How long a new pod waits for its ResourceClaims to be created before it is reported as unschedulable."""
 
 
 class Dispatcher:
@@ -55,6 +61,7 @@ class Dispatcher:
         self._queue = SchedulingQueue(events, backoff, metrics.entered)
         self._writer = ApiWriter(client, host, tasks, profiles, config.concurrent_binds)
         self._volumes = VolumeBinder(client, self._snapshot.storage, self._columns)
+        self._claims = ClaimWriter(client, self._snapshot.devices, config.concurrent_binds)
         self._wake = asyncio.Event()
         self._gated: set[str] = set()
         self._assumed: set[str] = set()
@@ -74,8 +81,11 @@ class Dispatcher:
 
     # -------------------------------------------------------------------------------------------- events of the cluster
     def happened(self, change: Change) -> None:
-        self._queue.event(change.event, self._now(), partial(self._helps, change))
         self._wake.set()
+        if change.event is Event.CLAIM and change.pod:
+            self._queue.hurry(change.pod.uid, change.event)
+            return
+        self._queue.event(change.event, self._now(), partial(self._helps, change))
         if change.event in (Event.NODE, Event.POD_DELETED):
             # no plug-in finds it helpful that a preemptor's room is lost, but it may preempt elsewhere now
             for uid in self._nominations.by_node.get(change.node, ()):
@@ -170,6 +180,10 @@ class Dispatcher:
         if decision.node:
             self._commit(queued, pod, decision.node, began)
             return
+        if pod.devices and pod.devices.awaits_claims and began < queued.added + CLAIM_GRACE_SECONDS:
+            self._queue.retry(queued, self._now())
+            return
+        self._give_up_claims(pod, decision)
         message = decision.message
         if decision.node_count and PREEMPTION in self._profiles[pod.scheduler].stages:
             with metrics.timed("PostFilter", pod.scheduler, self._host.clock):
@@ -191,10 +205,11 @@ class Dispatcher:
         left = [placement for placement in placements if not placement.decision.node]
         if left and PREEMPTION in self._profiles[queued.pod.scheduler].stages and len(left) == len(members):
             self._make_room_for_gang(left, group)
-        for member, (_, decision) in zip(members, placements, strict=True):
+        for member, (pod, decision) in zip(members, placements, strict=True):
             if decision.node:
                 self._queue.done(member)
             else:
+                self._give_up_claims(pod, decision)
                 self._refused(member, decision.plugins, decision.message, began)
         for member, (pod, decision) in zip(members, placements, strict=True):
             if decision.node:
@@ -228,6 +243,19 @@ class Dispatcher:
                 self._snapshot.document(pod),
                 SchedulingCondition(reason, message, self._nominations.node_of(pod.uid)),
             )
+
+    def _give_up_claims(self, pod: PodInfo, decision: Decision) -> None:
+        """Deallocate unused claims that keep an unschedulable pod from nodes where it would fit otherwise."""
+        if NOT_AVAILABLE in decision.reasons or NOT_AVAILABLE in decision.refusal:
+            for claim in self._snapshot.devices.stranded_claims(pod):
+                self._tasks.spawn(self._give_up_claim(pod, claim), name="deallocate")
+
+    async def _give_up_claim(self, pod: PodInfo, claim: JSONObject) -> None:
+        try:
+            await self._claims.give_up(pod, claim)
+        except API_ERRORS as error:
+            self._host.logger.info("a claim of %s was not deallocated: %s", pod.key, one_sentence(error))
+            self._wake_pod(pod)
 
     # ------------------------------------------------------------------------------------------------------- preemption
     def _ineligible(self, pod: PodInfo, decision: Decision) -> str:
@@ -312,22 +340,25 @@ class Dispatcher:
         if pod.uid not in self._queue:
             self._release(pod, node)
             return
+        holds = self._snapshot.devices.holds_of_pod.get(pod.uid, ())
         try:
-            if pod.volumes.unbound or self._profiles[pod.scheduler].pre_binders:
-                await self._prepare(pod, node)
+            if pod.volumes.unbound or holds or self._profiles[pod.scheduler].pre_binders:
+                await self._prepare(pod, node, holds)
             with metrics.timed("Bind", pod.scheduler, self._host.clock):
                 await self._writer.bind(pod, node, extender)
-        except (*API_ERRORS, PluginError, ExtenderError, VolumeError) as error:
+        except (*API_ERRORS, PluginError, ExtenderError, VolumeError, ClaimWriteError) as error:
             if await self._writer.node_of(pod) != node:
                 self._host.logger.warning("binding %s to %s failed: %s", pod.key, node, one_sentence(error))
                 self._release(pod, node)
                 self._errored(queued, error, began)
+                for hold in holds:
+                    self._tasks.spawn(self._claims.settle(hold), name="settle")
                 return
         metrics.attempted(pod.scheduler, "scheduled", self._now() - began)
         metrics.scheduled(queued.attempts, self._now() - queued.added)
 
-    async def _prepare(self, pod: PodInfo, node: str) -> None:
-        """Bind the pod's volumes and run the PreBind plug-ins. The wait for them ends early if the pod is deleted."""
+    async def _prepare(self, pod: PodInfo, node: str, holds: Sequence[Hold]) -> None:
+        """Bind the pod's volumes, write its claims and run the PreBind plug-ins. This ends if the pod is deleted."""
         profile, clock = self._profiles[pod.scheduler], self._host.clock
         volumes, promises = profile.plugins.get(VolumeBinding.name), self._snapshot.storage.promises.get(pod.uid)
         try:
@@ -335,6 +366,8 @@ class Dispatcher:
                 async with asyncio.timeout(None) as self._preparing[pod.uid]:
                     if promises and isinstance(volumes, VolumeBinding):
                         await self._volumes.bind(promises, clock, volumes.args.bind_timeout_seconds)
+                    for hold in holds:
+                        await self._claims.reserve(pod, hold)
                     for plugin in profile.pre_binders:
                         await plugin.pre_bind(pod, node)
         finally:
@@ -346,3 +379,5 @@ class Dispatcher:
         self.happened(Change(Event.POD_DELETED, node, pod))
         if pod.volumes.unbound:
             self.happened(Change(Event.VOLUME))
+        if pod.devices:
+            self.happened(Change(Event.DEVICE))

@@ -13,10 +13,12 @@ from sextant.apimachinery.meta import key_of
 from sextant.client.rest import RestClient
 from sextant.scheduler.config.file import ExtenderConfig
 from sextant.scheduler.cycle import Decision, TieBreak, begin, run_filters, schedule
+from sextant.scheduler.framework import ALL_SLOTS, Scope
 from sextant.scheduler.gangs import PodGroup, domain_candidates, make_room, placed_count, placed_members
 from sextant.scheduler.live.extenders import Extender, ExtenderResult, ask, tolerating
 from sextant.scheduler.live.nominations import PodNominator
 from sextant.scheduler.live.snapshot import Listener, Snapshot
+from sextant.scheduler.plugins.dynamic_resources import DynamicResources
 from sextant.scheduler.plugins.node_affinity import NodeAffinity
 from sextant.scheduler.podinfo import PodInfo
 from sextant.scheduler.preemption import PreemptionResult, PreemptionSearch, Victims, importance
@@ -55,9 +57,26 @@ class Placer:
 
     def complete(self, pod: PodInfo) -> PodInfo:
         nominated = self.nominations.node_of(pod.uid)
-        return self.snapshot.complete(
-            pod if nominated == pod.nominated_node else replace(pod, nominated_node=nominated)
-        )
+        pod = self.snapshot.complete(pod if nominated == pod.nominated_node else replace(pod, nominated_node=nominated))
+        return self._with_devices(pod) if pod.claims_devices else pod
+
+    def _with_devices(self, pod: PodInfo) -> PodInfo:
+        filters = self.profiles[pod.scheduler].filters
+        others = [plugin for plugin in filters if not isinstance(plugin, DynamicResources)]
+        if len(others) == len(filters):
+            return pod
+        # devices are looked at only on the nodes that remain if all other pods leave
+        among = self._columns.live
+        begin(pod, self._columns, others)
+        for plugin in others:
+            if plugin.filter_scope(pod, self._columns) is Scope.NODES:
+                among = among & plugin.passes(pod, self._columns, ALL_SLOTS)
+        needs = self.snapshot.devices.needs(pod, among)
+        if needs.errors:
+            # as upstream, an error on a node that passes the other filters ends the attempt
+            feasible = run_filters(pod, self._columns, others).feasible
+            needs = replace(needs, refusal=next((error for error, nodes in needs.errors if nodes[feasible].any()), ""))
+        return replace(pod, devices=needs)
 
     async def place(self, pod: PodInfo) -> Placement:
         """Choose a node and assume the pod there."""
@@ -162,6 +181,8 @@ class Placer:
         needed = group.min_count - placed_count(pods[0].group, self._columns)
         for confined in domain_candidates(pods, group.topology_key, self._columns):
             found = make_room(map(self.complete, confined), needed, self._columns, self._room_for)
+            for pod in confined:
+                self.snapshot.devices.retract(pod.uid)
             if any(victims.pods for _, victims in found):
                 return found
         return []
@@ -176,7 +197,10 @@ class Placer:
 
     def _room_for(self, pod: PodInfo) -> Victims | None:
         decision = self._rankers[pod.scheduler].decide(pod, self._tie_break, self.nominations.by_node)
-        return Victims(decision.node, (), 0) if decision.node else self._preempt(pod, decision).victims
+        room = Victims(decision.node, (), 0) if decision.node else self._preempt(pod, decision).victims
+        if room and pod.devices:
+            self.snapshot.devices.assume(pod, room.node)  # so that the next member of the gang needs other devices
+        return room
 
     def _preempt(self, pod: PodInfo, decision: Decision) -> PreemptionResult:
         profile = self.profiles[pod.scheduler]

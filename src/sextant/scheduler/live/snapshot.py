@@ -14,6 +14,8 @@ from sextant.client.cache.informer import EventHandler, drop_managed_fields, las
 from sextant.client.discovery import is_served
 from sextant.client.resources import (
     CSINODES,
+    DEVICECLASSES,
+    DEVICETAINTRULES,
     NAMESPACES,
     NODES,
     PERSISTENTVOLUMECLAIMS,
@@ -23,6 +25,8 @@ from sextant.client.resources import (
     PODS,
     REPLICASETS,
     REPLICATIONCONTROLLERS,
+    RESOURCECLAIMS,
+    RESOURCESLICES,
     SERVICES,
     STATEFULSETS,
     VOLUMEATTACHMENTS,
@@ -30,6 +34,7 @@ from sextant.client.resources import (
 )
 from sextant.client.rest import RestClient
 from sextant.foundation.jsonio import JSONObject
+from sextant.scheduler._devices.manager import DeviceManager
 from sextant.scheduler.columns import Columns, CsiState
 from sextant.scheduler.fields import NODE_FIELDS, trimmed, trimmed_pod, values_at
 from sextant.scheduler.framework import Change, Event, Plugin
@@ -74,6 +79,7 @@ class Snapshot:
         self.columns = Columns(node_fields)
         self.informers = informers = InformerFactory(client, sharing=(NODES, PODS))
         self.storage = Storage(informers)
+        self.devices = DeviceManager(self.columns, listener.happened)
         self.pods = informers.informer(
             PODS, transform=drop_managed_fields if whole else partial(trimmed_pod, paths=self.pod_fields)
         ).store
@@ -105,10 +111,26 @@ class Snapshot:
         if await is_served(self.informers.client, PODGROUPS):
             self.groups = self.informers.informer(PODGROUPS).store
             followers[PODGROUPS] = self._group
+        followers |= await self._device_followers()
         for resource, follower in (followers | {PODS: self._pod}).items():
             registration = self.informers.informer(resource).add_handler(_handler(follower))
             await self.informers.wait_synced()
             await registration.wait_synced()
+
+    async def _device_followers(self) -> dict[ResourceType, Follower]:
+        devices, client = self.devices, self.informers.client
+        followers: dict[ResourceType, Follower] = {
+            DEVICECLASSES: devices.class_changed,
+            RESOURCESLICES: devices.slice_changed,
+            RESOURCECLAIMS: devices.claim_changed,
+        }
+        for resource in followers:
+            if not await is_served(client, resource):
+                return {}
+        devices.is_served = True
+        if await is_served(client, DEVICETAINTRULES):
+            followers[DEVICETAINTRULES] = devices.taint_rule_changed
+        return followers
 
     # ------------------------------------------------------------------------------------------------ pods to be placed
     def document(self, pod: PodInfo) -> JSONObject:
@@ -126,7 +148,9 @@ class Snapshot:
         return replace(pod, siblings=Selector(siblings)) if siblings else pod
 
     def assume(self, pod: PodInfo, node: str) -> None:
-        """Assume a pod on a node and reserve its volumes, before it is bound."""
+        """Assume a pod on a node and reserve its volumes and devices, before it is bound."""
+        if pod.devices:
+            self.devices.assume(pod, node)
         if pod.volumes.unbound:
             chosen = volumes_on(node, pod, self.columns).items()
             self.storage.promises[pod.uid] = {
@@ -135,7 +159,8 @@ class Snapshot:
         self.columns.add_pod(pod, node)
 
     def retract(self, pod: PodInfo) -> None:
-        """Remove an assumed pod from its node and release its reserved volumes. A pod seen bound meanwhile stays."""
+        """Remove an assumed pod from its node and release what it reserved. A pod seen bound meanwhile stays."""
+        self.devices.retract(pod.uid)
         self.storage.promises.pop(pod.uid, None)
         if not self.document(pod)["spec"].get("nodeName"):
             self.columns.remove_pod(pod.uid)
@@ -183,11 +208,15 @@ class Snapshot:
             self._recount(pod.uid, None)
         else:
             self._listener.waits(pod)
+            if pod.resource_claims:
+                self.devices.pod_waits(pod)
 
     def _recount(self, uid: str, pod: PodInfo | None) -> None:
         before, slot = self.columns.pod_counts.find(uid) or (None, 0)
         node = self.columns.node(slot).name if before else ""
         self._listener.settled(uid, pod.node_name if pod else "")
+        if pod is None or pod.claims_devices:
+            self.devices.pod_settled(uid)
         if self.storage.promises.pop(uid, None):
             self._listener.happened(Change(Event.VOLUME))
         if pod and before and node == pod.node_name and pod.footprint == before.footprint:

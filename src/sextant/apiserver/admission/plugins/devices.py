@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 from typing import Any
 
+from sextant.api._device_selectors import compile_selector
 from sextant.apimachinery import field, meta, status
-from sextant.apimachinery.cel import CompileError, compile_expression
-from sextant.apimachinery.cel.library import quantities
-from sextant.apimachinery.cel.types import BOOL, DYN, STRING, Type, map_of, object_of
+from sextant.apimachinery.cel import CompileError
+from sextant.apimachinery.cel.types import BOOL, DYN
 from sextant.apimachinery.field import FieldError, Path
 from sextant.apimachinery.gvk import GroupKind
 from sextant.apiserver.admission.chain import AdmissionRequest, BasePlugin
@@ -14,15 +14,6 @@ from sextant.apiserver.admission.listers import ObjectLister
 
 _GROUP = "resource.k8s.io"
 _ADMIN_LABEL = "resource.kubernetes.io/admin-access"
-_DEVICE = object_of(
-    "kubernetes.DRADevice",
-    {
-        "driver": STRING,
-        "allowMultipleAllocations": BOOL,
-        "attributes": map_of(STRING, map_of(STRING, DYN)),
-        "capacity": map_of(STRING, map_of(STRING, Type(quantities.KIND))),
-    },
-)
 
 
 class DeviceChecks(BasePlugin):
@@ -70,7 +61,7 @@ def _values(node: Any, name: str, path: Path) -> Iterator[tuple[Any, Path]]:
 
 def _check_selector(source: str, path: Path) -> Iterator[FieldError]:
     try:
-        found = compile_expression(source, {"device": _DEVICE}).type
+        found = compile_selector(source).type
     except CompileError as error:
         yield field.invalid(path, source, f"compilation failed: {error}")
         return

@@ -73,9 +73,13 @@ class NodeAutoscaler:
         failures = self._assumptions.observations.no_scale_up
         failures.clear()
         for pod in sorted(pods, key=self._order):
+            ref, total = ObjectRef("Pod", pod.namespace, pod.name), self._added.total() + len(planned.claims)
+            if pod.devices:
+                if not pod.devices.refusal:
+                    failures[ref] = NoScaleUp(doubt="which devices a new node would publish is not known")
+                continue
             if planned.place(pod):
                 continue
-            ref, total = ObjectRef("Pod", pod.namespace, pod.name), self._added.total() + len(planned.claims)
             if total >= MAX_ADDED_NODES or self._attempts[pod.uid] >= _MAX_ATTEMPTS:
                 failures[ref] = NoScaleUp(doubt=f"the plan stopped adding nodes after {total:,}")
             elif failure := planned.open_node(pod):

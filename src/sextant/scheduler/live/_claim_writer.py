@@ -1,0 +1,102 @@
+"""The scheduler's writes to ResourceClaims. Each is conditional on the version that it is based on."""
+
+import asyncio
+import logging
+from weakref import WeakValueDictionary
+
+from sextant.apimachinery import meta
+from sextant.apimachinery.status import StatusError
+from sextant.client.cache.indexer import split_key
+from sextant.client.resources import RESOURCECLAIMS
+from sextant.client.response_status import is_conflict
+from sextant.client.rest import RestClient
+from sextant.foundation.errors import SextantError, one_sentence
+from sextant.foundation.jsonio import JSONObject
+from sextant.scheduler._devices.claims import allocation_of, consumers_of, is_same_allocation
+from sextant.scheduler._devices.manager import DeviceManager, Hold
+from sextant.scheduler.live.api_writer import API_ERRORS, MAX_CONFLICTS
+from sextant.scheduler.podinfo import PodInfo
+
+FINALIZER = "resource.kubernetes.io/delete-protection"
+RETRY_SECONDS = 5.0
+
+_log = logging.getLogger("sextant.scheduler")
+
+
+class ClaimWriteError(SextantError):
+    """A claim has changed so that the pod cannot use it as planned."""
+
+
+class ClaimWriter:
+    def __init__(self, client: RestClient, devices: DeviceManager, concurrency: int) -> None:
+        self._client, self._devices = client, devices
+        self._writers = asyncio.Semaphore(concurrency)
+        # the pods that share a claim take turns, or their writes would all conflict
+        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+
+    async def reserve(self, pod: PodInfo, hold: Hold) -> None:
+        """PreBind: write the claim's allocation unless it has it, and add the pod to ``reservedFor``."""
+        namespace, name = split_key(hold.key)
+        async with self._turns.setdefault(hold.uid, asyncio.Lock()), self._writers:
+            claim = self._devices.claims.get(hold.key)
+            if claim and any(consumer["uid"] == pod.uid for consumer in consumers_of(claim)):
+                claim = None  # no write would confirm that the cache is right
+            for conflicts in range(MAX_CONFLICTS + 1):
+                try:
+                    await self._write(pod, hold, claim or await self._client.get(RESOURCECLAIMS, name, namespace))
+                except StatusError as error:
+                    if not is_conflict(error) or conflicts == MAX_CONFLICTS:
+                        raise
+                    claim = None
+                else:
+                    return
+
+    async def _write(self, pod: PodInfo, hold: Hold, claim: JSONObject) -> None:
+        allocation = allocation_of(claim)
+        if meta.uid(claim) != hold.uid or meta.deletion_timestamp(claim):
+            raise ClaimWriteError(f"resourceclaim {hold.key} got deleted in the meantime")
+        if allocation is not None and not is_same_allocation(allocation, hold.allocation):
+            raise ClaimWriteError(f"resourceclaim {hold.key} got allocated elsewhere in the meantime")
+        if any(consumer["uid"] == pod.uid for consumer in consumers_of(claim)):
+            return
+        if allocation is None:
+            if FINALIZER not in meta.finalizers(claim):
+                claim = await self._set_finalizers(claim, [*meta.finalizers(claim), FINALIZER])
+            if pod.uid not in hold.pods:
+                raise ClaimWriteError(f"pod {pod.key} no longer waits for resourceclaim {hold.key}")
+            if hold.is_older_than(claim):
+                hold.overwritten = claim
+        consumers = [*consumers_of(claim), {"resource": "pods", "name": pod.name, "uid": pod.uid}]
+        status = {**(claim.get("status") or {}), "allocation": allocation or hold.allocation, "reservedFor": consumers}
+        await self._client.update_status(RESOURCECLAIMS, {**claim, "status": status})
+
+    async def settle(self, hold: Hold) -> None:
+        """Unreserve: end the doubt about an allocation whose write failed or was cancelled, and so may yet happen.
+
+        Removing the finalizer replaces the version that the write needs, or conflicts if that is gone already. Either
+        way, the informer brings a later version, which ends the hold.
+        """
+        while (claim := hold.overwritten) and not hold.pods and self._devices.is_held(hold):
+            try:
+                await self._unprotect(claim)
+            except API_ERRORS as error:
+                if not is_conflict(error):
+                    _log.warning("the devices of resourceclaim %s stay held: %s", hold.key, one_sentence(error))
+                await self._client.clock.sleep(RETRY_SECONDS)
+            else:
+                return
+
+    async def give_up(self, pod: PodInfo, claim: JSONObject) -> None:
+        """PostFilter: take an unschedulable pod out of ``reservedFor``, and deallocate the claim if none is left."""
+        others = [consumer for consumer in consumers_of(claim) if consumer["uid"] != pod.uid]
+        status = {**claim["status"], "reservedFor": others} if others else {}
+        written = await self._client.update_status(RESOURCECLAIMS, {**claim, "status": status})
+        if not others and FINALIZER in meta.finalizers(written):
+            await self._unprotect(written)
+
+    async def _unprotect(self, claim: JSONObject) -> None:
+        await self._set_finalizers(claim, [name for name in meta.finalizers(claim) if name != FINALIZER])
+
+    async def _set_finalizers(self, claim: JSONObject, finalizers: list[str]) -> JSONObject:
+        metadata = {**claim["metadata"], "finalizers": finalizers}
+        return await self._client.update(RESOURCECLAIMS, {**claim, "metadata": metadata})

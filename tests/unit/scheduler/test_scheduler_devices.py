@@ -1,0 +1,233 @@
+"""Dynamic resource allocation in a control plane: claims are allocated, shared, released, and never overlap."""
+
+import asyncio
+from contextlib import asynccontextmanager
+
+import pytest
+
+from sextant.apimachinery import status
+from sextant.client.resources import (
+    DEVICECLASSES,
+    DEVICETAINTRULES,
+    EVENTS,
+    NODES,
+    PODGROUPS,
+    PODS,
+    RESOURCECLAIMS,
+    RESOURCECLAIMTEMPLATES,
+    RESOURCESLICES,
+)
+from sextant.client.rest import RestClient
+from sextant.scheduler.explain.cluster_snapshot import take_snapshot
+from sextant.scheduler.explain.verdicts import explain
+from sextant.scheduler.explain.whatif import add_nodes, apply, drain
+from sextant.scheduler.live._claim_writer import FINALIZER
+from sextant.scheduler.plugins.topology_spread import HOSTNAME
+from sextant.wire.http.messages import TransportError
+from tests.unit.scheduler.clusters import add_node, bound, pod, refusal, scheduling, told, until
+from tests.unit.scheduler.devices import (
+    DRIVER,
+    cel,
+    claim,
+    device,
+    device_class,
+    given_devices,
+    request,
+    resource_slice,
+    user,
+)
+
+pytestmark = pytest.mark.slow
+
+IN_USE = f"cannot allocate all claims (request gpu of claim c0: matching devices of class {DRIVER} are in use)"
+FROM_TEMPLATE = [{"name": "c0", "resourceClaimTemplateName": "gpu"}]
+
+
+@asynccontextmanager
+async def with_devices(**devices_by_node):
+    controllers = ("resourceclaim-controller", "garbage-collector-controller")
+    async with scheduling(*devices_by_node, controllers=controllers) as client:
+        await client.create(DEVICECLASSES, device_class())
+        template = {"metadata": {"name": "gpu"}, "spec": {"spec": claim("")["spec"]}}
+        await client.create(RESOURCECLAIMTEMPLATES, template, "default")
+        for node, devices in devices_by_node.items():
+            await client.create(RESOURCESLICES, resource_slice(node, devices))
+        yield client
+
+
+async def add_user(client, name, *requests, **devices):
+    await client.create(RESOURCECLAIMS, claim(name, *requests, **devices))
+    await client.create(PODS, user(name))
+
+
+async def devices_of(client, name):
+    return given_devices(await client.get(RESOURCECLAIMS, name, "default"))
+
+
+async def test_a_device_goes_to_the_next_pod_when_the_first_has_finished():
+    async with with_devices(a=0, b=1) as client:
+        await client.create(PODS, pod("first", resourceClaims=FROM_TEMPLATE))
+        assert await bound(client, "first") == ["b"]
+        [generated] = (await client.list(RESOURCECLAIMS))["items"]
+        assert generated["metadata"]["finalizers"] == [FINALIZER]
+        assert given_devices(generated) == [f"{DRIVER}/b/gpu-0"]
+        assert [consumer["name"] for consumer in generated["status"]["reservedFor"]] == ["first"]
+        await client.create(PODS, pod("second", resourceClaims=FROM_TEMPLATE))
+        await refusal(client, "second", f"1 {IN_USE}")
+        await refusal(client, "second", f"no device of class {DRIVER} matches")
+        await client.patch(PODS, "first", {"status": {"phase": "Succeeded"}}, "default", subresource="status")
+        assert await bound(client, "second") == ["b"]
+        await until(client, lambda found: len(found) == 1, RESOURCECLAIMS)
+        events = (await client.list(EVENTS))["items"]
+        assert not [one for one in events if one["regarding"]["name"] == "first" and one["type"] == "Warning"]
+
+
+async def test_a_pod_is_retried_when_what_it_lacks_appears():
+    async with scheduling("a") as client:
+        await client.create(PODS, user("x"))
+        await refusal(client, "x", 'resourceclaim "x" not found')
+        await client.create(RESOURCECLAIMS, claim("x"))
+        await refusal(client, "x", f"request gpu: device class {DRIVER} does not exist")
+        await client.create(DEVICECLASSES, device_class())
+        pool = {"name": "p", "generation": 1, "resourceSliceCount": 2}
+        await client.create(RESOURCESLICES, resource_slice("a", name="one", pool=pool))
+        await refusal(client, "x", f"resource pool {DRIVER}/p is currently being updated")
+        await client.create(RESOURCESLICES, resource_slice("a", 0, name="two", pool=pool))
+        assert await bound(client, "x") == ["a"]
+
+
+async def test_a_burst_of_pods_gets_each_device_once():
+    async with with_devices(a=4, b=4, c=4) as client:
+        await asyncio.gather(*(add_user(client, f"p{number}") for number in range(16)))
+        await until(client, lambda found: sum(IN_USE in told(one) for one in found.values()) == 4)
+        await until(client, lambda found: sum("nodeName" in one["spec"] for one in found.values()) == 12)
+        given = [name for one in (await client.list(RESOURCECLAIMS))["items"] for name in given_devices(one)]
+        assert len(given) == len(set(given)) == 12
+
+
+async def test_a_gang_shares_a_claim_and_gets_devices_for_all_members_or_none():
+    async with with_devices(a=2, b=2) as client:
+        for name, count in (("many", 5), ("sharing", 3)):
+            group = {"metadata": {"name": name}, "spec": {"schedulingPolicy": {"gang": {"minCount": count}}}}
+            await client.create(PODGROUPS, group, "default")
+        for number in range(5):
+            await client.create(RESOURCECLAIMS, claim(f"m{number}"))
+            await client.create(PODS, user(f"m{number}", schedulingGroup={"podGroupName": "many"}))
+        await refusal(client, "m0", "minCount is 5 and 4 pod(s) fit")
+        await client.create(RESOURCECLAIMS, claim("shared", request(count=2)))
+        for name in "xyz":
+            await client.create(PODS, user(name, "shared", schedulingGroup={"podGroupName": "sharing"}))
+        assert len(set(await bound(client, *"xyz"))) == 1
+        shared = await client.get(RESOURCECLAIMS, "shared", "default")
+        assert sorted(consumer["name"] for consumer in shared["status"]["reservedFor"]) == ["x", "y", "z"]
+
+
+async def test_an_unused_claim_on_the_wrong_node_is_allocated_again():
+    async with with_devices(a=1, b=1) as client:
+        created = await client.create(RESOURCECLAIMS, claim("x"))
+        on_a = {"nodeSelectorTerms": [{"matchExpressions": [{"key": HOSTNAME, "operator": "In", "values": ["a"]}]}]}
+        results = [{"request": "gpu", "driver": DRIVER, "pool": "a", "device": "gpu-0"}]
+        allocation = {"devices": {"results": results}, "nodeSelector": on_a}
+        await client.update_status(RESOURCECLAIMS, {**created, "status": {"allocation": allocation}})
+        await client.create(PODS, user("x", nodeSelector={HOSTNAME: "b"}))
+        assert await bound(client, "x") == ["b"]
+        assert await devices_of(client, "x") == [f"{DRIVER}/b/gpu-0"]
+
+
+@pytest.mark.parametrize("fate", ["lost", "applied", "late", "refused"])
+async def test_a_failed_write_gives_no_device_twice_and_loses_none(fate, monkeypatch):
+    update_status, failed, late = RestClient.update_status, asyncio.Event(), []
+
+    async def failing(client, resource, document):
+        if document["metadata"]["name"] != "x" or not given_devices(document):
+            return await update_status(client, resource, document)
+        if fate == "applied":
+            await update_status(client, resource, document)
+        late.append(document)
+        failed.set()
+        raise status.bad_request("a webhook says no") if fate == "refused" else TransportError("no answer", sent=True)
+
+    monkeypatch.setattr(RestClient, "update_status", failing)
+    async with with_devices(a=1) as client:
+        await add_user(client, "x")
+        await failed.wait()
+        await add_user(client, "y")
+        if fate == "applied":
+            await refusal(client, "y", IN_USE)
+        await client.delete(PODS, "x", "default")
+        assert await bound(client, "y") == ["a"]
+        if fate == "late":
+            with pytest.raises(status.StatusError, match="has been modified"):
+                await update_status(client, RESOURCECLAIMS, late[-1])
+        assert await devices_of(client, "x") == []
+
+
+async def test_the_node_with_the_preferred_alternative_wins():
+    async with with_devices(
+        a=[device("d", big=False)], b=[device("d", big=True)], c=[device("d", big=False)]
+    ) as client:
+        big = {"name": "big", "deviceClassName": DRIVER, "selectors": cel(f'device.attributes["{DRIVER}"].big')}
+        await add_user(
+            client, "x", {"name": "gpu", "firstAvailable": [big, {"name": "any", "deviceClassName": DRIVER}]}
+        )
+        assert await bound(client, "x") == ["b"]
+
+
+async def test_a_failing_selector_stops_the_pod_unless_the_node_is_ruled_out():
+    async with with_devices(a=[device("d", big=True)], b=1) as client:
+        await add_user(client, "x", request(selectors=cel(f'device.attributes["{DRIVER}"].big')))
+        await refusal(client, "x", f"CEL runtime error on device {DRIVER}/b/gpu-0: no such key: big")
+        await client.patch(NODES, "b", {"spec": {"unschedulable": True}})
+        assert await bound(client, "x") == ["a"]
+
+
+async def test_tainted_devices_need_a_toleration():
+    async with with_devices(a=2) as client:
+        rule = {"deviceSelector": {"pool": "a"}, "taint": {"key": "broken", "effect": "NoSchedule"}}
+        await client.create(DEVICETAINTRULES, {"metadata": {"name": "r"}, "spec": rule})
+        await add_user(client, "x")
+        await refusal(client, "x", "have untolerated taints")
+        await add_user(client, "y", request(tolerations=[{"key": "broken", "operator": "Exists"}]))
+        await bound(client, "y")
+        await client.delete(DEVICETAINTRULES, "r")
+        await bound(client, "x")
+
+
+async def test_features_that_are_not_stable_are_refused_by_name():
+    async with with_devices(a=[{"name": "d", "allowMultipleAllocations": True}]) as client:
+        await add_user(client, "x")
+        await add_user(client, "y", request(capacity={"requests": {"memory": "1Gi"}}))
+        await add_user(client, "z", constraints=[{"distinctAttribute": f"{DRIVER}/numa"}])
+        for name, field in (("x", "allowMultipleAllocations"), ("y", "capacity"), ("z", "distinctAttribute")):
+            await refusal(client, name, f"this scheduler does not support {field}")
+
+
+async def test_explain_and_what_if_count_devices():
+    async with with_devices(a=1) as client:
+        owner = {"apiVersion": "example.com/v1", "kind": "Trainer", "name": "t", "uid": "t", "controller": True}
+        first = pod("first", resourceClaims=FROM_TEMPLATE)
+        first["metadata"]["ownerReferences"] = [owner]
+        await client.create(PODS, first)
+        await bound(client, "first")
+        await add_user(client, "x")
+        await refusal(client, "x", IN_USE)
+        async with take_snapshot(client) as cluster:
+            [verdict] = (await explain(await client.get(PODS, "x", "default"), cluster.placer)).verdicts
+            assert (verdict.refused_by, verdict.reason) == ("DynamicResources", IN_USE)
+            assert [move.target for move in await add_nodes(cluster, 1)] == ["a-new-1"]
+        await client.delete(PODS, "x", "default")
+        await add_node(client, "b")
+        await client.create(RESOURCESLICES, resource_slice("b"))
+        async with take_snapshot(client) as cluster:
+            assert [move.target for move in await drain(cluster, ["a"])] == ["b"]
+        template = {"metadata": {"name": "new"}, "spec": {"spec": claim("")["spec"]}}
+        documents = [{"apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaimTemplate", **template}]
+        for name, template_name in (("first", "gpu"), ("second", "new"), ("third", "new"), ("fourth", "misspelt")):
+            claims = [{"name": "c0", "resourceClaimTemplateName": template_name}]
+            documents.append({"apiVersion": "v1", "kind": "Pod", **pod(name, resourceClaims=claims)})
+        await client.patch(PODS, "first", {"metadata": {"ownerReferences": None}}, "default")
+        async with take_snapshot(client) as cluster:
+            moves = await apply(cluster, client, documents, "default")
+        assert sorted(move.target for move in moves[:2]) == ["a", "b"]
+        assert IN_USE in moves[2].reason
+        assert 'not created yet from template "misspelt"' in moves[3].reason
