@@ -11,7 +11,9 @@ from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.consequences.transition import Transition, is_custom
 
-_UNDECIDED = re.compile(r"this scheduler does not support [\w ]+|the search ended at its limit")
+_UNDECIDED = re.compile(
+    r"this scheduler does not support [\w ]+|the search ended at its limit|resource pool \S+ is currently being updated"
+)
 _CLASS_WITHOUT_DEVICES = re.compile(r"no device of class (\S+) matches")
 _MISSING = {"ResourceClaimTemplate": 'from template "([^"]+)"', "ResourceClaim": 'resourceclaim "([^"]+)" not found'}
 
