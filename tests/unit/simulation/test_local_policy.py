@@ -115,6 +115,13 @@ def test_variables_that_load_code_are_dropped_and_named(name, monkeypatch):
     assert told[0].endswith(f": {name}")
 
 
+def test_ordinary_settings_with_the_prefix_of_a_runtime_are_passed():
+    ordinary = ["JAVA_AGENT_IMAGE", "PYTHON_IMAGE", "DOTNET_ENVIRONMENT", "CARGO_SERVICE_HOST", "UV_PORT_80_TCP_ADDR"]
+    loading = ["JAVA_TOOL_OPTIONS", "PYTHON_PRESITE", "DOTNET_STARTUP_HOOKS", "UV_PROJECT_ENVIRONMENT", "PATH=_IMAGE"]
+    env = policy.variables(dict.fromkeys(ordinary + loading, "from-pod"), lambda _: None)
+    assert [name for name, value in env.items() if value == "from-pod"] == ordinary
+
+
 @pytest.mark.parametrize(
     "target",
     [

@@ -38,6 +38,16 @@ _LOADS_CODE = re.compile(
     """,
     re.VERBOSE | re.DOTALL,
 )
+_ORDINARY_SETTING = re.compile(
+    r"""
+      \w+_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)  # a Service's variables
+    | \w+_(IMAGE(_(NAME|TAG|REPOSITORY|PULL_POLICY))?|NAMESPACE|ENABLED|TIMEOUT|LOG_LEVEL)
+    | \w+_(CPU|MEM|MEMORY)_(LIMIT|REQUEST)
+    | DOTNET_(ENVIRONMENT|RUNNING_IN_CONTAINER|SYSTEM_GLOBALIZATION_INVARIANT|gcServer|GCHeapHardLimit(Percent)?)
+    """,
+    re.VERBOSE,
+)
+"""Names that only begin like those above, such as JAVA_AGENT_IMAGE. Any other name with such a prefix is dropped."""
 _SHARED_DIRECTORY = re.compile(r"/(etc(/ssl|/pki)?|home|mnt|opt|run|srv|tmp|var(/(cache|lib|log|run|tmp))?)?")
 """Directories in which a new name means nothing to the machine's programs, unless it matches _SEARCHED_NAME."""
 _SEARCHED_NAME = re.compile(
@@ -117,12 +127,16 @@ def _is_relative_path(word: str) -> bool:
 
 def variables(wanted: Mapping[str, str], warn: Warn) -> dict[str, str]:
     """Return a container's harmless variables, and those of this process by which the program finds its code."""
-    kept = {name: value for name, value in wanted.items() if not _LOADS_CODE.fullmatch(name)}
+    kept = {name: value for name, value in wanted.items() if not _loads_code(name)}
     if dropped := sorted(wanted.keys() - kept.keys()):
         warn(f"these variables are not passed, since they can decide what code runs: {', '.join(dropped)}")
     inherited = {name: os.environ[name] for name in _INHERITED if name in os.environ}
     paths = {name: _absolute(os.environ[name]) for name in _INHERITED_PATHS if os.environ.get(name)}
     return {"PYTHONUNBUFFERED": "1", **inherited, **kept, **paths}
+
+
+def _loads_code(variable: str) -> bool:
+    return bool(_LOADS_CODE.fullmatch(variable)) and not _ORDINARY_SETTING.fullmatch(variable)
 
 
 def _absolute(search_path: str) -> str:
