@@ -40,7 +40,7 @@ WORDS = {
     "metrics": "alerts promql",
     "node": "coredns csi flows host pod volumes way_in",
     "runtime": "containerd pod",
-    "simulation": "chart_check local test_command test_containers test_leftovers",
+    "simulation": "cert_manager chart_check local test_command test_containers test_leftovers",
     "telemetry": "otelcol visibility",
 }
 """By package: the words in the paths of its tests, besides the name of its top-level package."""

@@ -62,7 +62,7 @@ class CommandRun:
         with cluster_logs(self._report) as audit_log:
             async with session(self._options, audit_log=audit_log) as running:
                 code = await self._execute(running.environment)
-                await self._examine(running.cluster.client(), code)
+                await self._examine(running.cluster.client(), code, running.helm_hint.text)
                 if local := running.cluster.local:
                     return conclude(local, code, self._report, has_failed=self._has_failed(code))
                 return code
@@ -77,13 +77,14 @@ class CommandRun:
             await self._examine(running.client, code)
             return code
 
-    async def _examine(self, client: "RestClient", code: int) -> None:
+    async def _examine(self, client: "RestClient", code: int, hint: str = "") -> None:
         if not (self._has_failed(code) or self._report):
             return
         from sextant.testing.report import summarize
 
         try:
-            self._explain(code, [await summarize(client, self._report, is_api_only=self._options.api_only)])
+            summary = await summarize(client, self._report, is_api_only=self._options.api_only)
+            self._explain(code, [summary, hint] if hint else [summary])
         except Exception as error:
             if not code:
                 raise

@@ -7,10 +7,12 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from sextant.apiserver.factory import CompleteApiServer, ServerConfig
 from sextant.apiserver.server import ApiServer
 from sextant.foundation.clock import SystemClock
+from sextant.foundation.deferred import DeferredModule
 from sextant.foundation.lifecycle import running
 from sextant.simulation._api_endpoints import publish_api_endpoints
 from sextant.simulation._ip_families import parse_families, with_families
@@ -21,6 +23,11 @@ from sextant.store.disk.wal import Durability, FileOptions
 from sextant.store.embedded import EngineOptions
 from sextant.store.engine import Engine
 from sextant.store.local import local_engine
+
+if TYPE_CHECKING:
+    from sextant.simulation._cert_manager import component as cert_manager
+else:
+    cert_manager = DeferredModule("sextant.simulation._cert_manager.component")
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +45,8 @@ class Blueprint:
     ip_families: Sequence[str] = ()
     """Those of Services, nodes and pods, the primary one first. By default, those of ``server``'s Service ranges."""
     api_endpoints: bool = False
+    cert_manager_ca: bytes | None = None
+    """If set, the stand-in for cert-manager runs beside ``workers``, and injects this as the API server's CA."""
 
 
 async def build_cluster(
@@ -52,6 +61,8 @@ async def build_cluster(
     api = CompleteApiServer(_with_ip_families(blueprint.server, blueprint.ip_families), engine, clock.wall)
     if blueprint.before_serving:
         blueprint.before_serving(api.server)
+    if blueprint.cert_manager_ca is not None:
+        cert_manager.prepare_server(api)
     await stack.enter_async_context(running({"apiserver": api}))
     if blueprint.api_endpoints:
         await publish_api_endpoints(api.server)
@@ -61,6 +72,9 @@ async def build_cluster(
     if blueprint.before_working:
         await blueprint.before_working(api, workers)
     await stack.enter_async_context(running({"workers": workers}, clock=clock.wall))
+    if blueprint.cert_manager_ca is not None:
+        stand_in = cert_manager.CertManager(workers.endpoint, blueprint.cert_manager_ca)
+        await stack.enter_async_context(running({"cert-manager": stand_in}, clock=clock.wall))
     return api, workers
 
 

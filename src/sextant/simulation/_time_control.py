@@ -27,6 +27,11 @@ class TimeControl:
         self._stack = AsyncExitStack()
         self._controlling = asyncio.Lock()
 
+    @property
+    def endpoint(self) -> MonitoredEndpoint:
+        """The API server for components that follow the skipped time, and that settling waits for."""
+        return self._endpoint
+
     async def start(self, host: Host) -> None:
         del host
         self._tasks = self._stack.enter_context(monitoring_tasks())

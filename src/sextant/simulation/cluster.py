@@ -25,7 +25,7 @@ from sextant.apiserver.audit.log import AuditConfig
 from sextant.apiserver.audit.policy import Policy, Rule
 from sextant.apiserver.factory import CompleteApiServer, ServerConfig
 from sextant.apiserver.pki.cluster import ClusterPKI
-from sextant.apiserver.server import ApiServerConfig
+from sextant.apiserver.server import ApiServer, ApiServerConfig
 from sextant.client.endpoint import client_for
 from sextant.client.kubeconfig import single_user, write
 from sextant.client.rest import RestClient
@@ -104,6 +104,8 @@ class ClusterOptions:
     """Whether kube-system has simulated pods with the names and labels of kind's."""
     api_endpoints: bool = field(default=False, kw_only=True)
     """Whether the ``kubernetes`` Service has endpoints."""
+    cert_manager: bool = field(default=False, kw_only=True)
+    """Whether a stand-in for cert-manager issues Certificates and injects ``caBundle``."""
     like_envtest: bool = field(default=False, kw_only=True)
     """Set by ``api_only``: no ServiceAccount or add-on admission runs, and only simulated Nodes are monitored."""
 
@@ -142,6 +144,7 @@ class Cluster:
         directory: Path | None = None,
         _blueprint: Callable[[], Blueprint] | None = None,
         _programs: "Sequence[LocalProgram]" = (),
+        _before_serving: Callable[[ApiServer], None] | None = None,
     ) -> None:
         """``directory`` is an existing folder to use in place of a temporary one. The caller removes it."""
         self.options = options or ClusterOptions()
@@ -150,6 +153,7 @@ class Cluster:
         self._given_clock = None if clock is self.clock else clock
         self._blueprint = _blueprint or self._blueprint_of_options
         self._programs = _programs
+        self._before_serving = _before_serving
         self.local: local_pods.LocalPods | None = None
         self._stack = AsyncExitStack()
         self._directory = directory or Path()
@@ -251,6 +255,8 @@ class Cluster:
             self._create_workers,
             api_endpoints=self.options.api_endpoints,
             ip_families=self.options.ip_families,
+            before_serving=self._before_serving,
+            cert_manager_ca=self.pki.ca_bundle() if self.options.cert_manager else None,
         )
 
     def _admission(self) -> AdmissionConfig:

@@ -18,4 +18,5 @@ def cluster_options(options: SessionOptions, audit_log: Path | None = None) -> C
         ip_families=options.ip_families,
         kubernetes_version=options.kubernetes_version,
         system_pods=options.system_pods,
+        cert_manager=options.cert_manager,
     )

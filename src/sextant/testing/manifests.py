@@ -8,7 +8,7 @@ from sextant.apiserver.crd.definition import ESTABLISHED, has_condition
 from sextant.client._apply.applier import FIRST_KINDS, Applier, resource_type_of
 from sextant.client._apply.manifests import Manifest, ManifestError
 from sextant.client._warnings import WarningReporter, print_warning
-from sextant.client.discovery import Discovery
+from sextant.client.discovery import Discovery, UnknownResourceError
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS
 from sextant.client.rest import RestClient
 from sextant.foundation._waiting import Patience
@@ -17,6 +17,8 @@ from sextant.foundation.jsonio import JSONObject
 
 FIELD_MANAGER = "sextant"
 _ESTABLISHING_SECONDS = 30.0
+_STAND_IN_KINDS = ("Certificate", "Issuer", "ClusterIssuer")
+_STAND_IN_HINT = "a simulated cluster serves it with --cert-manager, or in Python with cert_manager=True"
 
 
 async def apply_manifests(
@@ -41,7 +43,12 @@ async def apply_manifests(
 
 async def apply_object(client: RestClient, discovery: Discovery, obj: JSONObject, field_manager: str) -> JSONObject:
     """Apply an object, by default in the namespace ``default``, and return it. A CRD is served on return."""
-    resource = (await discovery.resource_of(obj)).type
+    try:
+        resource = (await discovery.resource_of(obj)).type
+    except UnknownResourceError as error:
+        if obj.get("apiVersion") == "cert-manager.io/v1" and obj.get("kind") in _STAND_IN_KINDS:
+            raise UnknownResourceError(f"{error}; {_STAND_IN_HINT}") from error
+        raise
     live = await Applier(client, discovery, field_manager).apply(resource, obj)
     return await _served(client, discovery, live) if resource == CUSTOMRESOURCEDEFINITIONS else live
 

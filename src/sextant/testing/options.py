@@ -24,6 +24,7 @@ class SessionOptions:
     api_only: bool = False
     """Whether ``nodes`` and ``controllers`` add to an API server alone; see ``ClusterOptions.api_only``."""
     system_pods: bool = False
+    cert_manager: bool = False
     ip_families: Sequence[str] = ()
     kubernetes_version: str = ""
     local: "Sequence[LocalProgram]" = ()

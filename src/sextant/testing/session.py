@@ -2,12 +2,13 @@
 
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from sextant.foundation._children.processes import temporary_directory
 from sextant.simulation.cluster import Cluster
 from sextant.testing._cluster_options import cluster_options
+from sextant.testing._helm_hint import HelmHint
 from sextant.testing.control import control_endpoint
 from sextant.testing.environment import command_environment
 from sextant.testing.manifests import apply_manifests
@@ -23,6 +24,7 @@ class Session:
     cluster: Cluster
     environment: Mapping[str, str]
     directory: Path
+    helm_hint: HelmHint = field(default_factory=HelmHint)
 
 
 @asynccontextmanager
@@ -31,12 +33,14 @@ async def session(options: SessionOptions, *, audit_log: Path | None = None) -> 
     if options.containers or options.images:
         raise ValueError("this session is simulated: real containers need 'sextant test --containers'")
     wanted = cluster_options(options, audit_log)
+    hint = HelmHint()
+    observe = None if options.cert_manager else hint.install
     with temporary_directory() as directory:
-        async with Cluster(wanted, directory=directory, _programs=options.local) as cluster:
+        async with Cluster(wanted, directory=directory, _programs=options.local, _before_serving=observe) as cluster:
             await apply_manifests(cluster.client(), options.manifests)
             environment = command_environment(directory, cluster.kubeconfig)
             if options.kubernetes_version:  # for the clusters of the pytest fixture
                 environment["SEXTANT_KUBERNETES_VERSION"] = options.kubernetes_version
             host, port = cluster.address
             async with control_endpoint(cluster, f"https://{host}:{port}", directory / "control"):
-                yield Session(cluster, environment, directory)
+                yield Session(cluster, environment, directory, hint)

@@ -17,7 +17,7 @@ from sextant._diagnosis.pods import (
     workload,
 )
 from sextant._diagnosis.snapshot import Snapshot
-from sextant._diagnosis.wording import closest, listing, near_misses
+from sextant._diagnosis.wording import closest, kubectl, listing, near_misses
 from sextant.foundation.jsonio import JSONObject
 
 
@@ -34,6 +34,11 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
                 yield from _check_reference(snapshot, pod, reference, messages)
 
 
+def _certificate_for(snapshot: Snapshot, secret: ObjectRef) -> JSONObject | None:
+    certificates = snapshot.in_namespace("Certificate.cert-manager.io", secret.namespace)
+    return next((one for one in certificates if (one.get("spec") or {}).get("secretName") == secret.name), None)
+
+
 def _check_reference(snapshot: Snapshot, pod: JSONObject, reference: Reference, messages: str) -> Iterator[Finding]:
     """Trust the snapshot where it has the object, and otherwise what the kubelet or the scheduler has reported."""
     target, key, owner = reference.target, reference.key, workload(snapshot, pod)
@@ -44,6 +49,12 @@ def _check_reference(snapshot: Snapshot, pod: JSONObject, reference: Reference, 
     if not obj and (is_reported or snapshot.has_read(target.kind, target.namespace)):
         cause = f"{title} does not exist in namespace {target.namespace}"
         step = f"Create it in this namespace, or correct the name in {owner}."
+        if target.kind == "Secret" and (certificate := _certificate_for(snapshot, target)):
+            ref = ObjectRef.of(certificate)
+            cause += f": the Certificate {ref.name} has not been issued"
+            step = "Install cert-manager, or give 'sextant test' the flag --cert-manager."
+            if certificate.get("status"):
+                step = f"See what it waits for: {kubectl('describe', ref)}"
         yield Finding(target, cause, step, (usage, *near_misses(snapshot, target)), affected, depends_on=revision)
         return
     keys = [*(obj.get("data") or ()), *(obj.get("binaryData") or ())] if obj and "data" in obj else None

@@ -59,6 +59,9 @@ class _CommandOrVerb(click.Group):
     "--api-only", is_flag=True, help="Run only the API server, as envtest does. --controllers and --nodes add to it."
 )
 @click.option("--system-pods", is_flag=True, help="Give kube-system simulated pods, named and labelled as in kind.")
+@click.option(
+    "--cert-manager", is_flag=True, help="Issue Certificates of self-signed and CA issuers, and inject caBundle."
+)
 @kubernetes_version_option
 @click.option(
     "--ip-families", metavar="FAMILY,...", help="IPv4 (the default), IPv6, or both with the primary one first."
@@ -129,6 +132,7 @@ def _session_options(
         api_only=flags["api_only"],
         ip_families=_ip_families(flags),
         system_pods=flags["system_pods"],
+        cert_manager=flags["cert_manager"],
         containers=flags["containers"] or flags["docker"],
         docker=flags["docker"],
         images=flags["images"],

@@ -118,6 +118,7 @@ async def _cluster(
             api_endpoints=True,
             store_logger="store",
             before_serving=before_serving,
+            cert_manager_ca=_serving_certificate(listener) if options.cert_manager else None,
         )
         api, workers = await build_cluster(stack, blueprint, clock)
         assert workers is not None
@@ -164,6 +165,11 @@ def _controllers(config: ServerConfig, names: tuple[str, ...]) -> "controller_co
     # envtest keeps its CA to itself. The serving certificate will do for pods, but not for a ClusterTrustBundle.
     names = (*names, "-kube-apiserver-serving-clustertrustbundle-publisher-controller")
     return controller_context.ControllersConfig(names, root_ca=Path(tls.cert_file).read_text())
+
+
+def _serving_certificate(listener: TCPListener) -> bytes:
+    """Return what stands in for the API server's CA, which envtest keeps to itself."""
+    return Path(listener.tls.cert_file).read_bytes() if listener.tls else b""
 
 
 def _listener(config: ServerConfig) -> TCPListener:

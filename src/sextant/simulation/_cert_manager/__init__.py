@@ -1,0 +1,9 @@
+"""``sextant test --cert-manager``: a stand-in for cert-manager, with its self-signed and CA issuers.
+
+- ``api`` has the kinds, and the fields that are supported; ``definitions`` installs their CRDs;
+- ``issuers`` and ``certificates`` are the controllers of those kinds, and ``signing`` makes keys and certificates;
+- ``injector`` fills in ``caBundle``;
+- ``component`` runs them in a cluster.
+
+A Certificate is signed in one step: there are no CertificateRequests.
+"""

@@ -1,0 +1,43 @@
+"""The stand-in for cert-manager as a component of a test cluster."""
+
+from functools import partial
+
+from sextant.apiserver.factory import CompleteApiServer
+from sextant.client.cache.factory import InformerFactory
+from sextant.client.endpoint import ApiEndpoint, client_for
+from sextant.client.events import EventRecorder
+from sextant.foundation.component import Host
+from sextant.simulation._cert_manager import definitions
+from sextant.simulation._cert_manager.certificates import CertificateController
+from sextant.simulation._cert_manager.injector import INJECTABLE, Injector
+from sextant.simulation._cert_manager.issuers import IssuerController
+
+_IDENTITY = ("system:cert-manager", ("system:masters",))
+
+
+def prepare_server(api: CompleteApiServer) -> None:
+    """Before the API server starts, let it accept the real CRDs in place of the stand-in's."""
+    api.server.routes.middlewares.append(partial(definitions.replacing_on_create, client_for(api, *_IDENTITY)))
+
+
+class CertManager:
+    """When it has started, cert-manager's kinds are served. ``api_server_ca`` is PEM, for ``inject-apiserver-ca``."""
+
+    def __init__(self, endpoint: ApiEndpoint, api_server_ca: bytes) -> None:
+        self._client = client_for(endpoint, *_IDENTITY)
+        self._api_server_ca = api_server_ca
+
+    async def start(self, host: Host) -> None:
+        await definitions.install(self._client)
+        informers = InformerFactory(self._client)
+        events = EventRecorder(self._client, "cert-manager")
+        issuers = IssuerController(informers)
+        runners = [issuers.runner, CertificateController(informers, issuers).runner]
+        runners += [Injector(informers, resource, self._api_server_ca, events).runner for resource in INJECTABLE]
+        host.spawn(informers.run(), name="cert-manager informers")
+        host.spawn(events.run(), name="cert-manager events")
+        for runner in runners:
+            host.spawn(runner.run(), name=runner.name)
+
+    async def stop(self) -> None:
+        """The host cancels the tasks."""

@@ -1,0 +1,100 @@
+"""Minimal CRDs for cert-manager's kinds. They give way to the real ones, however those are installed.
+
+An update or a client-side apply just replaces them. A server-side apply meets no conflict, as no manager owns their
+fields. And a create, which would fail, is turned into an update.
+"""
+
+import orjson
+
+from sextant.apimachinery import meta
+from sextant.apimachinery.status import StatusError
+from sextant.apiserver.request import body
+from sextant.apiserver.request.context import ApiHandler, RequestContext
+from sextant.client._apply.applier import resource_type_of
+from sextant.client.discovery import Discovery
+from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
+from sextant.client.response_status import is_already_exists
+from sextant.client.rest import RestClient, WriteOptions
+from sextant.foundation.jsonio import JSONObject
+from sextant.simulation._cert_manager import api
+from sextant.wire.http.messages import Reply, Response
+
+_SHORT_NAMES = {api.CERTIFICATES: ["cert", "certs"], api.ISSUERS: ["iss"], api.CLUSTER_ISSUERS: ["ciss"]}
+_NAMES = frozenset(resource.group_resource for resource in _SHORT_NAMES)
+_OWNS_ONLY_THE_GROUP = {
+    # Without any entry, the first server-side apply would assume a manager of all fields.
+    "manager": "sextant",
+    "operation": "Update",
+    "apiVersion": CUSTOMRESOURCEDEFINITIONS.api_version,
+    "fieldsType": "FieldsV1",
+    "fieldsV1": {"f:spec": {"f:group": {}}},
+}
+
+
+async def install(client: RestClient) -> None:
+    """Create the CRDs that are missing, and wait until all are served."""
+    existing = {meta.name(crd) for crd in (await client.list(CUSTOMRESOURCEDEFINITIONS))["items"] or ()}
+    for resource in _SHORT_NAMES:
+        if resource.group_resource not in existing:
+            await client.create(CUSTOMRESOURCEDEFINITIONS, _definition(resource))
+            disown = {"metadata": {"managedFields": [_OWNS_ONLY_THE_GROUP]}}
+            await client.patch(CUSTOMRESOURCEDEFINITIONS, resource.group_resource, disown)
+    discovery = Discovery(client)
+    for resource in _SHORT_NAMES:
+        defined = {"apiVersion": resource.api_version, "kind": resource.kind}
+        await resource_type_of(discovery, defined, client.clock, may_appear=True)
+
+
+def replacing_on_create(client: RestClient, handler: ApiHandler) -> ApiHandler:
+    """A middleware of the API server, by which a create replaces one of our CRDs."""
+
+    async def handle(context: RequestContext) -> Reply:
+        try:
+            return await handler(context)
+        except StatusError as error:
+            is_definition = context.info.group_resource == CUSTOMRESOURCEDEFINITIONS.group_resource
+            if is_definition and is_already_exists(error) and (replaced := await _replace(client, context)):
+                return Response(201, [("content-type", "application/json")], orjson.dumps(replaced))
+            raise
+
+    return handle
+
+
+async def _replace(client: RestClient, context: RequestContext) -> JSONObject | None:
+    """Update our CRD with the body of a create. Return None if the existing CRD is the user's."""
+    wanted, _ = body.parse(context.body, body.content_type(context))
+    if meta.name(wanted) not in _NAMES:
+        return None
+    live = await client.get(CUSTOMRESOURCEDEFINITIONS, meta.name(wanted))
+    if meta.field_managers(live, "spec", "versions"):
+        return None
+    wanted["metadata"]["resourceVersion"] = meta.resource_version(live)
+    options = WriteOptions(field_manager=context.param("fieldManager"), dry_run=bool(context.param("dryRun")))
+    return await client.update(CUSTOMRESOURCEDEFINITIONS, wanted, options=options)
+
+
+def _definition(resource: ResourceType) -> JSONObject:
+    anything = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+    schema = {"type": "object", "required": ["spec"], "properties": {"spec": anything, "status": anything}}
+    ready = '.status.conditions[?(@.type=="Ready")]'
+    version = {
+        "name": resource.version,
+        "served": True,
+        "storage": True,
+        "schema": {"openAPIV3Schema": schema},
+        "subresources": {"status": {}},
+        "additionalPrinterColumns": [
+            {"name": "Ready", "type": "string", "jsonPath": f"{ready}.status"},
+            {"name": "Status", "type": "string", "jsonPath": f"{ready}.message"},
+        ],
+    }
+    names = {"kind": resource.kind, "plural": resource.plural, "shortNames": _SHORT_NAMES[resource]}
+    return {
+        "metadata": {"name": resource.group_resource},
+        "spec": {
+            "group": resource.group,
+            "scope": "Namespaced" if resource.namespaced else "Cluster",
+            "names": names | {"categories": ["cert-manager"]},
+            "versions": [version],
+        },
+    }
