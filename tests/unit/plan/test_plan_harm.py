@@ -132,6 +132,12 @@ def hooked(events):
     return app() | {"metadata": {"name": "app", "annotations": {"helm.sh/hook": events}}}
 
 
+def with_role(name, role):
+    account = manifest("v1", "ServiceAccount", name)
+    account["metadata"]["annotations"] = {"eks.amazonaws.com/role-arn": role}
+    return [account, app(pod={"serviceAccountName": name})]
+
+
 DB = [deployment("db"), service("db")]
 CLIENT = app(env={"DB_URL": "http://user:correct-horse@db:80"})
 ALIAS = service("new", selector={"app": "db"})
@@ -263,6 +269,17 @@ CASES = {
     "its command names /etc/app/b.sh, but": ([config("")], mounting(), mounting("/etc/app/b.sh 5"), mounting("/b.sh")),
     "can erase the data of claim data": ([], erasing("/tmp/a"), erasing('"${DIR}"/*'), erasing("$DIR/lost+found")),
     "is a Helm hook (post-upgrade)": ([], [], hooked("post-install,post-upgrade"), hooked("test")),
+    "invalid TOML": ([], [], config("[a]\n[a]", "a.toml"), config("[a]\nb = ${B}", "a.toml")),
+    "a continued line that breaks off": ([], [], config("app \\\n\n  --a", "a.sh"), config("app \\\n  --a", "a.sh")),
+    "its command begins with a flag": ([], app(), app(command=["--a"]), app("--a")),
+    "no shell expands $IP": ([], app(), app("--a=${IP}:80", env={"IP": "a"}), app("--a=$(IP):80", env={"IP": "a"})),
+    "the flag --a loses its value": ([], app("--a", "1", "--b=true"), app("--a", "--b"), app("--a=2", "--b")),
+    "may be a subcommand": ([], app("serve", "--a"), app("--a"), app("--a", image="app:2")),
+    "its data folder /db (flag --data-dir) is on no volume": (
+        [], database(), database(container={"args": ["--data-dir=/db"]}),
+        database(container={"args": ["--data-dir=/data/db"]}),
+    ),
+    "may trust only the old name": ([], with_role("a", "x"), with_role("b", "x"), with_role("b", "y")),
 }  # fmt: skip
 
 

@@ -10,19 +10,21 @@ from sextant._diagnosis.snapshot import Snapshot as State
 from sextant._diagnosis.snapshot import group
 from sextant._diagnosis.wording import listing
 from sextant.apimachinery import meta
-from sextant.plan.consequences._harm.comparison import Comparison, Harm, Revision, harm
-from sextant.plan.consequences._harm.settings import arguments_of, flags_of, scripts_of
+from sextant.plan.consequences._harm.comparison import Comparison, Harm, Revision, harm, has_same_image
+from sextant.plan.consequences._harm.settings import UNKNOWN, arguments_of, flags_of, scripts_of
 from sextant.plan.consequences._harm.startup import LISTENING, LOCAL_PORT, ports_of
 
 _SHELLS = ("sh", "bash", "ash", "dash")
+_FLAG_WITH_VARIABLE = re.compile(r"(--[\w.-]++)=[^\s$]*+\$\{?([A-Z]\w*+)\S*+")
 _LOCAL_URL = re.compile(r"://(?:localhost|127\.0\.0\.1):(\d++)")
 
 
 def check(comparison: Comparison) -> Iterator[Harm]:
-    for find in (_overridden_ports, _misplaced_words):
+    for find in (_overridden_ports, _misplaced_words, _shell_variables):
         yield from (harm("setting", *fault) for fault in comparison.new_faults(find))
     for ref, old, new in comparison.kept_containers():
-        yield from (harm("setting", ref, f"{new.title}: {fault}") for fault in _overridden_changes(old, new))
+        faults = (*_overridden_changes(old, new), *_lost_words(old, new))
+        yield from (harm("setting", ref, f"{new.title}: {fault}") for fault in faults)
     for revision in comparison.revisions:
         yield from (harm("setting", revision.ref, fault) for fault in _stale_ports(comparison.after, revision))
 
@@ -57,12 +59,35 @@ def _misplaced_words(_state: State, container: Container) -> Iterator[str]:
     words = arguments_of(container)
     if container.spec.get("command") and re.match(r"[\w./-]+ +[-/\w]", words[0]):
         yield "the first word of its command has spaces, so all of it is taken for the program's name"
+    elif container.spec.get("command") and words[0].startswith("-"):
+        yield "its command begins with a flag, which is taken for the program's name"
     is_shell = len(words) > 3 and basename(words[0]) in _SHELLS and re.fullmatch(r"-[eux]*c", words[1])
     if is_shell and re.fullmatch(r"[\w./][\w./-]*", words[2]):
         yield f"its shell runs only the word after {words[1]}, and does not pass on the arguments that follow"
     for previous, word in pairwise(words):
         if not word and previous.startswith("-") and "=" in previous:
             yield f"it has an empty argument after the flag {previous.partition('=')[0]}"
+
+
+def _shell_variables(_state: State, container: Container) -> Iterator[str]:
+    words = arguments_of(container)
+    if any(basename(word) in _SHELLS or word.endswith(".sh") for word in words):
+        return
+    defined = {variable["name"] for variable in container.spec.get("env") or ()}
+    for use in filter(None, map(_FLAG_WITH_VARIABLE.fullmatch, words)):
+        if use[2] in defined:
+            yield f"no shell expands ${use[2]} in the flag {use[1]}; Kubernetes expands only $({use[2]})"
+
+
+def _lost_words(old: Container, new: Container) -> Iterator[str]:
+    before, after = dict(flags_of(old)), dict(flags_of(new))
+    for name, value in after.items():
+        if value == UNKNOWN and before.get(name, "") not in ("", "true", UNKNOWN):
+            yield f"the flag {name} loses its value"
+    had, has = old.spec.get("args") or [], new.spec.get("args") or []
+    is_same_program = has_same_image(old, new) and old.spec.get("command") == new.spec.get("command")
+    if is_same_program and had and has and re.fullmatch(r"[a-z]+", had[0] or "") and had[1:2] == has[:1]:
+        yield "it loses its first argument, which may be a subcommand"
 
 
 def _stale_ports(state: State, revision: Revision) -> Iterator[str]:

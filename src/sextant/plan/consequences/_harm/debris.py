@@ -1,6 +1,7 @@
 """What a faulty template leaves in an object: Go's error texts, unrendered actions, holes and broken files."""
 
 import re
+import tomllib
 from collections.abc import Iterator
 
 import orjson
@@ -28,6 +29,7 @@ _MARKS = {
         "an address without a host": r"\b(?:https?|redis|postgres(?:ql)?|mysql|amqp|mongodb)://(?:[.-]\w|/\w|\"?$)|@:\d",
         "an address with an empty part": r"\w\.\.svc\b|://[\w.-]++:(?:/(?!/)|\"?$)|\.svc\.(?::\d|$)",
         "an address with two schemes or ports": r"\bhttps?://https?://|://[a-z][\w.-]*+:\d++:\d++(?![\w@])",
+        "a continued line that breaks off before a flag": r" \\(?:[ \t]++\n|\n[ \t]*+\n)\s*+--?[A-Za-z]",
     }.items()
 }
 _SKIPPED_FIELDS = ("managedFields", "status", "binaryData", "caBundle", "image", LAST_APPLIED)
@@ -85,6 +87,10 @@ def _syntax_error(key: str, text: str) -> str:
         elif key.endswith((".yaml", ".yml")):
             for document in re.split(r"(?m)^---(?!\S)", text):
                 yamlio.load(document, duplicates)
+        elif key.endswith(".toml") and not re.search(r"[=\[,] *+(?:\$|\{\{)", text):
+            tomllib.loads(text)
+    except (tomllib.TOMLDecodeError, RecursionError):
+        return "invalid TOML"
     except orjson.JSONDecodeError:
         return "invalid JSON"
     except yamlio.YAMLError:

@@ -20,6 +20,11 @@ from sextant.plan.report import Unchecked
 _GROUP = "rbac.authorization.k8s.io"
 _KINDS = ("Role", "RoleBinding", "ClusterRole", "ClusterRoleBinding")
 _LEADER_ELECTION = re.compile(r"--(enable-)?leader-elect(ion)?")
+_CLOUD_IDENTITIES = (
+    "eks.amazonaws.com/role-arn",
+    "iam.gke.io/gcp-service-account",
+    "azure.workload.identity/client-id",
+)
 _LEASE = Grant("create", "coordination.k8s.io", "leases")
 
 
@@ -39,6 +44,7 @@ def check(comparison: Comparison) -> Iterator[Harm]:
             yield harm("rights", one.ref, message)
     yield from (harm("rights", *fault) for fault in comparison.new_faults(_election_without_lease))
     yield from _ungranted_kinds(comparison)
+    yield from _cloud_identities(comparison)
     if is_written:
         yield from comparison.newly(_dangling_bindings)
         yield from _other_subjects(comparison)
@@ -118,6 +124,18 @@ def _other_subjects(comparison: Comparison) -> Iterator[Harm]:
         remaining = after.derived(rbac.bindings_by_subject).get((kind, name), ())
         if lost := list(_losses(_rules(before, bindings), _rules(after, remaining))):
             yield harm("rights", ref, f"loses the right to {_summary(lost)}")
+
+
+def _cloud_identities(comparison: Comparison) -> Iterator[Harm]:
+    """Report a changed account whose cloud identity does not change with it. The cloud trusts an account by name."""
+    for one in comparison.revisions:
+        old, new = _account(one.old or one.new), _account(one.new)
+        had = meta.annotations(comparison.before.find(old) or {})
+        has = meta.annotations(comparison.after.find(new) or {})
+        for key in _CLOUD_IDENTITIES if old != new else ():
+            if key in had and has.get(key, had[key]) == had[key]:
+                message = f"runs as {new} instead of {old}, whose cloud identity ({key}) may trust only the old name"
+                yield harm("rights", one.ref, message)
 
 
 def _dangling_bindings(state: State) -> Iterator[Harm]:

@@ -18,6 +18,7 @@ from sextant.plan.consequences._harm.settings import PROBES, arguments_of, scrip
 from sextant.plan.consequences._harm.startup import image_of, version_of
 
 _DATA_SETTING = re.compile(r"(?i)data$|(data|storage|db|tsdb|volume|log)[._-]?(dirs?|directory|path|folder)$")
+_MAIN_DATA_SETTING = re.compile(r"(?i)PGDATA|(?<!meta)(data|storage|tsdb)[._-]?(dirs?|directory|path|folder)$")
 _INITIAL_SETTING = re.compile(r"(POSTGRES|MYSQL|MARIADB|MONGO)\w*_(USER|USERNAME|DB|DATABASE|PASSWORD)$|.*CLUSTER_ID$")
 
 
@@ -44,6 +45,7 @@ def check(comparison: Comparison) -> Iterator[Harm]:
         yield from _other_credentials(comparison, ref, old, new)
     for find in (_absent_files, _unusable_mounts):
         yield from (harm("setting", *fault) for fault in comparison.new_faults(find))
+    yield from (harm("data", *fault) for fault in comparison.new_faults(_unstored_data))
     yield from _new_credentials(comparison)
 
 
@@ -115,6 +117,15 @@ def _setting_changes(comparison: Comparison, old: Container, new: Container) -> 
             yield f"moves its data folder ({setting}) from {former or 'the default'} to {value or 'the default'}"
         elif former and known_image(new.image_name).format_digits and _INITIAL_SETTING.match(setting.name):
             yield f"changes {setting}, which only sets up an empty database"
+
+
+def _unstored_data(state: State, container: Container) -> Iterator[str]:
+    """Find data folders that are on no volume, although the container has a claim."""
+    claims, mounts = sorted(_claims(container)), mounts_of(container)
+    for setting, value in settings_of(state, container).items() if claims and not container.is_init else ():
+        is_folder = _MAIN_DATA_SETTING.search(setting.name) and re.fullmatch(r"/[\w./-]+", value)
+        if is_folder and not any(is_within(value, path) or is_within(path, value) for path in mounts):
+            yield f"its data folder {value} ({setting}) is on no volume, though it mounts claim {listing(claims)}"
 
 
 def _lost_mounts(comparison: Comparison, ref: ObjectRef, old: Container, new: Container) -> Iterator[Harm]:
