@@ -5,6 +5,7 @@ The scheduler allocates the devices. Upstream counterpart: pkg/controller/resour
 
 from collections.abc import Iterable
 
+from sextant.api._device_claims import EXTENDED_CLAIM_ANNOTATION, has_resource_claims
 from sextant.apimachinery import meta
 from sextant.client.controller.runner import Result, Runner
 from sextant.client.lookup import find
@@ -34,7 +35,7 @@ class ResourceClaimController:
         self._pods.add_index("claim-template", _templates_of)
         self._writes = OwnWrites(self._claims)
         self.runner = Runner("resourceclaim", self.sync, context.clock)
-        self.runner.watch(pods, self._keys_of_pod, when=lambda old, new: "resourceClaims" in (new or old or {})["spec"])
+        self.runner.watch(pods, self._keys_of_pod, when=lambda old, new: has_resource_claims(new or old or {}))
         self.runner.watch(claims, lambda claim: [_CLAIM + meta.key_of(claim)])
         self.runner.watch(templates, self._pods_awaiting)
 
@@ -56,6 +57,7 @@ class ResourceClaimController:
                 await self._release(claim)
         elif (pod := self._pods.get(key.removeprefix(_POD))) and not (is_finished(pod) or meta.deletion_timestamp(pod)):
             await self._generate(key, pod)
+            await self._reserve(key, pod)
         return None
 
     async def _generate(self, key: str, pod: JSONObject) -> None:
@@ -70,6 +72,19 @@ class ResourceClaimController:
         if added:
             patch = {"metadata": {"uid": meta.uid(pod)}, "status": {"resourceClaimStatuses": [*statuses, *added]}}
             await self._client.patch(PODS, meta.name(pod), patch, meta.namespace(pod), subresource="status")
+
+    async def _reserve(self, key: str, pod: JSONObject) -> None:
+        """Reserve the allocated claims of a pod that has bypassed the scheduler, so that they stay allocated."""
+        if not pod["spec"].get("nodeName"):
+            return
+        for entry in pod["spec"].get("resourceClaims") or ():
+            claim = self._claims.get(f"{meta.namespace(pod)}/{entry.get('resourceClaimName')}") or {}
+            status = claim.get("status") or {}
+            reserved = status.get("reservedFor") or []
+            if status.get("allocation") and all(user["uid"] != meta.uid(pod) for user in reserved):
+                consumers = [*reserved, {"resource": "pods", "name": meta.name(pod), "uid": meta.uid(pod)}]
+                wanted = {**claim, "status": {**status, "reservedFor": consumers}}
+                self._writes.record(key, await self._client.update_status(RESOURCECLAIMS, wanted))
 
     async def _claim_for(self, key: str, pod: JSONObject, entry: JSONObject) -> JSONObject:
         for claim in self._claims.by_index("pod", meta.uid(pod)):
@@ -134,7 +149,8 @@ class ResourceClaimController:
 def _owner(claim: JSONObject) -> JSONObject:
     """Return the reference to the pod that a claim was generated for, or an empty one."""
     owner = meta.controller_of(claim) or {}
-    return owner if owner.get("kind") == "Pod" and POD_CLAIM_NAME in meta.annotations(claim) else {}
+    is_generated = meta.annotations(claim).keys() & {POD_CLAIM_NAME, EXTENDED_CLAIM_ANNOTATION}
+    return owner if owner.get("kind") == "Pod" and is_generated else {}
 
 
 def _is_pod(consumer: JSONObject) -> bool:

@@ -32,7 +32,15 @@ _POD_SPEC = (
     "tolerations",
     "topologySpreadConstraints",
 )
-_POD_STATUS = ("phase", "nominatedNodeName", "startTime", "resources", "allocatedResources", "resourceClaimStatuses")
+_POD_STATUS = (
+    "phase",
+    "nominatedNodeName",
+    "startTime",
+    "resources",
+    "allocatedResources",
+    "resourceClaimStatuses",
+    "extendedResourceClaimStatus",
+)
 _CONTAINER = ("name", "image", "resources", "ports", "restartPolicy", "restartPolicyRules")
 _CONDITIONS = frozenset({"PodScheduled", "DisruptionTarget", "PodResizePending"})
 _NODE_LOCAL_VOLUMES = frozenset({"projected", "configMap", "secret", "emptyDir", "downwardAPI", "hostPath"})

@@ -83,3 +83,14 @@ async def test_what_the_copy_cannot_decide_is_a_gap_and_no_problem():
     add(snapshot, NODEPOOLS, {"metadata": {"name": "main"}, "spec": {"template": {"spec": {"requirements": []}}}})
     report = await plan(snapshot, trainer(NEW))
     assert (report.problems, unchecked(report, "node autoscaling")) == ([], {"trainer"})
+
+
+@pytest.mark.long
+async def test_an_extended_resource_that_a_class_provides_is_allocated():
+    def asking(**container):
+        limits = {f"deviceclass.resource.kubernetes.io/{DRIVER}": "1"}
+        return deployment("asking", 1, {"resources": {"limits": limits}, **container})
+
+    snapshot = await with_one_gpu({"apiVersion": API, "kind": "ResourceSlice", **resource_slice("b")}, asking())
+    assert [is_ready(pod) for pod in snapshot.of(PODS)] == [True, True]
+    assert "are in use" in said((await plan(snapshot, asking(**NEW))).problems)["asking"]

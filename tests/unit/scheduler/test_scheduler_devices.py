@@ -22,6 +22,7 @@ from sextant.scheduler.explain.cluster_snapshot import take_snapshot
 from sextant.scheduler.explain.verdicts import explain
 from sextant.scheduler.explain.whatif import add_nodes, apply, drain
 from sextant.scheduler.live._claim_writer import FINALIZER
+from sextant.scheduler.live.api_writer import ApiWriter
 from sextant.scheduler.plugins.topology_spread import HOSTNAME
 from sextant.wire.http.messages import TransportError
 from tests.unit.scheduler.clusters import add_node, bound, pod, refusal, scheduling, told, until
@@ -200,6 +201,75 @@ async def test_features_that_are_not_stable_are_refused_by_name():
         await add_user(client, "z", constraints=[{"distinctAttribute": f"{DRIVER}/numa"}])
         for name, field in (("x", "allowMultipleAllocations"), ("y", "capacity"), ("z", "distinctAttribute")):
             await refusal(client, name, f"this scheduler does not support {field}")
+
+
+def asking(name, amount, init_amount=0, **spec):
+    document = pod(name, "10m", **spec)
+    limits = {"limits": {"example.com/gpu": str(amount)}}
+    document["spec"]["containers"][0]["resources"] = limits
+    if init_amount:
+        init = {"name": "i", "image": "pause", "resources": {"limits": {"example.com/gpu": str(init_amount)}}}
+        document["spec"]["initContainers"] = [init]
+    return document
+
+
+async def with_device_plugin(client, name):
+    await add_node(client, name)
+    await client.patch(NODES, name, {"status": {"allocatable": {"example.com/gpu": "1"}}}, subresource="status")
+
+
+async def provide_extended_resource(client):
+    await client.patch(DEVICECLASSES, DRIVER, {"spec": {"extendedResourceName": "example.com/gpu"}})
+
+
+async def test_an_extended_resource_comes_from_a_device_plugin_or_from_a_claim():
+    async with with_devices(a=3) as client:
+        await with_device_plugin(client, "b")
+        await client.create(PODS, asking("x", 2, init_amount=3))
+        await refusal(client, "x", "2 Insufficient example.com/gpu")
+        await provide_extended_resource(client)
+        assert await bound(client, "x") == ["a"]
+        noted = (await client.get(PODS, "x", "default"))["status"]["extendedResourceClaimStatus"]
+        assert [(one["containerName"], one["requestName"]) for one in noted["requestMappings"]] == [
+            ("c", "container-1-request-0"),
+            ("i", "container-1-request-0"),
+            ("i", "container-0-request-0"),
+        ]
+        assert len(await devices_of(client, noted["resourceClaimName"])) == 3
+        await client.create(PODS, asking("y", 1))
+        assert await bound(client, "y") == ["b"]
+        await client.create(PODS, asking("z", 1))
+        await refusal(client, "z", "1 Insufficient example.com/gpu, 1 cannot allocate all claims")
+        await client.patch(PODS, "x", {"status": {"phase": "Succeeded"}}, "default", subresource="status")
+        assert await bound(client, "z") == ["a"]
+        await until(client, lambda found: [name[0] for name in found] == ["z"], RESOURCECLAIMS)
+
+
+async def test_the_claim_of_a_failed_binding_is_deleted_if_the_next_node_needs_none(monkeypatch):
+    bind = ApiWriter.bind
+
+    async def failing_on_a(writer, pod, node, extender):
+        if node == "a":
+            raise status.bad_request("not here")
+        await bind(writer, pod, node, extender)
+
+    monkeypatch.setattr(ApiWriter, "bind", failing_on_a)
+    async with with_devices(a=1) as client:
+        await provide_extended_resource(client)
+        await client.create(PODS, asking("x", 1))
+        await refusal(client, "x", "not here")
+        await with_device_plugin(client, "b")
+        await client.patch(NODES, "a", {"spec": {"unschedulable": True}})
+        assert await bound(client, "x") == ["b"]
+        assert not (await client.list(RESOURCECLAIMS))["items"]
+
+
+async def test_a_pod_that_bypasses_the_scheduler_keeps_a_shared_claim_allocated():
+    async with with_devices(a=1) as client:
+        await add_user(client, "x")
+        await bound(client, "x")
+        await client.create(PODS, user("direct", "x", nodeName="a"))
+        await until(client, lambda found: len(found["x"]["status"]["reservedFor"]) == 2, RESOURCECLAIMS)
 
 
 async def test_explain_and_what_if_count_devices():

@@ -149,6 +149,7 @@ ROLES: dict[str, tuple[str, ...]] = {
         f"{READ} | core | namespaces",
         f"{READ} | resource.k8s.io | deviceclasses devicetaintrules resourceclaims resourceslices",
         "patch update | resource.k8s.io | resourceclaims resourceclaims/status",
+        "create delete | resource.k8s.io | resourceclaims",
         "update | core | pods/finalizers",
     ),
     "system:kubelet-api-admin": (

@@ -186,4 +186,8 @@ class ResourceSliceStrategy(Strategy):
     def warnings(self, obj: JSONObject) -> list[str]:
         driver = (obj.get("spec") or {}).get("driver") or ""
         text = f'spec.driver: driver names should be lowercase; "{driver}" contains uppercase characters'
-        return [] if driver == driver.lower() else [text]
+        warnings = [] if driver == driver.lower() else [text]
+        devices = (obj.get("spec") or {}).get("devices") or ()
+        if any(taint.get("effect") == "NoExecute" for device in devices for taint in device.get("taints") or ()):
+            warnings.append("spec.devices: Sextant does not evict pods for device taints")
+        return warnings

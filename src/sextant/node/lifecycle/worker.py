@@ -12,6 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from sextant.api._device_claims import has_resource_claims
 from sextant.api._projects import State, replica_of
 from sextant.api.docker_annotations import KEEP_FILES, listed_names
 from sextant.apimachinery.meta import parse_rfc3339, rfc3339
@@ -404,9 +405,9 @@ class PodWorker:
 
     def _lacks_drivers(self, observed: RuntimePodStatus) -> bool:
         """Return whether a new pod has resource claims, whose devices only a simulated node can pretend to prepare."""
-        if self._services.is_simulated or not observed.is_empty or not self.pod["spec"].get("resourceClaims"):
+        if self._services.is_simulated or not observed.is_empty or not has_resource_claims(self.pod):
             return False
-        text = "Failed to prepare dynamic resources: Sextant's nodes run no drivers for spec.resourceClaims"
+        text = "Failed to prepare dynamic resources: Sextant's nodes run no drivers for resource claims"
         self._warn("FailedPrepareDynamicResources", text)
         return True
 

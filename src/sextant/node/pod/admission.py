@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
+from sextant.api._device_claims import claimed_resources
 from sextant.apimachinery.node_affinity import fits_node
 from sextant.cri.sysctls import dotted
 from sextant.foundation.jsonio import JSONMapping
@@ -66,7 +67,7 @@ def lacking(pod: JSONMapping, others: Sequence[JSONMapping], node: JSONMapping) 
     for name, wanted in {"pods": 1, **pod_amounts(pod["spec"], "requests")}.items():
         capacity = amount(name, allocatable.get(name, "0"))
         is_known = name in allocatable or name not in _LABELS
-        if is_known and wanted and used.get(name, 0) + wanted > capacity:
+        if is_known and wanted and used.get(name, 0) + wanted > capacity and name not in claimed_resources(pod):
             text = f"requested: {wanted}, used: {used.get(name, 0)}, capacity: {capacity}"
             return _rejected(f"OutOf{name}", f"Node didn't have enough resource: {name}, {text}")
     return None

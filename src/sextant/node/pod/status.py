@@ -18,7 +18,15 @@ from sextant.node.pod.restart_all import restarting_conditions
 from sextant.node.pod.spec import app_containers, ephemeral_containers, init_containers, is_sidecar
 from sextant.node.runtime_status import State
 
-_KEPT = ("qosClass", "nominatedNodeName", "resize", "reason", "message", "resourceClaimStatuses")
+_KEPT = (
+    "qosClass",
+    "nominatedNodeName",
+    "resize",
+    "reason",
+    "message",
+    "resourceClaimStatuses",
+    "extendedResourceClaimStatus",
+)
 
 
 def pod_status(pod: Mapping[str, Any], view: StatusInputs, now: float) -> JSONObject:

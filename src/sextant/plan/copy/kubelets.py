@@ -7,6 +7,7 @@ from dataclasses import replace
 from ipaddress import IPv4Address
 from pathlib import Path
 
+from sextant.api._device_claims import has_resource_claims
 from sextant.apimachinery import meta
 from sextant.apiserver.persistence.encoded import copy
 from sextant.client.cache.informer import Deleted, EventHandler, last_state
@@ -237,7 +238,7 @@ class Kubelets(StandIn):
             note(f"New pods are assumed to pass the readiness gate {gate['conditionType']}.")
         if _certificate_projections(pod):
             note("No signer was run: the certificates that new pods mount are assumed to be issued.")
-        if pod["spec"].get("resourceClaims") and (gap := allocation_gap(self._snapshot)):
+        if has_resource_claims(pod) and (gap := allocation_gap(self._snapshot)):
             self._assumptions.observations.not_checked.append((pod, Unchecked("devices", gap)))
         if (scheduler := pod["spec"]["schedulerName"]) not in {"default-scheduler", fargate.SCHEDULER}:
             note(SkippedCheck.of("scheduling", f"The scheduler {scheduler} was not run: Sextant's placed its pods."))

@@ -5,12 +5,16 @@ no pod in flight needs it, and the cache is known to show what became of its wri
 however late the informer is and whether or not a write that seemed to fail took effect.
 """
 
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
 from itertools import islice
 
+import numpy as np
+
+from sextant.api._device_claims import EXTENDED_CLAIM_ANNOTATION
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
+from sextant.scheduler._devices import extended
 from sextant.scheduler._devices.claims import (
     Claim,
     ClaimError,
@@ -22,7 +26,7 @@ from sextant.scheduler._devices.claims import (
     parse_claim,
 )
 from sextant.scheduler._devices.inventory import Inventory
-from sextant.scheduler._devices.needs import NOT_AVAILABLE, DeviceNeeds, PodClaim
+from sextant.scheduler._devices.needs import NOT_AVAILABLE, DeviceNeeds, PodClaim, Variant
 from sextant.scheduler.columns import Columns, Mask
 from sextant.scheduler.framework import Change, Event
 from sextant.scheduler.podinfo import PodInfo
@@ -38,7 +42,10 @@ class Hold:
 
     key: str
     uid: str
+    """The claim's UID, or the pod's until the claim for its extended resources is created."""
     allocation: JSONObject
+    variant: Variant | None = None
+    """Set if the claim is for extended resources."""
     pods: set[str] = field(default_factory=set)
     overwritten: JSONObject | None = None
     """The version of the claim that the latest write of the allocation was to replace."""
@@ -57,6 +64,7 @@ class DeviceManager:
         self.inventory = Inventory(columns)
         self.claims: dict[str, JSONObject] = {}
         self.classes: dict[str, JSONObject] = {}
+        self.classes_by_resource: dict[str, str] = {}
         self.holds_of_pod: dict[str, list[Hold]] = {}
         self._holds: dict[str, Hold] = {}
         self._pending: dict[str, PodInfo] = {}
@@ -78,6 +86,7 @@ class DeviceManager:
             self.classes[meta.name(new)] = new
         else:
             self.classes.pop(meta.name(old or {}), None)
+        self.classes_by_resource = extended.classes_by_resource(self.classes.values())
         self._happened(Change(Event.DEVICE))
 
     def claim_changed(self, old: JSONObject | None, new: JSONObject | None) -> None:
@@ -92,7 +101,7 @@ class DeviceManager:
             is_freed = self.inventory.count(exclusive_devices(allocation_of(before)), -1)
         if before and (hold := self._holds.get(meta.uid(before))):
             is_freed |= self._end_if_settled(hold)
-        if is_freed:
+        if is_freed or (not after and before and EXTENDED_CLAIM_ANNOTATION in meta.annotations(before)):
             self._happened(Change(Event.DEVICE))
         is_replaced = not before or not after or meta.uid(before) != meta.uid(after)
         if is_replaced or is_reallocated or len(consumers_of(after)) < len(consumers_of(before)):
@@ -123,44 +132,78 @@ class DeviceManager:
                     del self._pending_by_claim[key]
 
     # ------------------------------------------------------------------------------------------------ pods to be placed
-    def needs(self, pod: PodInfo, among: Mask) -> DeviceNeeds:
-        """Return which of the nodes ``among`` cannot serve the pod's claims, and why."""
+    def with_extended_claim(self, pod: PodInfo, document: JSONObject) -> PodInfo:
+        """Mark a pod whose extended resources a class provides, and add the claim that was made for them earlier."""
+        resources = self._extended_resources(pod)
+        if not resources or pod.devices:
+            return pod
+        name, claims = extended.claim_name(document), pod.resource_claims
+        if f"{pod.namespace}/{name}" in self.claims:
+            claims += (PodClaim(extended.CLAIM_TITLE, name, extended.CLAIM_TITLE),)
+        template = pod.template and pod.template + " ".join(resources).encode()
+        return replace(pod, claims_devices=True, resource_claims=claims, template=template)
+
+    def needs(self, pod: PodInfo, document: JSONObject, among: Mask) -> DeviceNeeds:
+        """Return which of the nodes ``among`` cannot serve the pod's claims, and why. ``document`` is the Pod."""
         if not self.is_served:
             return DeviceNeeds(refusal="the scheduler cannot list the claims, classes and slices of resource.k8s.io/v1")
+        resources = self._extended_resources(pod)
+        variants = extended.variants(document, resources, self._columns)
         try:
-            claims = self._claims_of(pod)
-            unallocated = self._unallocated(claims)
+            needs = self._judge(self._claims_of(pod), variants, among)
         except ClaimError as error:
             return DeviceNeeds(refusal=str(error), awaits_claims=isinstance(error, _MissingClaimError))
+        return replace(needs, extended_resources=tuple(resources), variants=variants)
+
+    def _judge(self, claims: dict[str, JSONObject], variants: Sequence[Variant], among: Mask) -> DeviceNeeds:
         reaching = self._columns.live
         for allocation in filter(None, map(self._allocation, claims.values())):
             reaching = reaching & self._columns.matching(node_terms(allocation.get("nodeSelector")))
-        rejections = [(NOT_AVAILABLE, ~reaching)]
-        if not unallocated:
-            return DeviceNeeds(rejections=rejections)
-        survey = self.inventory.survey(unallocated, among)
-        rejections += survey.refusals(among & reaching, errors=False)
-        errors = survey.refusals(among, errors=True)
-        return DeviceNeeds(rejections=rejections, errors=errors, preferences=survey.preferences)
+        rejections: list[tuple[str, Mask]] = []
+        errors: list[tuple[str, Mask]] = []
+        preferences = np.zeros(self._columns.capacity)
+        for variant in variants:
+            made_earlier = claims.get(extended.CLAIM_TITLE)
+            if made_earlier and extended.requested_classes(made_earlier) != extended.requested_classes(variant.claim):
+                reaching = reaching & ~variant.nodes
+            elif unallocated := self._unallocated(_with_claim_of(variant, claims)):
+                nodes = among & variant.nodes
+                survey = self.inventory.survey(unallocated, nodes)
+                rejections += survey.refusals(nodes & reaching, errors=False)
+                errors += survey.refusals(nodes, errors=True)
+                preferences += survey.preferences * nodes
+        rejections.append((NOT_AVAILABLE, ~reaching))
+        return DeviceNeeds(rejections=rejections, errors=errors, preferences=preferences)
 
-    def assume(self, pod: PodInfo, node: str) -> None:
+    def assume(self, pod: PodInfo, needs: DeviceNeeds, node: str) -> None:
         """Hold the pod's claims, allocating devices on ``node`` for those that have none. The pod must fit there."""
-        claims = self._claims_of(pod)
-        unallocated = self._unallocated(claims)
         slot = self._columns.slot_of[node]
+        variant = next(variant for variant in needs.variants if variant.nodes[slot])
+        claims = _with_claim_of(variant, self._claims_of(pod))
+        unallocated = self._unallocated(claims)
         choices = iter(self.inventory.survey(unallocated, self._columns.where([slot])).choices(slot))
         request_counts = {claim.name: len(claim.requests) for claim in unallocated}
         holds = self.holds_of_pod[pod.uid] = []
         for name, claim in claims.items():
-            uid = meta.uid(claim)
+            uid = meta.uid(claim) or pod.uid
             if uid not in self._holds:
                 allocation = allocation_of(claim)
                 if allocation is None:
                     allocation = allocation_result(claim, list(islice(choices, request_counts[name])), self.classes)
                 self._holds[uid] = Hold(meta.key_of(claim), uid, allocation)
                 self.inventory.count(exclusive_devices(allocation), 1)
-            self._holds[uid].pods.add(pod.uid)
-            holds.append(self._holds[uid])
+            hold = self._holds[uid]
+            hold.pods.add(pod.uid)
+            hold.variant = variant if name == extended.CLAIM_TITLE else None
+            holds.append(hold)
+
+    def claim_created(self, hold: Hold, claim: JSONObject) -> None:
+        """Tie a hold to the claim that the scheduler has made for it, which the informer may not have seen yet."""
+        if hold.key not in self.claims:
+            self.claim_changed(None, claim)
+        if self.is_held(hold):
+            self._holds[meta.uid(claim)] = self._holds.pop(hold.uid)
+        hold.uid = meta.uid(claim)
 
     def retract(self, uid: str) -> bool:
         """Take a pod off its holds. Return whether that has freed devices or claims for other pods."""
@@ -174,13 +217,17 @@ class DeviceManager:
         return self._holds.get(hold.uid) is hold
 
     def stranded_claims(self, pod: PodInfo) -> Iterator[JSONObject]:
-        """Yield the allocated claims that tie an unschedulable pod to some nodes, and that it may give up."""
+        """Yield the claims that tie an unschedulable pod to some nodes, and that it may give up."""
         for key in _claim_keys(pod):
             claim = self.claims.get(key)
-            if claim and (allocation_of(claim) or {}).get("nodeSelector") and meta.uid(claim) not in self._holds:
-                consumers = [consumer["uid"] for consumer in consumers_of(claim)]
-                if not consumers or pod.uid in consumers:
-                    yield claim
+            if claim is None or meta.uid(claim) in self._holds:
+                continue
+            is_tied = (allocation_of(claim) or {}).get("nodeSelector") or EXTENDED_CLAIM_ANNOTATION in meta.annotations(
+                claim
+            )
+            consumers = [consumer["uid"] for consumer in consumers_of(claim)]
+            if is_tied and (not consumers or pod.uid in consumers):
+                yield claim
 
     def _end_if_settled(self, hold: Hold) -> bool:
         """End a hold that is no longer needed. Return whether it ended without the claim having its allocation."""
@@ -192,6 +239,12 @@ class DeviceManager:
         del self._holds[hold.uid]
         self.inventory.count(exclusive_devices(hold.allocation), -1)
         return not cached or not is_same_allocation(allocation_of(cached), hold.allocation)
+
+    def _extended_resources(self, pod: PodInfo) -> dict[str, str]:
+        classes = self.classes_by_resource
+        return {
+            resource: classes[resource] for resource, amount in pod.requests.items() if amount and resource in classes
+        }
 
     def _claims_of(self, pod: PodInfo) -> dict[str, JSONObject]:
         """Return the pod's distinct claims by their names in the pod, or raise ClaimError if one cannot be used."""
@@ -234,6 +287,12 @@ class DeviceManager:
 
 class _MissingClaimError(ClaimError):
     """A claim does not exist, or not yet."""
+
+
+def _with_claim_of(variant: Variant, claims: dict[str, JSONObject]) -> dict[str, JSONObject]:
+    if variant.claim is None or extended.CLAIM_TITLE in claims:
+        return claims
+    return claims | {extended.CLAIM_TITLE: variant.claim}
 
 
 def _claim_keys(pod: PodInfo) -> list[str]:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from sextant.foundation.jsonio import JSONMapping
+from sextant.foundation.jsonio import JSONMapping, JSONObject
 
 NOT_AVAILABLE = "resourceclaim not available on the node"
 
@@ -32,6 +32,14 @@ def pod_claims(spec: JSONMapping, status: JSONMapping) -> Iterator[PodClaim]:
             yield PodClaim(entry["name"], claim_name, entry.get("resourceClaimTemplateName") or "")
 
 
+class Variant(NamedTuple):
+    """Nodes on which the same extended resources of a pod come from devices, and the claim for those, if any."""
+
+    nodes: NDArray[np.bool_]
+    claim: JSONObject | None = None
+    pod_status: JSONObject | None = None
+
+
 @dataclass(frozen=True, slots=True, eq=False)
 class DeviceNeeds:
     """Which nodes can serve a pod's claims, as of one scheduling attempt."""
@@ -44,3 +52,6 @@ class DeviceNeeds:
     errors: Refusals = ()
     preferences: NDArray[np.float64] | None = None
     """For each node, how early in ``firstAvailable`` its devices are."""
+    extended_resources: Sequence[str] = ()
+    """The pod's extended resources that a DeviceClass provides. NodeResourcesFit leaves them to DynamicResources."""
+    variants: Sequence[Variant] = ()

@@ -2,13 +2,19 @@
 
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
+from sextant.scheduler._devices import extended
 from sextant.scheduler._devices.claims import consumers_of
 from sextant.scheduler._devices.manager import DeviceManager
 from sextant.scheduler.podinfo import PodInfo
 
 
-def release_claims(devices: DeviceManager, pod: PodInfo) -> None:
+def release_claims(devices: DeviceManager, document: JSONObject) -> None:
     """Take a pod that leaves its node out of its claims, and deallocate those that no other pod uses."""
+    if not devices.claims:
+        return
+    pod = PodInfo.of(document)
+    if claim := devices.claims.get(f"{pod.namespace}/{extended.claim_name(document)}"):
+        devices.claim_changed(claim, None)
     for reference in pod.resource_claims:
         claim = devices.claims.get(f"{pod.namespace}/{reference.claim_name}")
         if claim and consumers_of(claim):

@@ -235,7 +235,7 @@ class PodSimulator:
                 owner = {"kind": "Deployment", "name": owner["name"].removesuffix(f"-{revision}")}
             if (owner["kind"], owner["name"]) == (workload["kind"], meta["name"]):
                 self._snapshot.columns.remove_pod(pod["metadata"]["uid"])
-                release_claims(self._snapshot.devices, PodInfo.of(pod))
+                release_claims(self._snapshot.devices, pod)
 
 
 def _settled(document: JSONObject) -> JSONObject:

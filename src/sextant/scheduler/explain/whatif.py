@@ -49,7 +49,7 @@ async def drain(cluster: ClusterSnapshot, names: Sequence[str]) -> list[Move]:
         document = snapshot.document(pod)
         snapshot.pods.put({**document, "spec": {**document["spec"], "nodeName": ""}})
         snapshot.columns.remove_pod(pod.uid)
-        release_claims(snapshot.devices, pod)
+        release_claims(snapshot.devices, document)
     sources = {pod.uid: pod.node_name for pod in leaving}
     moves = await place_all(cluster, [replace(pod, node_name="") for pod in leaving if pod.uid not in lost])
     moves += (Move(pod, "", "", "no controller would replace it") for pod in leaving if pod.uid in lost)

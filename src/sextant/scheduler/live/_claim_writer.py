@@ -4,12 +4,13 @@ import asyncio
 import logging
 from weakref import WeakValueDictionary
 
+from sextant.api._device_claims import EXTENDED_CLAIM_ANNOTATION
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
 from sextant.client.cache.indexer import split_key
-from sextant.client.resources import RESOURCECLAIMS
+from sextant.client.resources import PODS, RESOURCECLAIMS
 from sextant.client.response_status import is_conflict
-from sextant.client.rest import RestClient
+from sextant.client.rest import DeleteOptions, RestClient
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.scheduler._devices.claims import allocation_of, consumers_of, is_same_allocation
@@ -36,6 +37,8 @@ class ClaimWriter:
 
     async def reserve(self, pod: PodInfo, hold: Hold) -> None:
         """PreBind: write the claim's allocation unless it has it, and add the pod to ``reservedFor``."""
+        if hold.variant and hold.variant.claim:
+            await self._make_claim(pod, hold, hold.variant.claim, hold.variant.pod_status)
         namespace, name = split_key(hold.key)
         async with self._turns.setdefault(hold.uid, asyncio.Lock()), self._writers:
             claim = self._devices.claims.get(hold.key)
@@ -50,6 +53,15 @@ class ClaimWriter:
                     claim = None
                 else:
                     return
+
+    async def _make_claim(self, pod: PodInfo, hold: Hold, claim: JSONObject, pod_status: JSONObject | None) -> None:
+        """Create the claim for a pod's extended resources unless it exists, and name it in the pod's status."""
+        async with self._writers:
+            if hold.uid == pod.uid:
+                protected = {**claim, "metadata": {**claim["metadata"], "finalizers": [FINALIZER]}}
+                self._devices.claim_created(hold, await self._client.create(RESOURCECLAIMS, protected))
+            patch = {"metadata": {"uid": pod.uid}, "status": {"extendedResourceClaimStatus": pod_status}}
+            await self._client.patch(PODS, pod.name, patch, pod.namespace, subresource="status")
 
     async def _write(self, pod: PodInfo, hold: Hold, claim: JSONObject) -> None:
         allocation = allocation_of(claim)
@@ -92,10 +104,13 @@ class ClaimWriter:
         status = {**claim["status"], "reservedFor": others} if others else {}
         written = await self._client.update_status(RESOURCECLAIMS, {**claim, "status": status})
         if not others and FINALIZER in meta.finalizers(written):
-            await self._unprotect(written)
+            written = await self._unprotect(written)
+        if not others and EXTENDED_CLAIM_ANNOTATION in meta.annotations(claim):  # another node may need other requests
+            unchanged = DeleteOptions(resource_version=meta.resource_version(written))
+            await self._client.delete(RESOURCECLAIMS, meta.name(claim), pod.namespace, options=unchanged)
 
-    async def _unprotect(self, claim: JSONObject) -> None:
-        await self._set_finalizers(claim, [name for name in meta.finalizers(claim) if name != FINALIZER])
+    async def _unprotect(self, claim: JSONObject) -> JSONObject:
+        return await self._set_finalizers(claim, [name for name in meta.finalizers(claim) if name != FINALIZER])
 
     async def _set_finalizers(self, claim: JSONObject, finalizers: list[str]) -> JSONObject:
         metadata = {**claim["metadata"], "finalizers": finalizers}

@@ -58,9 +58,13 @@ class Placer:
     def complete(self, pod: PodInfo) -> PodInfo:
         nominated = self.nominations.node_of(pod.uid)
         pod = self.snapshot.complete(pod if nominated == pod.nominated_node else replace(pod, nominated_node=nominated))
-        return self._with_devices(pod) if pod.claims_devices else pod
+        return self._with_devices(pod) if pod.claims_devices or self.snapshot.devices.classes_by_resource else pod
 
     def _with_devices(self, pod: PodInfo) -> PodInfo:
+        devices, document = self.snapshot.devices, self.snapshot.document(pod)
+        claiming = devices.with_extended_claim(pod, document)
+        if not claiming.claims_devices:
+            return pod
         filters = self.profiles[pod.scheduler].filters
         others = [plugin for plugin in filters if not isinstance(plugin, DynamicResources)]
         if len(others) == len(filters):
@@ -71,12 +75,12 @@ class Placer:
         for plugin in others:
             if plugin.filter_scope(pod, self._columns) is Scope.NODES:
                 among = among & plugin.passes(pod, self._columns, ALL_SLOTS)
-        needs = self.snapshot.devices.needs(pod, among)
+        needs = devices.needs(claiming, document, among)
         if needs.errors:
             # as upstream, an error on a node that passes the other filters ends the attempt
-            feasible = run_filters(pod, self._columns, others).feasible
+            feasible = run_filters(replace(claiming, devices=needs), self._columns, others).feasible
             needs = replace(needs, refusal=next((error for error, nodes in needs.errors if nodes[feasible].any()), ""))
-        return replace(pod, devices=needs)
+        return replace(claiming, devices=needs)
 
     async def place(self, pod: PodInfo) -> Placement:
         """Choose a node and assume the pod there."""
@@ -199,7 +203,8 @@ class Placer:
         decision = self._rankers[pod.scheduler].decide(pod, self._tie_break, self.nominations.by_node)
         room = Victims(decision.node, (), 0) if decision.node else self._preempt(pod, decision).victims
         if room and pod.devices:
-            self.snapshot.devices.assume(pod, room.node)  # so that the next member of the gang needs other devices
+            # so that the next member of the gang needs other devices
+            self.snapshot.devices.assume(pod, pod.devices, room.node)
         return room
 
     def _preempt(self, pod: PodInfo, decision: Decision) -> PreemptionResult:

@@ -150,7 +150,7 @@ class Snapshot:
     def assume(self, pod: PodInfo, node: str) -> None:
         """Assume a pod on a node and reserve its volumes and devices, before it is bound."""
         if pod.devices:
-            self.devices.assume(pod, node)
+            self.devices.assume(pod, pod.devices, node)
         if pod.volumes.unbound:
             chosen = volumes_on(node, pod, self.columns).items()
             self.storage.promises[pod.uid] = {
@@ -215,8 +215,7 @@ class Snapshot:
         before, slot = self.columns.pod_counts.find(uid) or (None, 0)
         node = self.columns.node(slot).name if before else ""
         self._listener.settled(uid, pod.node_name if pod else "")
-        if pod is None or pod.claims_devices:
-            self.devices.pod_settled(uid)
+        self.devices.pod_settled(uid)
         if self.storage.promises.pop(uid, None):
             self._listener.happened(Change(Event.VOLUME))
         if pod and before and node == pod.node_name and pod.footprint == before.footprint:

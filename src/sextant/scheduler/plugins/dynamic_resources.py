@@ -9,14 +9,15 @@ from collections.abc import Sequence
 import numpy as np
 
 from sextant.scheduler.columns import Columns, Mask, Numbers
-from sextant.scheduler.framework import MAX_NODE_SCORE, Event, Plugin, Rejection, Scope
+from sextant.scheduler.framework import MAX_NODE_SCORE, Change, Event, Plugin, Rejection, Scope
+from sextant.scheduler.plugins.node_resources_fit import shortage
 from sextant.scheduler.podinfo import PodInfo
 
 
 class DynamicResources(Plugin):
     name = "DynamicResources"
     weight = 2
-    events = frozenset({Event.NODE, Event.DEVICE})
+    events = frozenset({Event.NODE, Event.DEVICE, Event.POD_DELETED})
 
     def filter_scope(self, pod: PodInfo, columns: Columns) -> Scope:
         return Scope.CLUSTER if pod.claims_devices else Scope.NONE
@@ -30,7 +31,16 @@ class DynamicResources(Plugin):
         if pod.devices is None:
             return ()
         refusals = (*pod.devices.rejections, *pod.devices.errors)
-        return [Rejection(reason, nodes, resolvable=False) for reason, nodes in refusals]
+        rejections = [Rejection(reason, nodes, resolvable=False) for reason, nodes in refusals]
+        for resource in pod.devices.extended_resources:
+            advertised = columns.column(columns.allocatable, resource)
+            is_short = columns.column(columns.requested, resource) + pod.requests[resource] > advertised
+            rejections.append(Rejection(shortage(resource), is_short & (advertised > 0)))
+        return rejections
+
+    def helps(self, pod: PodInfo, change: Change, columns: Columns) -> bool:
+        """A pod that leaves helps only with extended resources. The release of its claims is an event of its own."""
+        return change.event is not Event.POD_DELETED or any("/" in resource for resource in pod.requests)
 
     def score(self, pod: PodInfo, columns: Columns, feasible: Mask) -> Numbers:
         """Prefer the nodes that have the devices which come first in ``firstAvailable``."""

@@ -16,7 +16,7 @@ SCORED = ("cpu", "memory")
 
 class NodeResourcesFit(Plugin):
     name = "NodeResourcesFit"
-    events = frozenset({Event.NODE, Event.POD_DELETED})
+    events = frozenset({Event.NODE, Event.POD_DELETED, Event.DEVICE})
 
     def __init__(self, args: NodeResourcesFitArgs | None = None) -> None:
         self._args = args or NodeResourcesFitArgs()
@@ -30,7 +30,10 @@ class NodeResourcesFit(Plugin):
 
     def needs(self, pod: PodInfo) -> dict[str, int]:
         """Return the resources that must be free on a node for the pod to fit."""
-        return {PODS: 1} | {name: value for name, value in pod.requests.items() if value and not self._ignores(name)}
+        needs = {PODS: 1} | {name: value for name, value in pod.requests.items() if value and not self._ignores(name)}
+        if pod.devices:
+            return {name: value for name, value in needs.items() if name not in pod.devices.extended_resources}
+        return needs
 
     def _ignores(self, resource: str) -> bool:
         group, is_extended, _ = resource.partition("/")
@@ -70,6 +73,8 @@ class NodeResourcesFit(Plugin):
 
     def helps(self, pod: PodInfo, change: Change, columns: Columns) -> bool:
         """Retry only if the pod now fits the changed node, or might after preemption."""
+        if change.event is Event.DEVICE:  # a new DeviceClass may provide an extended resource
+            return any("/" in resource for resource in pod.requests)
         slot = columns.slot_of.get(change.node)
         if slot is None:
             return False
