@@ -178,6 +178,7 @@ async def test_what_a_later_key_or_object_replaces_is_named(source):  # noqa: F8
     head = "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: %s}\n"
     documents = [
         head % "harmless" + "kind: ConfigMap\ndata: {a: a}\ndata: {a: b, c: c, c: d}\n",
+        head % "anchors" + "data: {a: &a a, a: &a b}\n",
         head % "block" + "data: {a: a}\ndata: {b: b}\n",
         head % "twice" + head % "twice" + "data: {a: a}\n",
         head % "first" + (head % "second").removeprefix("---\n"),

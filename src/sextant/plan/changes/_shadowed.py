@@ -54,14 +54,15 @@ def _losses(streams: dict[str, str]) -> Iterator[tuple[_Loss, str]]:
         duplicates: list[str] = []
         try:
             document = yamlio.load(text, duplicates)
-        except yamlio.YAMLError:
-            continue  # such as concatenated JSON; the program itself refuses what is invalid
+            root = yaml.compose(text, Loader=yaml.CSafeLoader) if duplicates else None
+        except (yamlio.YAMLError, yaml.YAMLError):
+            continue  # such as concatenated JSON, or a redefined anchor; the program itself refuses what is invalid
         if not (ref := _named(document)):
             continue
         if seen.setdefault(ref, document) != document:
             yield _Loss(ref, "is defined twice, with different contents, and the last definition wins"), file
-        if duplicates:
-            yield from ((loss, file) for loss in _in_document(yaml.compose(text, Loader=yaml.CSafeLoader), ref))
+        if root:
+            yield from ((loss, file) for loss in _in_document(root, ref))
 
 
 def _documents(streams: dict[str, str]) -> Iterator[tuple[str, str]]:
