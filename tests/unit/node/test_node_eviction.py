@@ -302,7 +302,7 @@ async def test_ignored_fields_are_warned_about(world):
 async def test_a_pod_with_resource_claims_is_told_that_the_node_has_no_drivers(world):
     await world.start()
     await world.create(world.pod_of("web", resourceClaims=[{"name": "gpu", "resourceClaimName": "gpu"}]))
-    text = "Failed to prepare dynamic resources: Sextant's nodes run no drivers for resource claims"
+    text = "Sextant's nodes run no drivers for resource claims"
     await world.until_told("web", "FailedPrepareDynamicResources", text)
     assert not world.runtime.sandboxes
 

@@ -378,7 +378,11 @@ class PodWorker:
         if (freezer := self._services.freezer) is not None and freezer.epoch() is None:
             self._is_stuck, self._retry = True, FROZEN_SECONDS
             return
-        if self._lacks_drivers(observed) or not await self._claim_files(observed):
+        if observed.is_empty and not self._services.is_simulated and has_resource_claims(self.pod):
+            self._is_stuck = True
+            self._warn("FailedPrepareDynamicResources", "Sextant's nodes run no drivers for resource claims")
+            return
+        if not await self._claim_files(observed):
             self._is_stuck = True
             return
         if plan.create_sandbox:
@@ -402,14 +406,6 @@ class PodWorker:
         for start in plan.start:
             if not self._ending.is_set():
                 await self._start(start, volumes, observed)
-
-    def _lacks_drivers(self, observed: RuntimePodStatus) -> bool:
-        """Return whether a new pod has resource claims, whose devices only a simulated node can pretend to prepare."""
-        if self._services.is_simulated or not observed.is_empty or not has_resource_claims(self.pod):
-            return False
-        text = "Failed to prepare dynamic resources: Sextant's nodes run no drivers for resource claims"
-        self._warn("FailedPrepareDynamicResources", text)
-        return True
 
     async def _claim_files(self, observed: RuntimePodStatus) -> bool:
         """Return whether the pod has its kept files, or needs none. Otherwise schedule the next attempt."""
