@@ -12,7 +12,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from sextant.api._device_claims import has_resource_claims
 from sextant.api._projects import State, replica_of
 from sextant.api.docker_annotations import KEEP_FILES, listed_names
 from sextant.apimachinery.meta import parse_rfc3339, rfc3339
@@ -378,7 +377,7 @@ class PodWorker:
         if (freezer := self._services.freezer) is not None and freezer.epoch() is None:
             self._is_stuck, self._retry = True, FROZEN_SECONDS
             return
-        if observed.is_empty and not self._services.is_simulated and has_resource_claims(self.pod):
+        if observed.is_empty and self._services.lacks_drivers(self.pod):
             self._is_stuck = True
             self._warn("FailedPrepareDynamicResources", "Sextant's nodes run no drivers for resource claims")
             return
