@@ -19,7 +19,6 @@ _DERIVED = ("spec.template.spec.serviceAccount", 'metadata.annotations["deprecat
 _BOOKKEEPING = re.compile(
     r'^(spec\.template\.)?metadata\.\w+\["(app\.kubernetes\.io|(meta\.)?helm\.sh|[\w.]+\.fluxcd\.io)/'
 )
-_PROGRAM = re.compile(r"\]\.(image|command|args)$")
 _FLAG = re.compile(r"-[\w.-]+")
 _MAX_LINES = 20
 _REFERENCE = re.compile(r"(?i)name(space)?$|^(kind|path)$")
@@ -117,17 +116,19 @@ def described(write: Write) -> list[str]:
     """Return the lines that show an object's changed fields, other than its version labels."""
     fields = [field for field in write.fields if not is_version_label(field)]
     if write.action == "created":
-        fields = sorted((field for field in fields if not _BOOKKEEPING.match(field.path)), key=_rank)
-    lines = [line for field in fields for line in _lines(field)]
+        fields = [field for field in fields if not _BOOKKEEPING.match(field.path)]
+    lines = [line for field in sorted(fields, key=_rank) for line in _lines(field)]
     is_cut = write.truncated or len(lines) > _MAX_LINES
     return [*lines[:_MAX_LINES], "… and more"] if is_cut else lines
 
 
 def _rank(field: FieldChange) -> int:
-    """Order a created object's fields, of which only the first are shown: what it runs first, its metadata last."""
-    if _PROGRAM.search(field.path):
+    """Order an object's fields, of which only the first are shown: what it runs first, its metadata last."""
+    if field.path.endswith("].image"):
         return 0
-    return 2 if "metadata." in field.path else 1
+    if field.path.endswith(("].command", "].args")):
+        return 1
+    return 3 if "metadata." in field.path else 2
 
 
 def _lines(field: FieldChange) -> Iterator[str]:

@@ -122,3 +122,10 @@ def test_a_custom_resources_lists_are_matched_by_its_schema():
     change = transition((old, new))
     change.baseline.append(crd)
     assert [field.path for field in analyze(change).changes[0].fields] == ["peers[host=a].host"]
+
+
+def test_a_new_image_is_not_cut_off_by_other_fields():
+    variables = [{"name": f"V{number}", "value": "a"} for number in range(30)]
+    old, new = web(env=variables), web(image="app:2")
+    old["spec"]["template"]["metadata"]["annotations"] = {f"a{number}": "a" for number in range(30)}
+    assert as_text(analyze(transition((old, new)))).splitlines()[2].endswith("image: app:1 -> app:2")
