@@ -8,10 +8,7 @@ from sextant.apiserver.request.context import ApiHandler, RequestContext
 from sextant.apiserver.server import ApiServer
 from sextant.wire.http.messages import Reply
 
-_HINT = (
-    'Helm stopped before it wrote the release. If it found no kind "Certificate" or "Issuer" in cert-manager.io, '
-    "add --cert-manager to 'sextant test'."
-)
+_HINT = "If Helm found no kind Certificate or Issuer in cert-manager.io, add --cert-manager to 'sextant test'."
 
 
 class HelmHint:
