@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal, ParamSpec, TypeVar
 
+from sextant.api._device_claims import has_resource_claims
 from sextant.api.hostports import EVERY_ADDRESS, Claim
 from sextant.apimachinery.status import suppress_status
 from sextant.client.events import EventRecorder
@@ -96,6 +97,10 @@ class PodServices:
     async def run_blocking(self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Run file system work in a thread. A simulated node has next to none, and runs it directly."""
         return work(*args, **kwargs) if self.is_simulated else await asyncio.to_thread(work, *args, **kwargs)
+
+    def lacks_drivers(self, pod: JSONObject) -> bool:
+        """Whether the pod has resource claims, whose devices only a simulated node can pretend to prepare."""
+        return not self.is_simulated and has_resource_claims(pod)
 
     @property
     def dns(self) -> DNSSettings:
