@@ -7,7 +7,8 @@ from urllib.parse import urlsplit
 
 from sextant.api._ip_families import Network
 from sextant.foundation.clock import Clock
-from sextant.wire.http.client import Dial, HttpClient
+from sextant.wire.http import pool
+from sextant.wire.http.client import HttpClient
 from sextant.wire.http.messages import Transport, TransportError
 from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS
@@ -37,7 +38,7 @@ class Dialer:
     refuses_all: bool = False
     loopback_ports: dict[str, Callable[[int], int]] = field(default_factory=dict)
     """For each simulated pod that runs a local program, by address: maps its ports to ports of this machine."""
-    tunnel: Callable[[EndpointSource], Dial] | None = None
+    tunnel: Callable[[EndpointSource], pool.Dialer] | None = None
     """On a machine with no route to the pods: returns the function that connects to one of a Service's endpoints."""
 
     def connect(
@@ -57,7 +58,7 @@ class Dialer:
             port = loopback_port(parts.port or (443 if parts.scheme == "https" else 80))
             url, host = f"{parts.scheme}://127.0.0.1:{port}", host or parts.netloc
         dial = self.tunnel(endpoints) if self.tunnel and endpoints else None
-        return HttpClient(url, tls, clock=clock, limits=limits, host=host, dial=dial)
+        return HttpClient(url, tls, clock=clock, limits=limits, host=host, _dial=dial)
 
     def refusal(self, host: str) -> str:
         """Return why the pod or node at ``host`` cannot be dialed, or ""."""

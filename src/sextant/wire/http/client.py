@@ -36,7 +36,6 @@ _OWN_FIELDS = frozenset({"host", "content-length", "transfer-encoding"})
 _WITH_BODY = frozenset({"POST", "PUT", "PATCH"})
 
 Pairs = Iterable[tuple[str, str]]
-Dial = Dialer
 
 
 class HttpClient:
@@ -51,7 +50,6 @@ class HttpClient:
     - ``host``: overrides the Host header over HTTP/1.1.
     - ``proxy``: the URL of an HTTP or SOCKS5 proxy. Requests then use HTTP/1.1.
     - ``egress``: the egress policy for a server that a tenant has named. Requests then use HTTP/1.1 too.
-    - ``dial``: opens the connections in the client's place, for example through a tunnel. Only for HTTP/1.1.
     """
 
     def __init__(
@@ -67,7 +65,7 @@ class HttpClient:
         host: str = "",
         proxy: str = "",
         egress: "EgressPolicy | None" = None,
-        dial: Dial | None = None,
+        _dial: Dialer | None = None,  # opens the connections, for example through a tunnel
     ) -> None:
         self._origin = Origin.parse(url)
         self._limits = limits or ClientLimits()
@@ -79,11 +77,11 @@ class HttpClient:
             raise ValueError("HTTP/2 is not spoken through a proxy")
         if egress and http2:
             raise ValueError("HTTP/2 is not spoken under an egress policy")
-        if dial and (http2 or proxy or egress):
+        if _dial and (http2 or proxy or egress):
             raise ValueError("a dial function cannot be combined with HTTP/2, a proxy or an egress policy")
         route = Route.through(proxy, self._origin) if proxy and not self._origin.path else Route(self._origin)
         self._route = replace(route, egress=egress)
-        self._pool = Pool(self._origin, tls, self._limits, self._clock, dial or self._route.dial)
+        self._pool = Pool(self._origin, tls, self._limits, self._clock, _dial or self._route.dial)
         self._h2: h2_requests.H2Requests | None = None
         if http2 is True or (http2 == "auto" and self._origin.is_tls and not proxy):
             pool = h2_pool.H2Pool(self._origin, tls, self._limits, self._clock, may_be_http1=http2 == "auto")
