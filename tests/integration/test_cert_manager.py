@@ -195,6 +195,14 @@ def test_a_renewal_in_skipped_time_is_valid_now_and_may_keep_the_key(space):
     assert "does not match spec.privateKey" in space.ready()[1]
 
 
+def test_a_placeholder_is_no_key_to_keep(space):
+    metadata = {"name": "web", "namespace": space.name}
+    space.cluster.apply({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": {"tls.key": "none"}})
+    space.certificate(privateKey={"algorithm": "ECDSA", "rotationPolicy": "Never"})
+    assert space.ready()[0] == "True"
+    assert b"BEGIN EC PRIVATE KEY" in space.pem("tls.key")
+
+
 def test_two_certificates_do_not_fight_over_a_secret(space):
     space.certificate()
     space.certificate("second", secretName="web", commonName="second")

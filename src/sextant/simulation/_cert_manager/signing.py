@@ -78,10 +78,9 @@ def load_key(pem: bytes) -> Key:
 
 
 def private_key(wanted: PrivateKey, former: bytes) -> Key:
-    """Return a new key or, if the rotation policy says so, the ``former`` one."""
+    """Return a new key or, if the rotation policy says so and it can be read, the ``former`` one."""
     size = wanted.size or _DEFAULT_SIZES.get(wanted.algorithm, 0)
-    if former and wanted.rotation_policy == "Never":
-        key = load_key(former)
+    if wanted.rotation_policy == "Never" and (key := _readable_key(former)):
         if _type_of(key) not in {(wanted.algorithm, size), (wanted.algorithm, None)}:
             raise ValueError("the Secret's key does not match spec.privateKey, whose rotationPolicy is Never")
         return key
@@ -90,6 +89,13 @@ def private_key(wanted: PrivateKey, former: bytes) -> Key:
     if wanted.algorithm == "ECDSA":
         return ec.generate_private_key(_CURVES[size])
     return ed25519.Ed25519PrivateKey.generate()
+
+
+def _readable_key(pem: bytes) -> Key | None:
+    try:
+        return load_key(pem)
+    except ValueError:  # the Secret is new, or a chart has made it with a placeholder
+        return None
 
 
 def issue(spec: CertificateSpec, key: Key, authority: Authority | None, begin: float, end: float) -> dict[str, bytes]:
