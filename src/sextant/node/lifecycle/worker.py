@@ -377,11 +377,9 @@ class PodWorker:
         if (freezer := self._services.freezer) is not None and freezer.epoch() is None:
             self._is_stuck, self._retry = True, FROZEN_SECONDS
             return
-        if observed.is_empty and self._services.lacks_drivers(self.pod):
-            self._is_stuck = True
+        if lacks_drivers := observed.is_empty and self._services.lacks_drivers(self.pod):
             self._warn("FailedPrepareDynamicResources", "Sextant's nodes run no drivers for resource claims")
-            return
-        if not await self._claim_files(observed):
+        if lacks_drivers or not await self._claim_files(observed):
             self._is_stuck = True
             return
         if plan.create_sandbox:

@@ -183,7 +183,7 @@ class DeviceManager:
         unallocated = self._unallocated(claims)
         choices = iter(self.inventory.survey(unallocated, self._columns.where([slot])).choices(slot))
         request_counts = {claim.name: len(claim.requests) for claim in unallocated}
-        holds = self.holds_of_pod[pod.uid] = []
+        holds: list[Hold] = []
         for name, claim in claims.items():
             uid = meta.uid(claim) or pod.uid
             if uid not in self._holds:
@@ -196,6 +196,7 @@ class DeviceManager:
             hold.pods.add(pod.uid)
             hold.variant = variant if name == extended.CLAIM_TITLE else None
             holds.append(hold)
+        self.holds_of_pod[pod.uid] = holds
 
     def claim_created(self, hold: Hold, claim: JSONObject) -> None:
         """Tie a hold to the claim that the scheduler has made for it, which the informer may not have seen yet."""

@@ -156,7 +156,8 @@ class Offer:
         if error := self._error_of_all_devices():
             return Outcome(reason=error, is_error=True)
         in_use = sum(1 << number for number, device in enumerate(self._devices) if device.id in allocated)
-        requests, shortage = [], ""
+        requests: list[Request] = []
+        shortage = ""
         for matches, is_first_of_claim in self._requests:
             options = tuple(match.option(in_use) for match in matches)
             requests.append(Request(options, is_first_of_claim))
