@@ -42,6 +42,8 @@ TURN_SECONDS = 0.005
 FREE_ATTEMPTS = 3
 CLAIM_GRACE_SECONDS = 1.0
 """How long a new pod waits for its ResourceClaims to be created before it is reported as unschedulable."""
+MAX_CLAIM_GRACE_SECONDS = 60.0
+"""How long it waits while the claims of other pods keep arriving, since the controller is then working on a backlog."""
 
 
 class Dispatcher:
@@ -62,6 +64,7 @@ class Dispatcher:
         self._writer = ApiWriter(client, host, tasks, profiles, config.concurrent_binds)
         self._volumes = VolumeBinder(client, self._snapshot.storage, self._columns)
         self._claims = ClaimWriter(client, self._snapshot.devices, config.concurrent_binds)
+        self._claim_arrived_at = 0.0
         self._wake = asyncio.Event()
         self._gated: set[str] = set()
         self._assumed: set[str] = set()
@@ -83,6 +86,7 @@ class Dispatcher:
     def happened(self, change: Change) -> None:
         self._wake.set()
         if change.event is Event.CLAIM and change.pod:
+            self._claim_arrived_at = self._now()
             self._queue.hurry(change.pod.uid, change.event)
             return
         self._queue.event(change.event, self._now(), partial(self._helps, change))
@@ -180,7 +184,7 @@ class Dispatcher:
         if decision.node:
             self._commit(queued, pod, decision.node, began)
             return
-        if pod.devices and pod.devices.awaits_claims and began < queued.added + CLAIM_GRACE_SECONDS:
+        if pod.devices and pod.devices.awaits_claims and began < self._end_of_claim_grace(queued):
             self._queue.retry(queued, self._now())
             return
         self._give_up_claims(pod, decision)
@@ -189,6 +193,10 @@ class Dispatcher:
             with metrics.timed("PostFilter", pod.scheduler, self._host.clock):
                 message += f" preemption: {self._ineligible(pod, decision) or await self._make_room(pod, decision)}"
         self._refused(queued, decision.plugins, message, began)
+
+    def _end_of_claim_grace(self, queued: QueuedPod) -> float:
+        extended = max(queued.added, self._claim_arrived_at) + CLAIM_GRACE_SECONDS
+        return min(extended, queued.added + MAX_CLAIM_GRACE_SECONDS)
 
     async def _attempt_gang(self, queued: QueuedPod, began: float) -> None:
         key = queued.pod.group
