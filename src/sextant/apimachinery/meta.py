@@ -113,6 +113,7 @@ def rfc3339_micro(unix_seconds: float) -> str:
     return f"{rfc3339(seconds)[:-1]}.{micros:06d}Z"
 
 
+@lru_cache(maxsize=256)  # controllers read the same few times at every sync
 def parse_rfc3339(text: str) -> float:
     """Parse an RFC 3339 time, with any fraction and offset, to Unix seconds.
 

@@ -6,7 +6,7 @@ from sextant.api import zerovalues
 from sextant.apimachinery import meta
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.objects.verbs import Commit
-from sextant.apiserver.persistence.encoded import encode
+from sextant.apiserver.persistence.encoded import copy, encode
 from sextant.apiserver.request.body import clean
 from sextant.foundation.jsonio import JSONObject
 
@@ -14,14 +14,17 @@ from sextant.foundation.jsonio import JSONObject
 async def write_status(
     registered: RegisteredResource, old: JSONObject, status: JSONObject, observe: Callable[[Commit, JSONObject], None]
 ) -> JSONObject | None:
-    """Store and return an object that shares all but its status with ``old``. None if another write came first."""
+    """Store and return an object that shares its unchanged parts with ``old``. None if another write came first."""
     store = registered.store
-    part = {"status": status}
+    stored = old.get("status") or {}
+    unchanged = {key: value for key, value in stored.items() if key in status and status[key] == value}
+    changed = {key: value for key, value in status.items() if key not in unchanged}
+    part = copy({"status": changed})
     with store.rules.updating(old):
         _, errors = clean(part, registered)
         assert not errors, errors
         zerovalues.normalize(old["apiVersion"], old["kind"], part)
-        new = old | {"metadata": dict(old["metadata"]), "status": part["status"]}
+        new = old | {"metadata": dict(old["metadata"]), "status": part["status"] | unchanged}
         store.rules.strategy.prepare_status_update(new, old)
     if new == old:
         return old

@@ -66,6 +66,10 @@ class SimulatedRuntime(FakeRuntime):
         response["status"]["network"] = {"ip": primary, "additionalIps": [{"ip": address} for address in others]}
         return response
 
+    def allocate_addresses(self) -> tuple[str, ...]:
+        """Return the next free address in each IP family, for a pod that gets no sandbox."""
+        return tuple(in_families(self._free_address(), self.ip_families))
+
     def _free_address(self) -> str:
         """Allocate round robin, as the host-local plug-in does, so that a replaced pod gets another address."""
         taken = {sandbox.address for sandbox in self.sandboxes.values() if sandbox.state == "SANDBOX_READY"}
@@ -115,6 +119,11 @@ class DirectCRIClient(CRIClient):
             raise CRIError(Status(error.code).name, error.message) from error
 
 
+def simulated_image(name: str) -> JSONObject:
+    """Return the CRI Image that a simulated node has under this name."""
+    return {"id": name, "uid": {"value": _NONROOT_UID}}
+
+
 class SimulatedImages(ImageManager):
     """An image manager that has every image, with a non-root user, unless an outcome delays or fails the pull."""
 
@@ -148,8 +157,7 @@ class SimulatedImages(ImageManager):
         if outcome.pull_error:
             self._check_backoff(uid, image)
             raise self._failed(uid, image, CRIError("UNKNOWN", outcome.pull_error))
-        present = {"id": image, "uid": {"value": _NONROOT_UID}}
-        return PresentImage(present, f'Container image "{image}" already present on machine')
+        return PresentImage(simulated_image(image), f'Container image "{image}" already present on machine')
 
     def forget(self, uid: str) -> None:
         super().forget(uid)

@@ -1,12 +1,14 @@
 """The copy's shortcuts leave out only what no report reads, and a long rehearsal shows progress."""
 
+import json
+import re
 from copy import deepcopy
 from pathlib import Path
 
 import pytest
 
 from sextant import _diagnosis
-from sextant.client.resources import DEPLOYMENTS, NODES, PODS
+from sextant.client.resources import CORE_EVENTS, DEPLOYMENTS, NODES, PODS
 from sextant.plan import consequences
 from sextant.plan.copy import kubelets, shortcuts
 from sextant.plan.copy.mirror import SHARED_RESOURCES
@@ -30,6 +32,57 @@ async def test_direct_writes_store_what_requests_would():
             managers = [entry for entry in web["metadata"]["managedFields"] if entry["manager"] == "kubectl"]
             outcomes.append((web["status"], web["metadata"]["annotations"], managers, pod["status"]))
     assert outcomes[0] == outcomes[1]
+
+
+def _from_secret(name, key):
+    return {"env": [{"name": "KEY", "valueFrom": {"secretKeyRef": {"name": name, "key": key}}}]}
+
+
+ORDINARY = [
+    deployment("plain", 1, _from_secret("settings", "key") | {"resources": {"requests": {"cpu": "100m"}}}),
+    deployment("host", 1, hostNetwork=True, readinessGates=[{"conditionType": "example.com/ready"}]),
+    deployment(
+        "inits",
+        1,
+        {"volumeMounts": [{"name": "settings", "mountPath": "/etc/app", "readOnly": True}]},
+        volumes=[{"name": "settings", "secret": {"secretName": "settings"}}],
+        initContainers=[{"name": "setup", "image": "a"}, {"name": "sidecar", "image": "b", "restartPolicy": "Always"}],
+    ),
+]
+TROUBLED = [
+    deployment("no-key", 1, _from_secret("settings", "absent")),
+    deployment("init-no-key", 1, initContainers=[{"name": "setup", "image": "a", **_from_secret("absent", "key")}]),
+    deployment(
+        "no-volume",
+        1,
+        {"volumeMounts": [{"name": "settings", "mountPath": "/etc/app"}]},
+        volumes=[{"name": "settings", "configMap": {"name": "absent"}}],
+    ),
+    deployment("root", 1, securityContext={"runAsNonRoot": True, "runAsUser": 0}),
+    deployment("long-name", 1, hostname="h" * 60, subdomain="web", setHostnameAsFQDN=True),
+    deployment("ignored-field", 1, securityContext={"seLinuxOptions": {"level": "s0"}}),
+]
+_PER_RUN = re.compile(r'"(containerID|podIP|ip|startedAt|finishedAt|lastTransitionTime)": "[^"]*"')
+_GENERATED_NAME = re.compile(r"(kube-api-access|root-\w+)-\w{5}")
+
+
+async def test_a_pod_that_starts_without_a_worker_gets_the_same_status(monkeypatch):
+    async def outcome():
+        async with rehearsal(snapshot) as copy:
+            await apply(copy.cluster.client(), *ORDINARY, *TROUBLED)
+            await copy.settle()
+            statuses = {}
+            for pod in copy.objects(PODS):
+                text = _GENERATED_NAME.sub(r"\1", json.dumps(pod["status"], sort_keys=True))
+                statuses[pod["metadata"]["labels"]["app"]] = _PER_RUN.sub(r"\1", text)
+            with_worker = len(copy.cluster.workers._kubelets._started)
+            return statuses, {event["reason"] for event in copy.objects(CORE_EVENTS)}, with_worker
+
+    snapshot = await snapshot_of(manifest("v1", "Secret", "settings", stringData={"key": "value"}), nodes=1)
+    statuses, reasons, with_worker = await outcome()
+    assert with_worker == len(TROUBLED)
+    monkeypatch.setattr(kubelets, "is_ordinary", lambda _pod: False)
+    assert await outcome() == (statuses, reasons, len(ORDINARY) + len(TROUBLED))
 
 
 @pytest.mark.long

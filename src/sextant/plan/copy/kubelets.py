@@ -1,9 +1,13 @@
-"""The kubelets of the copy. A copied pod keeps its state until it is deleted; a new one runs on a simulated kubelet."""
+"""The kubelets of the copy. A copied pod keeps its state until it is deleted.
+
+A new one runs on a simulated kubelet. If it is an ordinary replica, it is only started, and then is like a copied one.
+"""
 
 import itertools
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import replace
+from functools import cached_property
 from ipaddress import IPv4Address
 from pathlib import Path
 
@@ -11,6 +15,7 @@ from sextant.api._device_claims import has_resource_claims
 from sextant.apimachinery import meta
 from sextant.apiserver.persistence.encoded import copy
 from sextant.client.cache.informer import Deleted, EventHandler, last_state
+from sextant.client.events import EventRecorder
 from sextant.client.resources import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, SERVICES
 from sextant.client.rest import STRATEGIC_PATCH, DeleteOptions
 from sextant.controllers import pods
@@ -25,6 +30,7 @@ from sextant.plan._caveats import SkippedCheck
 from sextant.plan.copy._devices import allocation_gap
 from sextant.plan.copy._disks import is_exclusive
 from sextant.plan.copy._nodes import fargate
+from sextant.plan.copy._quick_start import is_ordinary, running_status
 from sextant.plan.copy._ranges import service_ranges
 from sextant.plan.copy.assumptions import Assumptions
 from sextant.plan.copy.shortcuts import QuietRecorder
@@ -49,6 +55,15 @@ _FIRST_POD_ADDRESS = IPv4Address("250.0.0.0")
 
 class _Kubelet(SimulatedKubelet):
     admission: Callable[[JSONObject], Rejection | None]
+    recorder: EventRecorder
+
+    async def status_after_start(self, pod: JSONObject) -> JSONObject | None:
+        """Return the status of an ordinary pod that starts without trouble, or else None."""
+        return await running_status(self._isolated(pod), self._checking_services, self.runtime.allocate_addresses())
+
+    @cached_property
+    def _checking_services(self) -> PodServices:
+        return replace(self._pod_services(), events=self.recorder)
 
     async def _admit(self, pod: JSONObject) -> Rejection | None:
         return self.admission(pod)
@@ -90,7 +105,7 @@ class Kubelets(StandIn):
             {sysctl["name"] for security in running for sysctl in security.get("sysctls") or ()}
         )
         self._ip_families = tuple(service_ranges(self._snapshot).by_family())
-        self._kubelets: dict[str, list[SimulatedKubelet]] = {}
+        self._kubelets: dict[str, list[_Kubelet]] = {}
         self._kubelet_numbers = itertools.count()
         self._starts: Counter[str] = Counter()
         self._recorder = context.recorder
@@ -130,9 +145,23 @@ class Kubelets(StandIn):
             and self._has_waited(pod, _START_SECONDS)
             and await self._can_attach(pod)
         ):
-            self._started[uid] = self._kubelet_for_new_pod(node)
-            self._note_caveats(pod)
-            self._started[uid].sync(self._runnable(pod))
+            await self._start(pod)
+
+    async def _start(self, pod: JSONObject) -> None:
+        kubelet = self._kubelet_for_new_pod(pod["spec"]["nodeName"])
+        self._note_caveats(pod)
+        runnable = self._runnable(pod)
+        if self._needs_no_worker(pod) and (status := await kubelet.status_after_start(runnable)):
+            await self._client.update_status(PODS, pod | {"status": pod["status"] | status})
+            self._frozen.add(meta.uid(pod))
+        else:
+            self._started[meta.uid(pod)] = kubelet
+            kubelet.sync(runnable)
+
+    def _needs_no_worker(self, pod: JSONObject) -> bool:
+        """Whether the pod is ordinary, is sure to be admitted, and no policy judges the statuses on its way."""
+        is_admitted = _was_scheduled(pod) and not forbidden_sysctl(pod, self._allowed_sysctls)
+        return is_admitted and is_ordinary(pod) and not self._assumptions.mirror.has_status_policy
 
     async def _can_attach(self, pod: JSONObject) -> bool:
         """Whether no other node keeps one of the pod's disks. Where that is up to the scheduler, it is only noted."""
@@ -196,7 +225,7 @@ class Kubelets(StandIn):
         if meta.uid(pod) in self._started and pod["spec"]["nodeName"] in self._connected:
             self._started[meta.uid(pod)].deleted(pod)
 
-    def _kubelet_for_new_pod(self, node: str) -> SimulatedKubelet:
+    def _kubelet_for_new_pod(self, node: str) -> _Kubelet:
         kubelets = self._kubelets.setdefault(node, [])
         is_full = self._starts[node] % _PODS_PER_KUBELET == 0 and not self._snapshot.has_seen(NODES)
         self._starts[node] += 1
@@ -207,6 +236,7 @@ class Kubelets(StandIn):
             kubelet = _Kubelet(self._client, info, self._informers, (), self._host)
             kubelet.runtime.ip_families = self._ip_families
             kubelet.admission = self._admit
+            kubelet.recorder = self._recorder
             kubelets.append(kubelet)
         return kubelets[-1]
 

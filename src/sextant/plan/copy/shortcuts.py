@@ -6,7 +6,6 @@ from sextant.apimachinery import meta
 from sextant.apimachinery.patch import strategic_merge
 from sextant.apiserver._direct_status import write_status
 from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
-from sextant.apiserver.persistence.encoded import copy
 from sextant.client import resources
 from sextant.client.events import EventRecorder, EventType
 from sextant.client.resources import PODS, ResourceType
@@ -69,7 +68,7 @@ class DirectClient(RestClient):
 
     async def update_status(self, resource: ResourceType, obj: JSONObject) -> JSONObject:
         old = self._current(resource, meta.namespace(obj), meta.name(obj), obj["metadata"])
-        written = old and await self._write_status(resource, old, copy(obj["status"]))
+        written = old and await self._write_status(resource, old, obj["status"])
         return written or await super().update_status(resource, obj)
 
     async def patch(
