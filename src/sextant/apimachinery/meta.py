@@ -113,12 +113,16 @@ def rfc3339_micro(unix_seconds: float) -> str:
     return f"{rfc3339(seconds)[:-1]}.{micros:06d}Z"
 
 
-@lru_cache(maxsize=256)  # controllers read the same few times at every sync
 def parse_rfc3339(text: str) -> float:
     """Parse an RFC 3339 time, with any fraction and offset, to Unix seconds.
 
     Raises ``ValueError`` if it is malformed.
     """
+    return _parse_time(text)
+
+
+@lru_cache(maxsize=256)  # controllers read the same few times at every sync
+def _parse_time(text: str) -> float:
     match = _RFC3339.fullmatch(text)
     if match is None:
         raise ValueError(f"parsing time {text!r}: not of the form 2006-01-02T15:04:05Z07:00")

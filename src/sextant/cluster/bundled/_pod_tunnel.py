@@ -32,7 +32,7 @@ ATTEMPT_DELAY_SECONDS = 1.0
 """How long an attempt runs before the next peer or endpoint is tried beside it. A lost node gives no answer at all."""
 _ENDPOINTS_TRIED: Final = 4
 
-_Handshake = Callable[..., Awaitable[tuple[asyncio.Transport, ClientConnection]]]
+_Handshake = Callable[[socket.socket], Awaitable[ClientConnection]]
 
 logger = logging.getLogger("sextant.cluster")
 
@@ -86,9 +86,12 @@ class PodTunnel:
         peers = await self._peers()
         if not peers:
             raise ConnectionError("this control plane has no node, and none that has one is running")
-        handshake = partial(
-            asyncio.get_running_loop().create_connection, make, ssl=context, server_hostname=server_name
-        )
+
+        async def handshake(sock: socket.socket) -> ClientConnection:
+            loop = asyncio.get_running_loop()
+            _, secured = await loop.create_connection(make, sock=sock, ssl=context, server_hostname=server_name)
+            return secured
+
         attempts = [partial(self._through, peer, pod, endpoint.port, handshake) for peer in peers]
         return await race(attempts, ClientConnection.abort, ATTEMPT_DELAY_SECONDS)
 
@@ -116,11 +119,10 @@ class PodTunnel:
         node_errors: list[str] = []
         self._relays.spawn(_relay(websocket, far, node_errors.append), name=route)
         try:
-            _, connection = await handshake(sock=near)
+            return await handshake(near)
         except ConnectionError as error:
             reason = node_errors[0] if node_errors else "closed during the TLS handshake"
             raise ConnectionError(f"{route}: {reason}") from error
-        return connection
 
 
 async def _relay(websocket: WebSocket, far: socket.socket, report: Callable[[str], None]) -> None:

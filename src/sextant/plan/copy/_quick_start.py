@@ -58,7 +58,7 @@ async def running_status(pod: JSONObject, services: PodServices, addresses: tupl
         return None
     finally:
         services.forget(meta.uid(pod))
-    runs = {}
+    runs: dict[str, tuple[Container, ...]] = {}
     for container in init_containers(pod):
         runs[container["name"]] = (_run(container, sandbox, has_completed=not is_sidecar(container)),)
     for container in app_containers(pod):
