@@ -2,7 +2,8 @@
 
 The *outcome* says what is known: problems, none, or none in what could be checked. Whether the command *fails* is the
 user's policy: problems always fail it, and ``--fail-on`` adds other findings. Each finding has an ID by which it can be
-accepted. The ID is a digest of what the finding says, so it changes when the finding does.
+accepted. The ID is a digest of what the finding says, so it changes when the finding does. A gap says little
+about the change behind it, so its ID includes a digest of that change.
 """
 
 import hashlib
@@ -28,7 +29,7 @@ def identify(finding: Finding) -> str:
         case Restart():
             texts = ["downtime"]
         case Unchecked():
-            texts = ["not checked", finding.what, finding.reason]
+            texts = ["not checked", finding.what, finding.reason, *filter(None, [finding.digest])]
         case Entry():
             # The details of failing pods tell how far the rollout got. Other details are part of the cause.
             is_progress = finding.category == "pods" and "refused" not in finding.message

@@ -85,3 +85,5 @@ class Applied:
     """The custom resources, such as HelmReleases, for which the change has done their controller's work."""
     manifests: dict[ObjectRef, JSONObject] = field(default_factory=dict)
     """The created objects as they were sent, without the server's defaults. Secrets hold placeholders."""
+    unaffected: set[str] = field(default_factory=set)
+    """The conclusions, such as "scheduling", that the change cannot alter, though they rest on what was not read."""

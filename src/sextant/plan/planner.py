@@ -15,6 +15,7 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.plan._skipped import copyable
 from sextant.plan.changes.change import Change
 from sextant.plan.consequences import next_pods, uncopied
+from sextant.plan.consequences._unchecked import tied_to_change
 from sextant.plan.consequences.analysis import analyze
 from sextant.plan.consequences.transition import Transition, Update, is_compared
 from sextant.plan.formats import scrubbed
@@ -57,6 +58,7 @@ async def make_plan(
     problems += await uncopied.deleted_contents(source, snapshot, applied)
     caveats = uncopied.caveats(snapshot, applied, uncopied.relabelled(transition))
     report = analyze(transition, [*copy.caveats, *caveats, *gaps], problems, scrub=redactor.scrub)
+    report.not_checked = tied_to_change(report, transition, redactor.scrub)
     return scrubbed(report, redactor)
 
 

@@ -71,6 +71,8 @@ class Unchecked(msgspec.Struct, frozen=True):
     what: str
     reason: str
     object: ObjectRef | None = None
+    digest: str = ""
+    """A digest of the change behind the gap, and a part of its ID. Empty if the gap is one of access to the cluster."""
 
 
 class Acceptance(msgspec.Struct, frozen=True):

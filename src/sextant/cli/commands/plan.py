@@ -19,7 +19,7 @@ _NEEDS: dict[str, tuple[str, ...]] = {
     **dict.fromkeys(("server_side", "field_manager", "prune", "selector"), _MANIFESTS),
     **dict.fromkeys(("name", "values", "set", "set_string", "version", "repo"), ("chart",)),
     **dict.fromkeys(("create_namespace", "reuse_values", "reset_values"), ("chart",)),
-    **dict.fromkeys(("base", "mirrors", "offline", "destinations", "shared_configmaps"), ("gitops",)),
+    **dict.fromkeys(("base", "mirrors", "offline", "destinations", "shared_configmaps", "plugins"), ("gitops",)),
     "kubernetes_version": ("base",),
     "chart": ("name",),
     "recursive": ("files",),
@@ -30,6 +30,19 @@ _NEEDS: dict[str, tuple[str, ...]] = {
 """The options that have an effect only beside one of some others."""
 _EXCLUSIVE = (_CHANGES, ("save", "saved"), ("reuse_values", "reset_values"))
 _FAILURES = ("incomplete", "downtime", "notes")
+_PLUGIN = re.compile(
+    r"([^=]+)=(kustomize|helm|directory)(?:(?<=kustomize) build(?: --enable-helm)?|(?<=helm) template)?"
+)
+
+
+def _plugins(_ctx: click.Context, _param: click.Parameter, given: tuple[str, ...]) -> dict[str, str]:
+    tools: dict[str, str] = {}
+    for text in given:
+        if not (match := _PLUGIN.fullmatch(text)):
+            raise click.BadParameter("expected NAME=kustomize, NAME=helm or NAME=directory; no other program is run")
+        if tools.setdefault(match[1], match[2]) != match[2]:
+            raise click.BadParameter(f"{match[1]} is given two tools")
+    return tools
 
 
 def _namespaced_names(_context: click.Context, _option: click.Parameter, names: tuple[str, ...]) -> tuple[str, ...]:
@@ -125,6 +138,14 @@ def _mirrors(_ctx: click.Context, _param: click.Parameter, given: tuple[str, ...
     multiple=True,
     metavar="CLUSTER",
     help="A name or URL under which Argo CD knows this cluster; repeatable.",
+)
+@click.option(
+    "--plugin",
+    "plugins",
+    multiple=True,
+    callback=_plugins,
+    metavar="NAME=TOOL",
+    help="Render what uses this plug-in of Argo CD with kustomize, helm or directory; repeatable.",
 )
 @click.option(
     "--share-configmap",

@@ -17,14 +17,16 @@ from sextant.foundation.clock import SystemClock
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan._gitops import outside
 from sextant.plan._gitops.flux.kustomizations import rank
+from sextant.plan._gitops.impact import Impact, applies_to_others, objects_of
 from sextant.plan._gitops.kinds import Kinds, defined_by
 from sextant.plan._gitops.model import Policy
 from sextant.plan._gitops.reconciliation import steps_of
 from sextant.plan._gitops.walk import Commit
 from sextant.plan._gitops.writer import Writer
+from sextant.plan._names import located
 from sextant.plan.changes.discovery import served
 from sextant.plan.copy.contents import completed
-from sextant.plan.model import Gap, Snapshot
+from sextant.plan.model import Gap, Refusal, Snapshot
 from sextant.plan.redaction import Redactor
 from sextant.plan.rehearsal import Rehearsal, rehearsal
 from sextant.plan.report import Unchecked
@@ -62,10 +64,12 @@ def empty_cluster(revision: str, kubernetes_version: str) -> Snapshot:
 class BaseCluster:
     """Builds the snapshot. ``not_checked`` names what had to be assumed or left out for it."""
 
-    def __init__(self, empty: Snapshot, base: Commit, head: Commit) -> None:
+    def __init__(self, empty: Snapshot, base: Commit, head: Commit, impact: Impact) -> None:
         self.not_checked: list[Unchecked] = []
+        self.caveats: list[str] = []
         self.refusals: set[str] = set()
         self._base = base
+        self._impact = impact
         self._kinds = Kinds(empty.served)
         guessed = self._learn_kinds(base, head)
         self._before = self._objects(base)
@@ -85,13 +89,24 @@ class BaseCluster:
                 progress(f"Deploying the base commit: {number:,} of {len(writes):,} objects")
                 if refusal := await writer.apply(await writer.placed(obj, policy), policy):
                     self.refusals.add(refusal.message)
-                    reason = f"the copy lacks it, as it is refused: {refusal.message}"
-                    self.not_checked.append(Unchecked("a part of the base commit", reason, refusal.object))
+                    self._name_lacking(refusal)
             progress("Starting the pods of the base commit")
             await copy.settle()
             now = copy.cluster.clock.now()
             lead = now - self._start.taken_at
             return replace(self._start, taken_at=now, clock_lead=lead, served=served(copy), objects=_contents(copy))
+
+    def _name_lacking(self, refusal: Refusal) -> None:
+        """A refused object of the base is a gap if the commit edits it or what uses it, or if it applies to others."""
+        ref, edits = refusal.object, self._impact.edits
+        is_near = any(edit.ref.namespace == ref.namespace or not ref.namespace for edit in edits)
+        is_used = ref in outside.needs(edit.new for edit in edits if edit.new)
+        is_rule = is_near and applies_to_others(ref)
+        if is_used or is_rule or any(edit.ref == ref for edit in edits):
+            reason = f"the copy lacks it, as it is refused: {refusal.message}"
+            self.not_checked.append(Unchecked("a part of the base commit", reason, ref))
+        elif is_near:
+            self.caveats.append(f"The copy lacks {located(ref)}, which the commit leaves alone: {refusal.message}")
 
     def _learn_kinds(self, base: Commit, head: Commit) -> list[ResourceType]:
         """Add the commits' kinds. Return those that the cluster is taken to serve without a definition in the base."""
@@ -112,11 +127,7 @@ class BaseCluster:
         return adopted + guessed
 
     def _objects(self, commit: Commit) -> dict[ObjectRef, JSONObject]:
-        found: dict[ObjectRef, JSONObject] = {}
-        for outcome in commit.values():
-            for step in outcome.rendered.steps:
-                found |= self._kinds.by_ref(step.objects, outcome.policy.namespace)
-        return found
+        return objects_of(commit, self._kinds)
 
     def _deployed(self) -> Iterator[tuple[JSONObject, Policy]]:
         for outcome in self._base.values():

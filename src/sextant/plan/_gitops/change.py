@@ -11,15 +11,17 @@ from sextant._diagnosis.wording import listing
 from sextant.apimachinery import meta
 from sextant.client.rest import RestClient
 from sextant.foundation._children.processes import temporary_directory
+from sextant.plan._gitops import demands
 from sextant.plan._gitops.argo.application_sets import ApplicationSets
 from sextant.plan._gitops.argo.applications import Applications
 from sextant.plan._gitops.base_cluster import BaseCluster, empty_cluster
 from sextant.plan._gitops.entry import EntryFolder
-from sextant.plan._gitops.findings import add_findings, names
+from sextant.plan._gitops.findings import add_findings, names, tied
 from sextant.plan._gitops.flux.artifacts import ArtifactGenerators
 from sextant.plan._gitops.flux.kustomizations import Kustomizations
 from sextant.plan._gitops.flux.releases import HelmReleases
 from sextant.plan._gitops.flux.specs import SOURCE_GROUP
+from sextant.plan._gitops.impact import Impact
 from sextant.plan._gitops.kinds import Kinds
 from sextant.plan._gitops.model import Controller, RenderError, UnavailableError
 from sextant.plan._gitops.reconciliation import Reconciliation
@@ -47,6 +49,7 @@ class GitOpsOptions:
     destinations: Sequence[str] = ()
     kubernetes_version: str = ""
     shared_configmaps: Sequence[str] = ()
+    plugins: Mapping[str, str] = field(default_factory=dict)
 
 
 class Walks(NamedTuple):
@@ -55,6 +58,7 @@ class Walks(NamedTuple):
     walker: Walker
     head: Commit
     base: Commit | None
+    impact: Impact
 
 
 class GitOps:
@@ -71,6 +75,7 @@ class GitOps:
         self._of_base_cluster: Walks | None = None
         self._refused_in_base: set[str] = set()
         self._not_checked: list[Unchecked] = []
+        self._caveats: list[str] = []
 
     async def prepare(self) -> Sequence[str]:
         if not (self._folder.is_dir() or self._folder.is_file()):
@@ -91,9 +96,10 @@ class GitOps:
         """Return the snapshot of a cluster that runs the base commit."""
         empty = empty_cluster(self._options.base, self._options.kubernetes_version)
         walks = self._of_base_cluster = await self.walk(empty, redactor)
-        cluster = BaseCluster(empty, walks.base or {}, walks.head)
+        cluster = BaseCluster(empty, walks.base or {}, walks.head, walks.impact)
         snapshot = await cluster.snapshot(redactor, self._progress)
         self._not_checked += cluster.not_checked
+        self._caveats += cluster.caveats
         self._refused_in_base = cluster.refusals
         return snapshot
 
@@ -103,10 +109,13 @@ class GitOps:
         applied = await Reconciliation(
             walks.walker, writer, self._root, walks.head, walks.base, self._refused_in_base
         ).run()
-        add_findings(applied, walks.head, walks.base or {}, writer)
-        if not _unreached(walks.walker, applied):  # which may use the same sources
+        add_findings(applied, walks.head, walks.base or {}, writer, walks.impact)
+        has_hidden_owners = any(one.error and one.footprint.has_owners for one in walks.head.values())
+        if not _unreached(walks.walker, applied) and not has_hidden_owners:  # which may use the same sources
             applied.followed |= {ref for ref in writer.written if ref.group == SOURCE_GROUP}
         applied.followed |= {ref for one in walks.head.values() for ref in one.inputs if ref.group == SOURCE_GROUP}
+        if writer.is_of_commit:
+            _rule_out(applied, walks.impact, writer)
         writes = writer.result(Exit(0, ""), next(iter(walks.head)), "")
         not_checked = [*applied.not_checked, *writes.not_checked, *self._not_checked, *_unknowns(walks, applied)]
         return replace(
@@ -114,8 +123,10 @@ class GitOps:
             written=writes.written,
             manifests=writes.manifests,
             warnings=writes.warnings,
-            caveats=writes.caveats,
-            not_checked=list(dict.fromkeys(not_checked)),
+            caveats=[*applied.caveats, *writes.caveats, *self._caveats],
+            not_checked=[
+                tied(gap, walks.head, walks.base or {}, self._base_root) for gap in dict.fromkeys(not_checked)
+            ],
         )
 
     async def walk(self, cluster: Snapshot, redactor: Redactor) -> Walks:
@@ -142,14 +153,14 @@ class GitOps:
         for commit in filter(None, (base, head)):
             entry.hand_over(commit, Kinds(cluster.served))
             _learn_secrets(commit, redactor)
-        return Walks(walker, head, base)
+        return Walks(walker, head, base, Impact(base or {}, head, cluster.served))
 
     def _controllers(self, renderer: Renderer) -> list[Controller]:
         return [
             Kustomizations(self._sources, renderer),
             HelmReleases(self._sources, renderer),
             ArtifactGenerators(),
-            Applications(self._sources, renderer, self._options.destinations),
+            Applications(self._sources, renderer, self._options.destinations, self._options.plugins),
             ApplicationSets(),
         ]
 
@@ -175,6 +186,17 @@ def _learn_secrets(commit: Commit, redactor: Redactor) -> None:
     for secret in inputs.values():
         for text in nested_values(secret):
             redactor.secret({"stringData": {"value": text}})
+
+
+def _rule_out(applied: Applied, impact: Impact, writer: Writer) -> None:
+    """Note the conclusions that the commit cannot alter, whatever the cluster has beside the base commit."""
+    workloads = [edit for edit in impact.edits if edit.is_workload]
+    if all(edit.keeps_endpoints for edit in workloads if edit.old):
+        applied.unaffected.add("lost endpoints")
+    if demands.are_unchanged(impact):
+        applied.unaffected.update(demands.CONCLUSIONS)
+        if any(edit.new and edit.ref in writer.written and not edit.is_relabelling for edit in workloads):
+            applied.caveats.append(demands.ASSUMPTION)
 
 
 def _unreached(walker: Walker, applied: Applied) -> list[ObjectRef]:

@@ -1,19 +1,28 @@
 """What the walks themselves show: parts that do not render, cannot be rendered here, or lose what they need."""
 
 from collections.abc import Iterator
+from pathlib import Path
+
+import msgspec
 
 from sextant._diagnosis.findings import ObjectRef
+from sextant._diagnosis.wording import listing
+from sextant.apimachinery import meta
+from sextant.foundation.jsonio import JSONObject
 from sextant.plan._deployers import not_rendered
 from sextant.plan._gitops.argo import restrictions
-from sextant.plan._gitops.model import Rendered, RenderError
+from sextant.plan._gitops.impact import Impact
+from sextant.plan._gitops.model import Rendered, RenderError, digest
 from sextant.plan._gitops.walk import Commit, Outcome, unrendered_changes
 from sextant.plan._gitops.writer import Writer
 from sextant.plan.model import Applied, Refusal
 from sextant.plan.report import Unchecked
 
+_UNAFFECTED = "These could not be rendered, and are taken to be unaffected, since nothing that they name has changed"
 
-def add_findings(applied: Applied, head: Commit, base: Commit, writer: Writer) -> None:
-    """Add the findings once the commit is applied. Every part that was left out is named."""
+
+def add_findings(applied: Applied, head: Commit, base: Commit, writer: Writer, impact: Impact) -> None:
+    """Add the findings once the commit is applied. A part that was left out is a gap if the commit can affect it."""
     unchanged: list[ObjectRef] = []
     is_complete = not writer.is_of_commit and not unrendered_changes(head, base)
     for ref, outcome in head.items():
@@ -27,17 +36,46 @@ def add_findings(applied: Applied, head: Commit, base: Commit, writer: Writer) -
             applied.not_checked.append(Unchecked(f"the upgrade of {ref}", reason, ref))
         earlier = before.rendered if before else Rendered()
         applied.notes += (note for note in outcome.rendered.notes if note not in earlier.notes)
-        unchanged += _add_withheld(applied, outcome, earlier, writer)
+        unchanged += _add_withheld(applied, outcome, earlier, head, base, writer)
         _add_missing(applied, outcome, before, head, writer, is_complete=is_complete)
     for ref, before in base.items():
         if writer.is_of_commit and writer.written.get(ref) == "deleted" and (before.error or before.rendered.withheld):
             reason = str(before.error or before.rendered.withheld[0].reason)
             applied.not_checked.append(Unchecked(f"what goes with {ref}", reason, ref))
     applied.not_checked += _delete_hooks(base, writer)
-    applied.not_checked += restrictions.not_evaluated(head, writer)
+    applied.not_checked += restrictions.not_evaluated(head, base, writer)
     if unchanged and writer.is_of_commit:
-        reason = f"these are unchanged, but could not be rendered, and so are not in the copy: {names(unchanged)}"
+        _add_unchanged(applied, sorted(set(unchanged)), head, impact)
+    elif assumed := [ref for ref in unchanged if ref in head and head[ref].footprint.files]:
+        applied.caveats.append(f"{_UNAFFECTED}: {names(assumed)}")
+
+
+def _add_unchanged(applied: Applied, unchanged: list[ObjectRef], head: Commit, impact: Impact) -> None:
+    """Name the parts that are not in the copy. They are a gap if the commit alters what they may use."""
+    parts = [head[ref] for ref in unchanged if ref in head and not head[ref].policy.is_remote]
+    words = {word for part in parts for word in (*part.footprint.words, part.policy.namespace, part.ref.namespace)}
+    withheld = [one.obj for outcome in head.values() for one in outcome.rendered.withheld]
+    if (parts or withheld) and (used := impact.may_concern(" ".join([*words, str(withheld)]))):
+        reason = f"they are not in the copy, and may depend on {listing(used, 3)}: {names(unchanged)}"
         applied.not_checked.append(Unchecked("the effect on unrendered parts", reason))
+    else:
+        applied.caveats.append(f"{_UNAFFECTED}: {names(unchanged)}")
+
+
+def tied(gap: Unchecked, head: Commit, base: Commit, base_root: Path | None) -> Unchecked:
+    """Give a gap about an owner a digest of its inputs in both commits, so that its ID covers no other change."""
+    sides = [commit[gap.object] for commit in (base, head) if gap.object and gap.object in commit]
+    if gap.digest or not sides:
+        return gap
+    inputs: list[object] = [(one.owner.get("spec"), _declared_inputs(one), one.footprint.files) for one in sides]
+    if base_root and not all(outcome.footprint.is_complete for outcome in sides):
+        inputs.append(base_root.name)  # the ID of the base commit
+    return msgspec.structs.replace(gap, digest=digest(inputs)[:16])
+
+
+def _declared_inputs(outcome: Outcome) -> list[JSONObject]:
+    """Return the objects that an owner reads from the commit. Those of a cluster differ from run to run."""
+    return [obj for _, obj in sorted(outcome.inputs.items()) if obj and not meta.uid(obj)]
 
 
 def _delete_hooks(base: Commit, writer: Writer) -> Iterator[Unchecked]:
@@ -56,25 +94,32 @@ def names(refs: list[ObjectRef]) -> str:
 
 def _add_failure(applied: Applied, outcome: Outcome, before: Outcome | None) -> None:
     ref, reason = outcome.ref, str(outcome.error)
-    if not isinstance(outcome.error, RenderError):
-        applied.not_checked.append(Unchecked(f"what {ref} deploys", reason, ref))
-    elif before and str(before.error) == reason:
-        applied.not_checked.append(Unchecked(f"what {ref} deploys", f"it fails in the base commit too: {reason}", ref))
-    else:
-        applied.refusals.append(Refusal(ref, "rendering", reason))
+    if isinstance(outcome.error, RenderError):
+        if not before or str(before.error) != reason:
+            applied.refusals.append(Refusal(ref, "rendering", reason))
+            return
+        reason = f"it fails in the base commit too: {reason}"
+    if before and (changed := outcome.footprint.differences(before.footprint)):
+        reason = f"the commit changes {listing(changed, 5)}, but {reason}"
+    applied.not_checked.append(Unchecked(f"what {ref} deploys", reason, ref))
 
 
-def _add_withheld(applied: Applied, outcome: Outcome, earlier: Rendered, writer: Writer) -> list[ObjectRef]:
+def _add_withheld(
+    applied: Applied, outcome: Outcome, earlier: Rendered, head: Commit, base: Commit, writer: Writer
+) -> list[ObjectRef]:
     """Name the withheld objects that the commit adds, changes or removes. Return the others."""
     common = {one.key for one in earlier.withheld} & {one.key for one in outcome.rendered.withheld}
     unchanged = set()
-    for one in (*outcome.rendered.withheld, *earlier.withheld):
-        ref = ObjectRef.of(writer.kinds.placed(one.obj, outcome.policy.namespace))
-        if one.key in common and not not_rendered(ref):  # what an owner deploys can change without it
+    latest = {}
+    for one in (*earlier.withheld, *outcome.rendered.withheld):
+        latest[ObjectRef.of(writer.kinds.placed(one.obj, outcome.policy.namespace))] = one
+    for ref, one in latest.items():
+        if one.key in common:
             unchanged.add(ref)
-        else:
-            applied.not_checked.append(Unchecked(str(ref), one.reason, ref))
-    return list(unchanged)
+        elif ref not in head or head[ref].is_same(base.get(ref)):  # or else it is named as an owner
+            inputs = digest(one.obj, _declared_inputs(outcome), one in outcome.rendered.withheld)
+            applied.not_checked.append(Unchecked(str(ref), one.reason, ref, inputs[:16]))
+    return [ref for ref in unchanged if ref not in head]
 
 
 def _add_missing(

@@ -11,7 +11,7 @@ from sextant.controllers import pods
 from sextant.controllers.job import planning as jobs
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan._gitops.flux.owners import with_metadata
-from sextant.plan._gitops.model import Policy, Step
+from sextant.plan._gitops.model import Policy, Step, digest
 from sextant.plan._gitops.secrets import is_encrypted
 from sextant.plan._gitops.writer import Writer
 from sextant.plan.model import Refusal
@@ -76,9 +76,8 @@ class StepRunner:
             if is_left or obj == self._earlier.get(ref) or self._policy.ignores(obj):
                 continue
             if is_encrypted(obj):
-                self.not_checked.append(
-                    Unchecked("encrypted values", "only the keys of its encrypted values can be read", ref)
-                )
+                reason = "only the keys of its encrypted values can be read"
+                self.not_checked.append(Unchecked("encrypted values", reason, ref, digest(obj)[:16]))
             if is_awaited(obj):
                 self._workloads.append(ref)
             if live:

@@ -9,13 +9,14 @@ is repeated with that knowledge. So it is if a unit renders an owner of the entr
 import asyncio
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
 
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.wording import listing
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
+from sextant.plan._gitops.footprint import Footprint, Footprints
 from sextant.plan._gitops.kinds import Kinds, defined_by
 from sextant.plan._gitops.model import (
     Controller,
@@ -35,11 +36,12 @@ MAX_DEPTH = 50
 _MAX_WALKS = 8
 
 
-@dataclass(slots=True)
+@dataclass
 class Outcome:
     """What became of one owner. With an ``error``, nothing is rendered."""
 
     owner: JSONObject
+    footprints: Footprints
     parent: ObjectRef | None = None
     depth: int = 0
     policy: Policy = field(default_factory=lambda: Policy(""))
@@ -49,6 +51,8 @@ class Outcome:
     inputs: dict[ObjectRef, JSONObject | None] = field(default_factory=dict)
     required: set[ObjectRef] = field(default_factory=set)
     reads_commit: bool = False
+    withheld: str = ""
+    """Why the owner's own final form is unknown, if it is. Its inputs are resolved, but it is not rendered."""
 
     @property
     def ref(self) -> ObjectRef:
@@ -58,13 +62,23 @@ class Outcome:
     def depends_on(self) -> Sequence[ObjectRef]:
         return self.unit.depends_on if self.unit else ()
 
+    @cached_property
+    def footprint(self) -> Footprint:
+        """The files on which it may depend. Only for an outcome that is resolved."""
+        return self.footprints.of(self.owner, filter(None, self.inputs.values()), reads_commit=self.reads_commit)
+
     def is_same(self, other: "Outcome | None") -> bool:
         """Whether both are known to deploy the same, even if that could not be rendered."""
         if other is None or self.policy.is_suspended != other.policy.is_suspended:
             return False
         if self.unit and other.unit:
-            return self.unit.key == other.unit.key and bool(self.error) == bool(other.error)
-        return not self.reads_commit and (self.owner, self.inputs) == (other.owner, other.inputs)
+            if self.unit.key != other.unit.key or bool(self.error) != bool(other.error):
+                return False
+            if not self.error or not self.footprint.has_owners:
+                return True
+        elif (self.owner, self.inputs, str(self.error)) != (other.owner, other.inputs, str(other.error)):
+            return False
+        return self.footprint.is_complete and self.footprint == other.footprint
 
 
 Commit = dict[ObjectRef, Outcome]
@@ -92,6 +106,7 @@ class Walker:
         self.cluster = cluster
         self.live = {ObjectRef.of(obj): obj for objects in cluster.objects.values() for obj in objects}
         self.progress = progress
+        self.footprints = cache(Footprints)
         self._rendered: dict[tuple[ObjectRef, str], Rendered] = {}
 
     def controller_of(self, ref: ObjectRef) -> Controller | None:
@@ -139,7 +154,7 @@ class Walker:
 
     async def as_deployed(self, root: Path, ref: ObjectRef) -> Outcome:
         """Render an owner of the cluster with the inputs that it has there."""
-        outcome = Outcome(self.live[ref])
+        outcome = Outcome(self.live[ref], self.footprints(root))
         await _Walk(self, root, {}, "the deployed releases", _skips_none).resolve(outcome, may_wait=False)
         return outcome
 
@@ -191,7 +206,7 @@ class _Walk:
         self._kinds_at_failure: dict[ObjectRef, int] = {}
 
     async def run(self, entry: JSONObject) -> None:
-        ready = [self.outcomes.setdefault(ObjectRef.of(entry), Outcome(entry))]
+        ready = [self.outcomes.setdefault(ObjectRef.of(entry), Outcome(entry, self.walker.footprints(self.root)))]
         while ready:
             try:
                 async with asyncio.TaskGroup() as group:
@@ -223,13 +238,15 @@ class _Walk:
             outcome.unit = await controller.unit(outcome.owner, _Scope(self, outcome, may_wait=may_wait))
             if may_wait:
                 self._await_dependencies(outcome)
-            if not self._skips(outcome):
+            if not outcome.withheld and not self._skips(outcome):
                 outcome.rendered = await self.walker.render(ref, outcome.unit)
         except _NotYetError as missing:
             self._awaited[ref] = missing.ref
             return
         except (UnavailableError, RenderError) as error:
             outcome.error = error
+        if outcome.withheld:
+            outcome.unit, outcome.error = None, UnavailableError(outcome.withheld)
         self._resolved += 1
         self.walker.progress(
             f"Rendering {self._title}: {self._resolved:,} of {max(self._resolved, len(self.outcomes)):,}"
@@ -248,10 +265,14 @@ class _Walk:
         self.kinds.add(resource for obj in rendered.objects for resource in defined_by(obj))
         objects = self.kinds.by_ref([*rendered.announced, *rendered.objects], outcome.policy.namespace)
         self.objects |= objects
-        self.withheld |= self.kinds.by_ref((one.obj for one in rendered.withheld), outcome.policy.namespace)
+        forms = {ref: (self._known.get(ref, obj), "") for ref, obj in objects.items()}
+        for one in rendered.withheld:
+            obj = self.kinds.placed(one.obj, outcome.policy.namespace)
+            self.withheld[ObjectRef.of(obj)] = obj
+            forms.setdefault(ObjectRef.of(obj), (obj, one.reason))
         children = {
-            ref: Outcome(self._known.get(ref, obj), outcome.ref, outcome.depth + 1)
-            for ref, obj in objects.items()
+            ref: Outcome(obj, outcome.footprints, outcome.ref, outcome.depth + 1, withheld=reason)
+            for ref, (obj, reason) in forms.items()
             if self.walker.controller_of(ref) and ref.namespace and ref not in self.outcomes
         }
         self.outcomes |= children

@@ -18,6 +18,7 @@ from sextant.client.lookup import find
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, ResourceType
 from sextant.client.rest import APPLY_PATCH, JSON, MERGE_PATCH, STRATEGIC_PATCH, RestClient
 from sextant.foundation.jsonio import JSONObject
+from sextant.plan._caveats import SkippedCheck
 from sextant.plan._gitops.kinds import Kinds
 from sextant.plan._gitops.model import Policy
 from sextant.plan._gitops.secrets import as_stored, is_secret
@@ -52,6 +53,11 @@ class Writer(Front):
         if self.is_of_commit:  # its placeholders are from this run, so they can be compared
             return replace(write, body=self.redactor.secret(write.body))
         return super()._redacted(write, old)
+
+    def assume(self, caveat: str, ref: ObjectRef) -> None:
+        is_about_reading = isinstance(caveat, SkippedCheck) and caveat.what == "objects that could not be read"
+        if not (self.is_of_commit and is_about_reading):  # the base commit says which objects exist
+            super().assume(caveat, ref)
 
     def stored(self, ref: ObjectRef) -> JSONObject | None:
         """Return an object of the copy in its storage version. It must not be modified."""

@@ -1,7 +1,11 @@
 """What was not judged in this change, and could have been a problem. Limits that every plan has are in the manual."""
 
+import hashlib
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
+from functools import cache
+
+import msgspec
 
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.wording import listing
@@ -9,7 +13,7 @@ from sextant.api._versions.profile import VERSIONS
 from sextant.api._workloads.diff import diff
 from sextant.plan._caveats import SkippedCheck
 from sextant.plan._deployers import not_rendered
-from sextant.plan._fields import is_only_relabelled
+from sextant.plan._fields import changed, is_only_relabelled
 from sextant.plan.consequences._policy_engines import enforcing_policies
 from sextant.plan.consequences.not_run import validating_webhooks
 from sextant.plan.consequences.not_seen import needed_but_unseen
@@ -23,6 +27,13 @@ _ACCESS_SETTING = re.compile(
 )
 """The settings of Flux and Argo CD that can stop a deployment, and that rendering it does not put to the test."""
 _OWN_ADDRESS = re.compile(r"spec\.(url|ref)\b")
+_SCHEMAS = "custom resources' schemas"
+_FREE_FORM = re.compile(
+    r"spec\.(values|postBuild\.substitute|chart\.spec\.version|ref\.(tag|digest|semver|commit)"
+    r"|sources?(\[[^\]]*\])?\.(targetRevision|helm\.(values|valuesObject)|kustomize\.images))\b"
+)
+"""The settings of Flux and Argo CD of which their schemas ask only a type, which rendering has checked."""
+_ALLOCATED = re.compile(r"clusterIP|nodePort|controller-uid")
 _INGRESS_ANNOTATION = re.compile(r'metadata\.annotations\["[^/]*(ingress|nginx|haproxy|kong|contour)')
 
 
@@ -31,7 +42,8 @@ def not_checked(
 ) -> list[Unchecked]:
     """Add to the report's own list. ``undecided`` are the workloads whose pods wait for something that was not run."""
     explained = {one.object for one in report.not_checked if one.what == "node autoscaling"}
-    found = [*report.not_checked, *needed_but_unseen(transition), *_left_to_controllers(transition, report)]
+    unseen = (gap for gap in needed_but_unseen(transition) if gap.what not in transition.applied.unaffected)
+    found = [*report.not_checked, *unseen, *_left_to_controllers(transition, report)]
     found += (
         Unchecked("waiting pods", "its pods wait for a program that was not run", ref)
         for ref in sorted(set(undecided) - explained)
@@ -41,8 +53,53 @@ def not_checked(
         found += validating_webhooks(transition)
     if is_source_too_old(transition.source) and any(map(_sets_built_in_fields, report.changes)):
         found.append(Unchecked("fields too new for the cluster", f"it was taken to have the fields of {VERSIONS[0]}"))
-    found += (Unchecked(one.what, str(one)) for one in caveats if isinstance(one, SkippedCheck))
+    for caveat in caveats:
+        if isinstance(caveat, SkippedCheck) and (caveat.what != _SCHEMAS or _needs_schema(transition, report, caveat)):
+            found.append(Unchecked(caveat.what, str(caveat)))
     return list(dict.fromkeys(found))
+
+
+def tied_to_change(report: Report, transition: Transition, scrub: Callable[[str], str]) -> list[Unchecked]:
+    """Give each gap a digest of its object's change, or else of all changes, so that its ID covers no other.
+
+    The digest is of masked values. What the plan may not read, such as nodes or a schema, is accepted once for all.
+    """
+    writes = {write.object: write for write in report.changes if write.object.kind != "Pod"}
+    standing = set(needed_but_unseen(transition))
+
+    @cache
+    def digest_of(ref: ObjectRef | None) -> str:
+        content = list(map(digest_of, writes)) if ref is None else _lasting(transition, writes[ref], scrub)
+        return hashlib.sha256(scrub(msgspec.json.encode(content).decode()).encode()).hexdigest()[:16]
+
+    gaps = []
+    for gap in report.not_checked:
+        if gap.digest or gap in standing or gap.what == _SCHEMAS:
+            gaps.append(gap)
+        else:
+            gaps.append(msgspec.structs.replace(gap, digest=digest_of(gap.object if gap.object in writes else None)))
+    return gaps
+
+
+def _lasting(transition: Transition, write: Write, scrub: Callable[[str], str]) -> object:
+    """Return a write without what differs from run to run."""
+    fields = write.fields
+    if write.action == "created" and (new := transition.after.find(write.object)):
+        fields = changed(write.object, {"kind": new["kind"], "metadata": {}}, new, scrub).fields
+    is_drained = write.object.kind == "Node"
+    return write.object, write.action, [one for one in fields if not is_drained and not _ALLOCATED.search(one.path)]
+
+
+def _needs_schema(transition: Transition, report: Report, caveat: str) -> bool:
+    """Whether the schema that a caveat names could refuse the change."""
+    kinds = {(one.group, one.kind) for one in transition.source.served if f" {one.group_resource} " in caveat}
+    writes = [write for write in report.changes if (write.object.group, write.object.kind) in kinds]
+    for write in writes:
+        paths = [field.path for field in write.fields if not field.path.startswith("metadata.")]
+        is_free = not paths or (write.object in transition.applied.followed and all(map(_FREE_FORM.match, paths)))
+        if write.action != "changed" or write.truncated or not is_free:
+            return True
+    return not writes  # the object was refused, or is a hook
 
 
 def _sets_built_in_fields(write: Write) -> bool:

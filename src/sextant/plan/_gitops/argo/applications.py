@@ -1,6 +1,6 @@
 """An Application as a unit: what a sync applies, and how it writes, prunes and deletes."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 
 import msgspec
@@ -31,11 +31,22 @@ class _Metadata(msgspec.Struct, rename="camel"):
 
 
 class Applications:
-    """The application controller. ``destinations`` are further names and URLs of the cluster that is planned."""
+    """The application controller.
+
+    ``destinations`` are further names and URLs of the cluster that is planned. ``plugins`` has, by a plug-in's name,
+    the tool that the user says it runs: "kustomize", "helm" or "directory".
+    """
 
     group_kind = (GROUP, "Application")
 
-    def __init__(self, sources: Sources, renderer: Renderer, destinations: Sequence[str] = ()) -> None:
+    def __init__(
+        self,
+        sources: Sources,
+        renderer: Renderer,
+        destinations: Sequence[str] = (),
+        plugins: Mapping[str, str] | None = None,
+    ) -> None:
+        self._plugins = plugins or {}
         self._sources = sources
         self._renderer = renderer
         self._destinations = {name.rstrip("/") for name in (*_IN_CLUSTER, *destinations)}
@@ -67,7 +78,7 @@ class Applications:
         spec = parse(owner.get("spec"), ApplicationSpec)
         if bool(spec.destination.server) == bool(spec.destination.name):
             raise RenderError("the destination needs either a server or a name")
-        generator = ManifestGenerator(meta.name(owner), spec, scope, self._sources, self._renderer)
+        generator = ManifestGenerator(meta.name(owner), spec, scope, self._sources, self._renderer, self._plugins)
         builds = await generator.builds()
         sync = _Sync(owner, spec)
 

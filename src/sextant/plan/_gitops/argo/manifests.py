@@ -6,7 +6,7 @@ A source is first resolved into a ``Build``: its inputs are fetched and digested
 import hashlib
 import posixpath
 import re
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import reduce
 from pathlib import Path
@@ -51,7 +51,16 @@ class _Place:
 class ManifestGenerator:
     """Resolves the sources of one Application. ``not_checked`` grows by what had to be left out."""
 
-    def __init__(self, name: str, spec: ApplicationSpec, scope: Scope, sources: Sources, renderer: Renderer) -> None:
+    def __init__(
+        self,
+        name: str,
+        spec: ApplicationSpec,
+        scope: Scope,
+        sources: Sources,
+        renderer: Renderer,
+        plugins: Mapping[str, str],
+    ) -> None:
+        self._plugins = plugins
         self._name = name
         self._spec = spec
         self._scope = scope
@@ -78,7 +87,17 @@ class ManifestGenerator:
             raise RenderError(f"{source.path}: app path does not exist")
         place = _Place(self._overridden(source, tree, folder), tree, folder)
         builders = {"helm": self._helm, "kustomize": self._kustomize, "directory": self._directory}
-        return await builders[_tool(place)](place)
+        plugin = place.source.plugin
+        return await builders[_tool(place) if plugin is None else self._declared_tool(plugin)](place)
+
+    def _declared_tool(self, plugin: JSONObject) -> str:
+        name = str(plugin.get("name") or "")
+        if name not in self._plugins:
+            hint = f"; --plugin {name}=TOOL says what it renders with" if name else ""
+            raise UnavailableError(f"it needs a config management plug-in, which is not run{hint}")
+        if plugin.get("env") or plugin.get("parameters"):
+            self.not_checked.add(f"it was rendered without the env and parameters of its plug-in {name}")
+        return self._plugins[name]
 
     async def _tree(self, source: Source) -> Path:
         url, revision = source.repo_url, source.target_revision
@@ -253,8 +272,6 @@ class ManifestGenerator:
 
 def _tool(place: _Place) -> str:
     source = place.source
-    if source.plugin is not None:
-        raise UnavailableError("it needs a config management plug-in, which is not run")
     defaults = {"helm": Helm(), "kustomize": Kustomize(), "directory": Directory()}
     named = [tool for tool, default in defaults.items() if getattr(source, tool) != default]
     if len(named) > 1:

@@ -1,0 +1,108 @@
+"""Whether a commit asks anything new of the nodes and volumes, which a plan without a cluster does not know.
+
+The base commit is taken to run. A pod that asks no more than the one it replaces fits where that one ran. A rolling
+update first starts an extra pod: room for it is assumed, but not that it can share a port, a device or a disk.
+"""
+
+from sextant._diagnosis.findings import ObjectRef
+from sextant.api._workloads.templates import template_of
+from sextant.api.podresources import parse_list
+from sextant.foundation.jsonio import JSONObject
+from sextant.plan._gitops.impact import Edit, Impact, lasting_labels
+
+CONCLUSIONS = ("scheduling", "volume binding", "pods' classes and preemption")
+"""Those of ``not_seen`` that only new demands bear on."""
+ASSUMPTION = "New pods ask no more than those they replace, so they are taken to fit, also the extra ones of a rollout."
+
+_PLACEMENT = (
+    "nodeName", "nodeSelector", "affinity", "tolerations", "topologySpreadConstraints", "schedulerName",
+    "schedulingGates", "priorityClassName", "runtimeClassName", "resourceClaims", "resources", "overhead",
+    "hostNetwork", "os",
+)  # fmt: skip
+_LOCAL_VOLUMES = frozenset({"name", "configMap", "secret", "emptyDir", "projected", "downwardAPI"})
+_SUPPLIES = ("PersistentVolumeClaim", "PersistentVolume", "StorageClass", "PriorityClass", "RuntimeClass", "LimitRange")
+_DIVISIBLE = frozenset({"cpu", "memory", "ephemeral-storage"})
+
+
+def are_unchanged(impact: Impact) -> bool:
+    for edit in impact.edits:
+        if edit.ref.kind in _SUPPLIES and not edit.is_relabelling:
+            return False
+        try:
+            if edit.is_workload and _asks_more(edit, impact):
+                return False
+        except (LookupError, TypeError, AttributeError, ValueError):  # the API server names the fault
+            return False
+    return True
+
+
+def _asks_more(edit: Edit, impact: Impact) -> bool:
+    ref, old, new = edit
+    if not old or not new:
+        return bool(new)
+    if _count(new) > _count(old) or _constraints(new) != _constraints(old):
+        return True
+    before, after = _requests(old), _requests(new)
+    if any(key not in before or amount > before[key] for key, amount in after.items()):
+        return True
+    return template_of(old) != template_of(new) and _waits_for_extra_pod(new) and _is_exclusive(ref, new, impact)
+
+
+def _count(workload: JSONObject) -> int:
+    spec = workload["spec"]
+    return 0 if spec.get("suspend") else int(spec.get("replicas", spec.get("parallelism", 1)))
+
+
+def _containers(workload: JSONObject) -> list[JSONObject]:
+    spec = template_of(workload)["spec"]
+    return [*spec["containers"], *(spec.get("initContainers") or ())]
+
+
+def _host_ports(workload: JSONObject) -> list[JSONObject]:
+    ports = (port for container in _containers(workload) for port in container.get("ports") or ())
+    return [port for port in ports if port.get("hostPort") or template_of(workload)["spec"].get("hostNetwork")]
+
+
+def _constraints(workload: JSONObject) -> object:
+    template = template_of(workload)
+    volumes = [one for one in template["spec"].get("volumes") or () if not _LOCAL_VOLUMES.issuperset(one)]
+    placement = [template["spec"].get(field) or None for field in _PLACEMENT]
+    own = [workload["spec"].get(field) for field in ("volumeClaimTemplates", "strategy", "updateStrategy")]
+    return lasting_labels(template), placement, volumes, _host_ports(workload), own
+
+
+def _requests(workload: JSONObject) -> dict[tuple[str, bool, str], int]:
+    """Return the amounts by container, whether it runs all the time, and resource. A limit stands for a request."""
+    amounts = {}
+    for container in _containers(workload):
+        resources = container.get("resources") or {}
+        is_lasting = "restartPolicy" in container or container in template_of(workload)["spec"]["containers"]
+        for name, amount in (parse_list(resources.get("limits")) | parse_list(resources.get("requests"))).items():
+            amounts[container["name"], is_lasting, name] = amount.milli_value()
+    return amounts
+
+
+def _waits_for_extra_pod(workload: JSONObject) -> bool:
+    """Whether a rollout stops no pod before a new one is ready. A Deployment rounds its percentage down."""
+    strategy = workload["spec"].get("strategy") or workload["spec"].get("updateStrategy") or {}
+    rolling = strategy.get("rollingUpdate") or {}
+    if workload["kind"] != "Deployment":
+        return str(rolling.get("maxSurge", 0)) not in {"0", "0%"}
+    allowed = str(rolling.get("maxUnavailable", "25%"))
+    unavailable = int(allowed[:-1]) * _count(workload) // 100 if allowed.endswith("%") else int(allowed)
+    return strategy.get("type") != "Recreate" and not unavailable
+
+
+def _is_exclusive(ref: ObjectRef, workload: JSONObject, impact: Impact) -> bool:
+    """Whether a pod may be unable to run beside its predecessor, however much room there is."""
+    spec = template_of(workload)["spec"]
+    repulsion = (spec.get("affinity") or {}).get("podAntiAffinity") or {}
+    has_devices = spec.get("resourceClaims") or any(name not in _DIVISIBLE for _, _, name in _requests(workload))
+    if has_devices or _host_ports(workload) or repulsion.get("requiredDuringSchedulingIgnoredDuringExecution"):
+        return True
+    for volume in spec.get("volumes") or ():
+        if name := (volume.get("persistentVolumeClaim") or {}).get("claimName"):
+            claim = impact.after.get(ObjectRef("PersistentVolumeClaim", ref.namespace, name))
+            if not claim or not any(mode.endswith("Many") for mode in claim["spec"]["accessModes"]):
+                return True
+    return False

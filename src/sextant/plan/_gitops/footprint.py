@@ -1,0 +1,197 @@
+"""The files of a commit on which a unit may depend, found without rendering it.
+
+A rendered unit's key is a digest of exactly what it has read. One that needs a plug-in, or a chart that cannot be
+fetched, stops before it has read everything. Its footprint errs on the side of too many files:
+
+- all files below the paths that its owner names;
+- all that those files name with ``..``, which is how kustomize, Helm and Jsonnet leave a folder;
+- if it may deploy further owners, every path of the repository that occurs in these texts.
+"""
+
+import hashlib
+import posixpath
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from sextant.foundation.jsonio import JSONObject
+from sextant.plan._gitops import files
+from sextant.plan._gitops.model import RenderError, UnavailableError
+from sextant.plan._gitops.staging import FILE_NAMES
+
+_WORD = re.compile(r"[\w./@+-]+")
+_VARIABLE_PART = re.compile(r"[^/]*[*?\[{$].*")
+_REFERENCED_SOURCE = re.compile(r"\$(?!ARGOCD_)[\w-]+/")
+_DECLARES_OWNERS = re.compile(r"repoURL|sourceRef|chartRef")
+_PATH_OF_THE_TOP = re.compile(r"""path"?: *["']?(\./?["'\s,}]|\*)""")
+_TEMPLATED_PATH = re.compile(r"""path"?: *["']?(\./)?(\{\{|\$\{)""")
+
+
+@dataclass(frozen=True, slots=True)
+class Footprint:
+    """The digests of files, by their paths. ``words`` are those of the files and of the owner."""
+
+    files: Mapping[str, str] = field(default_factory=dict)
+    words: frozenset[str] = frozenset()
+    has_owners: bool = False
+    """Whether the unit may deploy Applications, Kustomizations or HelmReleases."""
+    is_complete: bool = True
+    """False if a folder could not be listed, such as a submodule that is not checked out."""
+
+    def differences(self, other: "Footprint") -> list[str]:
+        """Return the paths of the files that only one has, or that differ."""
+        return sorted({name for name, _ in self.files.items() ^ other.files.items()})
+
+
+@dataclass(frozen=True, slots=True)
+class _Text:
+    """What matters of a file, or of an owner's settings."""
+
+    digest: str
+    words: frozenset[str]
+    has_owners: bool
+    names_top: bool
+    has_templated_path: bool
+
+    @classmethod
+    def of(cls, data: bytes) -> "_Text":
+        text = data.replace(b"\0", b"").decode(errors="replace").replace("\\n", "\n")  # UTF-16, and YAML in JSON
+        words = frozenset(_WORD.findall(_REFERENCED_SOURCE.sub("", text)))
+        signs = (bool(sign.search(text)) for sign in (_DECLARES_OWNERS, _PATH_OF_THE_TOP, _TEMPLATED_PATH))
+        return cls(hashlib.sha256(data).hexdigest(), words, *signs)
+
+
+class Footprints:
+    """Finds footprints in one tree, and reads each file once."""
+
+    def __init__(self, tree: Path) -> None:
+        self._tree = tree
+        self._text = cache(self._read)
+        self._files_at = cache(self._list)
+
+    def of(self, owner: JSONObject, inputs: Iterable[JSONObject], *, reads_commit: bool) -> Footprint:
+        """``inputs`` are the objects that the owner refers to. A source that is not the commit may be made from it."""
+        inputs = list(inputs)
+        settings = _Text.of(orjson.dumps([_settings(owner), [obj.get("data") for obj in inputs]]))
+        paths = {_literal_part(name) for name in _named_paths(owner, inputs)}
+        if not reads_commit:
+            paths.discard(".")
+        paths |= {f"{path}/{word}" for path in paths for word in settings.words if word.startswith("../")}
+        try:
+            texts = self._reachable(paths)
+            has_owners = any(text.has_owners for text in (settings, *texts.values()))
+            if has_owners:
+                texts |= self._reachable(self._mentioned_paths([settings, *texts.values()]))
+        except (RenderError, UnavailableError, OSError):
+            return Footprint(words=settings.words, has_owners=True, is_complete=False)
+        words = settings.words.union(*(text.words for text in texts.values()))
+        return Footprint({name: text.digest for name, text in texts.items()}, words, has_owners)
+
+    def _reachable(self, paths: Iterable[str]) -> dict[str, _Text]:
+        texts: dict[str, _Text] = {}
+        pending = list(paths)
+        while pending:
+            for name in self._files_at(posixpath.normpath(pending.pop())):
+                if name not in texts:
+                    texts[name] = self._text(name)
+                    pending += _ways_out(name, texts[name])
+        return texts
+
+    def _mentioned_paths(self, texts: list[_Text]) -> list[str]:
+        """Return the paths that nested owners may name. A template has cut a word like ``apps/team-`` short."""
+        words = {posixpath.normpath(word.lstrip("/")) for text in texts for word in text.words}
+        top = {path.name for path in self._tree.iterdir()}
+        found = []
+        for word in words:
+            path = posixpath.dirname(word) if word.endswith(("-", "_")) else word
+            if path.partition("/")[0] in top:
+                found.append(path)
+        is_open = not found and any(text.has_templated_path for text in texts)
+        return ["."] if is_open or any(text.names_top for text in texts) else found
+
+    def _list(self, name: str) -> list[str]:
+        """Return the files at or below a path, with the ``.sourceignore`` files that apply to them."""
+        if name.startswith(("..", "/")) or ".git" in name.split("/"):
+            return []
+        path = files.inside(self._tree, self._tree, name)
+        if not path.exists():
+            return []
+        found = files.walk(self._tree, path, follow_links=True) if path.is_dir() else [path]
+        rules = [folder / ".sourceignore" for folder in path.parents if folder.is_relative_to(self._tree)]
+        return [files.shown(self._tree, file) for file in (*found, *filter(Path.is_file, rules))]
+
+    def _read(self, name: str) -> _Text:
+        try:
+            return _Text.of(files.read(self._tree, self._tree / name))
+        except RenderError:  # a link to nothing
+            return _Text.of(b"")
+
+
+def _ways_out(name: str, text: _Text) -> Iterator[str]:
+    """Yield the paths with ``..`` in a file. Outside a kustomization, mere dots are prose or a shell's ``cd ..``."""
+    folder, file = posixpath.split(name)
+    for word in text.words if not file.endswith(".md") else ():
+        if ".." in word.split("/") and (file in FILE_NAMES or word.strip("./")):
+            yield posixpath.join(folder, word.lstrip("/"))  # a chart's dependency is file://../common
+
+
+def _literal_part(name: str) -> str:
+    """Return the folder above the first wildcard or variable of a path, or else the path."""
+    return posixpath.normpath(_VARIABLE_PART.sub("", name).lstrip("/"))
+
+
+def _settings(owner: JSONObject) -> Any:
+    """Return the parts of a spec that end up in what the owner deploys."""
+    spec = _mapping(owner.get("spec"))
+    if owner["kind"] == "Application":
+        return [{key: value for key, value in one.items() if key not in {"repoURL", "path"}} for one in _sources(spec)]
+    return {key: value for key, value in spec.items() if key not in {"sourceRef", "chartRef", "chart", "path"}}
+
+
+def _named_paths(owner: JSONObject, inputs: list[JSONObject]) -> Iterator[str]:
+    """Yield the paths that an owner names, from the top of its source. The spec need not be valid."""
+    spec = _mapping(owner.get("spec"))
+    is_rearranged = any(obj["kind"] == "ExternalArtifact" or _mapping(obj.get("spec")).get("include") for obj in inputs)
+    if is_rearranged or owner["kind"] == "Folder":
+        yield "."
+    elif owner["kind"] == "Kustomization":
+        yield str(spec.get("path") or ".")
+    elif owner["kind"] == "HelmRelease":
+        for chart in map(_mapping, (_mapping(spec.get("chart")).get("spec"), *(obj.get("spec") for obj in inputs))):
+            yield from map(str, filter(None, (chart.get("chart"), *_items(chart.get("valuesFiles")))))
+    elif owner["kind"] == "Application":
+        for source in _sources(spec):
+            yield from _paths_of_source(source)
+
+
+def _paths_of_source(source: JSONObject) -> Iterator[str]:
+    folder = str(source.get("path") or "")
+    has_folder = not source.get("chart") and bool(folder or not source.get("ref"))
+    if has_folder:
+        yield folder
+    helm = _mapping(source.get("helm"))
+    parameters = [_mapping(one).get("path") for one in _items(helm.get("fileParameters"))]
+    for name in map(str, (*_items(helm.get("valueFiles")), *parameters)):
+        if referenced := _REFERENCED_SOURCE.match(name):
+            yield name[referenced.end() :]
+        elif has_folder:
+            yield posixpath.join(folder, name)
+    yield from map(str, _items(_mapping(_mapping(source.get("directory")).get("jsonnet")).get("libs")))
+
+
+def _sources(spec: JSONObject) -> list[JSONObject]:
+    dry_source = _mapping(spec.get("sourceHydrator")).get("drySource")
+    return [one for one in (spec.get("source"), dry_source, *_items(spec.get("sources"))) if isinstance(one, dict)]
+
+
+def _mapping(value: object) -> JSONObject:
+    return value if isinstance(value, dict) else {}
+
+
+def _items(value: object) -> list[Any]:
+    return value if isinstance(value, list) else []

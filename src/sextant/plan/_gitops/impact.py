@@ -1,0 +1,114 @@
+"""What a commit can affect, judged from the objects that it and its base render, before anything is simulated."""
+
+import re
+from collections.abc import Iterable
+from typing import Any, NamedTuple
+
+from sextant._diagnosis.findings import ObjectRef
+from sextant.api._workloads.templates import pod_template
+from sextant.client.resources import ResourceType
+from sextant.foundation.jsonio import JSONObject
+from sextant.plan._gitops.kinds import Kinds, defined_by
+from sextant.plan._gitops.secrets import keys_of
+from sextant.plan._gitops.walk import Commit
+from sextant.plan.consequences.transition import is_custom
+
+_VERSION_LABELS = ("chart", "helm.sh/chart", "app.kubernetes.io/version")
+_RULE_KIND = re.compile(r"ResourceQuota|LimitRange|Namespace|.*(Policy|PolicyBinding|WebhookConfiguration|Class)")
+_NAME = re.compile(r"[a-z\d-]+")
+
+
+class Edit(NamedTuple):
+    """An object of the base commit and of the head. One of them may lack it."""
+
+    ref: ObjectRef
+    old: JSONObject | None
+    new: JSONObject | None
+
+    @property
+    def is_relabelling(self) -> bool:
+        """Whether nothing but version labels differ."""
+        return bool(self.old and self.new and _unversioned(self.old) == _unversioned(self.new))
+
+    @property
+    def is_workload(self) -> bool:
+        return not is_custom(self.ref.group) and pod_template(self.new or self.old or {}) is not None
+
+    @property
+    def keeps_endpoints(self) -> bool:
+        """Whether a workload's pods stay the same to a selector and a Service."""
+        return bool(self.old and self.new and _labels_and_ports(self.old) == _labels_and_ports(self.new))
+
+
+class Impact:
+    """The objects of both commits, with hooks, and the ``edits`` between them."""
+
+    def __init__(self, base: Commit, head: Commit, served: Iterable[ResourceType]) -> None:
+        self.kinds = Kinds(served)
+        for outcome in (*base.values(), *head.values()):
+            self.kinds.add(resource for obj in outcome.rendered.objects for resource in defined_by(obj))
+        self.before = objects_of(base, self.kinds)
+        self.after = objects_of(head, self.kinds)
+        pairs = (Edit(ref, self.before.get(ref), self.after.get(ref)) for ref in self.before | self.after)
+        self.edits = [edit for edit in pairs if edit.old != edit.new]
+
+    def may_concern(self, text: str) -> list[ObjectRef]:
+        """Return the edited objects that may break a part which is known only by this text."""
+        names = {"", *_NAME.findall(text)}
+        concerned = []
+        for edit in self.edits:
+            ref = edit.ref
+            if applies_to_others(ref):
+                applies = (ref.name if ref.kind == "Namespace" else ref.namespace) in names
+                is_concerned = applies and not edit.is_relabelling
+            else:
+                is_named = ref.kind == "CustomResourceDefinition" or names.issuperset(_NAME.findall(ref.name))
+                is_concerned = is_named and _takes_away(edit)
+            if is_concerned:
+                concerned.append(ref)
+        return sorted(concerned)
+
+
+def applies_to_others(ref: ObjectRef) -> bool:
+    """Whether an object bears on others that need not name it, as a quota or a policy does."""
+    return bool(_RULE_KIND.fullmatch(ref.kind))
+
+
+def objects_of(commit: Commit, kinds: Kinds) -> dict[ObjectRef, JSONObject]:
+    found: dict[ObjectRef, JSONObject] = {}
+    for outcome in commit.values():
+        for step in outcome.rendered.steps:
+            found |= kinds.by_ref(step.objects, outcome.policy.namespace)
+    return found
+
+
+def _takes_away(edit: Edit) -> bool:
+    """Whether an object goes, or loses something that others may use: a key, a version, a rule or a port."""
+    ref, old, new = edit
+    if not old or not new:
+        return not new
+    if ref.kind in {"ConfigMap", "Secret"}:
+        return not set(keys_of(new)).issuperset(keys_of(old))
+    if ref.kind == "CustomResourceDefinition":
+        return not set(defined_by(new)).issuperset(defined_by(old))
+    is_used = ref.kind == "Service" or ref.group == "rbac.authorization.k8s.io"
+    return is_used and old | {"metadata": None} != new | {"metadata": None}
+
+
+def _unversioned(obj: JSONObject) -> JSONObject:
+    return obj | {"metadata": obj["metadata"] | {"labels": lasting_labels(obj)}}
+
+
+def lasting_labels(obj: JSONObject) -> object:
+    """Return the labels that do not tell a version. The object need not be valid."""
+    labels = metadata.get("labels") if isinstance(metadata := obj.get("metadata"), dict) else None
+    if not isinstance(labels, dict):
+        return labels
+    return {key: value for key, value in labels.items() if key not in _VERSION_LABELS}
+
+
+def _labels_and_ports(workload: JSONObject) -> tuple[object, list[Any]]:
+    template = pod_template(workload) or {"spec": {}}
+    containers = template["spec"].get("containers")
+    listed = containers if isinstance(containers, list) else []
+    return lasting_labels(template), [one["ports"] for one in listed if isinstance(one, dict) and one.get("ports")]

@@ -1,0 +1,179 @@
+"""A gap belongs to a change: a commit gets only those that it can affect, under IDs that cover no other commit."""
+
+import pytest
+
+from sextant.plan._verdict import identify
+from tests.support.argo_cd import URL, application, application_set
+from tests.support.gitops_plans import CHART, flux_object, kustomization, plan_of, release, writes
+from tests.support.gitops_sources import commit, config_map, git, write_tree
+from tests.support.peers import needs_peer
+from tests.support.plans import manifest
+
+pytestmark = [pytest.mark.long, needs_peer("helm", "kubectl")]
+
+PLUGIN = {"plugin": {"name": "build"}}
+PRIVATE = {"repoURL": "https://charts.test", "chart": "web"}
+
+
+def checkout(root, contents):
+    git(commit(root, contents), "remote", "add", "origin", URL)
+    return root
+
+
+async def gaps_after(root, edits, **options):
+    """Plan some edits, undo them, and return the gaps by their objects or subjects."""
+    report = await plan_of(write_tree(root, edits), **options)
+    git(root, "checkout", ".")
+    git(root, "clean", "-fd")
+    return {str(gap.object or gap.what): gap for gap in report.not_checked}
+
+
+def deployment(image="web:1", replicas=1, cpu="100m", **pod):
+    container = {"name": "web", "image": image, "resources": {"requests": {"cpu": cpu}}}
+    template = {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [container], **pod}}
+    spec = {"replicas": replicas, "selector": {"matchLabels": {"app": "web"}}, "template": template}
+    return manifest("apps/v1", "Deployment", "web", spec=spec)
+
+
+def with_plugins(root):
+    tree = {f"cluster/{name}.yaml": application(name, PLUGIN) for name in ("shop", "blog")}
+    tree |= {
+        "shop/kustomization.yaml": {"resources": ["../base"]},
+        "base/kustomization.yaml": {"resources": ["a.yaml"]},
+    }
+    return checkout(root, tree | {"base/a.yaml": config_map("a"), "blog/b.yaml": config_map("b"), "main.tf": "1"})
+
+
+@pytest.mark.ci
+async def test_a_part_that_is_not_rendered_is_the_gap_of_the_commits_that_touch_it(tmp_path):
+    report = await plan_of(write_tree(with_plugins(tmp_path), {"main.tf": "2"}))
+    assert not report.not_checked
+    assert sum("application/blog in argocd, application/shop" in text for text in report.assumptions) == 1
+    first = await gaps_after(tmp_path, {"base/a.yaml": config_map("a", size="1")})
+    assert list(first) == ["application/shop"]
+    assert "changes base/a.yaml" in first["application/shop"].reason
+    again = await gaps_after(tmp_path, {"base/a.yaml": config_map("a", size="1"), "main.tf": "3"})
+    later = await gaps_after(tmp_path, {"base/a.yaml": config_map("a", size="2")})
+    ids = [identify(gaps["application/shop"]) for gaps in (first, again, later)]
+    assert ids[0] == ids[1] != ids[2]
+
+
+async def test_the_user_declares_what_a_plugin_renders_with(tmp_path):
+    write_tree(with_plugins(tmp_path), {"base/a.yaml": config_map("a", size="1")})
+    report = await plan_of(tmp_path, plugins={"build": "kustomize"})
+    assert (writes(report), report.not_checked) == ({"configmap/a": "changed"}, [])
+    outside = {"shop/kustomization.yaml": {"resources": ["../../elsewhere"]}}
+    gaps = await gaps_after(tmp_path, outside, plugins={"build": "kustomize"})
+    assert "leads outside the repository" in gaps["application/shop"].reason
+    with_env = {"cluster/shop.yaml": application("shop", {"plugin": {"name": "build", "env": [{"name": "A"}]}})}
+    assert (
+        "without the env"
+        in (await gaps_after(tmp_path, with_env, plugins={"build": "kustomize"}))["application/shop"].reason
+    )
+
+
+async def test_owners_that_are_hidden_in_an_unrendered_part_have_inputs_too(tmp_path):
+    tree = {
+        "cluster/all.yaml": application_set({"clusters": {}}, "{{name}}", "teams/team-{{name}}"),
+        "cluster/outer.yaml": application("outer", PLUGIN),
+        "outer/inner.yaml": application("inner"),
+        "inner/a.yaml": config_map("a"),
+        "teams/team-a/b.yaml": config_map("b"),
+    }
+    checkout(tmp_path, tree)
+    assert list(await gaps_after(tmp_path, {"inner/a.yaml": ""})) == ["application/outer"]
+    assert list(await gaps_after(tmp_path, {"teams/team-a/b.yaml": ""})) == ["applicationset/all"]
+    assert not await gaps_after(tmp_path, {"main.tf": "1"})
+
+
+async def test_a_release_with_an_unknown_variable_is_a_gap_only_if_its_inputs_change(tmp_path):
+    def source(tag):
+        return flux_object("source", "OCIRepository", "web", "default", url="oci://r.test/web", ref={"tag": tag})
+
+    def web(**values):
+        chart = {"kind": "OCIRepository", "name": "web"}
+        return flux_object("helm", "HelmRelease", "web", chartRef=chart, values={"host": "${DOMAIN}", **values})
+
+    apps = kustomization("apps", postBuild={"substituteFrom": [{"kind": "Secret", "name": "absent"}]})
+    checkout(tmp_path, {"cluster/apps.yaml": apps, "apps/web.yaml": web(), "apps/source.yaml": source("1.0.0")})
+    assert not await gaps_after(tmp_path, {"apps/a.yaml": config_map("a")})
+    edits = [{"apps/source.yaml": source("2.0.0")}, {"apps/web.yaml": web(size=1)}, {"apps/web.yaml": web(size=2)}]
+    assert len({identify((await gaps_after(tmp_path, edit))["helmrelease/web"]) for edit in edits}) == 3
+
+
+async def test_what_an_unrendered_part_names_cannot_go_unnoticed(tmp_path):
+    user = application("user", sources=[PRIVATE | {"helm": {"valuesObject": {"existingConfig": "used"}}}])
+    tree = {f"shop/{name}.yaml": config_map(name) for name in ("used", "idle", "stays")}
+    checkout(tmp_path, tree | {"cluster/user.yaml": user, "cluster/shop.yaml": application()})
+    assert not await gaps_after(tmp_path, {"shop/idle.yaml": ""})
+    assert (
+        "configmap/used"
+        in (await gaps_after(tmp_path, {"shop/used.yaml": ""}))["the effect on unrendered parts"].reason
+    )
+    quota = manifest("v1", "ResourceQuota", "small", spec={"hard": {"pods": "1"}})
+    assert "the effect on unrendered parts" in await gaps_after(tmp_path, {"shop/quota.yaml": quota})
+
+
+async def test_a_new_version_label_beside_an_unrendered_release_is_no_gap(tmp_path):
+    def web(version):
+        service = manifest("v1", "Service", "web", spec={"ports": [{"port": 80}]})
+        service["metadata"]["labels"] = {"helm.sh/chart": version}
+        return {"cluster/web.yaml": release("web", service)}
+
+    private = release("private", chart={"spec": {"chart": "db", "sourceRef": {"kind": "HelmRepository", "name": "x"}}})
+    checkout(tmp_path, CHART | web("web-1") | {"cluster/private.yaml": private})
+    report = await plan_of(write_tree(tmp_path, web("web-2")))
+    assert (writes(report)["service/web"], report.not_checked) == ("changed", [])
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "is_gap"),
+    [
+        ({}, {"image": "web:2"}, False),
+        ({"replicas": 2}, {"cpu": "50m"}, False),
+        ({}, {"cpu": "200m"}, True),
+        ({}, {"replicas": 2}, True),
+        ({}, {"nodeSelector": {"disk": "ssd"}}, True),
+        ({"resourceClaims": [{"name": "gpu", "resourceClaimName": "gpu"}]}, {"image": "web:2"}, True),
+        ({"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}, {"image": "web:2"}, True),
+    ],
+)
+async def test_scheduling_is_a_gap_if_pods_ask_for_more(tmp_path, before, after, is_gap):
+    checkout(tmp_path, {"cluster/shop.yaml": application(), "shop/web.yaml": deployment(**before)})
+    report = await plan_of(write_tree(tmp_path, {"shop/web.yaml": deployment(**before | after)}))
+    gaps = {gap.what: identify(gap) for gap in report.not_checked}
+    assert gaps.get("scheduling") == ("125248008c93" if is_gap else None)  # users keep this ID in their workflows
+    assert any("taken to fit" in text and "replace" in text for text in report.assumptions) != is_gap
+
+
+async def test_the_id_of_a_custom_resources_gap_follows_its_change(tmp_path):
+    def database(name, size):
+        return {f"shop/{name}.yaml": manifest("db.test/v1", "Database", name, spec={"size": size})}
+
+    checkout(tmp_path, {"cluster/shop.yaml": application()} | database("old", 1))
+    for name in ("old", "new"):
+        plans = [await gaps_after(tmp_path, database(name, size)) for size in (2, 2, 3)]
+        ids = [identify(gaps[f"database/{name}"]) for gaps in plans]
+        assert ids[0] == ids[1] != ids[2]
+        assert "custom resources' schemas" in plans[0]
+
+
+async def test_the_schema_of_a_release_matters_only_beyond_its_values(tmp_path):
+    checkout(tmp_path, CHART | {"cluster/web.yaml": release("web")})
+    assert not await gaps_after(tmp_path, {"cluster/web.yaml": release("web", config_map("a"))})
+    assert "custom resources' schemas" in await gaps_after(
+        tmp_path, {"cluster/web.yaml": release("web", intreval="1m")}
+    )
+
+
+async def test_a_project_is_a_gap_unless_it_allows_the_change(tmp_path):
+    spec = {"sourceRepos": ["https://git.test/org/*"], "destinations": [{"name": "in-cluster", "namespace": "sh*"}]}
+    spec["namespaceResourceBlacklist"] = [{"group": "", "kind": "ServiceAccount"}]
+    project = manifest("argoproj.io/v1alpha1", "AppProject", "team", spec=spec)
+    tree = {"cluster/project.yaml": project, "cluster/shop.yaml": application(project="team")}
+    checkout(tmp_path, tree | {"shop/a.yaml": config_map("a")})
+    assert not await gaps_after(tmp_path, {"shop/b.yaml": config_map("b")})
+    elsewhere = config_map("b")
+    elsewhere["metadata"]["namespace"] = "default"
+    for obj in (elsewhere, manifest("v1", "ServiceAccount", "b"), manifest("v1", "Namespace", "b")):
+        assert (await gaps_after(tmp_path, {"shop/b.yaml": obj}))["application/shop"].what == "AppProjects"
