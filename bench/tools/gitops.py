@@ -1,7 +1,8 @@
 """``sextant plan --gitops --base`` for a commit that changes one of many HelmReleases. It needs helm and kubectl.
 
-The peer is ``helm template``, once for each release, one after the other. Nothing is cached between runs. The chart is
-that of ``helm create``, which renders faster than most; ``SEXTANT_BENCH_CHART`` names the folder of another one.
+The peer is ``helm template``, once for each release, one after the other. A first plan fills the cache of
+renderings, and the second plans another commit. The chart is that of ``helm create``, which renders faster than most;
+``SEXTANT_BENCH_CHART`` names the folder of another one.
 """
 
 import os
@@ -56,14 +57,17 @@ def measure(count: int) -> list[Result]:
     with tempfile.TemporaryDirectory() as folder:
         archive = write_repository(Path(folder), count)
         flags = [f"--gitops={folder}/git/cluster", "--base=HEAD", "--offline", f"--source={_URL}={folder}"]
-        command = [sys.executable, "-m", "sextant", "plan", *flags]
+        command = ["env", f"XDG_CACHE_HOME={folder}/cache", sys.executable, "-m", "sextant", "plan", *flags]
         seconds, cpu, memory = measured([*command, f"--save={folder}/cluster.plan"], "1 to restart")
+        write_tree(Path(folder, "git"), _release(archive.name.rpartition("-")[0], 0, "later"))
+        warm_seconds, warm_cpu, _ = measured(command, "1 to restart")
         saved_seconds, saved_cpu, _ = measured([*command, f"--from={folder}/cluster.plan"], "1 to restart")
         helm_seconds, helm_cpu, _ = measured(["sh", "-c", _TEMPLATE_ALL, "sh", str(count), str(archive)], "")
     name = f"gitops.releases-{count}"
     how = "the whole command, against helm template for each release"
     return [
         Result(name, seconds, "s", how, helm_seconds, cpu, helm_cpu, label=f"A commit to one of {count} releases"),
+        Result(f"{name}-warm", warm_seconds, "s", how, helm_seconds, warm_cpu, helm_cpu, label="With a warm cache"),
         Result(f"{name}-memory", memory, "MiB", "peak resident memory", label="Its peak memory"),
         Result(
             f"{name}-saved", saved_seconds, "s", how, helm_seconds, saved_cpu, helm_cpu, label="With a saved cluster"

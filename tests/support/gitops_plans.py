@@ -35,16 +35,17 @@ async def deployed(root: Path, **options):
     """Return the snapshot of a cluster that runs the last commit."""
     async with gitops(GitOpsOptions(root / "cluster", "HEAD", offline=True, **options)) as change:
         await change.prepare()
-        return await change.base_cluster(Redactor())
+        return await change.base_cluster(Redactor(), is_whole=True)
 
 
-async def plan_of(root: Path, cluster=None, *, entry="cluster", **options):
+async def plan_of(root: Path, cluster=None, *, entry="cluster", is_whole=False, **options):
     """Plan ``entry`` against a snapshot, or else against the last commit."""
     redactor = Redactor()
     options = {"base": "" if cluster else "HEAD", "offline": True} | options
     async with gitops(GitOpsOptions(root / entry, **options)) as change:
         await change.prepare()
-        return await make_plan(cluster or await change.base_cluster(redactor), change, redactor=redactor)
+        cluster = cluster or await change.base_cluster(redactor, is_whole=is_whole)
+        return await make_plan(cluster, change, redactor=redactor)
 
 
 def writes(report) -> dict[str, str]:

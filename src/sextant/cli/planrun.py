@@ -30,6 +30,7 @@ from sextant.client.resources import NAMESPACES
 from sextant.cluster.serve import run_loop
 from sextant.foundation import exit_codes
 from sextant.foundation._platform import signals, terminals
+from sextant.foundation._platform.folders import cache_home
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.terminal import escape_terminal
 from sextant.plan._gitops.change import GitOps, GitOpsOptions, gitops
@@ -80,7 +81,7 @@ async def _plan(connection: Connection, options: Mapping[str, Any], redactor: Re
             change = await stack.enter_async_context(gitops(_gitops_options(options), progress))
         wanted = await change.prepare() if change else ()
         if isinstance(change, GitOps) and options["base_is_cluster"]:
-            snapshot = await change.base_cluster(redactor)
+            snapshot = await change.base_cluster(redactor, is_whole=bool(options["save"] or options.get("full")))
         elif options["saved"]:
             snapshot = load(options["saved"])
             _cover(snapshot, wanted)
@@ -130,7 +131,8 @@ def _change(options: Mapping[str, Any]) -> Change | None:
 
 def _gitops_options(options: Mapping[str, Any]) -> GitOpsOptions:
     given = {field.name: options[field.name] for field in fields(GitOpsOptions) if options.get(field.name)}
-    return GitOpsOptions(Path(options["gitops"]), **given)
+    cache = None if options.get("full") else cache_home() / "sextant"
+    return GitOpsOptions(Path(options["gitops"]), cache=cache, **given)
 
 
 def _cover(snapshot: Snapshot, wanted: Sequence[str]) -> None:

@@ -279,7 +279,7 @@ class TestTheBaseAsCluster:
     async def test_what_neither_commit_has_is_assumed(self, tmp_path):
         report = await plan(tmp_path, {"apps/web.yaml": reader("old")}, {"apps/web.yaml": reader("new")})
         assert not problems(report)
-        assert set(unchecked(report)) == {"configmap/new", "scheduling"}
+        assert set(unchecked(report)) == {"configmap/new"}
 
     async def test_a_route_may_lead_to_an_operators_service(self, tmp_path):
         path = {"path": "/", "pathType": "Prefix", "backend": {"service": {"name": "made", "port": {"name": "web"}}}}
@@ -323,3 +323,43 @@ async def test_a_sources_branch_is_never_taken_for_a_tag(tmp_path, branch):
     report = await plan(tmp_path, {"cluster/source.yaml": source}, {"apps/a.yaml": config_map("a")})
     assert writes(report) == {"configmap/a": "created"}
     assert not report.not_checked
+
+
+@pytest.mark.parametrize(
+    ("edits", "cause"),
+    [
+        (
+            {
+                "apps/logo.png": "x",
+                "apps/kustomization.yaml": {"configMapGenerator": [{"name": "a", "files": ["logo.png"]}]},
+            },
+            "logo.png: no such file",
+        ),
+        ({".sourceignore": "a.yaml", "apps/kustomization.yaml": {"resources": ["a.yaml"]}}, "a.yaml: no such file"),
+        ({"docs/.sourceignore": "*.txt", "apps/.sops.yaml": "creation_rules: []"}, ".sops.yaml"),
+    ],
+)
+async def test_a_source_lacks_the_files_that_flux_ignores(tmp_path, edits, cause):
+    commit(tmp_path, {"cluster/apps.yaml": kustomization("apps"), "apps/a.yaml": config_map("a")})
+    [problem] = (await plan_of(write_tree(tmp_path, edits))).problems
+    assert cause in problem.details[0]
+
+
+@pytest.mark.parametrize(
+    ("settings", "in_base", "is_refused"),
+    [
+        ({}, {}, True),
+        ({}, {"older": 1}, False),
+        ({"install": {"serverSideApply": False}}, {}, False),
+        ({"upgrade": {"serverSideApply": "disabled"}}, {}, False),
+        ({"install": {"serverSideApply": False}, "upgrade": {"serverSideApply": "enabled"}}, {}, True),
+    ],
+)
+async def test_an_unknown_field_is_refused_if_a_release_is_applied_by_the_server(
+    tmp_path, settings, in_base, is_refused
+):
+    commit(tmp_path, CHART | {"cluster/web.yaml": release("web", config_map("a") | in_base, **settings)})
+    edit = {"cluster/web.yaml": release("web", config_map("a") | {"unknown": 1}, **settings)}
+    report = await plan_of(write_tree(tmp_path, edit))
+    assert bool(report.problems) == is_refused
+    assert any("last applied is unknown" in text for text in report.assumptions) == (is_refused and not settings)

@@ -4,7 +4,7 @@ import pytest
 
 from sextant.plan._verdict import identify
 from tests.support.argo_cd import URL, application, application_set
-from tests.support.gitops_plans import CHART, flux_object, kustomization, plan_of, release, writes
+from tests.support.gitops_plans import CHART, deployed, flux_object, kustomization, plan_of, release, writes
 from tests.support.gitops_sources import commit, config_map, git, write_tree
 from tests.support.peers import needs_peer
 from tests.support.plans import manifest
@@ -86,7 +86,10 @@ async def test_owners_that_are_hidden_in_an_unrendered_part_have_inputs_too(tmp_
     assert not await gaps_after(tmp_path, {"main.tf": "1"})
 
 
-async def test_a_release_with_an_unknown_variable_is_a_gap_only_if_its_inputs_change(tmp_path):
+WITH_UNKNOWN_VARIABLES = kustomization("apps", postBuild={"substituteFrom": [{"kind": "Secret", "name": "absent"}]})
+
+
+async def test_on_a_cluster_a_release_with_an_unknown_variable_is_a_gap_only_if_its_inputs_change(tmp_path):
     def source(tag):
         return flux_object("source", "OCIRepository", "web", "default", url="oci://r.test/web", ref={"tag": tag})
 
@@ -94,11 +97,30 @@ async def test_a_release_with_an_unknown_variable_is_a_gap_only_if_its_inputs_ch
         chart = {"kind": "OCIRepository", "name": "web"}
         return flux_object("helm", "HelmRelease", "web", chartRef=chart, values={"host": "${DOMAIN}", **values})
 
-    apps = kustomization("apps", postBuild={"substituteFrom": [{"kind": "Secret", "name": "absent"}]})
-    checkout(tmp_path, {"cluster/apps.yaml": apps, "apps/web.yaml": web(), "apps/source.yaml": source("1.0.0")})
-    assert not await gaps_after(tmp_path, {"apps/a.yaml": config_map("a")})
+    tree = {"cluster/apps.yaml": WITH_UNKNOWN_VARIABLES, "apps/web.yaml": web(), "apps/source.yaml": source("1.0.0")}
+    options = {"cluster": await deployed(checkout(tmp_path, tree)), "base": "HEAD"}
+    assert "helmrelease/web" not in await gaps_after(tmp_path, {"apps/a.yaml": config_map("a")}, **options)
     edits = [{"apps/source.yaml": source("2.0.0")}, {"apps/web.yaml": web(size=1)}, {"apps/web.yaml": web(size=2)}]
-    assert len({identify((await gaps_after(tmp_path, edit))["helmrelease/web"]) for edit in edits}) == 3
+    assert len({identify((await gaps_after(tmp_path, edit, **options))["helmrelease/web"]) for edit in edits}) == 3
+
+
+async def test_without_a_cluster_a_placeholder_stands_for_an_unknown_variable(tmp_path):
+    def web(*others, **data):
+        return {"apps/web.yaml": release("web", config_map("a", host="web.${DOMAIN}", **data), *others)}
+
+    def service(port):
+        return {
+            "apps/s.yaml": manifest("v1", "Service", "s", spec={"externalIPs": ["${IP}"], "ports": [{"port": port}]})
+        }
+
+    checkout(tmp_path, CHART | {"cluster/apps.yaml": WITH_UNKNOWN_VARIABLES} | web() | service(80))
+    report = await plan_of(write_tree(tmp_path, web(size="1")))
+    assert (writes(report)["configmap/a"], report.not_checked) == ("changed", [])
+    assert "uses the variable" in (await gaps_after(tmp_path, web(other="${DOMIAN}")))["helmrelease/web"].reason
+    assert (await plan_of(write_tree(tmp_path, web(config_map("Not_A_Name"))))).problems
+    report = await plan_of(write_tree(tmp_path, web() | service(81)))
+    assert not report.problems
+    assert any("placeholder" in gap.reason for gap in report.not_checked if str(gap.object) == "service/s")
 
 
 async def test_what_an_unrendered_part_names_cannot_go_unnoticed(tmp_path):

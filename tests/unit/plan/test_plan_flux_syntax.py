@@ -50,11 +50,12 @@ def test_any_text_can_be_escaped_and_fails_cleanly():
     ("patterns", "kept"),
     [
         ("", "a b/a b/c/d"),
-        ("a", "b/c/d"),
-        ("/a\r\nc/", "b/a"),
+        ("# none", "a b/a b/c/d"),
+        ("a", "b/c/d .sops.yaml"),
+        ("/a\r\nc/", "b/a .sops.yaml"),
         ("/*\n!/b/c", "b/c/d"),
-        ("b/**", "a"),
-        ("**/d\na/", "a b/a"),
+        ("b/**", "a .sops.yaml"),
+        ("**/d\na/", "a b/a .sops.yaml"),
     ],
 )
 def test_ignore_patterns(tmp_path, patterns, kept):

@@ -19,7 +19,9 @@ _NEEDS: dict[str, tuple[str, ...]] = {
     **dict.fromkeys(("server_side", "field_manager", "prune", "selector"), _MANIFESTS),
     **dict.fromkeys(("name", "values", "set", "set_string", "version", "repo"), ("chart",)),
     **dict.fromkeys(("create_namespace", "reuse_values", "reset_values"), ("chart",)),
-    **dict.fromkeys(("base", "mirrors", "offline", "destinations", "shared_configmaps", "plugins"), ("gitops",)),
+    **dict.fromkeys(
+        ("base", "mirrors", "offline", "destinations", "shared_configmaps", "plugins", "full"), ("gitops",)
+    ),
     "kubernetes_version": ("base",),
     "chart": ("name",),
     "recursive": ("files",),
@@ -131,6 +133,7 @@ def _mirrors(_ctx: click.Context, _param: click.Parameter, given: tuple[str, ...
     metavar="URL=PLACE",
     help="Read the charts or repositories below URL from a folder or another URL; repeatable.",
 )
+@click.option("--full", is_flag=True, help="Use no cache, and simulate also what the commit cannot affect.")
 @click.option("--offline", is_flag=True, help="Fetch nothing but what --source names.")
 @click.option(
     "--destination",

@@ -15,7 +15,7 @@ from sextant.client import resources
 from sextant.client.resources import ResourceType
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.jsonio import JSONObject
-from sextant.plan._gitops import outside
+from sextant.plan._gitops import outside, reach
 from sextant.plan._gitops.flux.kustomizations import rank
 from sextant.plan._gitops.impact import Impact, applies_to_others, objects_of
 from sextant.plan._gitops.kinds import Kinds, defined_by
@@ -62,18 +62,26 @@ def empty_cluster(revision: str, kubernetes_version: str) -> Snapshot:
 
 
 class BaseCluster:
-    """Builds the snapshot. ``not_checked`` names what had to be assumed or left out for it."""
+    """Builds the snapshot. ``not_checked`` names what had to be assumed or left out for it.
 
-    def __init__(self, empty: Snapshot, base: Commit, head: Commit, impact: Impact) -> None:
+    Unless it ``is_whole``, it has only what the commit can affect.
+    """
+
+    def __init__(self, empty: Snapshot, base: Commit, head: Commit, impact: Impact, *, is_whole: bool) -> None:
         self.not_checked: list[Unchecked] = []
         self.caveats: list[str] = []
-        self.refusals: set[str] = set()
+        self.refusals: list[Refusal] = []
         self._base = base
         self._impact = impact
         self._kinds = Kinds(empty.served)
         guessed = self._learn_kinds(base, head)
         self._before = self._objects(base)
         self._after = self._objects(head)
+        self._needed = set(self._before) if is_whole else reach.needed(impact, base, head, self._before)
+        left_out = self._before.keys() - self._needed
+        self._needs = outside.needs(
+            obj for ref, obj in (*self._before.items(), *self._after.items()) if ref not in left_out
+        )
         unrendered = {one.policy.namespace for one in (*base.values(), *head.values()) if one.error} - {""}
         gaps = [Gap("services", namespace, "a part could not be rendered") for namespace in sorted(unrendered)]
         roles = [completed(role, resources.CLUSTERROLES, empty) for role in bootstrap.cluster_roles({})]
@@ -87,14 +95,21 @@ class BaseCluster:
             writer = Writer(copy, None, redactor, is_of_commit=True)
             for number, (obj, policy) in enumerate(writes, 1):
                 progress(f"Deploying the base commit: {number:,} of {len(writes):,} objects")
-                if refusal := await writer.apply(await writer.placed(obj, policy), policy):
-                    self.refusals.add(refusal.message)
+                if refusal := await _install(writer, await writer.placed(obj, policy), policy):
+                    self.refusals.append(refusal)
                     self._name_lacking(refusal)
+                    await self._stand_in_for(refusal.object, writer)
             progress("Starting the pods of the base commit")
             await copy.settle()
             now = copy.cluster.clock.now()
             lead = now - self._start.taken_at
             return replace(self._start, taken_at=now, clock_lead=lead, served=served(copy), objects=_contents(copy))
+
+    async def _stand_in_for(self, ref: ObjectRef, writer: Writer) -> None:
+        """Let the users of a refused object find it, unless the commit edits it. The base commit is taken to run."""
+        keys = self._needs.get(ref)
+        if keys is not None and not any(edit.ref == ref for edit in self._impact.edits):
+            await writer.apply(await writer.placed(outside.stand_in(ref, keys), _OUTSIDE), _OUTSIDE)
 
     def _name_lacking(self, refusal: Refusal) -> None:
         """A refused object of the base is a gap if the commit edits it or what uses it, or if it applies to others."""
@@ -133,7 +148,8 @@ class BaseCluster:
         for outcome in self._base.values():
             for step in steps_of(outcome, is_new=True):
                 for obj in step.objects:
-                    if not (step.is_hook and (step.is_temporary(obj) or obj["kind"] in {"Job", "Pod"})):
+                    is_gone = step.is_hook and (step.is_temporary(obj) or obj["kind"] in {"Job", "Pod"})
+                    if not is_gone and ObjectRef.of(self._kinds.placed(obj, outcome.policy.namespace)) in self._needed:
                         yield obj, outcome.policy
 
     def _surroundings(self) -> Iterator[tuple[JSONObject, Policy]]:
@@ -141,7 +157,7 @@ class BaseCluster:
         built_in = self._kinds.by_ref([*bootstrap.namespaces(), *bootstrap.priority_classes(), _API_SERVICE], "")
         yield from ((obj, _OUTSIDE) for obj in built_in.values())
         used_before = outside.needs(self._before.values())
-        for ref, keys in outside.needs([*self._before.values(), *self._after.values()]).items():
+        for ref, keys in self._needs.items():
             is_adopted = ref in used_before and ref.kind not in {"PersistentVolumeClaim", "PriorityClass", "Service"}
             if ref in built_in or ref in self._before or (ref in self._after and not is_adopted):
                 continue
@@ -151,6 +167,16 @@ class BaseCluster:
                 having = f", and to have {', '.join(new_keys)}" if new_keys else ""
                 reason = f"it is in neither commit, and is assumed to exist{having}"
                 self.not_checked.append(Unchecked(f"whether {ref} exists", reason, ref))
+
+
+async def _install(writer: Writer, obj: JSONObject, policy: Policy) -> Refusal | None:
+    """Apply an object. The base commit runs, so a release that the server would refuse was applied by its client."""
+    if policy.upgrade_method == "enabled":
+        return await writer.apply(obj, policy.applying(by_server=True))
+    refusal = await writer.apply(obj, policy)
+    if refusal and policy.upgrade_method and policy.is_server_side(obj):
+        return await writer.apply(obj, policy.applying(by_server=False))
+    return refusal
 
 
 def _rank(obj: JSONObject) -> tuple[bool, int]:

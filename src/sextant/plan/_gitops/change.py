@@ -11,10 +11,12 @@ from sextant._diagnosis.wording import listing
 from sextant.apimachinery import meta
 from sextant.client.rest import RestClient
 from sextant.foundation._children.processes import temporary_directory
-from sextant.plan._gitops import demands
+from sextant.foundation.clock import SystemClock
+from sextant.plan._gitops import demands, placeholders
 from sextant.plan._gitops.argo.application_sets import ApplicationSets
 from sextant.plan._gitops.argo.applications import Applications
 from sextant.plan._gitops.base_cluster import BaseCluster, empty_cluster
+from sextant.plan._gitops.cache import RenderingCache
 from sextant.plan._gitops.entry import EntryFolder
 from sextant.plan._gitops.findings import add_findings, names, tied
 from sextant.plan._gitops.flux.artifacts import ArtifactGenerators
@@ -32,7 +34,7 @@ from sextant.plan._gitops.sources import Sources
 from sextant.plan._gitops.walk import Commit, Walker
 from sextant.plan._gitops.writer import Writer
 from sextant.plan.changes.programs import TEMPORARY_PREFIX, Exit
-from sextant.plan.model import Applied, PlanError, Snapshot
+from sextant.plan.model import Applied, PlanError, Refusal, Snapshot
 from sextant.plan.redaction import Redactor
 from sextant.plan.rehearsal import Rehearsal
 from sextant.plan.report import Unchecked
@@ -50,6 +52,8 @@ class GitOpsOptions:
     kubernetes_version: str = ""
     shared_configmaps: Sequence[str] = ()
     plugins: Mapping[str, str] = field(default_factory=dict)
+    cache: Path | None = None
+    """The folder below which renderings are kept for later runs."""
 
 
 class Walks(NamedTuple):
@@ -73,7 +77,7 @@ class GitOps:
         self._urls = [url for url, target in options.mirrors.items() if Path(target).resolve() == self._root]
         self._base_root: Path | None = None
         self._of_base_cluster: Walks | None = None
-        self._refused_in_base: set[str] = set()
+        self._refused_in_base: list[Refusal] = []
         self._not_checked: list[Unchecked] = []
         self._caveats: list[str] = []
 
@@ -92,11 +96,11 @@ class GitOps:
                 raise PlanError(f"--base: {error}; a shallow clone has to fetch it first") from error
         return ()
 
-    async def base_cluster(self, redactor: Redactor) -> Snapshot:
-        """Return the snapshot of a cluster that runs the base commit."""
+    async def base_cluster(self, redactor: Redactor, *, is_whole: bool = False) -> Snapshot:
+        """Return the snapshot of a cluster that runs the base commit: all of it, or what the commit can affect."""
         empty = empty_cluster(self._options.base, self._options.kubernetes_version)
         walks = self._of_base_cluster = await self.walk(empty, redactor)
-        cluster = BaseCluster(empty, walks.base or {}, walks.head, walks.impact)
+        cluster = BaseCluster(empty, walks.base or {}, walks.head, walks.impact, is_whole=is_whole)
         snapshot = await cluster.snapshot(redactor, self._progress)
         self._not_checked += cluster.not_checked
         self._caveats += cluster.caveats
@@ -107,7 +111,7 @@ class GitOps:
         walks = self._of_base_cluster or await self.walk(copy.snapshot, redactor)
         writer = Writer(copy, source, redactor, is_of_commit=self._of_base_cluster is not None)
         applied = await Reconciliation(
-            walks.walker, writer, self._root, walks.head, walks.base, self._refused_in_base
+            walks.walker, writer, self._root, walks.head, walks.base, {one.message for one in self._refused_in_base}
         ).run()
         add_findings(applied, walks.head, walks.base or {}, writer, walks.impact)
         has_hidden_owners = any(one.error and one.footprint.has_owners for one in walks.head.values())
@@ -116,6 +120,7 @@ class GitOps:
         applied.followed |= {ref for one in walks.head.values() for ref in one.inputs if ref.group == SOURCE_GROUP}
         if writer.is_of_commit:
             _rule_out(applied, walks.impact, writer)
+            placeholders.judge(applied, walks.head, walks.base or {}, walks.impact, self._refused_in_base)
         writes = writer.result(Exit(0, ""), next(iter(walks.head)), "")
         not_checked = [*applied.not_checked, *writes.not_checked, *self._not_checked, *_unknowns(walks, applied)]
         return replace(
@@ -130,7 +135,8 @@ class GitOps:
         )
 
     async def walk(self, cluster: Snapshot, redactor: Redactor) -> Walks:
-        renderer = Renderer(self._sources)
+        cache = self._cache()
+        renderer = Renderer(self._sources, cache)
         controllers = self._controllers(renderer)
         kinds = {controller.group_kind for controller in controllers}
         owners = (obj for one, found in cluster.objects.items() if (one.group, one.kind) in kinds for obj in found)
@@ -145,6 +151,8 @@ class GitOps:
             self._options.shared_configmaps,
         )
         base, head = await walker.walk(entry.owner, self._base_root, self._root)
+        if cache:
+            cache.trim()
         if len(head | (base or {})) == 1:
             reason = head[entry.ref].error or "it has no Kustomization, HelmRelease, Application or ApplicationSet"
             if isinstance(head[entry.ref].error, RenderError) and self._folder.is_dir():
@@ -154,6 +162,13 @@ class GitOps:
             entry.hand_over(commit, Kinds(cluster.served))
             _learn_secrets(commit, redactor)
         return Walks(walker, head, base, Impact(base or {}, head, cluster.served))
+
+    def _cache(self) -> RenderingCache | None:
+        folder = self._options.cache
+        if folder and folder.resolve().is_relative_to(self._root):
+            self._progress(f"Renderings are not cached in {folder}, since a commit can write there")
+            return None
+        return RenderingCache(folder, SystemClock(), self._progress) if folder else None
 
     def _controllers(self, renderer: Renderer) -> list[Controller]:
         return [

@@ -12,7 +12,6 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.plan._gitops import files
 from sextant.plan._gitops.flux.artifacts import Artifact
 from sextant.plan._gitops.flux.kustomizations import generate, rank
-from sextant.plan._gitops.flux.sourceignore import SourceIgnore
 from sextant.plan._gitops.kinds import Kinds
 from sextant.plan._gitops.model import Policy, Rendered, Scope, Step, Unit, digest
 from sextant.plan._gitops.rendering import HelmInput, Renderer
@@ -51,7 +50,7 @@ class EntryFolder:
             return self._manifests(files.read(scope.root, folder))
         if files.inside(scope.root, folder, "Chart.yaml").is_file() and not kustomization_file(scope.root, folder):
             return await self._chart_of_applications(folder, scope)
-        edit = partial(generate, Artifact(scope.root, SourceIgnore(scope.root)), folder)
+        edit = partial(generate, Artifact(scope.root, self._sources.ignore_rules(scope.root, "")), folder)
         staged = await self._renderer.stage(scope.root, folder, edit) if folder.is_dir() else None
 
         async def render() -> Rendered:

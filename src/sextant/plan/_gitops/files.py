@@ -13,6 +13,7 @@ import re
 import tarfile
 import zlib
 from collections.abc import Iterator, Mapping
+from itertools import pairwise
 from pathlib import Path, PurePosixPath, PureWindowsPath
 from typing import Any
 
@@ -28,7 +29,8 @@ MAX_BYTES = 100 << 20
 """The limit of a file, a download, an unpacked chart and a program's output. Helm has the same for charts."""
 MAX_FILES = 100_000
 _MAX_NESTING = 100
-_SEPARATOR = re.compile(r"^(?=---(?:\s|\Z))", re.MULTILINE)
+_DOCUMENT_START = re.compile(r"^(?:%(?:YAML|TAG)\s.*\n(?:[ \t\r]*+(?:#.*)?\n)*+){0,20}---(?=\s|\Z)", re.MULTILINE)
+"""The marker, with the directives that belong to its document."""
 _SUBMODULE = re.compile(r"^[ \t]*path[ \t]*=[ \t]*(.*\S)", re.MULTILINE)
 
 
@@ -138,7 +140,9 @@ def split_documents(data: bytes, name: str) -> Iterator[tuple[str, Any]]:
     except UnicodeDecodeError:
         raise RenderError(f"{name} is neither UTF-8 nor UTF-16") from None
     lines_before = 0
-    for text in _SEPARATOR.split(stream):
+    starts = [marker.start() for marker in _DOCUMENT_START.finditer(stream)]
+    for start, end in pairwise([0, *starts, len(stream)]):
+        text = stream[start:end]
         try:
             value = _parsed(text)
         except yamlio.YAMLError as error:

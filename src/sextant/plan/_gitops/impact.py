@@ -15,7 +15,7 @@ from sextant.plan.consequences.transition import is_custom
 
 _VERSION_LABELS = ("chart", "helm.sh/chart", "app.kubernetes.io/version")
 _RULE_KIND = re.compile(r"ResourceQuota|LimitRange|Namespace|.*(Policy|PolicyBinding|WebhookConfiguration|Class)")
-_NAME = re.compile(r"[a-z\d-]+")
+NAME = re.compile(r"[a-z\d-]+")
 
 
 class Edit(NamedTuple):
@@ -54,7 +54,7 @@ class Impact:
 
     def may_concern(self, text: str) -> list[ObjectRef]:
         """Return the edited objects that may break a part which is known only by this text."""
-        names = {"", *_NAME.findall(text)}
+        names = {"", *NAME.findall(text)}
         concerned = []
         for edit in self.edits:
             ref = edit.ref
@@ -62,7 +62,7 @@ class Impact:
                 applies = (ref.name if ref.kind == "Namespace" else ref.namespace) in names
                 is_concerned = applies and not edit.is_relabelling
             else:
-                is_named = ref.kind == "CustomResourceDefinition" or names.issuperset(_NAME.findall(ref.name))
+                is_named = ref.kind == "CustomResourceDefinition" or names.issuperset(NAME.findall(ref.name))
                 is_concerned = is_named and _takes_away(edit)
             if is_concerned:
                 concerned.append(ref)

@@ -8,7 +8,7 @@ once and is not rehearsed.
 
 import hashlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Literal, Protocol
 
@@ -18,6 +18,9 @@ from sextant._diagnosis.findings import ObjectRef
 from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.report import Entry, Unchecked
+
+PLACEHOLDER = "unknown-"
+"""How the value starts that stands for a variable which cannot be read."""
 
 
 class UnavailableError(SextantError):
@@ -82,6 +85,15 @@ class Withheld:
 
 
 @dataclass(frozen=True, slots=True)
+class Guessed:
+    """An object with placeholders. ``uses`` has a digest of each line with one, and of the variables' sources."""
+
+    obj: JSONObject
+    reason: str
+    uses: frozenset[str]
+
+
+@dataclass(frozen=True, slots=True)
 class Rendered:
     """What a unit deploys, with the labels and annotations that its controller adds."""
 
@@ -93,6 +105,7 @@ class Rendered:
     announced: Sequence[JSONObject] = ()
     """Objects that the walk finds and follows, but that are not applied."""
     has_delete_hooks: bool = False
+    guessed: Sequence[Guessed] = ()
 
     @property
     def objects(self) -> list[JSONObject]:
@@ -132,6 +145,11 @@ class Policy:
     is_suspended: bool = False
     is_remote: bool = False
     """Whether the unit is deployed to another cluster."""
+    upgrade_method: str = ""
+    """If ``is_server_side`` is only for an install: whether it is "enabled", "disabled" or "auto" for an upgrade."""
+
+    def applying(self, *, by_server: bool) -> "Policy":
+        return replace(self, is_server_side=lambda _obj: by_server)
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,6 +177,10 @@ class Scope(Protocol):
 
     @property
     def kube_version(self) -> str: ...
+
+    @property
+    def has_cluster(self) -> bool:
+        """False if the base commit stands for the cluster."""
 
     async def tree(self, url: str, revision: str) -> Path:
         """Return the files of a Git source: ``root`` for a branch of the planned repository."""

@@ -13,7 +13,7 @@ from pathlib import Path
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.wording import listing
 from sextant.foundation.jsonio import JSONObject
-from sextant.plan._gitops.model import RenderError, Step, UnavailableError
+from sextant.plan._gitops.model import Policy, RenderError, Step, UnavailableError
 from sextant.plan._gitops.pruning import Pruner
 from sextant.plan._gitops.steps import StepRunner
 from sextant.plan._gitops.walk import Commit, Outcome, Walker
@@ -22,6 +22,8 @@ from sextant.plan.changes._chart_values import read_chart, unread_values
 from sextant.plan.consequences.transition import is_custom
 from sextant.plan.model import Applied, Refusal
 from sextant.plan.report import Entry, Unchecked
+
+_AS_INSTALLED = "it was taken to be server-side, as for an install since Flux 2.8. Otherwise unknown fields pass."
 
 
 class Reconciliation:
@@ -48,6 +50,7 @@ class Reconciliation:
         self._installed = {ref for ref in head if writer.stored(ref)}
         self._failed = {ref for ref in self._changed if isinstance(head[ref].error, RenderError)}
         self._attempts: dict[ObjectRef, StepRunner] = {}
+        self._guessed_methods: set[ObjectRef] = set()
 
     async def run(self) -> Applied:
         units = [one for one in self._in_order() if one.ref in self._changed]
@@ -106,6 +109,8 @@ class Reconciliation:
             self._failed.add(ref)
             return
         if ref not in self._attempts:
+            if outcome.policy.upgrade_method and ref in self._installed:
+                outcome.policy = self._upgrading(outcome)
             if await self._is_in_sync(outcome):
                 return
             await self._compare_with_deployed(outcome)
@@ -116,6 +121,22 @@ class Reconciliation:
         await runner.run(steps_of(outcome, is_new=is_new))
         if any(not self._may_be_served(refusal) for refusal in runner.refusals):
             self._failed.add(ref)
+
+    def _upgrading(self, outcome: Outcome) -> Policy:
+        """Return the policy of a release's upgrade. "auto" keeps the last method, which the objects' managers show."""
+        policy = outcome.policy
+        if policy.upgrade_method != "auto":
+            return policy.applying(by_server=policy.upgrade_method == "enabled")
+        refs = self._writer.kinds.by_ref(outcome.rendered.objects, policy.namespace)
+        methods = set()
+        for live in filter(None, map(self._writer.stored, refs)):
+            entries = live["metadata"].get("managedFields") or ()
+            operations = {one.get("operation") for one in entries if one.get("manager") == policy.field_manager}
+            if operations and self._walker.controllers[outcome.ref.group, outcome.ref.kind].mark_of(live):
+                methods.add("Apply" in operations)
+        if all(methods) and (self._writer.is_of_commit or not methods):
+            self._guessed_methods.add(outcome.ref)
+        return policy.applying(by_server=all(methods)) if methods else policy
 
     def _earlier(self, ref: ObjectRef) -> dict[ObjectRef, JSONObject]:
         before = (self._base or {}).get(ref)
@@ -192,6 +213,8 @@ class Reconciliation:
         if runner := self._attempts.get(ref):
             applied.not_checked += runner.not_checked
             applied.refusals += runner.deadlocks
+            if runner.refusals and ref in self._guessed_methods and outcome.policy.is_server_side(outcome.owner):
+                applied.caveats.append(f"How {ref} was last applied is unknown; {_AS_INSTALLED}")
             for refusal in runner.refusals:
                 if self._may_be_served(refusal):
                     reason = f"{refusal.message}, as far as can be seen here"

@@ -4,18 +4,21 @@ Both see only copies, made by ``sources`` and ``staging``, which name nothing ou
 """
 
 import re
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
+from sextant import __version__
 from sextant.foundation._platform.processes import which
 from sextant.foundation._secrets import mask_secrets
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.programs import Outcome
 from sextant.plan._gitops import files
+from sextant.plan._gitops.cache import RenderingCache
+from sextant.plan._gitops.flux.sourceignore import SourceIgnore
 from sextant.plan._gitops.model import RenderError, UnavailableError, digest
 from sextant.plan._gitops.sources import Sources
 from sextant.plan._gitops.staging import Inflate, Staging, encoded
@@ -52,7 +55,8 @@ class HelmInput:
 
     @property
     def key(self) -> str:
-        return digest(ascii(self))
+        """A digest of all inputs. A chart's folder is named by a digest of its files."""
+        return digest(ascii(replace(self, chart=Path(self.chart.name))))
 
 
 @dataclass(slots=True)
@@ -67,13 +71,15 @@ class Manifests:
 class Renderer:
     """Memoizes by content, so one serves all the commits of a plan. Callers own the objects that they get."""
 
-    def __init__(self, sources: Sources) -> None:
+    def __init__(self, sources: Sources, cache: RenderingCache | None = None) -> None:
+        self._cache = cache
         self._sources = sources
         self._tools = sources.tools
         self._names: dict[str, str] = {}
+        self._kustomize = ("kustomize", "build") if which("kustomize") else ("kubectl", "kustomize")
 
     async def helm(self, given: HelmInput) -> Manifests:
-        objects, crds = msgspec.json.decode(await self._tools.once(given.key, lambda: self._template(given)))
+        objects, crds = msgspec.json.decode(await self._once("helm", given.key, lambda: self._template(given)))
         is_unvalidated = given.chart in self._sources.unvalidated and not given.skip_schema
         return Manifests(objects, crds, [_UNVALIDATED] if is_unvalidated else [])
 
@@ -83,16 +89,18 @@ class Renderer:
         folder: Path,
         edit: Callable[[JSONObject], None] | None = None,
         inflate: Inflate | None = None,
+        ignore: SourceIgnore | None = None,
     ) -> Path:
         """Copy a kustomization with all its inputs, into a folder that is named by their digest.
 
         ``edit`` changes the kustomization, which is empty if the folder has none. ``inflate`` enables ``helmCharts``.
         """
-        return await Staging(self._sources, self._names, self.kustomize, inflate).folder(tree, folder, edit)
+        return await Staging(self._sources, self._names, self.kustomize, inflate, ignore).folder(tree, folder, edit)
 
     async def kustomize(self, staged: Path) -> list[JSONObject]:
         """Build a folder that ``stage`` has returned."""
-        objects: list[JSONObject] = msgspec.json.decode(await self._tools.once(staged, lambda: self._build(staged)))
+        built = await self._once(self._kustomize[0], staged.name, lambda: self._build(staged))
+        objects: list[JSONObject] = msgspec.json.decode(built)
         return objects
 
     async def post_render(self, objects: Sequence[JSONObject], kustomization: JSONObject) -> list[JSONObject]:
@@ -101,8 +109,26 @@ class Renderer:
         staged = await self.stage(tree, tree, lambda empty: empty.update(kustomization, resources=["rendered.yaml"]))
         return await self.kustomize(staged)
 
+    async def _once(self, program: str, key: str, render: Callable[[], Awaitable[bytes]]) -> bytes:
+        """Render once in a plan, and not at all if an earlier one has with the same program. Errors are not kept."""
+
+        async def cached() -> bytes:
+            if not self._cache:
+                return await render()
+            arguments = ["version", "--client"] if program == "kubectl" else ["version"]
+            version = await self._tools.once((program, "version"), lambda: self._tools.run(program, arguments))
+            if version.code:
+                return await render()
+            inputs = digest(__version__, program, version.out.hex(), key)
+            if (output := self._cache.get(inputs)) is None:
+                output = await render()
+                self._cache.put(inputs, output)
+            return output
+
+        return await self._tools.once((program, key), cached)
+
     async def _build(self, staged: Path) -> bytes:
-        program, verb = ("kustomize", "build") if which("kustomize") else ("kubectl", "kustomize")
+        program, verb = self._kustomize
         output = self._output("kustomize", await self._tools.run(program, [verb, str(staged)]))
         return msgspec.json.encode(files.documents(output, "the output of kustomize"))
 

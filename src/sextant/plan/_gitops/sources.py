@@ -4,10 +4,12 @@ Each is fetched once. A chart's folder is a copy that is safe to give to helm, a
 """
 
 from collections.abc import Mapping
+from functools import cache
 from pathlib import Path
 
 from sextant.plan._gitops import charts, files, repositories
 from sextant.plan._gitops.downloads import Downloads, location, url_key
+from sextant.plan._gitops.flux.sourceignore import SourceIgnore
 from sextant.plan._gitops.git import Git, Refs
 from sextant.plan._gitops.model import RenderError, UnavailableError
 from sextant.plan._gitops.tools import Tools
@@ -26,6 +28,7 @@ class Sources:
         self.downloads = Downloads(mirrors, offline=offline)
         self.unvalidated: set[Path] = set()
         """The charts from which a values schema was removed."""
+        self.ignore_rules = cache(SourceIgnore)
         self._git = Git(self.tools, self.downloads)
 
     async def close(self) -> None:
@@ -75,14 +78,14 @@ class Sources:
 
         return await self.tools.once(("chart", repository, name, version), fetch)
 
-    async def local_chart(self, tree: Path, path: Path) -> Path:
+    async def local_chart(self, tree: Path, path: Path, ignore: SourceIgnore | None = None) -> Path:
         """Return a chart of a tree, a folder or an archive, with the dependencies that it lacks."""
 
         async def build() -> Path:
             allowance = files.Allowance(f"the chart {files.shown(tree, path)}")
-            return self._store(await self._with_dependencies(tree, path, allowance, 0), allowance)
+            return self._store(await self._with_dependencies(tree, path, ignore, allowance, 0), allowance)
 
-        return await self.tools.once(("local chart", tree, path), build)
+        return await self.tools.once(("local chart", tree, path, ignore), build)
 
     def _store(self, contents: charts.Contents, allowance: files.Allowance) -> Path:
         has_lost_schema = charts.confine_schemas(contents, allowance)
@@ -92,15 +95,15 @@ class Sources:
         return chart
 
     async def _with_dependencies(
-        self, tree: Path, path: Path, allowance: files.Allowance, depth: int
+        self, tree: Path, path: Path, ignore: SourceIgnore | None, allowance: files.Allowance, depth: int
     ) -> charts.Contents:
         if depth > charts.MAX_DEPTH:
             raise RenderError(f"the chart {files.shown(tree, path)} depends on itself, or is nested too deep")
-        contents = _read_chart(tree, path, allowance)
+        contents = _read_chart(tree, path, ignore, allowance)
         for number, dependency in enumerate(charts.missing_dependencies(contents, allowance)):
             if dependency.repository.startswith("file://"):
                 folder = files.inside(tree, path, dependency.repository.removeprefix("file://"))
-                archive = charts.packed(await self._with_dependencies(tree, folder, allowance, depth + 1))
+                archive = charts.packed(await self._with_dependencies(tree, folder, ignore, allowance, depth + 1))
             elif dependency.repository:
                 archive = await self._archive(dependency.repository, dependency.name, dependency.version)
             else:
@@ -135,11 +138,13 @@ class Sources:
         return await self.file(url)
 
 
-def _read_chart(tree: Path, path: Path, allowance: files.Allowance) -> charts.Contents:
+def _read_chart(tree: Path, path: Path, ignore: SourceIgnore | None, allowance: files.Allowance) -> charts.Contents:
     if path.is_file():
         return charts.unpacked(files.read(tree, path), files.shown(tree, path), allowance)
     contents = {}
     for file in files.walk(tree, path, follow_links=True):
+        if ignore and ignore.excludes(file):
+            continue
         data = files.read(tree, file)
         allowance.take(len(data))
         contents[files.shown(path, file).replace("\\", "/")] = data

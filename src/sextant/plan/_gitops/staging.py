@@ -19,6 +19,7 @@ from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan._gitops import files
 from sextant.plan._gitops.downloads import location
+from sextant.plan._gitops.flux.sourceignore import SourceIgnore
 from sextant.plan._gitops.model import RenderError, UnavailableError, digest
 from sextant.plan._gitops.sources import Sources
 
@@ -97,7 +98,9 @@ class Staging:
         names: dict[str, str],
         build: Callable[[Path], Awaitable[list[JSONObject]]],
         inflate: Inflate | None,
+        ignore: SourceIgnore | None,
     ) -> None:
+        self._ignore = ignore
         self._sources = sources
         self._names = names
         self._build = build
@@ -112,7 +115,7 @@ class Staging:
         copy = _Copy(tree, folder)
         if folder in self._open or len(self._open) > _MAX_DEPTH:
             raise RenderError(f"{copy} includes itself, or has bases more than {_MAX_DEPTH} deep")
-        kustomization = _load(copy, edit)
+        kustomization = self._load(copy, edit)
         self._open.append(folder)
         await self._rewrite(copy, kustomization)
         self._open.pop()
@@ -164,7 +167,7 @@ class Staging:
     async def _file_or_base(self, copy: _Copy, name: str) -> bytes | Path:
         if not _REMOTE.match(name):
             path = files.inside(copy.tree, copy.folder, name)
-            return await self.folder(copy.tree, path) if path.is_dir() else files.read(copy.tree, path)
+            return await self.folder(copy.tree, path) if path.is_dir() else self._read(copy, path)
         if name.startswith("http") and location(name).endswith((".yaml", ".yml", ".json")):
             return await self._sources.file(name)
         repository, folder, revision = remote_base(name)
@@ -192,7 +195,16 @@ class Staging:
     async def _file(self, copy: _Copy, name: str) -> str:
         if name.startswith(("http://", "https://")):
             return self._add(copy, name, await self._sources.file(name))
-        return self._add(copy, name, files.read(copy.tree, files.inside(copy.tree, copy.folder, name)))
+        return self._add(copy, name, self._read(copy, files.inside(copy.tree, copy.folder, name)))
+
+    def _read(self, copy: _Copy, path: Path) -> bytes:
+        data = files.read(copy.tree, path)
+        if self._is_ignored(copy, path):
+            raise RenderError(f"{files.shown(copy.tree, path)}: no such file, as the source's ignore rules drop it")
+        return data
+
+    def _is_ignored(self, copy: _Copy, path: Path) -> bool:
+        return self._ignore is not None and self._ignore.tree == copy.tree and self._ignore.excludes(path)
 
     def _add(self, copy: _Copy, name: str, data: bytes) -> str:
         self._allowance.take(len(data))
@@ -201,19 +213,20 @@ class Staging:
         copy.contents[staged] = data
         return staged
 
-
-def _load(copy: _Copy, edit: Callable[[JSONObject], None] | None) -> JSONObject:
-    file = kustomization_file(copy.tree, copy.folder)
-    if not file and not edit:
-        raise RenderError(f"{files.shown(copy.tree, copy.folder)} has no kustomization.yaml")
-    kustomization = files.mapping(files.read(copy.tree, file), files.shown(copy.tree, file)) if file else {}
-    _respell(kustomization, _FIELDS)
-    if edit:
-        edit(kustomization)
-    if unknown := sorted(kustomization.keys() - _FIELDS):
-        raise RenderError(f"{copy} has the unknown field {unknown[0]!r:.100}")
-    unshared: JSONObject = msgspec.to_builtins(kustomization)  # the edit may have put in parts of its owner
-    return unshared
+    def _load(self, copy: _Copy, edit: Callable[[JSONObject], None] | None) -> JSONObject:
+        file = kustomization_file(copy.tree, copy.folder)
+        if file and self._is_ignored(copy, file):
+            file = None
+        if not file and not edit:
+            raise RenderError(f"{files.shown(copy.tree, copy.folder)} has no kustomization.yaml")
+        kustomization = files.mapping(files.read(copy.tree, file), files.shown(copy.tree, file)) if file else {}
+        _respell(kustomization, _FIELDS)
+        if edit:
+            edit(kustomization)
+        if unknown := sorted(kustomization.keys() - _FIELDS):
+            raise RenderError(f"{copy} has the unknown field {unknown[0]!r:.100}")
+        unshared: JSONObject = msgspec.to_builtins(kustomization)  # the edit may have put in parts of its owner
+        return unshared
 
 
 def _respell(section: JSONObject, known: Iterable[str]) -> None:

@@ -309,6 +309,7 @@ class _Scope:
         self._walker = walk.walker
         self._outcome = outcome
         self._may_wait = may_wait
+        self.has_cluster = bool(walk.walker.live)
         self.kube_version = str(walk.walker.cluster.version.get("gitVersion", ""))
 
     @property

@@ -79,7 +79,7 @@ async def artifact_of(ref: ObjectRef, scope: Scope, sources: Sources) -> Artifac
         tree = await _generated(ref, spec_of(source, GeneratorSpec), scope, sources)
     else:
         raise UnavailableError(f"sources such as {ref} are not read")
-    return Artifact(tree, SourceIgnore(tree, spec.ignore))
+    return Artifact(tree, sources.ignore_rules(tree, spec.ignore))
 
 
 def oci_reference(revision: Revision) -> str:

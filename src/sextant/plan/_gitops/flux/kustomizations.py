@@ -14,6 +14,7 @@ from sextant.plan._gitops.flux.artifacts import Artifact, artifact_of
 from sextant.plan._gitops.flux.specs import KustomizationSpec, Overlay, spec_of
 from sextant.plan._gitops.flux.variables import Variables, load_variables
 from sextant.plan._gitops.model import (
+    Guessed,
     Policy,
     Rendered,
     RenderError,
@@ -28,6 +29,7 @@ from sextant.plan._gitops.rendering import Renderer
 from sextant.plan._gitops.secrets import is_encrypted, is_secret
 from sextant.plan._gitops.sources import Sources
 from sextant.plan._gitops.staging import FILE_NAMES
+from sextant.plan.consequences._harm.settings import flattened
 from sextant.plan.report import Entry
 
 GROUP = "kustomize.toolkit.fluxcd.io"
@@ -81,7 +83,7 @@ class Kustomizations:
         if not folder.is_dir():
             raise RenderError(f"the path {spec.path} does not exist")
         edit = partial(_edit, artifact, folder, spec, spec_of(owner, Overlay))
-        staged = await self._renderer.stage(artifact.tree, folder, edit)
+        staged = await self._renderer.stage(artifact.tree, folder, edit, ignore=artifact.ignore)
 
         async def render() -> Rendered:
             owners.check_target(spec)
@@ -135,16 +137,22 @@ def _edit(artifact: Artifact, folder: Path, spec: KustomizationSpec, overlay: Ov
 
 
 def _finished(built: list[JSONObject], ref: ObjectRef, spec: KustomizationSpec, variables: Variables) -> Rendered:
-    objects, withheld, notes = [], [], []
+    objects, withheld, guessed, notes = [], [], [], []
     labels = owners.origin_labels(ref) | spec.common_metadata.labels
     for obj in built:
         if obj["apiVersion"].startswith("kustomize.config.k8s.io/"):
             continue
+        variables.guessed.clear()
         try:
             final = _substituted(obj, spec, variables)
-        except UnavailableError as error:
-            withheld.append(Withheld(obj, str(error), digest(obj, ascii(variables.values), variables.unreadable)))
+        except (UnavailableError, RenderError) as error:
+            if isinstance(error, RenderError) and not variables.guessed:
+                raise
+            reason = min(variables.guessed.values(), default=str(error))
+            withheld.append(Withheld(obj, reason, digest(obj, ascii(variables.values), variables.unreadable)))
         else:
+            if variables.guessed:
+                guessed.append(Guessed(final, min(variables.guessed.values()), _uses(obj, variables)))
             objects.append(owners.with_metadata(final, labels=labels, annotations=spec.common_metadata.annotations))
         if variables.undefined:
             message = (
@@ -154,7 +162,16 @@ def _finished(built: list[JSONObject], ref: ObjectRef, spec: KustomizationSpec, 
             variables.undefined.clear()
     step = Step(sorted(objects, key=rank), only_creates=lambda obj: _is_set(obj, "ssa", "ifnotpresent"))
     not_checked = owners.unchecked_settings(ref, spec, {"ignore": spec.ignore})
-    return Rendered([step], not_checked, withheld=withheld, notes=notes)
+    return Rendered([step], not_checked, withheld=withheld, notes=notes, guessed=guessed)
+
+
+def _uses(obj: JSONObject, variables: Variables) -> frozenset[str]:
+    uses = set()
+    for path, text in flattened(obj):
+        for line in (f"{path}: {line}" for line in text.splitlines() or [""]):
+            if any(f"${{{name}" in line for name in variables.guessed):
+                uses.add(digest(line, variables.unreadable))
+    return frozenset(uses)
 
 
 def _substituted(obj: JSONObject, spec: KustomizationSpec, variables: Variables) -> JSONObject:

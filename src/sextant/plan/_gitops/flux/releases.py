@@ -71,7 +71,8 @@ class HelmReleases:
         return Policy(
             _MANAGER,
             spec.target_namespace or meta.namespace(owner),
-            is_server_side=lambda _obj: spec.upgrade.server_side_apply == "enabled",
+            is_server_side=lambda _obj: spec.install.server_side_apply is not False,
+            upgrade_method=str(spec.upgrade.server_side_apply),
             prunes=may_delete,
             cascades=lambda live: not spec.suspend and may_delete(live),
             mark=meta.key_of(owner),
@@ -142,8 +143,10 @@ class HelmReleases:
             url = spec_of(await scope.require(ref), SourceSpec).url
             chart = tree = await self._sources.chart(url, spec.chart, spec.version)
         else:
-            tree = (await artifact_of(ref, scope, self._sources)).tree
-            chart = await self._sources.local_chart(tree, files.inside(tree, tree, spec.chart.lstrip("/")))
+            artifact = await artifact_of(ref, scope, self._sources)
+            tree = artifact.tree
+            folder = files.inside(tree, tree, spec.chart.lstrip("/"))
+            chart = await self._sources.local_chart(tree, folder, artifact.ignore)
         names = spec.values_files
         if spec.ignore_missing_values_files:
             names = [name for name in names if files.inside(tree, tree, name).exists()]

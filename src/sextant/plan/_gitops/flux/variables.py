@@ -1,4 +1,8 @@
-"""The variables of a Kustomization. An object that uses one whose value cannot be read is withheld from the copy."""
+"""The variables of a Kustomization.
+
+An object that uses one whose value cannot be read is withheld from the copy of a cluster. Without a cluster, both
+commits get the same placeholder for the value, so that the rest of the object can be judged.
+"""
 
 import re
 from dataclasses import dataclass, field
@@ -12,7 +16,7 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.plan._gitops import files
 from sextant.plan._gitops.flux.envsubst import substitute
 from sextant.plan._gitops.flux.specs import PostBuild
-from sextant.plan._gitops.model import RenderError, Scope, UnavailableError, UnreadableError
+from sextant.plan._gitops.model import PLACEHOLDER, RenderError, Scope, UnavailableError, UnreadableError
 from sextant.plan._gitops.secrets import entries_of, keys_of
 
 _NAME = re.compile(r"[_A-Za-z][_A-Za-z0-9]*")
@@ -22,6 +26,7 @@ _NAME = re.compile(r"[_A-Za-z][_A-Za-z0-9]*")
 class Variables:
     """The values by name. One that cannot be read is the error that says why."""
 
+    has_placeholders: bool = False
     values: dict[str, str | UnavailableError] = field(default_factory=dict)
     others: UnavailableError | None = None
     """Why any further name may have a value."""
@@ -30,6 +35,8 @@ class Variables:
     unreadable: list[JSONObject] = field(default_factory=list)
     undefined: set[str] = field(default_factory=set)
     """The names without a value or a default that were used so far."""
+    guessed: dict[str, str] = field(default_factory=dict)
+    """The names that have got a placeholder or their default so far, with the reasons."""
 
     @property
     def are_in_use(self) -> bool:
@@ -49,7 +56,11 @@ class Variables:
     def _value(self, name: str, has_default: bool) -> str:
         value = self.values.get(name, self.others or (None if has_default else self.optional_others))
         if isinstance(value, UnavailableError):
-            raise UnavailableError(f"it uses the variable {name}, and {value}")
+            reason = f"it uses the variable {name}, and {value}"
+            if not self.has_placeholders:
+                raise UnavailableError(reason)
+            self.guessed[name] = reason
+            return "" if has_default and name not in self.values else PLACEHOLDER + name.lower().replace("_", "-")
         if value is None and not has_default:
             self.undefined.add(name)
         return (value or "").replace("\n", "")
@@ -57,7 +68,7 @@ class Variables:
 
 async def load_variables(post_build: PostBuild, namespace: str, scope: Scope) -> Variables:
     """Read the sources in their order. Later ones win, and ``substitute`` wins over all."""
-    variables = Variables()
+    variables = Variables(has_placeholders=not scope.has_cluster)
     for source in post_build.substitute_from:
         ref = ObjectRef(source.kind, namespace, source.name)
         try:

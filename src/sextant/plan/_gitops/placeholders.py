@@ -1,0 +1,47 @@
+"""What follows from the placeholders that stand for unreadable variables in a plan without a cluster.
+
+A line with such a variable that both commits have is taken to work, since the base commit runs. A new one is not
+checked. A refusal counts against the commit only if the placeholder cannot be its cause.
+"""
+
+from collections.abc import Sequence
+
+from sextant._diagnosis.findings import ObjectRef
+from sextant._diagnosis.wording import listing
+from sextant.plan._gitops.impact import Impact
+from sextant.plan._gitops.model import PLACEHOLDER, Guessed, digest
+from sextant.plan._gitops.walk import Commit
+from sextant.plan.model import Applied, Refusal
+from sextant.plan.report import Unchecked
+
+
+def judge(applied: Applied, head: Commit, base: Commit, impact: Impact, refused_in_base: Sequence[Refusal]) -> None:
+    before, after = _guessed(base, impact), _guessed(head, impact)
+    if not after:
+        return
+    has_new_uses = False
+    for ref, one in after.items():
+        if not one.uses <= (before[ref].uses if ref in before else frozenset()):
+            has_new_uses = True
+            applied.not_checked.append(Unchecked(str(ref), one.reason, ref, digest(one.obj, sorted(one.uses))[:16]))
+    if edited := sorted(edit.ref for edit in impact.edits if edit.ref in after):
+        applied.caveats.append(f"Placeholders stand for the variables that cannot be read in {listing(edited, 3)}.")
+    failed_before = {one.object for one in refused_in_base} | {ref for ref, one in base.items() if one.error}
+    certain = []
+    for refusal in applied.refusals:
+        ref = refusal.object
+        has_placeholder = ref in after or PLACEHOLDER in str(impact.after.get(ref))
+        if PLACEHOLDER in refusal.message or (has_placeholder and (has_new_uses or ref in failed_before)):
+            reason = f"it is refused, perhaps only for a variable's placeholder: {refusal.message}"
+            applied.not_checked.append(Unchecked(str(ref), reason, ref))
+        else:
+            certain.append(refusal)
+    applied.refusals = certain
+
+
+def _guessed(commit: Commit, impact: Impact) -> dict[ObjectRef, Guessed]:
+    found = {}
+    for outcome in commit.values():
+        for one in outcome.rendered.guessed:
+            found[ObjectRef.of(impact.kinds.placed(one.obj, outcome.policy.namespace))] = one
+    return found
