@@ -1,5 +1,6 @@
 """What the stages of a plan hand to each other."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from sextant._diagnosis.findings import ObjectRef
@@ -87,3 +88,5 @@ class Applied:
     """The created objects as they were sent, without the server's defaults. Secrets hold placeholders."""
     unaffected: set[str] = field(default_factory=set)
     """The conclusions, such as "scheduling", that the change cannot alter, though they rest on what was not read."""
+    inputs_of: Callable[[ObjectRef], str] = lambda _ref: ""
+    """Returns a digest of the files from which an object is rendered, if they are known."""

@@ -130,7 +130,7 @@ class TestKustomizations:
             "apps/b.yaml": config_map("b"),
         }
         report = await plan(tmp_path, before, after)
-        assert writes(report) == {"configmap/b": "created"}
+        assert writes(report) == {"configmap/a": "changed", "configmap/b": "created"}
         assert unchecked(report) == {
             "configmap/a": "it uses the variable HOST, and secret/vars is encrypted",
             "secret/vars": "only the keys of its encrypted values can be read",

@@ -170,7 +170,7 @@ async def test_scheduling_is_a_gap_if_pods_ask_for_more(tmp_path, before, after,
 
 async def test_the_id_of_a_custom_resources_gap_follows_its_change(tmp_path):
     def database(name, size):
-        return {f"shop/{name}.yaml": manifest("db.test/v1", "Database", name, spec={"size": size})}
+        return {f"shop/{name}.yaml": manifest("db.test/v1", "Database", name, spec={"secretKey": f"key-{size}"})}
 
     checkout(tmp_path, {"cluster/shop.yaml": application()} | database("old", 1))
     for name in ("old", "new"):

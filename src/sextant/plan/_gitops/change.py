@@ -18,7 +18,7 @@ from sextant.plan._gitops.argo.applications import Applications
 from sextant.plan._gitops.base_cluster import BaseCluster, empty_cluster
 from sextant.plan._gitops.cache import RenderingCache
 from sextant.plan._gitops.entry import EntryFolder
-from sextant.plan._gitops.findings import add_findings, names, tied
+from sextant.plan._gitops.findings import InputDigests, add_findings, names
 from sextant.plan._gitops.flux.artifacts import ArtifactGenerators
 from sextant.plan._gitops.flux.kustomizations import Kustomizations
 from sextant.plan._gitops.flux.releases import HelmReleases
@@ -123,15 +123,15 @@ class GitOps:
             placeholders.judge(applied, walks.head, walks.base or {}, walks.impact, self._refused_in_base)
         writes = writer.result(Exit(0, ""), next(iter(walks.head)), "")
         not_checked = [*applied.not_checked, *writes.not_checked, *self._not_checked, *_unknowns(walks, applied)]
+        digests = InputDigests(walks.head, walks.base or {}, self._base_root, walks.impact)
         return replace(
             applied,
             written=writes.written,
             manifests=writes.manifests,
             warnings=writes.warnings,
             caveats=[*applied.caveats, *writes.caveats, *self._caveats],
-            not_checked=[
-                tied(gap, walks.head, walks.base or {}, self._base_root) for gap in dict.fromkeys(not_checked)
-            ],
+            not_checked=list(map(digests.tied, dict.fromkeys(not_checked))),
+            inputs_of=digests.of_object,
         )
 
     async def walk(self, cluster: Snapshot, redactor: Redactor) -> Walks:

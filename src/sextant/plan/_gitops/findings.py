@@ -1,6 +1,7 @@
 """What the walks themselves show: parts that do not render, cannot be rendered here, or lose what they need."""
 
 from collections.abc import Iterator
+from functools import cached_property
 from pathlib import Path
 
 import msgspec
@@ -11,7 +12,7 @@ from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan._deployers import not_rendered
 from sextant.plan._gitops.argo import restrictions
-from sextant.plan._gitops.impact import Impact
+from sextant.plan._gitops.impact import Impact, objects_of
 from sextant.plan._gitops.model import Rendered, RenderError, digest
 from sextant.plan._gitops.walk import Commit, Outcome, unrendered_changes
 from sextant.plan._gitops.writer import Writer
@@ -62,15 +63,37 @@ def _add_unchanged(applied: Applied, unchanged: list[ObjectRef], head: Commit, i
         applied.caveats.append(f"{_UNAFFECTED}: {names(unchanged)}")
 
 
-def tied(gap: Unchecked, head: Commit, base: Commit, base_root: Path | None) -> Unchecked:
-    """Give a gap about an owner a digest of its inputs in both commits, so that its ID covers no other change."""
-    sides = [commit[gap.object] for commit in (base, head) if gap.object and gap.object in commit]
-    if gap.digest or not sides:
-        return gap
-    inputs: list[object] = [(one.owner.get("spec"), _declared_inputs(one), one.footprint.files) for one in sides]
-    if base_root and not all(outcome.footprint.is_complete for outcome in sides):
-        inputs.append(base_root.name)  # the ID of the base commit
-    return msgspec.structs.replace(gap, digest=digest(inputs)[:16])
+class InputDigests:
+    """Digests of what an owner is rendered from in both commits. An ID with one covers no other change."""
+
+    def __init__(self, head: Commit, base: Commit, base_root: Path | None, impact: Impact) -> None:
+        self._commits = (base, head)
+        self._base_root = base_root
+        self._kinds = impact.kinds
+
+    def tied(self, gap: Unchecked) -> Unchecked:
+        """Give a gap about an owner the digest of its inputs."""
+        if gap.digest or not gap.object or not any(gap.object in commit for commit in self._commits):
+            return gap
+        return msgspec.structs.replace(gap, digest=self._of_owner(gap.object))
+
+    def of_object(self, ref: ObjectRef) -> str:
+        return self._of_owner(self._owners[ref]) if ref in self._owners else ""
+
+    @cached_property
+    def _owners(self) -> dict[ObjectRef, ObjectRef]:
+        owners: dict[ObjectRef, ObjectRef] = {}
+        for commit in self._commits:
+            for owner, outcome in commit.items():
+                owners |= dict.fromkeys(objects_of({owner: outcome}, self._kinds), owner)
+        return owners
+
+    def _of_owner(self, ref: ObjectRef) -> str:
+        sides = [commit[ref] for commit in self._commits if ref in commit]
+        inputs: list[object] = [(one.owner.get("spec"), _declared_inputs(one), one.footprint.files) for one in sides]
+        if self._base_root and not all(outcome.footprint.is_complete for outcome in sides):
+            inputs.append(self._base_root.name)  # the ID of the base commit
+        return digest(inputs)[:16]
 
 
 def _declared_inputs(outcome: Outcome) -> list[JSONObject]:

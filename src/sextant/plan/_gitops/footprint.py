@@ -157,8 +157,10 @@ def _named_paths(owner: JSONObject, inputs: list[JSONObject]) -> Iterator[str]:
     """Yield the paths that an owner names, from the top of its source. The spec need not be valid."""
     spec = _mapping(owner.get("spec"))
     is_rearranged = any(obj["kind"] == "ExternalArtifact" or _mapping(obj.get("spec")).get("include") for obj in inputs)
-    if is_rearranged or owner["kind"] == "Folder":
+    if is_rearranged:
         yield "."
+    elif owner["kind"] == "Folder":
+        yield owner["metadata"]["name"]
     elif owner["kind"] == "Kustomization":
         yield str(spec.get("path") or ".")
     elif owner["kind"] == "HelmRelease":

@@ -13,7 +13,7 @@ from sextant.api._versions.profile import VERSIONS
 from sextant.api._workloads.diff import diff
 from sextant.plan._caveats import SkippedCheck
 from sextant.plan._deployers import not_rendered
-from sextant.plan._fields import changed, is_only_relabelled
+from sextant.plan._fields import is_only_relabelled
 from sextant.plan.consequences._policy_engines import enforcing_policies
 from sextant.plan.consequences.not_run import validating_webhooks
 from sextant.plan.consequences.not_seen import needed_but_unseen
@@ -33,7 +33,7 @@ _FREE_FORM = re.compile(
     r"|sources?(\[[^\]]*\])?\.(targetRevision|helm\.(values|valuesObject)|kustomize\.images))\b"
 )
 """The settings of Flux and Argo CD of which their schemas ask only a type, which rendering has checked."""
-_ALLOCATED = re.compile(r"clusterIP|nodePort|controller-uid")
+_ALLOCATED = re.compile(r"clusterIP|nodePort")
 _INGRESS_ANNOTATION = re.compile(r'metadata\.annotations\["[^/]*(ingress|nginx|haproxy|kong|contour)')
 
 
@@ -69,25 +69,21 @@ def tied_to_change(report: Report, transition: Transition, scrub: Callable[[str]
 
     @cache
     def digest_of(ref: ObjectRef | None) -> str:
-        content = list(map(digest_of, writes)) if ref is None else _lasting(transition, writes[ref], scrub)
-        return hashlib.sha256(scrub(msgspec.json.encode(content).decode()).encode()).hexdigest()[:16]
+        content = [scrub(_lasting(writes[ref]))] if ref and ref in writes else list(map(digest_of, writes))
+        inputs = transition.applied.inputs_of(ref) if ref else ""
+        return hashlib.sha256(msgspec.json.encode([content, inputs])).hexdigest()[:16]
 
     gaps = []
     for gap in report.not_checked:
-        if gap.digest or gap in standing or gap.what == _SCHEMAS:
-            gaps.append(gap)
-        else:
-            gaps.append(msgspec.structs.replace(gap, digest=digest_of(gap.object if gap.object in writes else None)))
+        is_final = gap.digest or gap in standing or gap.what == _SCHEMAS
+        gaps.append(gap if is_final else msgspec.structs.replace(gap, digest=digest_of(gap.object)))
     return gaps
 
 
-def _lasting(transition: Transition, write: Write, scrub: Callable[[str], str]) -> object:
-    """Return a write without what differs from run to run."""
-    fields = write.fields
-    if write.action == "created" and (new := transition.after.find(write.object)):
-        fields = changed(write.object, {"kind": new["kind"], "metadata": {}}, new, scrub).fields
-    is_drained = write.object.kind == "Node"
-    return write.object, write.action, [one for one in fields if not is_drained and not _ALLOCATED.search(one.path)]
+def _lasting(write: Write) -> str:
+    """Return a write as text, without what differs from run to run: allocated addresses, and the times of taints."""
+    fields = [field for field in write.fields if write.object.kind != "Node" and not _ALLOCATED.search(field.path)]
+    return msgspec.json.encode([write.object, write.action, fields]).decode()
 
 
 def _needs_schema(transition: Transition, report: Report, caveat: str) -> bool:
