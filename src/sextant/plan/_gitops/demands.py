@@ -50,7 +50,8 @@ def _asks_more(edit: Edit, impact: Impact) -> bool:
 
 def _count(workload: JSONObject) -> int:
     spec = workload["spec"]
-    return 0 if spec.get("suspend") else int(spec.get("replicas", spec.get("parallelism", 1)))
+    count = spec.get("replicas", spec.get("parallelism"))
+    return 0 if spec.get("suspend") else int(1 if count is None else count)
 
 
 def _containers(workload: JSONObject) -> list[JSONObject]:
