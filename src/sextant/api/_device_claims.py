@@ -3,6 +3,8 @@
 from sextant.foundation.jsonio import JSONMapping
 
 EXTENDED_CLAIM_ANNOTATION = "resource.kubernetes.io/extended-resource-claim"
+PROTECTION_FINALIZER = "resource.kubernetes.io/delete-protection"
+"""The scheduler puts it on the claims that it allocates, and the controller deallocates only those."""
 
 
 def has_resource_claims(pod: JSONMapping) -> bool:

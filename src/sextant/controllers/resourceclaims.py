@@ -5,7 +5,7 @@ The scheduler allocates the devices. Upstream counterpart: pkg/controller/resour
 
 from collections.abc import Iterable
 
-from sextant.api._device_claims import EXTENDED_CLAIM_ANNOTATION, has_resource_claims
+from sextant.api._device_claims import EXTENDED_CLAIM_ANNOTATION, PROTECTION_FINALIZER, has_resource_claims
 from sextant.apimachinery import meta
 from sextant.client.controller.runner import Result, Runner
 from sextant.client.lookup import find
@@ -18,7 +18,7 @@ from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 
 POD_CLAIM_NAME = "resource.kubernetes.io/pod-claim-name"
-FINALIZER = "resource.kubernetes.io/delete-protection"
+FINALIZER = PROTECTION_FINALIZER  # a released name
 _POD, _CLAIM = "pod:", "claim:"
 
 
@@ -33,10 +33,12 @@ class ResourceClaimController:
         self._pods, self._claims, self._templates = pods.store, claims.store, templates.store
         self._claims.add_index("pod", _pod_uids)
         self._pods.add_index("claim-template", _templates_of)
+        self._pods.add_index("resource-claim", _claims_of)
         self._writes = OwnWrites(self._claims)
         self.runner = Runner("resourceclaim", self.sync, context.clock)
         self.runner.watch(pods, self._keys_of_pod, when=lambda old, new: has_resource_claims(new or old or {}))
         self.runner.watch(claims, lambda claim: [_CLAIM + meta.key_of(claim)])
+        self.runner.watch(claims, self._pods_using, when=_concerns_pods)
         self.runner.watch(templates, self._pods_awaiting)
 
     async def run(self) -> None:
@@ -48,6 +50,9 @@ class ResourceClaimController:
 
     def _pods_awaiting(self, template: JSONObject) -> Iterable[str]:
         return [_POD + meta.key_of(pod) for pod in self._pods.by_index("claim-template", meta.key_of(template))]
+
+    def _pods_using(self, claim: JSONObject) -> Iterable[str]:
+        return [_POD + meta.key_of(pod) for pod in self._pods.by_index("resource-claim", meta.key_of(claim))]
 
     async def sync(self, key: str) -> Result | None:
         if self._writes.is_behind(key):
@@ -61,8 +66,8 @@ class ResourceClaimController:
         return None
 
     async def _generate(self, key: str, pod: JSONObject) -> None:
-        """Create the pod's missing claims, and name them in its status."""
-        statuses = (pod.get("status") or {}).get("resourceClaimStatuses") or []
+        """Create the pod's missing claims, also those that were deleted, and name them in its status."""
+        statuses = [status for status in _claim_statuses(pod) if not await self._is_gone(pod, status)]
         known = {status["name"] for status in statuses}
         added = [
             {"name": entry["name"], "resourceClaimName": meta.name(await self._claim_for(key, pod, entry))}
@@ -72,6 +77,13 @@ class ResourceClaimController:
         if added:
             patch = {"metadata": {"uid": meta.uid(pod)}, "status": {"resourceClaimStatuses": [*statuses, *added]}}
             await self._client.patch(PODS, meta.name(pod), patch, meta.namespace(pod), subresource="status")
+
+    async def _is_gone(self, pod: JSONObject, status: JSONObject) -> bool:
+        """Whether the claim that a pod's status names was deleted. A cache miss is confirmed with the API server."""
+        namespace, name = meta.namespace(pod), status.get("resourceClaimName")
+        if not name or self._claims.get(f"{namespace}/{name}"):
+            return False
+        return await find(self._client, RESOURCECLAIMS, name, namespace) is None
 
     async def _reserve(self, key: str, pod: JSONObject) -> None:
         """Reserve the allocated claims of a pod that has bypassed the scheduler, so that they stay allocated."""
@@ -129,21 +141,35 @@ class ResourceClaimController:
             await self._client.delete(RESOURCECLAIMS, meta.name(claim), namespace)
 
     async def _unprotect(self, claim: JSONObject) -> None:
-        if not (claim.get("status") or {}).get("allocation"):
+        if not _is_allocated(claim):
             kept = [name for name in meta.finalizers(claim) if name != FINALIZER]
             await self._client.update(RESOURCECLAIMS, with_finalizers(claim, kept))
 
     def _has_finished_owner(self, claim: JSONObject) -> bool:
         owner = _owner(claim)
         pod = self._pods.get(f"{meta.namespace(claim)}/{owner.get('name')}")
-        return pod is not None and meta.uid(pod) == owner.get("uid") and is_finished(pod)
+        return pod is not None and meta.uid(pod) == owner.get("uid") and _needs_no_devices(pod)
 
     async def _is_done(self, namespace: str, reference: JSONObject) -> bool:
         """Whether a pod is finished or gone. A cache miss is confirmed with the API server."""
         pod = self._pods.get(f"{namespace}/{reference['name']}")
         if pod is None or meta.uid(pod) != reference["uid"]:
             pod = await find(self._client, PODS, reference["name"], namespace)
-        return pod is None or meta.uid(pod) != reference["uid"] or is_finished(pod)
+        return pod is None or meta.uid(pod) != reference["uid"] or _needs_no_devices(pod)
+
+
+def _needs_no_devices(pod: JSONObject) -> bool:
+    """Whether the pod has finished, or is being deleted before it had a node."""
+    return is_finished(pod) or bool(meta.deletion_timestamp(pod) and not pod["spec"].get("nodeName"))
+
+
+def _concerns_pods(old: JSONObject | None, new: JSONObject | None) -> bool:
+    """Whether a claim was deleted or has been allocated, so that its pods may need a new one or a reservation."""
+    return new is None or (_is_allocated(new) and not (old and _is_allocated(old)))
+
+
+def _is_allocated(claim: JSONObject) -> bool:
+    return bool((claim.get("status") or {}).get("allocation"))
 
 
 def _owner(claim: JSONObject) -> JSONObject:
@@ -160,6 +186,16 @@ def _is_pod(consumer: JSONObject) -> bool:
 def _pod_uids(claim: JSONObject) -> Iterable[str]:
     references = [_owner(claim), *((claim.get("status") or {}).get("reservedFor") or ())]
     return {reference["uid"] for reference in references if reference.get("uid")}
+
+
+def _claim_statuses(pod: JSONObject) -> list[JSONObject]:
+    return (pod.get("status") or {}).get("resourceClaimStatuses") or []
+
+
+def _claims_of(pod: JSONObject) -> Iterable[str]:
+    entries = [*(pod["spec"].get("resourceClaims") or ()), *_claim_statuses(pod)]
+    names = {entry.get("resourceClaimName") for entry in entries}
+    return [f"{meta.namespace(pod)}/{name}" for name in names if name]
 
 
 def _templates_of(pod: JSONObject) -> Iterable[str]:

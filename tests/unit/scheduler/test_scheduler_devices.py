@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from sextant.api._device_claims import PROTECTION_FINALIZER
 from sextant.apimachinery import status
 from sextant.client.resources import (
     DEVICECLASSES,
@@ -18,13 +19,15 @@ from sextant.client.resources import (
     RESOURCESLICES,
 )
 from sextant.client.rest import RestClient
+from sextant.scheduler._devices.manager import DeviceManager
 from sextant.scheduler.explain.cluster_snapshot import take_snapshot
 from sextant.scheduler.explain.verdicts import explain
 from sextant.scheduler.explain.whatif import add_nodes, apply, drain
-from sextant.scheduler.live._claim_writer import FINALIZER
+from sextant.scheduler.live import _claim_writer
 from sextant.scheduler.live.api_writer import ApiWriter
 from sextant.scheduler.plugins.topology_spread import HOSTNAME
 from sextant.wire.http.messages import TransportError
+from tests.support.waits import becomes
 from tests.unit.scheduler.clusters import add_node, bound, pod, refusal, scheduling, told, until
 from tests.unit.scheduler.devices import (
     DRIVER,
@@ -47,7 +50,7 @@ FROM_TEMPLATE = [{"name": "c0", "resourceClaimTemplateName": "gpu"}]
 @asynccontextmanager
 async def with_devices(**devices_by_node):
     controllers = ("resourceclaim-controller", "garbage-collector-controller")
-    async with scheduling(*devices_by_node, controllers=controllers) as client:
+    async with scheduling(*devices_by_node, controllers=controllers, podMaxBackoffSeconds=1) as client:
         await client.create(DEVICECLASSES, device_class())
         template = {"metadata": {"name": "gpu"}, "spec": {"spec": claim("")["spec"]}}
         await client.create(RESOURCECLAIMTEMPLATES, template, "default")
@@ -70,7 +73,7 @@ async def test_a_device_goes_to_the_next_pod_when_the_first_has_finished():
         await client.create(PODS, pod("first", resourceClaims=FROM_TEMPLATE))
         assert await bound(client, "first") == ["b"]
         [generated] = (await client.list(RESOURCECLAIMS))["items"]
-        assert generated["metadata"]["finalizers"] == [FINALIZER]
+        assert generated["metadata"]["finalizers"] == [PROTECTION_FINALIZER]
         assert given_devices(generated) == [f"{DRIVER}/b/gpu-0"]
         assert [consumer["name"] for consumer in generated["status"]["reservedFor"]] == ["first"]
         await client.create(PODS, pod("second", resourceClaims=FROM_TEMPLATE))
@@ -163,6 +166,104 @@ async def test_a_failed_write_gives_no_device_twice_and_loses_none(fate, monkeyp
         assert await devices_of(client, "x") == []
 
 
+def refuse_bindings(monkeypatch, nodes):
+    """Make bindings to the set ``nodes`` fail, for as long as they are in it."""
+    bind = ApiWriter.bind
+
+    async def failing(writer, pod, node, extender):
+        if node in nodes:
+            raise status.bad_request("not here")
+        await bind(writer, pod, node, extender)
+
+    monkeypatch.setattr(ApiWriter, "bind", failing)
+
+
+async def test_a_deallocation_that_timed_out_cannot_take_effect_under_a_bound_pod(monkeypatch):
+    update_status, reserve = RestClient.update_status, _claim_writer.ClaimWriter.reserve
+    retried, late = asyncio.Event(), []
+
+    async def noting_the_retry(writer, pod, hold):
+        if late:
+            retried.set()
+        await reserve(writer, pod, hold)
+
+    async def timing_out_until_the_retry(client, resource, document):
+        if resource is not RESOURCECLAIMS or document["status"] or retried.is_set():
+            return await update_status(client, resource, document)
+        late.append(document)
+        await retried.wait()
+        raise TransportError("no answer", sent=True)
+
+    monkeypatch.setattr(RestClient, "update_status", timing_out_until_the_retry)
+    monkeypatch.setattr(_claim_writer.ClaimWriter, "reserve", noting_the_retry)
+    monkeypatch.setattr(_claim_writer, "RETRY_SECONDS", 0.2)
+    refuse_bindings(monkeypatch, refusing := {"a"})
+    async with with_devices(a=1, b=0) as client:
+        await add_user(client, "x")
+        await refusal(client, "x", "not here")
+        await client.patch(NODES, "a", {"spec": {"unschedulable": True}})
+        await becomes(lambda: bool(late))
+        refusing.clear()
+        await client.patch(NODES, "a", {"spec": {"unschedulable": False}})
+        assert await bound(client, "x") == ["a"]
+        with pytest.raises(status.StatusError, match="has been modified"):
+            await update_status(client, RESOURCECLAIMS, late[0])
+        assert await devices_of(client, "x") == [f"{DRIVER}/a/gpu-0"]
+
+
+async def test_an_allocation_by_the_former_leader_is_held_until_the_watch_shows_it(monkeypatch):
+    changed = DeviceManager.claim_changed
+
+    def stalled_after_creation(manager, old, new):
+        if old is None:
+            changed(manager, old, new)
+
+    monkeypatch.setattr(DeviceManager, "claim_changed", stalled_after_creation)
+    async with with_devices(a=1) as client:
+        await client.create(RESOURCECLAIMS, claim("y"))
+        created = await client.create(RESOURCECLAIMS, claim("x"))
+        results = [{"request": "gpu", "driver": DRIVER, "pool": "a", "device": "gpu-0"}]
+        allocated = {**created, "status": {"allocation": {"devices": {"results": results}}}}
+        await client.update_status(RESOURCECLAIMS, allocated)
+        await client.create(PODS, user("x"))
+        await bound(client, "x")
+        await client.create(PODS, user("y"))
+        await until(client, lambda found: told(found["y"]) or "nodeName" in found["y"]["spec"])
+        assert await devices_of(client, "y") == []
+
+
+async def test_a_deleted_claim_of_a_template_is_made_again():
+    async with with_devices(a=0) as client:
+        await client.create(PODS, pod("x", resourceClaims=FROM_TEMPLATE))
+        [first] = await until(client, bool, RESOURCECLAIMS)
+        await refusal(client, "x", "no device of class")
+        await client.delete(RESOURCECLAIMS, first, "default")
+        await client.create(RESOURCESLICES, resource_slice("a", name="more"))
+        assert await bound(client, "x") == ["a"]
+
+
+async def test_a_pod_that_is_deleted_before_it_is_bound_frees_its_devices(monkeypatch):
+    refuse_bindings(monkeypatch, {"a"})
+    async with with_devices(a=1) as client:
+        await add_user(client, "x")
+        await refusal(client, "x", "not here")
+        await client.patch(PODS, "x", {"metadata": {"finalizers": ["example.com/keep"]}}, "default")
+        await client.delete(PODS, "x", "default")
+        await until(client, lambda found: not given_devices(found["x"]), RESOURCECLAIMS)
+
+
+async def test_costly_selectors_end_the_attempt(monkeypatch):
+    monkeypatch.setattr("sextant.scheduler._devices.inventory.MAX_COST", 2000)
+    digits = list(range(10))
+    costly = f"{digits}.all(a, {digits}.all(b, device.driver != ''))"
+    async with with_devices(a=128) as client:
+        await add_user(client, "usual", request(selectors=cel(f'!has(device.attributes["{DRIVER}"].broken)')))
+        await bound(client, "usual")
+        await add_user(client, "x", request(selectors=cel(costly)))
+        await until(client, lambda found: told(found["x"]) or "nodeName" in found["x"]["spec"])
+        assert "the selectors exceed the cost limit" in told(await client.get(PODS, "x", "default"))
+
+
 async def test_the_node_with_the_preferred_alternative_wins():
     async with with_devices(
         a=[device("d", big=False)], b=[device("d", big=True)], c=[device("d", big=False)]
@@ -245,18 +346,27 @@ async def test_an_extended_resource_comes_from_a_device_plugin_or_from_a_claim()
         await until(client, lambda found: [name[0] for name in found] == ["z"], RESOURCECLAIMS)
 
 
-async def test_the_claim_of_a_failed_binding_is_deleted_if_the_next_node_needs_none(monkeypatch):
-    bind = ApiWriter.bind
-
-    async def failing_on_a(writer, pod, node, extender):
-        if node == "a":
-            raise status.bad_request("not here")
-        await bind(writer, pod, node, extender)
-
-    monkeypatch.setattr(ApiWriter, "bind", failing_on_a)
+async def test_a_pod_with_an_extended_resource_from_a_claim_is_retried_when_cpu_is_freed():
     async with with_devices(a=1) as client:
         await provide_extended_resource(client)
-        await client.create(PODS, asking("x", 1))
+        await client.create(PODS, pod("large", "4"))
+        await bound(client, "large")
+        waiting = asking("x", 1)
+        waiting["spec"]["containers"][0]["resources"]["requests"] = {"cpu": "1"}
+        await client.create(PODS, waiting)
+        await refusal(client, "x", "1 Insufficient cpu.")
+        await client.delete(PODS, "large", "default")
+        assert await bound(client, "x") == ["a"]
+
+
+@pytest.mark.parametrize("spec", [{}, {"schedulingGroup": {"podGroupName": "gang"}}], ids=["alone", "in a gang"])
+async def test_the_claim_of_a_failed_binding_is_deleted_if_the_next_node_needs_none(monkeypatch, spec):
+    refuse_bindings(monkeypatch, {"a"})
+    async with with_devices(a=1) as client:
+        await provide_extended_resource(client)
+        group = {"metadata": {"name": "gang"}, "spec": {"schedulingPolicy": {"gang": {"minCount": 1}}}}
+        await client.create(PODGROUPS, group, "default")
+        await client.create(PODS, asking("x", 1, **spec))
         await refusal(client, "x", "not here")
         await with_device_plugin(client, "b")
         await client.patch(NODES, "a", {"spec": {"unschedulable": True}})
@@ -264,12 +374,13 @@ async def test_the_claim_of_a_failed_binding_is_deleted_if_the_next_node_needs_n
         assert not (await client.list(RESOURCECLAIMS))["items"]
 
 
-async def test_a_pod_that_bypasses_the_scheduler_keeps_a_shared_claim_allocated():
+async def test_pods_that_bypass_the_scheduler_keep_a_shared_claim_allocated():
     async with with_devices(a=1) as client:
+        await client.create(PODS, user("earlier", "x", nodeName="a"))
         await add_user(client, "x")
         await bound(client, "x")
-        await client.create(PODS, user("direct", "x", nodeName="a"))
-        await until(client, lambda found: len(found["x"]["status"]["reservedFor"]) == 2, RESOURCECLAIMS)
+        await client.create(PODS, user("later", "x", nodeName="a"))
+        await until(client, lambda found: len(found["x"]["status"]["reservedFor"]) == 3, RESOURCECLAIMS)
 
 
 async def test_explain_and_what_if_count_devices():

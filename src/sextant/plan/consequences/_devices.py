@@ -12,7 +12,8 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.plan.consequences.transition import Transition, is_custom
 
 _UNDECIDED = re.compile(
-    r"this scheduler does not support [\w ]+|the search ended at its limit|resource pool \S+ is currently being updated"
+    r"this scheduler does not support [\w ]+|the search ended at its limit|the selectors exceed the cost limit"
+    r"|resource pool \S+ is currently being updated"
 )
 _CLASS_WITHOUT_DEVICES = re.compile(r"no device of class (\S+) matches")
 _MISSING = {"ResourceClaimTemplate": 'from template "([^"]+)"', "ResourceClaim": 'resourceclaim "([^"]+)" not found'}

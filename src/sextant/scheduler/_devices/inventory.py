@@ -9,10 +9,11 @@ from collections.abc import Iterable, Sequence
 import numpy as np
 from numpy.typing import NDArray
 
+from sextant.apimachinery.cel import Budget, CostLimitError
 from sextant.foundation.jsonio import JSONMapping
-from sextant.scheduler._devices.claims import Choice, Claim
+from sextant.scheduler._devices.claims import Choice, Claim, ClaimError
 from sextant.scheduler._devices.offers import Offer, Outcome, Reach, Solver
-from sextant.scheduler._devices.slices import Device, DeviceID, Slice, pools_of
+from sextant.scheduler._devices.slices import COST_PER_EVALUATION, MAX_COST, Device, DeviceID, Slice, pools_of
 from sextant.scheduler.columns import Columns, Mask, Numbers
 from sextant.scheduler.selectors import node_terms
 
@@ -112,16 +113,23 @@ class Inventory:
         return survey
 
     def _judge(self, claims: Sequence[Claim], survey: Survey, slots: Iterable[int]) -> None:
-        solver = Solver()
+        solver, budget = Solver(), Budget(MAX_COST)
         judged: dict[Offer, Outcome] = {}
         for slot in slots:
             reach = self._reaches[slot]
             offer = survey.offers.get(reach)
             if offer is None:
-                offer = survey.offers[reach] = Offer(claims, reach, list(self._taint_rules.values()))
+                offer = survey.offers[reach] = self._offer(claims, reach, budget)
             if offer not in judged:
                 judged[offer] = offer.judge(self._allocated, solver)
             survey.record(slot, offer, judged[offer])
+
+    def _offer(self, claims: Sequence[Claim], reach: Reach, budget: Budget) -> Offer:
+        try:
+            return Offer(claims, reach, list(self._taint_rules.values()), budget)
+        except CostLimitError as error:
+            limit = f"{MAX_COST} an attempt and {COST_PER_EVALUATION} a device"
+            raise ClaimError(f"the selectors exceed the cost limit of {limit}") from error
 
     def _lay_out(self) -> None:
         columns = self._columns

@@ -49,12 +49,20 @@ class Hold:
     pods: set[str] = field(default_factory=set)
     overwritten: JSONObject | None = None
     """The version of the claim that the latest write of the allocation was to replace."""
+    found_allocated: JSONObject | None = None
+    """A version of the claim that had the allocation already, perhaps from the former leader."""
 
     def is_older_than(self, claim: JSONObject) -> bool:
         """Whether this version of the claim either is the result of the writes so far, or has made them impossible."""
         if self.overwritten is None:
             return True
-        return int(meta.resource_version(claim)) > int(meta.resource_version(self.overwritten))
+        return _version(claim) > _version(self.overwritten)
+
+    def is_settled_by(self, cached: JSONObject) -> bool:
+        """Whether the cached claim is new enough to tell if it has the allocation."""
+        if self.found_allocated and _version(cached) < _version(self.found_allocated):
+            return False
+        return self.is_older_than(cached)
 
 
 class DeviceManager:
@@ -143,6 +151,11 @@ class DeviceManager:
         template = pod.template and pod.template + " ".join(resources).encode()
         return replace(pod, claims_devices=True, resource_claims=claims, template=template)
 
+    def for_queueing_hints(self, pod: PodInfo) -> PodInfo:
+        """Tell the hints which of a waiting pod's extended resources a class provides: no node need advertise them."""
+        resources = self._extended_resources(pod)
+        return replace(pod, devices=DeviceNeeds(extended_resources=tuple(resources))) if resources else pod
+
     def needs(self, pod: PodInfo, document: JSONObject, among: Mask) -> DeviceNeeds:
         """Return which of the nodes ``among`` cannot serve the pod's claims, and why. ``document`` is the Pod."""
         if not self.is_served:
@@ -223,9 +236,8 @@ class DeviceManager:
             claim = self.claims.get(key)
             if claim is None or meta.uid(claim) in self._holds:
                 continue
-            is_tied = (allocation_of(claim) or {}).get("nodeSelector") or EXTENDED_CLAIM_ANNOTATION in meta.annotations(
-                claim
-            )
+            is_extended = EXTENDED_CLAIM_ANNOTATION in meta.annotations(claim)
+            is_tied = is_extended or (allocation_of(claim) or {}).get("nodeSelector")
             consumers = [consumer["uid"] for consumer in consumers_of(claim)]
             if is_tied and (not consumers or pod.uid in consumers):
                 yield claim
@@ -235,7 +247,7 @@ class DeviceManager:
         cached = self.claims.get(hold.key)
         if cached and meta.uid(cached) != hold.uid:
             cached = None
-        if hold.pods or (cached and not hold.is_older_than(cached)):
+        if hold.pods or (cached and not hold.is_settled_by(cached)):
             return False
         del self._holds[hold.uid]
         self.inventory.count(exclusive_devices(hold.allocation), -1)
@@ -288,6 +300,10 @@ class DeviceManager:
 
 class _MissingClaimError(ClaimError):
     """A claim does not exist, or not yet."""
+
+
+def _version(claim: JSONObject) -> int:
+    return int(meta.resource_version(claim))
 
 
 def _with_claim_of(variant: Variant, claims: dict[str, JSONObject]) -> dict[str, JSONObject]:

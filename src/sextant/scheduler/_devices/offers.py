@@ -7,6 +7,7 @@ takes out those in use, and hands the rest to the search.
 from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
+from sextant.apimachinery.cel import Budget
 from sextant.foundation.jsonio import JSONMapping
 from sextant.scheduler._devices.claims import ALL, MAX_ALTERNATIVES, Alternative, Choice, Claim
 from sextant.scheduler._devices.search import (
@@ -95,9 +96,9 @@ class _Match:
         self.failing, self.error = 0, ""
         """The devices on which a selector fails, and the first such error."""
 
-    def consider(self, bit: int, device: Device, taints: Iterable[JSONMapping]) -> None:
+    def consider(self, bit: int, device: Device, taints: Iterable[JSONMapping], budget: Budget) -> None:
         for source in self.alternative.selectors:
-            verdict = selector_of(source).verdict(device)
+            verdict = selector_of(source).verdict(device, budget)
             if isinstance(verdict, str):
                 self.failing |= bit
                 self.error = self.error or verdict
@@ -121,8 +122,10 @@ class _Match:
 
 
 class Offer:
-    def __init__(self, claims: Sequence[Claim], reach: Reach, taint_rules: Sequence[JSONMapping]) -> None:
-        """``taint_rules`` are the specs of the DeviceTaintRules."""
+    def __init__(
+        self, claims: Sequence[Claim], reach: Reach, taint_rules: Sequence[JSONMapping], budget: Budget
+    ) -> None:
+        """``taint_rules`` are the specs of the DeviceTaintRules. The selectors are evaluated within ``budget``."""
         self._devices, self._flaws = reach
         self._requests: list[tuple[list[_Match], bool]] = []
         self._constraints: list[tuple[int, ...]] = []
@@ -132,7 +135,7 @@ class Offer:
             taints = _taints_of(device, taint_rules)
             for matches, _ in self._requests:
                 for match in matches:
-                    match.consider(1 << number, device, taints)
+                    match.consider(1 << number, device, taints, budget)
 
     def _add(self, claim: Claim) -> None:
         numbered = list(enumerate(claim.constraints, len(self._constraints)))

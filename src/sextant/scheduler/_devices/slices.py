@@ -7,12 +7,16 @@ from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
 from sextant.api._device_selectors import compile_selector, selector_variables
-from sextant.apimachinery.cel import CompileError, EvaluationError, Program
+from sextant.apimachinery.cel import Budget, CompileError, CostLimitError, EvaluationError, Program
 from sextant.foundation.jsonio import JSONMapping
 
 UNSUPPORTED_DEVICE_FIELDS = ("consumesCounters", "allowMultipleAllocations", "bindingConditions", "bindsToNode")
 """Fields of features that are not stable. A device that sets one is never allocated."""
 MAX_SELECTORS = 128
+MAX_COST = 1_000_000
+"""The CEL cost that the selectors may have in one scheduling attempt, beside ``COST_PER_EVALUATION``."""
+COST_PER_EVALUATION = 200
+"""What each evaluation adds to the budget. Usual selectors cost less, so they never use it up."""
 
 
 class DeviceID(NamedTuple):
@@ -94,18 +98,27 @@ class Selector:
         except CompileError as error:
             self._program = f"CEL compile error: {error}"
 
-    def verdict(self, device: Device) -> bool | str:
-        """Return whether the device matches, or the error that kept the expression from telling."""
+    def verdict(self, device: Device, budget: Budget) -> bool | str:
+        """Return whether the device matches, or the error that kept the expression from telling.
+
+        Raises:
+            CostLimitError: the attempt's ``budget`` is used up.
+
+        """
         verdict = self._verdicts.get(device)
         if verdict is None:
-            verdict = self._verdicts[device] = self._evaluate(device)
+            verdict = self._verdicts[device] = self._evaluate(device, budget)
         return verdict
 
-    def _evaluate(self, device: Device) -> bool | str:
+    def _evaluate(self, device: Device, budget: Budget) -> bool | str:
         if isinstance(self._program, str):
             return self._program
+        budget.left += COST_PER_EVALUATION
+        budget.uncharged_left += COST_PER_EVALUATION
         try:
-            result = self._program.evaluate(selector_variables(device.id.driver, device.entry))
+            result = self._program.evaluate(selector_variables(device.id.driver, device.entry), budget)
+        except CostLimitError:
+            raise
         except EvaluationError as error:
             return f"CEL runtime error on device {device.id}: {error}"
         return result if isinstance(result, bool) else f"CEL result on device {device.id} is not a bool"

@@ -4,7 +4,7 @@ import asyncio
 import logging
 from weakref import WeakValueDictionary
 
-from sextant.api._device_claims import EXTENDED_CLAIM_ANNOTATION
+from sextant.api._device_claims import EXTENDED_CLAIM_ANNOTATION, PROTECTION_FINALIZER
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
 from sextant.client.cache.indexer import split_key
@@ -18,7 +18,6 @@ from sextant.scheduler._devices.manager import DeviceManager, Hold
 from sextant.scheduler.live.api_writer import API_ERRORS, MAX_CONFLICTS
 from sextant.scheduler.podinfo import PodInfo
 
-FINALIZER = "resource.kubernetes.io/delete-protection"
 RETRY_SECONDS = 5.0
 
 _log = logging.getLogger("sextant.scheduler")
@@ -32,7 +31,7 @@ class ClaimWriter:
     def __init__(self, client: RestClient, devices: DeviceManager, concurrency: int) -> None:
         self._client, self._devices = client, devices
         self._writers = asyncio.Semaphore(concurrency)
-        # the pods that share a claim take turns, or their writes would all conflict
+        # the writers of one claim take turns: the pods that share it would all conflict, and ``give_up`` must end first
         self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def reserve(self, pod: PodInfo, hold: Hold) -> None:
@@ -58,7 +57,7 @@ class ClaimWriter:
         """Create the claim for a pod's extended resources unless it exists, and name it in the pod's status."""
         async with self._writers:
             if hold.uid == pod.uid:
-                protected = {**claim, "metadata": {**claim["metadata"], "finalizers": [FINALIZER]}}
+                protected = {**claim, "metadata": {**claim["metadata"], "finalizers": [PROTECTION_FINALIZER]}}
                 self._devices.claim_created(hold, await self._client.create(RESOURCECLAIMS, protected))
             patch = {"metadata": {"uid": pod.uid}, "status": {"extendedResourceClaimStatus": pod_status}}
             await self._client.patch(PODS, pod.name, patch, pod.namespace, subresource="status")
@@ -69,11 +68,13 @@ class ClaimWriter:
             raise ClaimWriteError(f"resourceclaim {hold.key} got deleted in the meantime")
         if allocation is not None and not is_same_allocation(allocation, hold.allocation):
             raise ClaimWriteError(f"resourceclaim {hold.key} got allocated elsewhere in the meantime")
+        if allocation is not None:
+            hold.found_allocated = claim
         if any(consumer["uid"] == pod.uid for consumer in consumers_of(claim)):
             return
         if allocation is None:
-            if FINALIZER not in meta.finalizers(claim):
-                claim = await self._set_finalizers(claim, [*meta.finalizers(claim), FINALIZER])
+            if PROTECTION_FINALIZER not in meta.finalizers(claim):
+                claim = await self._set_finalizers(claim, [*meta.finalizers(claim), PROTECTION_FINALIZER])
             if pod.uid not in hold.pods:
                 raise ClaimWriteError(f"pod {pod.key} no longer waits for resourceclaim {hold.key}")
             if hold.is_older_than(claim):
@@ -99,18 +100,35 @@ class ClaimWriter:
                 return
 
     async def give_up(self, pod: PodInfo, claim: JSONObject) -> None:
-        """PostFilter: take an unschedulable pod out of ``reservedFor``, and deallocate the claim if none is left."""
+        """PostFilter: take an unschedulable pod out of ``reservedFor``, and deallocate the claim if none is left.
+
+        ``reserve`` writes nothing for a pod that it finds in ``reservedFor``. So it gets its turn only once this write
+        can no longer take effect, or the pod might be bound and then lose its devices.
+        """
         others = [consumer for consumer in consumers_of(claim) if consumer["uid"] != pod.uid]
         status = {**claim["status"], "reservedFor": others} if others else {}
-        written = await self._client.update_status(RESOURCECLAIMS, {**claim, "status": status})
-        if not others and FINALIZER in meta.finalizers(written):
+        async with self._turns.setdefault(meta.uid(claim), asyncio.Lock()):
+            written = await self._update_status_until_answered({**claim, "status": status})
+        if not others and PROTECTION_FINALIZER in meta.finalizers(written):
             written = await self._unprotect(written)
         if not others and EXTENDED_CLAIM_ANNOTATION in meta.annotations(claim):  # another node may need other requests
             unchanged = DeleteOptions(resource_version=meta.resource_version(written))
             await self._client.delete(RESOURCECLAIMS, meta.name(claim), pod.namespace, options=unchanged)
 
+    async def _update_status_until_answered(self, claim: JSONObject) -> JSONObject:
+        """Repeat a write whose fate is unknown. If an earlier try took effect, the next one raises a conflict."""
+        while True:
+            try:
+                return await self._client.update_status(RESOURCECLAIMS, claim)
+            except API_ERRORS as error:
+                if isinstance(error, StatusError) and error.code < 500:
+                    raise
+                _log.warning("resourceclaim %s was not released: %s", meta.key_of(claim), one_sentence(error))
+                await self._client.clock.sleep(RETRY_SECONDS)
+
     async def _unprotect(self, claim: JSONObject) -> JSONObject:
-        return await self._set_finalizers(claim, [name for name in meta.finalizers(claim) if name != FINALIZER])
+        kept = [name for name in meta.finalizers(claim) if name != PROTECTION_FINALIZER]
+        return await self._set_finalizers(claim, kept)
 
     async def _set_finalizers(self, claim: JSONObject, finalizers: list[str]) -> JSONObject:
         metadata = {**claim["metadata"], "finalizers": finalizers}

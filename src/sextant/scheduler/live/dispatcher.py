@@ -136,7 +136,7 @@ class Dispatcher:
     def _helps(self, change: Change, name: str, pod: PodInfo) -> bool:
         plugin = self._profiles[pod.scheduler].plugins.get(name)
         try:
-            return plugin is None or plugin.helps(pod, change, self._columns)
+            return plugin is None or plugin.helps(self._snapshot.devices.for_queueing_hints(pod), change, self._columns)
         except PluginError:
             self._host.logger.exception("pod %s", pod.key)
             return True
@@ -255,7 +255,8 @@ class Dispatcher:
     def _give_up_claims(self, pod: PodInfo, decision: Decision) -> None:
         """Deallocate unused claims that keep an unschedulable pod from nodes where it would fit otherwise."""
         if NOT_AVAILABLE in decision.reasons or NOT_AVAILABLE in decision.refusal:
-            for claim in self._snapshot.devices.stranded_claims(pod):
+            devices = self._snapshot.devices
+            for claim in devices.stranded_claims(devices.with_extended_claim(pod, self._snapshot.document(pod))):
                 self._tasks.spawn(self._give_up_claim(pod, claim), name="deallocate")
 
     async def _give_up_claim(self, pod: PodInfo, claim: JSONObject) -> None:
@@ -334,9 +335,10 @@ class Dispatcher:
         self._assumed.add(pod.uid)
         self._nominations.remove(pod.uid, node)
         self.happened(Change(Event.POD_PLACED, node, pod))
-        self._tasks.spawn(self._bind(queued, pod, node, began), name="bind")
+        holds = self._snapshot.devices.holds_of_pod.get(pod.uid, ())
+        self._tasks.spawn(self._bind(queued, pod, node, holds, began), name="bind")
 
-    async def _bind(self, queued: QueuedPod, pod: PodInfo, node: str, began: float) -> None:
+    async def _bind(self, queued: QueuedPod, pod: PodInfo, node: str, holds: Sequence[Hold], began: float) -> None:
         extender = next(
             (
                 extender
@@ -346,9 +348,8 @@ class Dispatcher:
             None,
         )
         if pod.uid not in self._queue:
-            self._release(pod, node)
+            self._release(pod, node, holds)
             return
-        holds = self._snapshot.devices.holds_of_pod.get(pod.uid, ())
         try:
             if pod.volumes.unbound or holds or self._profiles[pod.scheduler].pre_binders:
                 await self._prepare(pod, node, holds)
@@ -357,10 +358,8 @@ class Dispatcher:
         except (*API_ERRORS, PluginError, ExtenderError, VolumeError, ClaimWriteError) as error:
             if await self._writer.node_of(pod) != node:
                 self._host.logger.warning("binding %s to %s failed: %s", pod.key, node, one_sentence(error))
-                self._release(pod, node)
+                self._release(pod, node, holds)
                 self._errored(queued, error, began)
-                for hold in holds:
-                    self._tasks.spawn(self._claims.settle(hold), name="settle")
                 return
         metrics.attempted(pod.scheduler, "scheduled", self._now() - began)
         metrics.scheduled(queued.attempts, self._now() - queued.added)
@@ -381,7 +380,7 @@ class Dispatcher:
         finally:
             self._preparing.pop(pod.uid, None)
 
-    def _release(self, pod: PodInfo, node: str) -> None:
+    def _release(self, pod: PodInfo, node: str, holds: Sequence[Hold]) -> None:
         self._assumed.discard(pod.uid)
         self.placer.unreserve(pod, node)
         self.happened(Change(Event.POD_DELETED, node, pod))
@@ -389,3 +388,5 @@ class Dispatcher:
             self.happened(Change(Event.VOLUME))
         if pod.devices:
             self.happened(Change(Event.DEVICE))
+        for hold in holds:
+            self._tasks.spawn(self._claims.settle(hold), name="settle")

@@ -184,9 +184,11 @@ class Placer:
             return []
         needed = group.min_count - placed_count(pods[0].group, self._columns)
         for confined in domain_candidates(pods, group.topology_key, self._columns):
-            found = make_room(map(self.complete, confined), needed, self._columns, self._room_for)
-            for pod in confined:
-                self.snapshot.devices.retract(pod.uid)
+            try:
+                found = make_room(map(self.complete, confined), needed, self._columns, self._room_for)
+            finally:
+                for pod in confined:
+                    self.snapshot.devices.retract(pod.uid)
             if any(victims.pods for _, victims in found):
                 return found
         return []
