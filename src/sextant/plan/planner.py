@@ -12,6 +12,7 @@ from sextant.client.resources import CORE_EVENTS
 from sextant.client.rest import RestClient
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
+from sextant.plan._policies import findings as policies
 from sextant.plan._skipped import copyable
 from sextant.plan.changes.change import Change
 from sextant.plan.consequences import next_pods, uncopied
@@ -54,6 +55,7 @@ async def make_plan(
         await copy.settle()
         transition = Transition(snapshot, baseline, updates, applied, copy.cluster.assumptions.observations, flows)
         refused = await next_pods.refused(copy.cluster.client(), transition)
+        await policies.check(copy.cluster.client(), transition)
     problems = await next_pods.newly_refused(refused, transition)
     problems += await uncopied.deleted_contents(source, snapshot, applied)
     caveats = uncopied.caveats(snapshot, applied, uncopied.relabelled(transition))

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from functools import partial
 from typing import TypeVar
 
 import orjson
@@ -16,6 +17,7 @@ from sextant.client.response_status import is_expired
 from sextant.client.rest import EVERYTHING, RestClient, Selection
 from sextant.foundation.clock import timeout
 from sextant.foundation.jsonio import JSONObject
+from sextant.plan._admission_inputs import READ_EVERYWHERE, uncopied_inputs
 from sextant.plan._skipped import Skipped
 from sextant.plan.model import Gap, PlanError, Snapshot
 from sextant.plan.read_only import read_only
@@ -116,6 +118,17 @@ class _Reader:
         snapshot.gaps = [Gap(*key, reason) for key, reason in sorted(self._gaps.items())] + self._skipped.gaps()
         if snapshot.namespaces is not None and "kube-system" not in snapshot.namespaces:
             await self._read_node_groups()
+        if snapshot.namespaces is not None:
+            await self._read_admission_inputs()
+
+    async def _read_admission_inputs(self) -> None:
+        """Add the parameters and settings that policies read in other namespaces. What is forbidden stays absent."""
+        for resource, namespace, selection in list(uncopied_inputs(self._snapshot)):
+            with suppress_status(403, 404):
+                found = await self._list(resource, namespace, selection, partial(self._kept, resource))
+                known = self._snapshot.of(resource)
+                uids = set(map(meta.uid, known))
+                self._snapshot.objects[resource] = known + [obj for obj in found if meta.uid(obj) not in uids]
 
     async def _read_node_groups(self) -> None:
         """Add the Cluster Autoscaler's status, which concerns the pods of every namespace."""
@@ -187,7 +200,8 @@ class _Reader:
 
     async def _objects(self, resource: ResourceType) -> list[JSONObject]:
         objects: list[JSONObject] = []
-        scopes = (resource.namespaced and self._snapshot.namespaces) or ("",)
+        is_limited = resource.namespaced and resource.group_resource not in READ_EVERYWHERE
+        scopes = (is_limited and self._snapshot.namespaces) or ("",)
         for namespace in scopes:
             try:
                 for selection in _SECRET_SELECTIONS if resource == SECRETS else (EVERYTHING,):

@@ -64,6 +64,7 @@ dyn(1) == 1.0 && 2u < 3 && 1.5 > 1
 size(self.name) == 5
 self.name.startsWith('hé') && self.name.endsWith('o') && self.name.matches('l+')
 has(self.name) && !has(self.metadata.generateName)
+!has(dyn(null).a) && !has(any.name.a)
 self.ratio == 2.0 && self.ratio / 4.0 == 0.5
 'a' in self.tags && !('z' in self.tags) && 'x.y/z' in self.labels
 self.labels['x.y/z'] == '1'

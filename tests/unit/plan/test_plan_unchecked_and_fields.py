@@ -3,7 +3,7 @@
 import pytest
 
 from sextant._diagnosis.findings import ObjectRef
-from sextant.client.resources import INGRESSES, SERVICES, ResourceType
+from sextant.client.resources import INGRESSES, SERVICES
 from sextant.plan._caveats import SkippedCheck, extended
 from sextant.plan.consequences.analysis import analyze
 from sextant.plan.consequences.restarts import changed_fields
@@ -27,11 +27,8 @@ def settings(name="settings", labels=None, **data):
     return placed(manifest("v1", "ConfigMap", name, data=data), **(labels or {}))
 
 
-def transition(*pairs, gaps=(), policy=None, **applied):
+def transition(*pairs, gaps=(), **applied):
     source = Snapshot("test", {}, 0, gaps=list(gaps))
-    if policy:
-        resource = ResourceType(ObjectRef.of(policy).group, "v1", "policies", policy["kind"], namespaced=False)
-        source.objects[resource] = [policy]
     written = {ObjectRef.of(new): "changed" for _, new in pairs}
     updates = [Update(old, new, new) for old, new in pairs]
     return Transition(source, [old for old, _ in pairs], updates, Applied(written=written, **applied))
@@ -101,65 +98,6 @@ def test_what_could_not_be_read_counts_only_if_the_change_needs_it():
     assert unchecked(needs_secret, gaps=[Gap("secrets", "other", "forbidden")]) == []
 
 
-def kyverno(action="Enforce", kind="Pod", **rule):
-    rule = {"match": {"any": [{"resources": {"kinds": [kind]}}]}, "validate": {"message": "no"}, **rule}
-    return manifest("kyverno.io/v1", "ClusterPolicy", "a", spec={"validationFailureAction": action, "rules": [rule]})
-
-
-def gatekeeper(**spec):
-    return manifest("constraints.gatekeeper.sh/v1beta1", "K8sTags", "a", spec=spec)
-
-
-def kyverno_cel(action):
-    scope = {"resourceRules": [{"resources": ["pods"]}]}
-    spec = {"validationActions": [action], "matchConstraints": scope, "validations": []}
-    return manifest("policies.kyverno.io/v1", "ValidatingPolicy", "a", spec=spec)
-
-
-@pytest.mark.parametrize(
-    ("policy", "is_named"),
-    [
-        (kyverno(), True),
-        (kyverno(kind="apps/v1/Deployment"), True),
-        (kyverno("Audit", validate={"failureAction": "Enforce"}), True),
-        (kyverno("Audit"), False),
-        (kyverno(kind="Service"), False),
-        (kyverno(exclude={"any": [{"resources": {"namespaces": ["sh*"]}}]}), False),
-        (kyverno(match="malformed"), False),
-        (kyverno_cel("Deny"), True),
-        (kyverno_cel("Audit"), False),
-        (gatekeeper(match={"kinds": [{"kinds": ["Pod"]}]}), True),
-        (gatekeeper(match={"excludedNamespaces": ["shop"]}), False),
-        (gatekeeper(enforcementAction="dryrun"), False),
-    ],
-)
-def test_the_enforcing_policies_that_match_are_named(policy, is_named):
-    assert unchecked((web(), web(image="app:latest")), policy=policy) == ["enforcing policies"] * is_named
-
-
-@pytest.mark.parametrize(
-    "rule",
-    [
-        {"exclude": {"any": [{"resources": {"namespaces": ["shop"]}, "clusterRoles": ["admin"]}]}},
-        {
-            "validate": {
-                "failureActionOverrides": [{"action": "Audit", "namespaceSelector": {"matchLabels": {"a": "b"}}}]
-            }
-        },
-    ],
-)
-def test_an_exception_that_may_not_apply_hides_no_policy(rule):
-    assert unchecked((web(), web(image="app:latest")), policy=kyverno(**rule)) == ["enforcing policies"]
-
-
-@pytest.mark.parametrize(
-    ("kind", "name", "is_named"), [("Namespace", "shop", True), ("Namespace", "a", False), ("PriorityClass", "a", True)]
-)
-def test_a_policys_namespaces_and_objects_without_one(kind, name, is_named):
-    pair = [manifest("v1", kind, "", metadata={"name": name, "uid": "1", "labels": {"a": a}}) for a in "12"]
-    assert bool(unchecked(pair, policy=gatekeeper(match={"namespaces": ["shop"]}))) == is_named
-
-
 @pytest.mark.parametrize(
     "values",
     [
@@ -210,26 +148,12 @@ def test_the_annotations_of_a_new_ingress_are_not_checked():
     assert [one.what for one in report.not_checked] == ["Ingress annotations"]
 
 
-def deletion(*objects, kept=(), policy=None):
+def deletion(*objects, kept=()):
     applied = Applied(written=dict.fromkeys(map(ObjectRef.of, objects), "deleted"))
     updates = [Update(obj, None, obj) for obj in objects]
-    source = transition(policy=policy).source
+    source = transition().source
     source.served.append(SERVICES)
     return analyze(Transition(source, [*objects, *kept], updates, applied))
-
-
-@pytest.mark.parametrize(
-    ("policy", "is_named"),
-    [
-        (kyverno(kind="ConfigMap", validate={"deny": {}}), True),
-        (kyverno(match={"resources": {"operations": ["DELETE"]}}), True),
-        (kyverno(match={"resources": {"operations": ["CREATE"]}}, validate={"deny": {}}), False),
-        (kyverno(kind="ConfigMap", validate={"pattern": {}}), False),
-        (gatekeeper(), False),
-    ],
-)
-def test_a_policy_that_may_refuse_a_deletion_is_named(policy, is_named):
-    assert [one.what for one in deletion(settings(), policy=policy).not_checked] == ["enforcing policies"] * is_named
 
 
 def test_a_remaining_operator_may_restore_its_service():

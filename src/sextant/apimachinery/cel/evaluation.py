@@ -593,9 +593,9 @@ def _presence_test(operand: Run, name: str, scope: Scope) -> bool:
 def _has(value: Any, name: str) -> bool:
     if type(value) is Optional:
         return value.has_value and _has(value.value, name)
-    if not isinstance(value, Mapping):
+    if isinstance(value, list):
         raise no_overload("has", value)
-    return name in value
+    return isinstance(value, Mapping) and name in value  # as in cel-go, null and scalars have no fields
 
 
 def _charged(found: Optional, scope: Scope) -> Optional:

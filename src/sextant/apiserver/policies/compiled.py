@@ -1,11 +1,13 @@
 """Compiled admission policies and their CEL variables."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
 from sextant.apimachinery import meta
 from sextant.apimachinery.cel import Budget, CompileError, EvaluationError, Program, compile_expression
+from sextant.apimachinery.cel.functions import Overload
+from sextant.apimachinery.cel.library import KUBERNETES
 from sextant.apimachinery.cel.types import DYN, STRING, Type, object_of
 from sextant.apimachinery.cel.values import Lazy
 from sextant.apiserver.admission.expressions import VARIABLES
@@ -21,8 +23,11 @@ MUTATION: Final[Mapping[str, Type]] = {"JSONPatch": Type("type", (_PATCH,)), "Ob
 class CompiledPolicy:
     """A compiled policy. An expression that does not compile raises when used, which counts as a policy failure."""
 
-    def __init__(self, policy: JSONObject, more: Mapping[str, Type]) -> None:
+    def __init__(
+        self, policy: JSONObject, more: Mapping[str, Type], functions: Mapping[str, Sequence[Overload]] = KUBERNETES
+    ) -> None:
         self.policy = policy
+        self._functions = functions
         self._programs: dict[str, Program] = {}
         self._variables = {**VARIABLES, **more, "namespaceObject": DYN}
         if policy["spec"].get("paramKind"):
@@ -65,7 +70,7 @@ class CompiledPolicy:
         """
         found = self._programs.get(source)
         if found is None:
-            found = self._programs[source] = compile_expression(source, self._variables)
+            found = self._programs[source] = compile_expression(source, self._variables, self._functions)
         return found
 
     def values(self, variables: Mapping[str, Any], budget: Budget) -> dict[str, Any]:

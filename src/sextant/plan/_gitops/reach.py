@@ -38,7 +38,8 @@ def needed(impact: Impact, base: Commit, head: Commit, objects: Mapping[ObjectRe
     kept = set(owners)
     for ref in objects:
         is_setting = ref.kind in {"AppProject", "PolicyException"} or ref.name == "argocd-cm"
-        if is_setting or (ref.namespace in namespaces and not not_rendered(ref)):
+        is_policy_engine = ref.namespace == "kyverno" or ref.group == "config.gatekeeper.sh"
+        if is_setting or is_policy_engine or (ref.namespace in namespaces and not not_rendered(ref)):
             kept.add(ref)
     groups = {ref.group for ref in kept}
     unused = {ref for ref in kept if ref.kind == "CustomResourceDefinition" and _group_of(ref) not in groups}

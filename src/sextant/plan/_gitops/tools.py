@@ -34,8 +34,8 @@ class Tools:
 
     def __init__(self, work: Path) -> None:
         self.work = work.resolve()
-        self._home = self.work / "home"
-        self._home.mkdir(parents=True, exist_ok=True)
+        self.home = self.work / "home"
+        self.home.mkdir(parents=True, exist_ok=True)
         self._processes = asyncio.Semaphore(min(os.cpu_count() or 1, _MAX_PROCESSES))
         self._tasks: dict[Hashable, asyncio.Task[Any]] = {}
 
@@ -69,7 +69,7 @@ class Tools:
             given.write(stdin)
             given.seek(0)
             async with started_program(
-                *argv, own_group=True, stdin=given, stdout=PIPE, stderr=errors, env=env, cwd=self._home
+                *argv, own_group=True, stdin=given, stdout=PIPE, stderr=errors, env=env, cwd=self.home
             ) as process:
                 _limit(process.pid)
                 assert process.stdout is not None
@@ -85,7 +85,7 @@ class Tools:
     def _environment(self) -> dict[str, str]:
         return {
             **{name: value for name, value in os.environ.items() if name.upper() in _INHERITED},
-            **dict.fromkeys(("HOME", "USERPROFILE", "APPDATA", "TMPDIR", "TEMP"), str(self._home)),
+            **dict.fromkeys(("HOME", "USERPROFILE", "APPDATA", "TMPDIR", "TEMP"), str(self.home)),
             "HELM_NO_PLUGINS": "1",
             "GIT_CONFIG_NOSYSTEM": "1",
             "GIT_TERMINAL_PROMPT": "0",

@@ -14,7 +14,6 @@ from sextant.api._workloads.diff import diff
 from sextant.plan._caveats import SkippedCheck
 from sextant.plan._deployers import not_rendered
 from sextant.plan._fields import is_only_relabelled
-from sextant.plan.consequences._policy_engines import enforcing_policies
 from sextant.plan.consequences.not_run import validating_webhooks
 from sextant.plan.consequences.not_seen import needed_but_unseen
 from sextant.plan.consequences.transition import Transition, is_custom
@@ -49,7 +48,6 @@ def not_checked(
         for ref in sorted(set(undecided) - explained)
     )
     if transition.touched:
-        found += enforcing_policies(transition)
         found += validating_webhooks(transition)
     if is_source_too_old(transition.source) and any(map(_sets_built_in_fields, report.changes)):
         found.append(Unchecked("fields too new for the cluster", f"it was taken to have the fields of {VERSIONS[0]}"))

@@ -1,11 +1,11 @@
 """Pods that admission will refuse after the rehearsal: of CronJobs, under OnDelete, or under a stricter rule."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from sextant._diagnosis.findings import ObjectRef
 from sextant.api._workloads.templates import template_of
 from sextant.apimachinery import meta
-from sextant.apimachinery.status import StatusError
+from sextant.apimachinery.status import StatusError, suppress_status
 from sextant.client.resources import PODS
 from sextant.client.rest import RestClient, WriteOptions
 from sextant.foundation.jsonio import JSONObject
@@ -26,20 +26,29 @@ _CREATORS = {
 
 async def refused(client: RestClient, transition: Transition) -> list[Entry]:
     """Dry-run a pod of each written CronJob, changed OnDelete workload, and workload with written admission rules."""
+    is_everywhere = any("AdmissionPolicy" in ref.kind for ref in transition.applied.written)
+    return await _refused(client, _concerned(transition, is_everywhere=is_everywhere))
+
+
+async def admitted(client: RestClient, transition: Transition, *, is_everywhere: bool) -> dict[ObjectRef, JSONObject]:
+    """Return the next pods of the same workloads, or of all, as they leave the copy's admission."""
+    pods = {}
+    for workload in filter(_wants_pods, _concerned(transition, is_everywhere=is_everywhere)):
+        with suppress_status(400, 403, 404, 409, 422):  # a pod that Kubernetes refuses never gets further
+            pods[ObjectRef.of(workload)] = await _dry_run(client, workload)
+    return pods
+
+
+def _concerned(transition: Transition, *, is_everywhere: bool) -> Iterator[JSONObject]:
     written = transition.applied.written
-    is_everywhere = any("AdmissionPolicy" in ref.kind for ref in written)
     rules = (ref for ref in written if ref.kind in {"Namespace", "LimitRange", "ResourceQuota"})
     namespaces = {ref.namespace or ref.name for ref in rules}
-    workloads = (
-        workload
-        for kind in _CREATORS
-        for workload in transition.after.all(kind)
-        if is_everywhere
-        or meta.namespace(workload) in namespaces
-        or (kind == "CronJob" and ObjectRef.of(workload) in written)
-        or _awaits_deletion(transition, workload)
-    )
-    return await _refused(client, workloads) if written else []
+    for kind in _CREATORS if written else ():
+        for workload in transition.after.all(kind):
+            is_written_cron_job = kind == "CronJob" and ObjectRef.of(workload) in written
+            has_new_rules = is_everywhere or meta.namespace(workload) in namespaces
+            if has_new_rules or is_written_cron_job or _awaits_deletion(transition, workload):
+                yield workload
 
 
 def _awaits_deletion(transition: Transition, workload: JSONObject) -> bool:
@@ -60,12 +69,10 @@ async def newly_refused(entries: list[Entry], transition: Transition) -> list[En
 async def _refused(client: RestClient, workloads: Iterable[JSONObject]) -> list[Entry]:
     """Return the lasting refusals. A full quota may have room later, and missing references are reported elsewhere."""
     entries = []
-    for workload in workloads:
-        if workload["spec"].get("suspend") or not desired_pods(workload) or meta.deletion_timestamp(workload):
-            continue
+    for workload in filter(_wants_pods, workloads):
         ref = ObjectRef.of(workload)
         try:
-            await client.create(PODS, _next_pod(workload), ref.namespace, options=WriteOptions(dry_run=True))
+            await _dry_run(client, workload)
         except StatusError as error:
             if error.code >= 500:
                 raise
@@ -74,6 +81,16 @@ async def _refused(client: RestClient, workloads: Iterable[JSONObject]) -> list[
             if by in {"Pod Security", "limit range", "policy"} or is_about_resources:
                 entries.append(Entry("pods", ref, f"its next pod will be refused ({by})", (str(error),)))
     return entries
+
+
+def _wants_pods(workload: JSONObject) -> bool:
+    is_stopped = workload["spec"].get("suspend") or meta.deletion_timestamp(workload)
+    return bool(desired_pods(workload)) and not is_stopped
+
+
+async def _dry_run(client: RestClient, workload: JSONObject) -> JSONObject:
+    options = WriteOptions(dry_run=True)
+    return await client.create(PODS, _next_pod(workload), meta.namespace(workload), options=options)
 
 
 def _next_pod(workload: JSONObject) -> JSONObject:

@@ -110,6 +110,8 @@ def _webhooks(transition: Transition, kinds: Iterable[str]) -> Iterator[str]:
     for configuration in (obj for kind in kinds for obj in transition.after.all(kind)):
         power = "change or refuse" if configuration["kind"].startswith("Mutating") else "refuse"
         for webhook in configuration.get("webhooks") or ():
+            if webhook["name"] in transition.applied.evaluated_webhooks:
+                continue
             matched = [
                 "new pods" if (kind, operation) == ("Pod", "CREATE") else located(ObjectRef.of(obj))
                 for (api_group, kind, operation), objects in requests.items()

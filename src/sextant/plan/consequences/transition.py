@@ -22,6 +22,7 @@ from sextant.plan._observations import Observations
 from sextant.plan.model import Applied, Snapshot
 
 ROUTE_GROUPS = ("gateway.networking.k8s.io", "networking.istio.io")
+POLICY_ENGINE_DOMAINS = ("kyverno.io", "gatekeeper.sh")
 REPLICATED_KINDS = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController")
 _BUILT_IN_DOMAINS = (
     "admissionregistration", "apiextensions", "apiregistration", "certificates", "coordination", "discovery", "events",
@@ -163,7 +164,10 @@ class Transition:
         """The namespaces whose workloads matter; None if a written object may refer to, or be used by, any."""
         written = self.applied.written
         if any(
-            ref.kind in _FAR_REACHING_KINDS or "AdmissionPolicy" in ref.kind or ref.group in ROUTE_GROUPS
+            ref.kind in _FAR_REACHING_KINDS
+            or "AdmissionPolicy" in ref.kind
+            or ref.group in ROUTE_GROUPS
+            or ref.group.endswith(POLICY_ENGINE_DOMAINS)
             for ref in written
         ):
             return None

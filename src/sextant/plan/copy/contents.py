@@ -9,12 +9,10 @@ from sextant.client import resources
 from sextant.client.resources import NAMESPACES, NODES, PERSISTENTVOLUMES, PODS, ResourceType
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.machine.registration import healthy_conditions
-from sextant.plan._caveats import SkippedCheck
+from sextant.plan._admission_inputs import unreadable_parameters
 from sextant.plan.copy.skew import adapted
 from sextant.plan.copy.stand_ins import volume_for
 from sextant.plan.model import Snapshot
-
-_ADMISSION = "admissionregistration.k8s.io"
 
 
 def contents(snapshot: Snapshot, note: Callable[[str], None]) -> dict[ResourceType, list[JSONObject]]:
@@ -26,9 +24,10 @@ def contents(snapshot: Snapshot, note: Callable[[str], None]) -> dict[ResourceTy
             known = set(map(meta.name, snapshot.of(resource)))
             inferred = [completed(obj, resource, snapshot) for obj in infer(snapshot) if meta.name(obj) not in known]
             found[resource] = snapshot.of(resource) + inferred
+    unusable = [binding for _, binding in unreadable_parameters(snapshot)]  # they might deny everything
     for resource, objects in found.items():
-        if resource.group == _ADMISSION and resource.kind.endswith("PolicyBinding"):
-            found[resource] = [binding for binding in objects if _can_evaluate(binding, snapshot, note)]
+        if resource.kind.endswith("AdmissionPolicyBinding"):
+            found[resource] = [binding for binding in objects if binding not in unusable]
     return {resource: adapted(resource, objects, snapshot, note) for resource, objects in found.items()}
 
 
@@ -55,25 +54,6 @@ def schemaless_definitions(snapshot: Snapshot) -> dict[str, JSONObject]:
             versions = found.setdefault(name, {"metadata": {"name": name}, "spec": spec})["spec"]["versions"]
             versions.append({"name": resource.version, "served": True, "storage": not versions, "schema": schema})
     return found
-
-
-def _can_evaluate(binding: JSONObject, snapshot: Snapshot, note: Callable[[str], None]) -> bool:
-    """Whether a policy binding's parameters were read. Without them it might deny everything."""
-    name, reference = binding["spec"]["policyName"], binding["spec"].get("paramRef")
-    policies = (found for resource, found in snapshot.objects.items() if f"{resource.kind}Binding" == binding["kind"])
-    kinds = [policy["spec"].get("paramKind") for policy in next(policies, []) if meta.name(policy) == name]
-    for resource in snapshot.served if reference else ():
-        if {"apiVersion": resource.api_version, "kind": resource.kind} in kinds:
-            namespaces = [reference["namespace"]] if reference.get("namespace") else snapshot.namespaces or [""]
-            if not all(snapshot.has_seen(resource, namespace) for namespace in namespaces):
-                note(
-                    SkippedCheck.of(
-                        "admission policies",
-                        f"The parameters of the admission policy {name} could not be read: it was not applied.",
-                    )
-                )
-                return False
-    return True
 
 
 def _namespaces(snapshot: Snapshot) -> Iterator[JSONObject]:

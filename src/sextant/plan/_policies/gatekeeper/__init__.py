@@ -1,0 +1,1 @@
+"""Gatekeeper: its constraints and templates, its settings and its program."""

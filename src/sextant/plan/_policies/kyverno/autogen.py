@@ -1,0 +1,30 @@
+"""Kyverno's autogen: a rule for pods also judges the pod templates of workloads, by a rewrite of its text."""
+
+import re
+from typing import Any
+
+import orjson
+
+from sextant.plan._policies.model import Request
+
+TEMPLATE, JOB_TEMPLATE = "spec.template", "spec.jobTemplate.spec.template"
+_TEMPLATE_PATHS = {
+    "daemonsets.apps": TEMPLATE,
+    "deployments.apps": TEMPLATE,
+    "replicasets.apps": TEMPLATE,
+    "statefulsets.apps": TEMPLATE,
+    "replicationcontrollers": TEMPLATE,
+    "jobs.batch": TEMPLATE,
+    "cronjobs.batch": JOB_TEMPLATE,
+}
+_POD_FIELD = re.compile(r"(object|oldObject)\.(spec|metadata(?!\.namespace\b))")
+
+
+def template_path(request: Request) -> str | None:
+    """Return where the request's object has its pod template, if it is one of the workloads."""
+    return _TEMPLATE_PATHS.get(request.resource.group_resource)
+
+
+def rewritten(part: Any, path: str) -> Any:
+    """Return a part of a policy in which ``object.spec`` has become ``object.PATH.spec``, and likewise the metadata."""
+    return orjson.loads(_POD_FIELD.sub(rf"\1.{path}.\2", orjson.dumps(part).decode())) if path else part

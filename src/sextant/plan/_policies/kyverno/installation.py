@@ -1,0 +1,100 @@
+"""What an installation of Kyverno leaves out or changes before its policies judge a request."""
+
+import re
+from functools import cached_property
+
+import orjson
+
+from sextant._diagnosis.findings import ObjectRef
+from sextant.api._workloads.templates import template_of
+from sextant.apimachinery import meta
+from sextant.foundation.jsonio import JSONObject
+from sextant.plan._admission_inputs import kyverno_namespace
+from sextant.plan._policies.kyverno.autogen import template_path
+from sextant.plan._policies.kyverno.filters import block_matches, is_kind, kinds_of, lists, names_pods
+from sextant.plan._policies.matching import matches_constraints, selectors_match
+from sextant.plan._policies.model import Inventory, Request, UndecidedError, spec_of
+
+RULES_GROUP, CEL_GROUP = "kyverno.io", "policies.kyverno.io"
+_WEBHOOK = re.compile(r"(n?vpol\.)?validate\.kyverno\.svc\b")
+_POLICIES = ("clusterpolicies", "policies", "validatingpolicies", "namespacedvalidatingpolicies")
+_SAVIOURS = ("policyexceptions", "mutatingpolicies", "namespacedmutatingpolicies", "clusterpolicies", "policies")
+_USUALLY_FILTERED = ("kube-system", "kube-public", "kube-node-lease")
+_USUALLY_FILTERED_KINDS = ("Event", "Node", "APIService", "ReplicaSet")
+
+
+class Installation:
+    def __init__(self, inventory: Inventory) -> None:
+        self.inventory = inventory
+        self._installed_in = kyverno_namespace(inventory.webhooks())
+        self._namespace = self._installed_in or "kyverno"
+
+    def evaluated_webhooks(self) -> list[str]:
+        """Name the webhooks whose work the rules do."""
+        if self._has_gap(_POLICIES):
+            return []
+        return [webhook["name"] for webhook in self.inventory.webhooks() if _WEBHOOK.match(webhook["name"])]
+
+    def sees(self, request: Request) -> bool:
+        """Whether the request passes the ``resourceFilters`` and the webhook selectors of Kyverno's ConfigMap."""
+        for entry in re.findall(r"\[([^\[\]]*)\]", self._settings.get("resourceFilters", "")):
+            kind, namespace, name, *_ = [*entry.split(","), "", ""]
+            is_named = lists([namespace], request.namespace) and lists([name], request.name)
+            is_that_namespace = request.is_namespace and lists([namespace], request.name)
+            if is_kind(kind, request.resource) and (is_named or is_that_namespace):
+                return False
+        selectors = orjson.loads(self._settings.get("webhooks") or "{}") or {}
+        return selectors_match(selectors[0] if isinstance(selectors, list) else selectors, request, self.inventory)
+
+    def require_certain(self, request: Request) -> None:
+        """Raise UndecidedError if something that is not evaluated may save a request from its refusal."""
+        is_system = request.scope in (self._namespace, *_USUALLY_FILTERED)
+        if not self._settings and (self._installed_in or is_system or request.resource.kind in _USUALLY_FILTERED_KINDS):
+            raise UndecidedError("Kyverno's ConfigMap, which may exempt it, could not be read")
+        for key in ("matchConditions", "excludeUsernames", "excludeGroups", "excludeRoles", "excludeClusterRoles"):
+            if self._settings.get(key, "") not in ("", "[]", "system:nodes"):
+                raise UndecidedError(f"the {key} of Kyverno's ConfigMap may exempt it")
+        if self._has_gap(_SAVIOURS):
+            raise UndecidedError("Kyverno's exceptions or mutations could not be read")
+        mutators = self.inventory.all(RULES_GROUP, "ClusterPolicy", "Policy")
+        mutators += self.inventory.all(CEL_GROUP, "MutatingPolicy", "NamespacedMutatingPolicy")
+        for policy in mutators:
+            is_in_scope = meta.namespace(policy) in ("", request.namespace)
+            if is_in_scope and any(self._may_mutate(spec_of(policy), one) for one in request.lineage):
+                raise UndecidedError(f"{ObjectRef.of(policy)} may change it first")
+
+    def honours(self, exception: JSONObject) -> bool:
+        """Whether the flags of the admission controller enable exceptions in this one's namespace."""
+        for deployment in self.inventory.all("apps", "Deployment"):
+            is_controller = meta.labels(deployment).get("app.kubernetes.io/component") == "admission-controller"
+            if is_controller and meta.namespace(deployment) == self._namespace:
+                containers = template_of(deployment)["spec"]["containers"]
+                flags = dict(flag.partition("=")[::2] for one in containers for flag in one.get("args") or ())
+                is_enabled = flags.get("--enablePolicyException") in ("", "true")
+                if not is_enabled or flags.get("--exceptionNamespace"):  # versions differ on an empty one
+                    return is_enabled and flags["--exceptionNamespace"] in ("*", meta.namespace(exception))
+        raise UndecidedError(f"it is unknown whether Kyverno's flags enable {ObjectRef.of(exception)}")
+
+    @cached_property
+    def _settings(self) -> dict[str, str]:
+        for config in self.inventory.all("", "ConfigMap"):
+            data: dict[str, str] = config.get("data") or {}
+            if meta.namespace(config) == self._namespace and "resourceFilters" in data:
+                return data
+        return {}
+
+    def _has_gap(self, plurals: tuple[str, ...]) -> bool:
+        return self.inventory.has_gap(RULES_GROUP, plurals) or self.inventory.has_gap(CEL_GROUP, plurals)
+
+    def _may_mutate(self, spec: JSONObject, request: Request) -> bool:
+        """Conditions are taken to hold, and a mutation of pods to reach every workload."""
+        is_workload = template_path(request) is not None
+        if constraints := spec.get("matchConstraints"):
+            is_for_pods = any("pods" in rule["resources"] for rule in constraints.get("resourceRules") or ())
+            return (is_workload and is_for_pods) or matches_constraints(constraints, request, self.inventory)
+        for rule in spec.get("rules") or ():
+            if rule.get("mutate") or rule.get("verifyImages"):  # which adds digests
+                is_for_pods = names_pods(kinds_of(rule["match"]))
+                if (is_workload and is_for_pods) or block_matches(rule["match"], request, self.inventory):
+                    return True
+        return False

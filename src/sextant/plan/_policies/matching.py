@@ -1,0 +1,67 @@
+"""Kubernetes' own way to select requests: the rules and selectors of a webhook, or of ``matchConstraints``."""
+
+from collections.abc import Iterable
+
+from sextant.apimachinery import meta
+from sextant.apimachinery.labels import selector_from_label_selector
+from sextant.foundation.jsonio import JSONObject
+from sextant.plan._policies.model import Inventory, Request, UndecidedError, require_known
+
+NAME_LABEL = "kubernetes.io/metadata.name"
+
+
+def matches_constraints(constraints: JSONObject, request: Request, inventory: Inventory) -> bool:
+    """Whether MatchResources select the request, in any API version. Without rules, they select every resource."""
+    rules = constraints.get("resourceRules")
+    if rules and not covers(rules, request, request.other_versions):
+        return False
+    require_known(constraints, "resourceRules excludeResourceRules namespaceSelector objectSelector matchPolicy")
+    if covers(constraints.get("excludeResourceRules") or (), request):
+        return False
+    return selectors_match(constraints, request, inventory)
+
+
+def require_same_version(constraints: JSONObject, request: Request) -> None:
+    rules = constraints.get("resourceRules")
+    if rules and not covers(rules, request):
+        raise UndecidedError(f"it is written for another version than {request.resource.api_version}")
+
+
+def covers(rules: Iterable[JSONObject], request: Request, other_versions: Iterable[str] = ()) -> bool:
+    resource = request.resource
+    wanted = {
+        "operations": {"*", request.operation},
+        "apiGroups": {"*", resource.group},
+        "apiVersions": {"*", resource.version, *other_versions},
+        "resources": {"*", "*/*", resource.plural, f"{resource.plural}/*"},
+    }
+    scope = "Namespaced" if resource.namespaced else "Cluster"
+    for rule in rules:
+        is_listed = all(values.intersection(rule.get(key) or ()) for key, values in wanted.items())
+        names = rule.get("resourceNames") or [request.name]
+        if is_listed and rule.get("scope", "*") in ("*", scope) and request.name in names:
+            return True
+    return False
+
+
+def selectors_match(holder: JSONObject, request: Request, inventory: Inventory) -> bool:
+    """Whether the ``objectSelector`` and the ``namespaceSelector`` of a webhook or a policy select the request."""
+    if not any(selects(holder.get("objectSelector"), obj) for obj in request.versions):
+        return False
+    return selects_namespace(holder.get("namespaceSelector"), request, inventory)
+
+
+def selects_namespace(selector: JSONObject | None, request: Request, inventory: Inventory) -> bool:
+    """A cluster-scoped object passes every selector. One that only asks for names needs no right to read namespaces."""
+    if not selector or not request.scope:
+        return True
+    keys = {*(selector.get("matchLabels") or ()), *(one["key"] for one in selector.get("matchExpressions") or ())}
+    labels = {NAME_LABEL: request.scope}
+    if keys - {NAME_LABEL}:
+        namespace = request.latest if request.is_namespace else inventory.namespace(request.namespace)
+        labels |= meta.labels(namespace)
+    return selector_from_label_selector(selector).matches(labels)
+
+
+def selects(selector: JSONObject | None, obj: JSONObject) -> bool:
+    return selector_from_label_selector(selector or {}).matches(meta.labels(obj))

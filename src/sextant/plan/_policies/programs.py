@@ -1,0 +1,78 @@
+"""Runs an engine's own program on policies that may come from a commit: without credentials, and without a network."""
+
+import sys
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Generic, TypeVar
+
+from sextant.foundation._children.processes import temporary_directory
+from sextant.foundation._platform.processes import which
+from sextant.plan._gitops.model import UnavailableError
+from sextant.plan._gitops.tools import Tools
+from sextant.plan._policies.model import UndecidedError
+from sextant.plan.changes.programs import TEMPORARY_PREFIX
+
+_UNSHARE = ("--user", "--net", "--")
+_PROXY_VARIABLES = ("HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy")  # their URLs may hold a password
+
+Question = TypeVar("Question")
+Answer = str | UndecidedError | None
+"""A violation's message, the reason for no verdict, or None for a request that complies."""
+
+
+class PendingError(UndecidedError):
+    """The program has not been run on this question yet."""
+
+
+class Program(ABC, Generic[Question]):
+    """Collects questions, so that few runs answer them all. A rule asks once before ``run``, and again after it."""
+
+    name: str
+
+    def __init__(self) -> None:
+        self._answers: dict[Question, Answer] = {}
+        self._pending: dict[Question, None] = {}
+
+    def ask(self, question: Question) -> str | None:
+        """Return the message of a violation, or None. Raises PendingError for a new question."""
+        if question not in self._answers:
+            self._pending[question] = None
+            raise PendingError(f"{self.name} was not run")
+        answer = self._answers[question]
+        if isinstance(answer, UndecidedError):
+            raise answer
+        return answer
+
+    async def run(self) -> None:
+        questions, self._pending = list(self._pending), {}
+        if not questions:
+            return
+        try:
+            self._answers |= await self._answer(questions)
+        except UndecidedError as error:
+            self._answers |= dict.fromkeys(questions, error)
+
+    @abstractmethod
+    async def _answer(self, questions: Sequence[Question]) -> Mapping[Question, Answer]:
+        """Answer every question."""
+
+    async def _output(self, arguments: Sequence[str], files: Mapping[str, bytes]) -> str:
+        """Run the program in a new folder with these files, and return all that it prints."""
+        if not (program := which(self.name)):
+            raise UndecidedError(f"it is not written in CEL, and {self.name} is not installed")
+        unconfined = UndecidedError(f"{self.name} only runs in a network namespace, which unshare cannot make here")
+        if sys.platform != "linux" or not which("unshare"):
+            raise unconfined
+        with temporary_directory(TEMPORARY_PREFIX) as directory:
+            tools = Tools(directory)
+            for name, content in files.items():
+                (tools.home / name).write_bytes(content)
+            command = [*_UNSHARE, str(Path.cwd() / program), *arguments]
+            try:
+                outcome = await tools.run("unshare", command, env=dict.fromkeys(_PROXY_VARIABLES, ""))
+            except UnavailableError as error:
+                raise UndecidedError(str(error).replace("unshare", self.name)) from error
+        if outcome.err.startswith(b"unshare: unshare"):
+            raise unconfined
+        return (outcome.out + b"\n" + outcome.err).decode(errors="replace")
