@@ -10,7 +10,7 @@ import orjson
 
 from sextant.apimachinery.labels import NOTHING, Selector
 from sextant.foundation.jsonio import JSONMapping
-from sextant.scheduler._devices.needs import DeviceNeeds, PodClaim, pod_claims
+from sextant.scheduler._device_needs import DeviceNeeds, PodClaim, pod_claims
 from sextant.scheduler.fields import values_at
 from sextant.scheduler.requests import DEFAULT_MEMORY, DEFAULT_MILLI_CPU, amount, pod_requests
 from sextant.scheduler.selectors import (

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from sextant.api._device_claims import EXTENDED_CLAIM_ANNOTATION
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONMapping, JSONObject
-from sextant.scheduler._devices.needs import Variant
+from sextant.scheduler._device_needs import Variant
 from sextant.scheduler.columns import Columns, Mask
 from sextant.scheduler.requests import amount
 

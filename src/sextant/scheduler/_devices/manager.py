@@ -14,6 +14,7 @@ import numpy as np
 from sextant.api._device_claims import EXTENDED_CLAIM_ANNOTATION
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
+from sextant.scheduler._device_needs import NOT_AVAILABLE, DeviceNeeds, PodClaim, Variant
 from sextant.scheduler._devices import extended
 from sextant.scheduler._devices.claims import (
     Claim,
@@ -26,7 +27,6 @@ from sextant.scheduler._devices.claims import (
     parse_claim,
 )
 from sextant.scheduler._devices.inventory import Inventory
-from sextant.scheduler._devices.needs import NOT_AVAILABLE, DeviceNeeds, PodClaim, Variant
 from sextant.scheduler.columns import Columns, Mask
 from sextant.scheduler.framework import Change, Event
 from sextant.scheduler.podinfo import PodInfo

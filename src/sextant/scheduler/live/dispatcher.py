@@ -18,8 +18,8 @@ from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.tasks import TaskSet
+from sextant.scheduler._device_needs import NOT_AVAILABLE
 from sextant.scheduler._devices.manager import Hold
-from sextant.scheduler._devices.needs import NOT_AVAILABLE
 from sextant.scheduler.config.settings import SchedulerConfig
 from sextant.scheduler.cycle import Decision, availability
 from sextant.scheduler.framework import Change, Event
