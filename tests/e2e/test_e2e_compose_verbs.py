@@ -296,7 +296,7 @@ def test_up_fails_with_its_dependencies_and_waits_for_health(compose, form):
 def test_down_keeps_volumes_and_with_v_removes_only_the_projects_own(compose, cluster, tmp_path, form):
     """RecreateWithNoDeps."""
     db = service(volumes=["data:/v/named", "/v/anonymous", "shared:/v/external"])
-    volumes = {"volumes": {"data": {}, "shared": {"external": True}}}
+    volumes = {"volumes": {"data": {}, "shared": {"external": True, "name": f"shared-{form}"}}}
     namesake = Compose(cluster, tmp_path / "elsewhere" / compose.name)
     compose.define(top=volumes, db=db)
     namesake.define(top=volumes, db=service(volumes=["data:/v/named"]))
@@ -440,7 +440,7 @@ def test_the_verbs_find_what_dev_has_deployed_and_keep_its_data(compose):
 @pytest.mark.skipif(bool(why_not_rootless()), reason=why_not_rootless())
 def test_an_ordinary_users_up_starts_the_cluster(machine, form):  # noqa: F811
     with running(*machine) as cluster:
-        compose = Compose(cluster, cluster.root / "shop")
+        compose = Compose(cluster, cluster.root / f"shop-{form}")
         compose.define(web=service("echo hi >/tmp/index.html; exec httpd -f -h /tmp", ports=["5000:80"]))
         compose("up -d")
         until(lambda: compose.ask(5000) == "hi")
