@@ -148,6 +148,19 @@ async def test_a_new_version_label_beside_an_unrendered_release_is_no_gap(tmp_pa
     assert (writes(report)["service/web"], report.not_checked) == ("changed", [])
 
 
+async def test_lost_endpoints_are_a_gap_only_where_an_unrendered_part_may_have_services(tmp_path):
+    def web(namespace):
+        obj = deployment()
+        obj["metadata"]["namespace"] = namespace
+        return {f"shop/{namespace}.yaml": obj}
+
+    user = application("user", sources=[PRIVATE | {"chart": "db"}])
+    tree = {"cluster/user.yaml": user, "cluster/shop.yaml": application()}
+    checkout(tmp_path, tree | web("shop") | web("default"))
+    assert not await gaps_after(tmp_path, {"shop/default.yaml": "", "shop/a.yaml": config_map("a")})
+    assert "lost endpoints" in await gaps_after(tmp_path, {"shop/shop.yaml": ""})
+
+
 @pytest.mark.parametrize(
     ("before", "after", "is_gap"),
     [

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.wording import listing
 from sextant.apimachinery import meta
+from sextant.client.resources import SERVICES
 from sextant.client.rest import RestClient
 from sextant.foundation._children.processes import temporary_directory
 from sextant.foundation.clock import SystemClock
@@ -206,7 +207,8 @@ def _learn_secrets(commit: Commit, redactor: Redactor) -> None:
 def _rule_out(applied: Applied, impact: Impact, writer: Writer) -> None:
     """Note the conclusions that the commit cannot alter, whatever the cluster has beside the base commit."""
     workloads = [edit for edit in impact.edits if edit.is_workload]
-    if all(edit.keeps_endpoints for edit in workloads if edit.old):
+    beside_unrendered = [edit for edit in workloads if not writer.copy.snapshot.has_seen(SERVICES, edit.ref.namespace)]
+    if all(edit.keeps_endpoints for edit in beside_unrendered if edit.old):
         applied.unaffected.add("lost endpoints")
     if demands.are_unchanged(impact):
         applied.unaffected.update(demands.CONCLUSIONS)
