@@ -6,11 +6,11 @@ from contextlib import suppress
 import pytest
 
 from sextant.plan._gitops.flux.envsubst import substitute
-from sextant.plan._gitops.flux.sourceignore import SourceIgnore
 from sextant.plan._gitops.flux.specs import DataReference, ReleaseSpec
 from sextant.plan._gitops.flux.values import values_of
 from sextant.plan._gitops.model import RenderError
 from sextant.plan._gitops.secrets import entries_of
+from sextant.plan._gitops.sourceignore import SourceIgnore
 
 
 def lookup(name, _has_default):

@@ -18,8 +18,8 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.programs import Outcome
 from sextant.plan._gitops import files
 from sextant.plan._gitops.cache import RenderingCache
-from sextant.plan._gitops.flux.sourceignore import SourceIgnore
 from sextant.plan._gitops.model import RenderError, UnavailableError, digest
+from sextant.plan._gitops.sourceignore import SourceIgnore
 from sextant.plan._gitops.sources import Sources
 from sextant.plan._gitops.staging import Inflate, Staging, encoded
 from sextant.plan.changes.programs import flags

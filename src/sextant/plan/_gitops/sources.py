@@ -9,9 +9,9 @@ from pathlib import Path
 
 from sextant.plan._gitops import charts, files, repositories
 from sextant.plan._gitops.downloads import Downloads, location, url_key
-from sextant.plan._gitops.flux.sourceignore import SourceIgnore
 from sextant.plan._gitops.git import Git, Refs
 from sextant.plan._gitops.model import RenderError, UnavailableError
+from sextant.plan._gitops.sourceignore import SourceIgnore
 from sextant.plan._gitops.tools import Tools
 
 

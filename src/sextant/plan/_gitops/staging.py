@@ -19,8 +19,8 @@ from sextant.foundation import yamlio
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan._gitops import files
 from sextant.plan._gitops.downloads import location
-from sextant.plan._gitops.flux.sourceignore import SourceIgnore
 from sextant.plan._gitops.model import RenderError, UnavailableError, digest
+from sextant.plan._gitops.sourceignore import SourceIgnore
 from sextant.plan._gitops.sources import Sources
 
 Inflate = Callable[[Path, Path, JSONObject, JSONObject], Awaitable[list[JSONObject]]]

@@ -11,9 +11,9 @@ from sextant._diagnosis.findings import ObjectRef
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan._gitops import files
-from sextant.plan._gitops.flux.sourceignore import SourceIgnore
 from sextant.plan._gitops.flux.specs import SOURCE_GROUP, Copy, GeneratorSpec, Revision, SourceSpec, spec_of
 from sextant.plan._gitops.model import Policy, Rendered, RenderError, Scope, UnavailableError, Unit, digest
+from sextant.plan._gitops.sourceignore import SourceIgnore
 from sextant.plan._gitops.sources import Sources
 
 _BOOTSTRAP = "flux-system"

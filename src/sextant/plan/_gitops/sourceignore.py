@@ -1,4 +1,4 @@
-"""The files that a source leaves out: by default, by ``.sourceignore`` and by ``spec.ignore``.
+"""The files that a source of Flux leaves out: by default, by ``.sourceignore`` and by ``spec.ignore``.
 
 The patterns are Git's, but as in go-git a later ``!`` brings back a file below an excluded folder. Any pattern of the
 user's, wherever in the tree, turns the defaults off, except those for Git's own files.
