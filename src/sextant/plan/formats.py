@@ -174,10 +174,10 @@ def _items(report: Report) -> dict[str, list[Item]]:
     }
 
 
-def _cut(items: list[Item], kinds: Sequence[str] = ()) -> list[Item]:
+def _cut(items: Sequence[Item], kinds: Sequence[str] = ()) -> list[Item]:
     """Keep 30 items. If they have ``kinds``, a frequent kind does not push out a rare one."""
     if len(items) <= _MAX_ITEMS:
-        return items
+        return list(items)
     shown = [items[position] for position in fair_share(kinds or [""] * len(items), _MAX_ITEMS)]
     return [*shown, (f"… and {len(items) - _MAX_ITEMS} more; -o json lists all",)]
 

@@ -160,7 +160,7 @@ def key_pair_warning(secret: JSONObject) -> str:
         text, encoded = ((secret.get(section) or {}).get(key) for section in ("stringData", "data"))
         if text is None and encoded is None:
             return ""
-        pair.append(base64.b64decode(encoded) if text is None else text.encode())
+        pair.append(base64.b64decode(encoded or "") if text is None else text.encode())
     return "" if any(map(_PLACEHOLDER.fullmatch, pair)) else key_pair_problem(*pair)
 
 

@@ -9,7 +9,7 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
-from cryptography.x509.oid import NameOID
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from sextant.simulation._cert_manager.api import CertificateSpec, PrivateKey
 
@@ -32,14 +32,14 @@ _KEY_USAGES = {
     "decipher only": "decipher_only",
 }
 _EXTENDED_USAGES = {
-    "any": x509.ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE,
-    "server auth": x509.ExtendedKeyUsageOID.SERVER_AUTH,
-    "client auth": x509.ExtendedKeyUsageOID.CLIENT_AUTH,
-    "code signing": x509.ExtendedKeyUsageOID.CODE_SIGNING,
-    "email protection": x509.ExtendedKeyUsageOID.EMAIL_PROTECTION,
-    "s/mime": x509.ExtendedKeyUsageOID.EMAIL_PROTECTION,
-    "timestamping": x509.ExtendedKeyUsageOID.TIME_STAMPING,
-    "ocsp signing": x509.ExtendedKeyUsageOID.OCSP_SIGNING,
+    "any": ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE,
+    "server auth": ExtendedKeyUsageOID.SERVER_AUTH,
+    "client auth": ExtendedKeyUsageOID.CLIENT_AUTH,
+    "code signing": ExtendedKeyUsageOID.CODE_SIGNING,
+    "email protection": ExtendedKeyUsageOID.EMAIL_PROTECTION,
+    "s/mime": ExtendedKeyUsageOID.EMAIL_PROTECTION,
+    "timestamping": ExtendedKeyUsageOID.TIME_STAMPING,
+    "ocsp signing": ExtendedKeyUsageOID.OCSP_SIGNING,
 }
 
 

@@ -57,7 +57,8 @@ class Gator(Program[Case]):
             raise UndecidedError(f"gator would have more than {_MAX_CASES:,} cases to judge")
         prefix = secrets.token_hex(8)  # so that no policy's message can pass for another one's result
         cases = {f"{prefix}-{number}": case for number, case in enumerate(questions)}
-        files, tests = {}, []
+        files: dict[str, bytes] = {}
+        tests = []
         for name, case in cases.items():
             template, constraint, review = (f"{name}-{part}.json" for part in ("template", "constraint", "review"))
             files |= {template: case.template, constraint: case.constraint, review: _review(case.request)}

@@ -153,8 +153,8 @@ def _answer_of(result: JSONObject | None) -> Answer:
     match result:
         case {"result": "pass" | "skip"}:
             return None
-        case {"result": "fail"}:
-            return str(result.get("message") or "validation failed")
+        case {"result": "fail", **details}:
+            return str(details.get("message") or "validation failed")
         case {"message": message}:
             return UndecidedError(f"kyverno failed: {message}")
     return UndecidedError("kyverno gave no result")

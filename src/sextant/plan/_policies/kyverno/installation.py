@@ -38,7 +38,7 @@ class Installation:
     def sees(self, request: Request) -> bool:
         """Whether the request passes the ``resourceFilters`` and the webhook selectors of Kyverno's ConfigMap."""
         for entry in re.findall(r"\[([^\[\]]*)\]", self._settings.get("resourceFilters", "")):
-            kind, namespace, name, *_ = [*entry.split(","), "", ""]
+            kind, namespace, name = f"{entry},,".split(",")[:3]
             is_named = lists([namespace], request.namespace) and lists([name], request.name)
             is_that_namespace = request.is_namespace and lists([namespace], request.name)
             if is_kind(kind, request.resource) and (is_named or is_that_namespace):
