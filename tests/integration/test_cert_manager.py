@@ -321,8 +321,9 @@ async def test_the_real_definition_replaces_ours(verb):
         with pytest.raises(StatusError, match="already exists"):
             await client.create(CUSTOMRESOURCEDEFINITIONS, real_definition())
         await client.create(ISSUERS, resource("Issuer", "self", SELF_SIGNED))
-        await cluster.settle()
-        assert (await client.get(CERTIFICATES, "web", "default"))["status"]["conditions"][0]["status"] == "True"
+        async with InformerFactory(client) as informers:
+            secrets = informers.informer(SECRETS)
+            await until(lambda: secrets.store.get("default/web"))
 
 
 @pytest.mark.long

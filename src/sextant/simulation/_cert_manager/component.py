@@ -4,6 +4,7 @@ from functools import partial
 
 from sextant.apiserver.factory import CompleteApiServer
 from sextant.client.cache.factory import InformerFactory
+from sextant.client.cache.reflector import ReflectorSettings
 from sextant.client.endpoint import ApiEndpoint, client_for
 from sextant.client.events import EventRecorder
 from sextant.foundation.component import Host
@@ -13,6 +14,8 @@ from sextant.simulation._cert_manager.injector import INJECTABLE, Injector
 from sextant.simulation._cert_manager.issuers import IssuerController
 
 _IDENTITY = ("system:cert-manager", ("system:masters",))
+_WATCHING = ReflectorSettings(backoff_initial=0.05)
+"""Replacing a CRD ends its watch. The pause before the next is in real time, which settling does not wait for."""
 
 
 def prepare_server(api: CompleteApiServer) -> None:
@@ -29,7 +32,7 @@ class CertManager:
 
     async def start(self, host: Host) -> None:
         await definitions.install(self._client)
-        informers = InformerFactory(self._client)
+        informers = InformerFactory(self._client, settings=_WATCHING)
         events = EventRecorder(self._client, "cert-manager")
         issuers = IssuerController(informers)
         runners = [issuers.runner, CertificateController(informers, issuers).runner]
