@@ -129,7 +129,7 @@ class SetMaker:
     def _memory_above(self, amount):
         return f'device.capacity["{self._driver}"].memory.compareTo(quantity("{amount}")) > 0'
 
-    def _alternative(self):
+    def _alternative(self, *, may_take_all=True):
         pick, own = self._random, f'device.attributes["{self._driver}"]'
         expressions = (
             f'{own}.model == "{pick.choice("xy")}"',
@@ -140,7 +140,8 @@ class SetMaker:
             '"link" in device.attributes["other.example.com"]',
             self._memory_above("16Gi"),
         )
-        amount = {"allocationMode": "All"} if pick.random() < 0.12 else {"count": pick.choice((1, 1, 1, 2, 2, 3))}
+        takes_all = pick.random() < 0.12 and may_take_all
+        amount = {"allocationMode": "All"} if takes_all else {"count": pick.choice((1, 1, 1, 2, 2, 3))}
         selectors = cel(*pick.sample(expressions, pick.choice((0, 0, 0, 1, 1, 2))))
         return {
             "deviceClassName": f"{self._name}-{pick.choice(('any', 'any', 'big'))}",
@@ -153,7 +154,11 @@ class SetMaker:
         for number in range(pick.choice((1, 1, 1, 2, 2, 3))):
             names.append(f"r{number}")
             if pick.random() < 0.25:
-                alternatives = [{"name": f"a{index}", **self._alternative()} for index in range(pick.randint(2, 3))]
+                # with All in a later alternative, 1.34 goes on with the first one after one device
+                alternatives = [
+                    {"name": f"a{index}", **self._alternative(may_take_all=index == 0)}
+                    for index in range(pick.randint(2, 3))
+                ]
                 requests.append({"name": f"r{number}", "firstAvailable": alternatives})
                 names.append(f"r{number}/a1")
             else:
