@@ -80,13 +80,13 @@ class ServiceBuilder(ReleaseBuilder):
         if self._policy is Building.ALWAYS or (is_asked and self._policy is Building.MISSING):
             return False
         async with self._cache.locked(is_shared=True):
-            built = await asyncio.to_thread(self._cache.node_image, definition.node_image(keys[0]))
-            named = await asyncio.to_thread(self._cache.node_image, definition.image(keys[0]))
-            if self._policy is not Building.NEVER and not (built and named):  # `docker rmi` removes only the name
-                return False
-            image = built or named  # it may have been pulled
+            image = await asyncio.to_thread(self._cache.node_image, definition.node_image(keys[0]))
+            if image is None and self._policy is Building.NEVER:  # it may have been pulled
+                image = await asyncio.to_thread(self._cache.node_image, definition.image(keys[0]))
+                if image is None:
+                    raise DevError(f"No such image: {definition.image(keys[0])}")
             if image is None:
-                raise DevError(f"No such image: {definition.image(keys[0])}")
+                return False
             if not await self._node.has(name := self.target.image_name(source.name, image)):
                 await self._node.load(image, name)
             release.artifacts[source.name] = Artifact(source, image, image.config().process, {}, lambda _: None)

@@ -74,8 +74,7 @@ class Images:
             remove_earlier_builds(self._project, self._built)
 
     def _plan_build(self, service: str) -> None:
-        names = (self.references[service], self._definition.image(service))  # `docker rmi` removes only the second
-        exists = all(map(self._find, names))
+        exists = self._find(self.references[service]) is not None
         if self._flags.no_build:
             if not exists:  # it may have been pulled
                 self.references[service] = self._definition.image(service)
