@@ -97,6 +97,11 @@ class SetMaker:
             claims += own
             names = [one["metadata"]["name"] for one in (*shared, *own)]
             pods.append(user(f"{name}-p{number}", *names, nodeSelector={"set": name}))
+        if len(slices) > len(nodes):
+            # The original visits slices in random order, which decides whether All meets a constraint with an error.
+            for one in claims:
+                if "allocationMode" in str(one):
+                    one["spec"]["devices"]["constraints"] = []
         return DeviceSet(nodes, classes, slices, claims, pods)
 
     def _slice(self, node, name, devices, **spec):

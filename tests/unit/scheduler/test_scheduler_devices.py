@@ -283,6 +283,14 @@ async def test_a_failing_selector_stops_the_pod_unless_the_node_is_ruled_out():
         assert await bound(client, "x") == ["a"]
 
 
+async def test_a_pod_is_retried_when_the_device_that_fails_its_selector_is_taken():
+    async with with_devices(a=[{"name": "plain"}, device("d", big=True)]) as client:
+        await add_user(client, "x", request(selectors=cel(f'device.attributes["{DRIVER}"].big')))
+        await refusal(client, "x", "no such key: big")
+        await add_user(client, "y")
+        await bound(client, "x", "y")
+
+
 async def test_tainted_devices_need_a_toleration():
     async with with_devices(a=2) as client:
         rule = {"deviceSelector": {"pool": "a"}, "taint": {"key": "broken", "effect": "NoSchedule"}}

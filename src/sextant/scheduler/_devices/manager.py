@@ -69,6 +69,8 @@ class DeviceManager:
     def __init__(self, columns: Columns, happened: Callable[[Change], None]) -> None:
         self._columns, self._happened = columns, happened
         self.is_served = False
+        self._has_met_error = False
+        """Whether an attempt has met an error since the last allocation. A device in use causes none, so it may end."""
         self.inventory = Inventory(columns)
         self.claims: dict[str, JSONObject] = {}
         self.classes: dict[str, JSONObject] = {}
@@ -107,6 +109,9 @@ class DeviceManager:
         if is_reallocated:
             self.inventory.count(exclusive_devices(allocation_of(after)), 1)
             is_freed = self.inventory.count(exclusive_devices(allocation_of(before)), -1)
+            if self._has_met_error:
+                self._has_met_error = False
+                self._happened(Change(Event.DEVICE))
         if before and (hold := self._holds.get(meta.uid(before))):
             is_freed |= self._end_if_settled(hold)
         if is_freed or (not after and before and EXTENDED_CLAIM_ANNOTATION in meta.annotations(before)):
@@ -166,6 +171,7 @@ class DeviceManager:
             needs = self._judge(self._claims_of(pod), variants, among)
         except ClaimError as error:
             return DeviceNeeds(refusal=str(error), awaits_claims=isinstance(error, _MissingClaimError))
+        self._has_met_error |= any(nodes.any() for _, nodes in needs.errors)
         return replace(needs, extended_resources=tuple(resources), variants=variants)
 
     def _judge(self, claims: dict[str, JSONObject], variants: Sequence[Variant], among: Mask) -> DeviceNeeds:
