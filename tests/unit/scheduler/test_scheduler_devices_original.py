@@ -122,8 +122,13 @@ async def place_with_a_restart(client, store, pods):
     scheduler = Scheduler(client, OURS)
     async with running({"scheduler": scheduler}):
         await decided(store, pods)
-        await eventually(lambda: not scheduler.is_backing_off and not scheduler.placer.snapshot.devices.holds_of_pod)
+        await eventually(lambda: has_nothing_to_try(scheduler))
     return placed_before
+
+
+def has_nothing_to_try(scheduler):
+    sizes, devices = scheduler._dispatcher._queue.sizes(), scheduler.placer.snapshot.devices
+    return not (sizes["active"] or sizes["backoff"] or devices._holds)
 
 
 async def test_both_schedulers_satisfy_the_same_claims():
@@ -146,6 +151,6 @@ async def test_both_schedulers_satisfy_the_same_claims():
         await eventually(lambda: len(pods) == len(found) - len(left))
         await create(client, PODS, left)
         placed_by_the_original, _ = await decided(pods, left)
-        assert not list(map(meta.name, placed_by_the_original))
+        assert not placed_by_the_original, list(map(meta.name, placed_by_the_original))
     print(dict(counts))  # noqa: T201 - shown with -s
     assert min(counts["placed by both"], counts["refused by both"], counts["equal allocations"]) > SETS / 4
