@@ -8,7 +8,7 @@ from typing import Any
 
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.wording import listing
-from sextant.api._workloads.diff import diff
+from sextant.api._workloads.diff import diff, uncut_diff
 from sextant.api.changes import FieldChange, field_lines
 from sextant.foundation._secrets import MASK, URL_LOGIN, is_secret_name
 from sextant.foundation.jsonio import JSONObject
@@ -30,6 +30,7 @@ _DIRECTIVE = re.compile(
       | ^[ \t]*+[\w.-]{0,40}(?<!proxy)(?<!cgi)(?<!grpc)[_.-](?:pass|cookie)[ \t]++(?![=:{])          # auth_pass x
       | \{\ ?\w{0,40}(?:pass|password|cookie)\ ?, | -setcookie\x20                                   # Erlang
       | \bidentified\ by\x20 | (?:passw(?:or)?d|secret|token)"\ value=                                # SQL, XML
+      | \blogin\ \S{1,100}+\ password\x20                                                             # netrc
     ).+"""
 )
 
@@ -47,18 +48,35 @@ def changed(
     """
     fields, truncated = diff(old, new, openapi=openapi)
     # A value that is split into lines or cut short would not be recognized later.
-    is_split = any(field.lines or "…" in f"{field.old}{field.new}" for field in fields)
+    is_split = any(map(_is_split, fields))
 
     @cache
     def mask(text: str) -> str:
-        text = scrub(text) if is_split else text
-        return URL_LOGIN.sub(rf"\1{MASK}@", _DIRECTIVE.sub(rf"\1{MASK}", text))
+        return _without_logins(scrub(text) if is_split else text)
 
     safe = {field.path: field for field in diff(_scrubbed(old, mask), _scrubbed(new, mask), openapi=openapi)[0]}
     safe = {path: field for path, field in safe.items() if not _is_checksum(field)}
     fields = [safe.get(field.path) or FieldChange(field.path, field.op, concealed=True) for field in fields]
     fields = [field for field in fields if field.path not in _DERIVED and not _is_null(field)]
     return Write(ref, "changed" if old else "created", tuple(fields), truncated)
+
+
+def beyond_limits(
+    write: Write, old: JSONObject | None, new: JSONObject, scrub: Callable[[str], str]
+) -> list[FieldChange]:
+    """Return the whole of a write's new values, masked, if its fields may show only a part of them."""
+    if not write.truncated and not any(map(_is_split, write.fields)):
+        return []
+    before, after = (_scrubbed(obj, lambda text: _without_logins(scrub(text))) for obj in (old, new))
+    return [field for field in uncut_diff(before, after) if not _is_checksum(field)]
+
+
+def _is_split(field: FieldChange) -> bool:
+    return bool(field.lines) or "…" in f"{field.old}{field.new}"
+
+
+def _without_logins(text: str) -> str:
+    return URL_LOGIN.sub(rf"\1{MASK}@", _DIRECTIVE.sub(rf"\1{MASK}", text))
 
 
 def _is_null(field: FieldChange) -> bool:

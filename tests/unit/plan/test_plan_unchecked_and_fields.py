@@ -4,7 +4,9 @@ import pytest
 
 from sextant._diagnosis.findings import ObjectRef
 from sextant.client.resources import INGRESSES, SERVICES
+from sextant.plan import _fields
 from sextant.plan._caveats import SkippedCheck, extended
+from sextant.plan.consequences._unchecked import tied_to_change
 from sextant.plan.consequences.analysis import analyze
 from sextant.plan.consequences.restarts import changed_fields
 from sextant.plan.consequences.transition import Transition, Update
@@ -173,3 +175,64 @@ def test_the_type_of_a_caveat_decides_the_verdict():
     report = analyze(transition(), caveats)
     assert report.not_checked == [Unchecked("devices", "Any words.")]
     assert all(caveat in as_json(report) for caveat in caveats)
+
+
+def digest_of(gap, *pairs):
+    change = transition(*pairs)
+    report = analyze(change)
+    report.not_checked = [gap]
+    return tied_to_change(report, change, str)[0].digest
+
+
+WEBHOOK_GAP = Unchecked("webhooks", "it may refuse the change")
+
+
+def test_a_gaps_digest_follows_a_pod_that_the_change_writes():
+    def pod(image):
+        return placed(manifest("v1", "Pod", "web", spec=web(image=image)["spec"]["template"]["spec"], status={}))
+
+    assert digest_of(WEBHOOK_GAP, (pod("a:1"), pod("a:2"))) != digest_of(WEBHOOK_GAP, (pod("a:1"), pod("a:3")))
+
+
+def test_the_digest_of_a_written_policys_gap_follows_what_it_judges():
+    old, new = (placed(manifest("kyverno.io/v1", "Policy", "tags", spec={"size": size})) for size in (1, 2))
+    gap = Unchecked("enforcing policies", "it may refuse configmap/settings", ObjectRef.of(new))
+    assert len({digest_of(gap, (old, new), (settings(), settings(size=size))) for size in "12"}) == 2
+
+
+@pytest.mark.parametrize(
+    "long",
+    [
+        lambda last: {f"key{number}": "1" for number in range(300)} | dict([last.split(": ")]),
+        lambda last: {"file": "line\n" * 100 + last},
+        lambda last: {"file": "word " * 500 + last},
+    ],
+)
+def test_a_gaps_digest_follows_what_the_report_cuts_but_not_its_secrets(long):
+    def digest(last):
+        return digest_of(WEBHOOK_GAP, (settings(), settings(**long(last))))
+
+    assert digest("size: 1") != digest("size: 2")
+    assert digest("password: hunter2") == digest("password: hunter3")
+
+
+def keyed_by(*keys):
+    return {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": list(keys), "items": {}}
+
+
+@pytest.mark.parametrize(
+    ("spec", "schema"),
+    [
+        ({"all": [{"key": "password", "value": "hunter2"}, {"key": "a"}]}, {"all": keyed_by("key", "value")}),
+        (
+            {"credentials": {"all": [{"code": "hunter2"}, {"code": "a"}]}},
+            {"credentials": {"properties": {"all": keyed_by("code")}}},
+        ),
+        ({"netrc": "machine git.test login ci password hunter2"}, {}),
+    ],
+)
+def test_a_created_object_shows_no_secret_in_a_path_or_a_login(spec, schema):
+    obj = manifest("db.test/v1", "Database", "main", spec=spec)
+    write = _fields.changed(ObjectRef.of(obj), None, obj, str, {"properties": {"spec": {"properties": schema}}})
+    assert write.fields
+    assert "hunter2" not in str(write)

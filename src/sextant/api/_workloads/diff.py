@@ -74,6 +74,18 @@ def diff(
     return fields, False
 
 
+def uncut_diff(old: JSONObject | None, new: JSONObject) -> Iterator[FieldChange]:
+    """Yield the new values that ``diff`` would show if it had no limits. Those that it conceals are left out."""
+    if any(holds_secrets(obj) for obj in (old, new) if obj):
+        return
+    for path, _, value, is_marked in _leaves("", _content(old), _content(new), None, is_marked=False):
+        if value is _ABSENT:
+            yield FieldChange(path, "remove")
+        elif not is_marked and not path.startswith("binaryData") and PRIVATE_KEY not in str(value):
+            items = mask_options(value) if isinstance(value, list) else [value]
+            yield FieldChange(path, "add", new="\n".join(mask_secrets(str(item), is_file=True) for item in items))
+
+
 def template_diff(old: JSONObject, new: JSONObject) -> list[FieldChange]:
     """Return the fields in which two pod templates differ, without those that follow from others."""
     fields, _ = diff(*({"apiVersion": "v1", "kind": "Pod", "metadata": {}, **template} for template in (old, new)))
@@ -133,9 +145,7 @@ def _leaves(
     elif (one or other) and type(one) is type(other) is dict:
         yield from _members(path, _or(old, {}), _or(new, {}), schema, is_marked=is_marked, name=name)
     elif (one or other) and type(one) is type(other) is list and all(type(item) is dict for item in (*one, *other)):
-        yield from _items(
-            path, _or(old, []), _or(new, []), None if is_secret_name(name) else schema, is_marked=is_marked
-        )
+        yield from _items(path, _or(old, []), _or(new, []), schema, is_marked=is_marked)
     elif path != "metadata":
         is_deep = any(type(value) in _NESTED and value and not _is_flat(value) for value in (one, other))
         yield path, old, new, is_marked or is_deep or is_secret_name(name)
@@ -151,7 +161,7 @@ def _members(
         if before != after:
             inner = f"{path}.{key}".removeprefix(".") if _is_plain(key) else f"{path}[{_quoted(key)}]"
             is_secret = is_marked or (has_secret and key in ("data", "stringData"))
-            child = schema.child(key) if schema else None
+            child = schema.child(key) if schema and not is_secret_name(key) else None
             yield from _leaves(inner, before, after, child, is_marked=is_secret, name=name if key == "value" else key)
 
 
@@ -162,7 +172,8 @@ def _items(
     names = [[item.get("name") for item in items] for items in (old, new)]
     is_named = all(all(isinstance(name, str) for name in side) and len(set(side)) == len(side) for side in names)
     merge_keys = schema.list_map_keys if schema and max(len(old), len(new)) > 1 else ()
-    is_keyed = not is_named and bool(merge_keys) and not any(map(is_secret_name, merge_keys))
+    may_be_secret = is_marked or "value" in merge_keys or any(map(is_secret_name, merge_keys))  # paths show them
+    is_keyed = not is_named and bool(merge_keys) and not may_be_secret
     if is_named:
         before, after = ({item["name"]: item for item in items} for items in (old, new))
     elif is_keyed:

@@ -11,15 +11,18 @@ from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.wording import listing
 from sextant.api._versions.profile import VERSIONS
 from sextant.api._workloads.diff import diff
+from sextant.foundation.jsonio import JSONObject
 from sextant.plan._caveats import SkippedCheck
 from sextant.plan._deployers import not_rendered
-from sextant.plan._fields import is_only_relabelled
+from sextant.plan._fields import beyond_limits, is_only_relabelled
 from sextant.plan.consequences.not_run import validating_webhooks
 from sextant.plan.consequences.not_seen import needed_but_unseen
 from sextant.plan.consequences.transition import Transition, is_custom
 from sextant.plan.copy.skew import is_source_too_old
 from sextant.plan.report import Report, Unchecked, Write
 
+ENFORCING_POLICIES = "enforcing policies"
+"""The gap whose object is a policy. The change behind it is that of the objects which the policy judges."""
 _ACCESS_SETTING = re.compile(
     r"spec\.(\w*[sS]ecretRef|serviceAccountName|provider|verify|insecure|sparseCheckout|layerSelector|decryption"
     r"|project)\b"
@@ -62,26 +65,35 @@ def tied_to_change(report: Report, transition: Transition, scrub: Callable[[str]
 
     The digest is of masked values. What the plan may not read, such as nodes or a schema, is accepted once for all.
     """
-    writes = {write.object: write for write in report.changes if write.object.kind != "Pod"}
+    writes = {one.object: one for one in report.changes if (one.object.kind, one.action) != ("Pod", "deleted")}
+    updates = {ObjectRef.of(update.latest): update for update in transition.written}
     standing = set(needed_but_unseen(transition))
 
     @cache
     def digest_of(ref: ObjectRef | None) -> str:
-        content = [scrub(_lasting(writes[ref]))] if ref and ref in writes else list(map(digest_of, writes))
+        if ref and ref in writes:
+            old, new, _ = updates.get(ref, (None, None, None))
+            content = [_lasting(writes[ref], old, new if old else transition.applied.manifests.get(ref), scrub)]
+        else:
+            content = list(map(digest_of, writes))
         inputs = transition.applied.inputs_of(ref) if ref else ""
         return hashlib.sha256(msgspec.json.encode([content, inputs])).hexdigest()[:16]
 
     gaps = []
     for gap in report.not_checked:
         is_final = gap.digest or gap in standing or gap.what == _SCHEMAS
-        gaps.append(gap if is_final else msgspec.structs.replace(gap, digest=digest_of(gap.object)))
+        subject = None if gap.what == ENFORCING_POLICIES else gap.object
+        gaps.append(gap if is_final else msgspec.structs.replace(gap, digest=digest_of(subject)))
     return gaps
 
 
-def _lasting(write: Write) -> str:
+def _lasting(write: Write, old: JSONObject | None, new: JSONObject | None, scrub: Callable[[str], str]) -> str:
     """Return a write as text, without what differs from run to run: allocated addresses, and the times of taints."""
-    fields = [field for field in write.fields if write.object.kind != "Node" and not _ALLOCATED.search(field.path)]
-    return msgspec.json.encode([write.object, write.action, fields]).decode()
+    ref, fields = write.object, list(write.fields)
+    if new:
+        fields += beyond_limits(write, old, new, scrub)
+    fields = [field for field in fields if ref.kind != "Node" and not _ALLOCATED.search(field.path)]
+    return scrub(msgspec.json.encode([ref, write.action, fields]).decode())
 
 
 def _needs_schema(transition: Transition, report: Report, caveat: str) -> bool:
