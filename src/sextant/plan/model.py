@@ -90,5 +90,7 @@ class Applied:
     """The conclusions, such as "scheduling", that the change cannot alter, though they rest on what was not read."""
     inputs_of: Callable[[ObjectRef], str] = lambda _ref: ""
     """Returns a digest of the files from which an object is rendered, if they are known."""
+    placeholders: set[str] = field(default_factory=set)
+    """The texts that stand in the objects for variables whose values cannot be read."""
     evaluated_webhooks: set[str] = field(default_factory=set)
     """The names of the webhooks of Kyverno and Gatekeeper whose policies have been evaluated in their place."""

@@ -2,6 +2,7 @@
 
 import pytest
 
+from sextant.foundation import yamlio
 from sextant.plan._verdict import identify
 from tests.support.argo_cd import URL, application, application_set
 from tests.support.gitops_plans import CHART, deployed, flux_object, kustomization, plan_of, release, writes
@@ -117,7 +118,7 @@ async def test_without_a_cluster_a_placeholder_stands_for_an_unknown_variable(tm
     report = await plan_of(write_tree(tmp_path, web(size="1")))
     assert (writes(report)["configmap/a"], report.not_checked) == ("changed", [])
     assert "uses the variable" in (await gaps_after(tmp_path, web(other="${DOMIAN}")))["helmrelease/web"].reason
-    assert (await plan_of(write_tree(tmp_path, web(config_map("Not_A_Name"))))).problems
+    assert (await plan_of(write_tree(tmp_path, web(config_map("unknown-Not_A_Name"))))).problems
     report = await plan_of(write_tree(tmp_path, web() | service(81)))
     assert not report.problems
     assert any("placeholder" in gap.reason for gap in report.not_checked if str(gap.object) == "service/s")
@@ -212,3 +213,44 @@ async def test_a_project_is_a_gap_unless_it_allows_the_change(tmp_path):
     elsewhere["metadata"]["namespace"] = "default"
     for obj in (elsewhere, manifest("v1", "ServiceAccount", "b"), manifest("v1", "Namespace", "b")):
         assert (await gaps_after(tmp_path, {"shop/b.yaml": obj}))["application/shop"].what == "AppProjects"
+
+
+async def test_values_that_follow_unreadable_ones_are_inputs_too(tmp_path):
+    def values(text):
+        return {"apps/values.yaml": config_map("values", **{"values.yaml": text})}
+
+    sources = [{"kind": "Secret", "name": "absent"}, {"kind": "ConfigMap", "name": "values"}]
+    tree = {"cluster/apps.yaml": kustomization("apps"), "apps/web.yaml": release("web", valuesFrom=sources)}
+    checkout(tmp_path, CHART | tree | values("size: 1"))
+    assert "helmrelease/web" in await gaps_after(tmp_path, values("size: 2"))
+
+
+async def test_a_folder_that_cannot_be_listed_leaves_the_other_files_in_the_id(tmp_path):
+    tree = {"cluster/shop.yaml": application("shop", PLUGIN), "shop/kustomization.yaml": {"resources": ["../vendor"]}}
+    checkout(tmp_path, tree | {".gitmodules": '[submodule "vendor"]\n  path = vendor\n'})
+    plans = [await gaps_after(tmp_path, {"shop/a.yaml": config_map("a", size=size)}) for size in "12"]
+    assert identify(plans[0]["application/shop"]) != identify(plans[1]["application/shop"])
+
+
+async def test_a_plugins_settings_may_name_files_of_other_folders(tmp_path):
+    plugin = {"plugin": {"name": "build", "env": [{"name": "VALUES", "value": "./../shared/a.yaml"}]}}
+    checkout(tmp_path, {"cluster/shop.yaml": application("shop", plugin), "shop/a.yaml": "", "shared/a.yaml": "1"})
+    assert "application/shop" in await gaps_after(tmp_path, {"shared/a.yaml": "2"})
+
+
+@pytest.mark.parametrize(
+    ("owner", "file"),
+    [
+        (application("shop"), "shop/all.yaml"),
+        (application("chart"), "chart/templates/all.yaml"),
+        (release("web"), "chart/templates/all.yaml"),
+    ],
+)
+async def test_a_lost_separator_is_named(tmp_path, owner, file):
+    first, second, third = (yamlio.dump(config_map(name)) for name in "abc")
+    checkout(tmp_path, CHART | {"cluster/owner.yaml": owner, file: f"{first}---\n{second}"})
+    (problem,) = (await plan_of(write_tree(tmp_path, {file: first + second}))).problems
+    assert (str(problem.object), problem.category) == ("configmap/a", "deleted")
+    assert "no --- separates it from configmap/b" in problem.message
+    (note,) = (await plan_of(write_tree(tmp_path, {file: f"{first}---\n{third}{second}"}))).notes
+    assert (str(note.object), note.message.partition(",")[0]) == ("configmap/c", "is not applied")

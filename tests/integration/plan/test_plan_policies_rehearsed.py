@@ -6,8 +6,8 @@ from sextant.plan.planner import make_plan
 from sextant.plan.redaction import Redactor
 from sextant.plan.source import read_only, read_snapshot
 from tests.integration.plan.test_plan_change import source  # noqa: F401 - a fixture
-from tests.support.gitops_plans import kustomization, plan_of
-from tests.support.gitops_sources import commit, write_tree
+from tests.support.gitops_plans import CHART, kustomization, plan_of, release
+from tests.support.gitops_sources import commit, config_map, write_tree
 from tests.support.peers import needs_peer
 from tests.support.plans import definition, manifest
 from tests.support.policies import (
@@ -142,3 +142,33 @@ async def test_a_commit_is_judged_by_the_policies_and_settings_of_its_repository
     write_tree(tmp_path, {"shop/web.yaml": web("bad:latest")})
     stopped = ("deployment/web", "its new pods will be refused (policy)", "tags/tags: no latest")
     assert problems(await plan_of(tmp_path)) == [stopped]
+
+
+async def test_a_refusal_that_a_variables_placeholder_may_cause_is_no_problem(tmp_path):
+    variables = {"substituteFrom": [{"kind": "Secret", "name": "absent"}]}
+    policy = validating_policy("object.spec.containers.all(c, c.image.startsWith('registry.test/'))")
+    tree = {"cluster/shop.yaml": kustomization("shop", postBuild=variables), "cluster/policy.yaml": policy}
+    commit(tmp_path, tree | {"shop/web.yaml": web("${REGISTRY}/web:1")})
+    report = await plan_of(write_tree(tmp_path, {"shop/web.yaml": web("${REGISTRY}/web:2")}))
+    assert not report.problems
+    assert any("placeholder" in one.reason for one in report.not_checked if one.what == "enforcing policies")
+    assert (await plan_of(write_tree(tmp_path, {"shop/web.yaml": web("elsewhere.test/web:2")}))).problems
+
+
+@needs_peer("helm")
+async def test_hooks_are_judged_too(tmp_path):
+    scope = {"resourceRules": [PODS_RULE | {"resources": ["configmaps"]}]}
+    policy = validating_policy("object.metadata.name != 'hook'", matchConstraints=scope)
+    commit(tmp_path, CHART | {"cluster/policy.yaml": policy, "cluster/web.yaml": release("web")})
+    hook = placed(config_map("hook"), "default", annotations={"helm.sh/hook": "pre-upgrade"})
+    report = await plan_of(write_tree(tmp_path, {"cluster/web.yaml": release("web", hook)}))
+    assert problems(report) == [("configmap/hook", "refused (policy)", "validatingpolicy/tags: no latest")]
+
+
+async def test_a_cluster_policy_without_its_definition_judges_other_namespaces_than_its_kustomizations(tmp_path):
+    tree = {"cluster/policies.yaml": kustomization("policies", targetNamespace="policies")}
+    tree |= {"cluster/shop.yaml": kustomization("shop", targetNamespace="shop"), "shop/web.yaml": web("app:1")}
+    commit(tmp_path, tree | {f"policies/{obj['kind']}.yaml": obj for obj in (cluster_policy(), validating_policy())})
+    report = await plan_of(write_tree(tmp_path, {"shop/web.yaml": web("bad:latest")}))
+    details = ("clusterpolicy/tags: no latest", "validatingpolicy/tags: no latest")
+    assert problems(report) == [("deployment/web", "refused (policy)", *details)]

@@ -239,3 +239,24 @@ async def test_gatekeepers_settings_exempt_namespaces():
     )
     assert await verdict([template(), constraint(), config], pod()) == ALLOWED
     assert await verdict([template(), constraint(), ignored], pod()) == ALLOWED
+
+
+async def test_a_rules_own_audit_outweighs_an_override_of_its_policy():
+    policy = cluster_policy(spec={"validationFailureActionOverrides": [{"action": "Enforce", "namespaces": ["shop"]}]})
+    policy["spec"]["rules"][0]["validate"]["failureAction"] = "Audit"
+    assert await verdict([policy], pod()) == ALLOWED
+
+
+async def test_only_the_autogen_of_a_validating_policy_keeps_a_workloads_namespace():
+    in_shop = "object.metadata.namespace == 'shop'"
+    assert await verdict([validating_policy(in_shop)], web()) == ALLOWED
+    assert await verdict([cluster_policy(in_shop)], pod()) == ALLOWED
+    assert (await verdict([cluster_policy(in_shop)], web())).startswith("refused: its expression fails")
+
+
+@pytest.mark.parametrize(("engine", "namespace"), [("ClusterPolicy", "kyverno"), ("constraint", "gatekeeper-system")])
+async def test_a_refusal_is_in_doubt_if_the_engines_own_release_was_not_rendered(engine, namespace):
+    policies = ENGINES[engine](TAGGED)
+    here, elsewhere = ([Gap("services", name, "a part could not be rendered")] for name in (namespace, "other"))
+    assert (await verdict(policies, pod(), gaps=here)).startswith("not checked")
+    assert await verdict(policies, pod(), gaps=elsewhere) == REFUSED

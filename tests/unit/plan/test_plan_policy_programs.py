@@ -89,6 +89,29 @@ async def test_kyverno_lets_an_update_keep_a_violation(install):
 
 
 @pytest.mark.root
+@pytest.mark.parametrize(
+    "policy",
+    [
+        cluster_policy(validate=PATTERN, match={"resources": {"kinds": ["Pod"], "operations": ["UPDATE"]}}),
+        cluster_policy(
+            validate=PATTERN,
+            spec={"validationFailureAction": "Audit", "validationFailureActionOverrides": [{"action": "Enforce"}]},
+        ),
+    ],
+)
+async def test_a_violation_is_kept_only_if_the_rule_itself_refuses_to_create_it(policy, install):
+    install("kyverno", KYVERNO)
+    assert await verdict([policy], web("b:latest"), web("a:latest")) == "refused: no latest"
+
+
+@pytest.mark.root
+async def test_a_rule_about_the_paths_of_an_ingress_calls_no_server(install):
+    install("gator", GATOR)
+    policies = [template(rego=REGO + "\nx { input.review.object.spec.rules[_].http.paths }"), constraint()]
+    assert await verdict(policies, pod()) == "refused: no latest"
+
+
+@pytest.mark.root
 @pytest.mark.parametrize("name", ENGINES)
 async def test_a_program_that_fails_allows_nothing(name, install):
     install(name, "sys.exit('unknown flag')")
@@ -112,6 +135,8 @@ async def test_without_the_program_or_a_namespace_nothing_is_run(name, install):
     [
         ([template(rego=REGO + "\nx { data.inventory.cluster }"), constraint()], "inventory"),
         ([template(rego=REGO + "\nx {\nhttp.send({}) }"), constraint()], "another server"),
+        ([template(rego=REGO + "\nx {\rhttp.send({}) }"), constraint()], "another server"),
+        ([template(rego=REGO + "\nx { json.match_schema({}, {}) }"), constraint()], "files"),
         ([template(rego=REGO + "\nx { input.review.userInfo }"), constraint()], "who makes the change"),
         ([cluster_policy(validate=PATTERN, context=[{"name": "a", "apiCall": {}}])], "asks the cluster"),
         ([cluster_policy(validate={"foreach": [{"Context": [{"ImageRegistry": {}}]}]})], "a registry"),

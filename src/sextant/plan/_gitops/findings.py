@@ -16,6 +16,7 @@ from sextant.plan._gitops.impact import Impact, objects_of
 from sextant.plan._gitops.model import Rendered, RenderError, digest
 from sextant.plan._gitops.walk import Commit, Outcome, unrendered_changes
 from sextant.plan._gitops.writer import Writer
+from sextant.plan.changes._shadowed import report_shadowed
 from sextant.plan.model import Applied, Refusal
 from sextant.plan.report import Unchecked
 
@@ -37,6 +38,9 @@ def add_findings(applied: Applied, head: Commit, base: Commit, writer: Writer, i
             applied.not_checked.append(Unchecked(f"the upgrade of {ref}", reason, ref))
         earlier = before.rendered if before else Rendered()
         applied.notes += (note for note in outcome.rendered.notes if note not in earlier.notes)
+        if outcome.rendered.joined:
+            former = "\n---".join(earlier.joined.values())
+            report_shadowed(applied, writer, outcome.rendered.joined, former, outcome.policy.namespace)
         unchanged += _add_withheld(applied, outcome, earlier, head, base, writer)
         _add_missing(applied, outcome, before, head, writer, is_complete=is_complete)
     for ref, before in base.items():

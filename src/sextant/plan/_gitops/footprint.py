@@ -12,10 +12,11 @@ import hashlib
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import orjson
 
@@ -66,13 +67,19 @@ class _Text:
         return cls(hashlib.sha256(data).hexdigest(), words, *signs)
 
 
+class _Listing(NamedTuple):
+    texts: dict[str, _Text]
+    """By the files' paths."""
+    is_complete: bool
+
+
 class Footprints:
     """Finds footprints in one tree, and reads each file once."""
 
     def __init__(self, tree: Path) -> None:
         self._tree = tree
         self._text = cache(self._read)
-        self._files_at = cache(self._list)
+        self._files_at = cache(self._listing)
 
     def of(self, owner: JSONObject, inputs: Iterable[JSONObject], *, reads_commit: bool) -> Footprint:
         """``inputs`` are the objects that the owner refers to. A source that is not the commit may be made from it."""
@@ -81,26 +88,35 @@ class Footprints:
         paths = {_literal_part(name) for name in _named_paths(owner, inputs)}
         if not reads_commit:
             paths.discard(".")
-        paths |= {f"{path}/{word}" for path in paths for word in settings.words if word.startswith("../")}
-        try:
-            texts = self._reachable(paths)
-            has_owners = any(text.has_owners for text in (settings, *texts.values()))
-            if has_owners:
-                texts |= self._reachable(self._mentioned_paths([settings, *texts.values()]))
-        except (RenderError, UnavailableError, OSError):
-            return Footprint(words=settings.words, has_owners=True, is_complete=False)
+        paths |= {f"{path}/{word}" for path in paths for word in settings.words if "../" in word}
+        texts, is_complete = self._reachable(paths)
+        has_owners = any(text.has_owners for text in (settings, *texts.values()))
+        if has_owners:
+            texts, is_complete = self._reachable([*paths, *self._mentioned_paths([settings, *texts.values()])])
         words = settings.words.union(*(text.words for text in texts.values()))
-        return Footprint({name: text.digest for name, text in texts.items()}, words, has_owners)
+        digests = {name: text.digest for name, text in texts.items()}
+        return Footprint(digests, words, has_owners or not is_complete, is_complete)
 
-    def _reachable(self, paths: Iterable[str]) -> dict[str, _Text]:
+    def _reachable(self, paths: Iterable[str]) -> _Listing:
         texts: dict[str, _Text] = {}
+        is_complete = True
         pending = list(paths)
         while pending:
-            for name in self._files_at(posixpath.normpath(pending.pop())):
+            found = self._files_at(posixpath.normpath(pending.pop()))
+            is_complete &= found.is_complete
+            for name, text in found.texts.items():
                 if name not in texts:
-                    texts[name] = self._text(name)
-                    pending += _ways_out(name, texts[name])
-        return texts
+                    texts[name] = text
+                    pending += _ways_out(name, text)
+        return _Listing(texts, is_complete)
+
+    def _listing(self, path: str) -> _Listing:
+        """Read what can be read at a path. If that fails, a link may be the cause, so try again without links."""
+        for with_links in (True, False):
+            with suppress(RenderError, UnavailableError, OSError):
+                names = self._list(path, with_links=with_links)
+                return _Listing({name: self._text(name) for name in names}, is_complete=with_links)
+        return _Listing({}, is_complete=False)
 
     def _mentioned_paths(self, texts: list[_Text]) -> list[str]:
         """Return the paths that nested owners may name. A template has cut a word like ``apps/team-`` short."""
@@ -114,14 +130,15 @@ class Footprints:
         is_open = not found and any(text.has_templated_path for text in texts)
         return ["."] if is_open or any(text.names_top for text in texts) else found
 
-    def _list(self, name: str) -> list[str]:
+    def _list(self, name: str, *, with_links: bool) -> list[str]:
         """Return the files at or below a path, with the ``.sourceignore`` files that apply to them."""
         if name.startswith(("..", "/")) or ".git" in name.split("/"):
             return []
         path = files.inside(self._tree, self._tree, name)
         if not path.exists():
             return []
-        found = files.walk(self._tree, path, follow_links=True) if path.is_dir() else [path]
+        found = files.walk(self._tree, path, follow_links=with_links) if path.is_dir() else [path]
+        found = [file for file in found if with_links or not file.is_symlink()]
         rules = [folder / ".sourceignore" for folder in path.parents if folder.is_relative_to(self._tree)]
         return [files.shown(self._tree, file) for file in (*found, *filter(Path.is_file, rules))]
 

@@ -1,11 +1,18 @@
 """The kinds of a cluster: those that it serves, and those that a commit defines."""
 
+import re
 from collections.abc import Iterable, Iterator
 
 from sextant.api._workloads.references import ObjectRef, group_of
 from sextant.apimachinery import meta
 from sextant.client.resources import ResourceType
 from sextant.foundation.jsonio import JSONObject
+
+_CLUSTER_WIDE_POLICY = re.compile(
+    r"kyverno\.io/ClusterPolicy|policies\.kyverno\.io/(Validating|ImageValidating|Mutating)Policy"
+    r"|(constraints|templates|mutations|expansion)\.gatekeeper\.sh/\w+"
+)
+"""Their CRDs are seldom in Git. Taken to have a namespace, they would judge that one alone."""
 
 
 class Kinds:
@@ -37,8 +44,9 @@ class Kinds:
         return sorted({name for version, kind in self._resources for name in (version, f"{version}/{kind}")})
 
     def is_namespaced(self, obj: JSONObject) -> bool:
-        resource = self.any_version(group_of(obj), obj["kind"])
-        return resource is None or resource.namespaced
+        if resource := self.any_version(group_of(obj), obj["kind"]):
+            return resource.namespaced
+        return not _CLUSTER_WIDE_POLICY.fullmatch(f"{group_of(obj)}/{obj['kind']}")
 
     def placed(self, obj: JSONObject, default_namespace: str) -> JSONObject:
         """Return an object with the namespace in which it is stored. A ``generateName`` becomes a fixed name."""

@@ -19,9 +19,6 @@ from sextant.foundation.errors import SextantError
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan.report import Entry, Unchecked
 
-PLACEHOLDER = "unknown-"
-"""How the value starts that stands for a variable which cannot be read."""
-
 
 class UnavailableError(SextantError):
     """A unit cannot be rendered here, though its controller may manage. It is reported as not checked."""
@@ -91,6 +88,7 @@ class Guessed:
     obj: JSONObject
     reason: str
     uses: frozenset[str]
+    placeholders: frozenset[str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +104,8 @@ class Rendered:
     """Objects that the walk finds and follows, but that are not applied."""
     has_delete_hooks: bool = False
     guessed: Sequence[Guessed] = ()
+    joined: Mapping[str, str] = field(default_factory=dict)
+    """By their files, the YAML documents that may be two objects without a ``---`` between them."""
 
     @property
     def objects(self) -> list[JSONObject]:

@@ -22,16 +22,17 @@ _AUTOMATIC = {("ServiceAccount", "default"), ("ConfigMap", "kube-root-ca.crt")}
 
 
 def guessed_resources(objects: Iterable[JSONObject], kinds: Kinds) -> list[ResourceType]:
-    """Return resources for the custom kinds that ``kinds`` lacks. One has namespaces if all its objects do."""
+    """Return resources for the custom kinds that ``kinds`` lacks. One has namespaces if it may, and its objects do."""
     by_kind = defaultdict(list)
     for obj in objects:
         if is_custom(group_of(obj)) and not kinds.any_version(group_of(obj), obj["kind"]):
             by_kind[group_of(obj), obj["kind"]].append(obj)
-    return [
-        ResourceType(group, version, _plural(kind), kind, all(map(meta.namespace, found)))
-        for (group, kind), found in by_kind.items()
-        for version in sorted({obj["apiVersion"].rpartition("/")[2] for obj in found})
-    ]
+    resources = []
+    for (group, kind), found in by_kind.items():
+        is_namespaced = kinds.is_namespaced(found[0]) and all(map(meta.namespace, found))
+        versions = sorted({obj["apiVersion"].rpartition("/")[2] for obj in found})
+        resources += (ResourceType(group, version, _plural(kind), kind, is_namespaced) for version in versions)
+    return resources
 
 
 def _plural(kind: str) -> str:

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.wording import listing
 from sextant.plan._gitops.impact import Impact
-from sextant.plan._gitops.model import PLACEHOLDER, Guessed, digest
+from sextant.plan._gitops.model import Guessed, digest
 from sextant.plan._gitops.walk import Commit
 from sextant.plan.model import Applied, Refusal
 from sextant.plan.report import Unchecked
@@ -21,6 +21,7 @@ def judge(applied: Applied, head: Commit, base: Commit, impact: Impact, refused_
         return
     has_new_uses = False
     for ref, one in after.items():
+        applied.placeholders |= one.placeholders
         if not one.uses <= (before[ref].uses if ref in before else frozenset()):
             has_new_uses = True
             applied.not_checked.append(Unchecked(str(ref), one.reason, ref, digest(one.obj, sorted(one.uses))[:16]))
@@ -30,8 +31,9 @@ def judge(applied: Applied, head: Commit, base: Commit, impact: Impact, refused_
     certain = []
     for refusal in applied.refusals:
         ref = refusal.object
-        has_placeholder = ref in after or PLACEHOLDER in str(impact.after.get(ref))
-        if PLACEHOLDER in refusal.message or (has_placeholder and (has_new_uses or ref in failed_before)):
+        has_placeholder = ref in after or any(text in str(impact.after.get(ref)) for text in applied.placeholders)
+        names_placeholder = any(text in refusal.message for text in applied.placeholders)
+        if names_placeholder or (has_placeholder and (has_new_uses or ref in failed_before)):
             reason = f"it is refused, perhaps only for a variable's placeholder: {refusal.message}"
             applied.not_checked.append(Unchecked(str(ref), reason, ref))
         else:

@@ -22,6 +22,7 @@ from sextant.plan._gitops.model import RenderError, UnavailableError, digest
 from sextant.plan._gitops.sourceignore import SourceIgnore
 from sextant.plan._gitops.sources import Sources
 from sextant.plan._gitops.staging import Inflate, Staging, encoded
+from sextant.plan.changes._shadowed import joined_documents
 from sextant.plan.changes.programs import flags
 
 _TEMPLATE = re.compile(r"^# Source: (.*)", re.MULTILINE)
@@ -66,6 +67,8 @@ class Manifests:
     objects: list[JSONObject]
     crds: list[JSONObject]
     not_checked: list[str]
+    joined: str
+    """The documents that may be two objects without a ``---`` between them."""
 
 
 class Renderer:
@@ -79,9 +82,10 @@ class Renderer:
         self._kustomize = ("kustomize", "build") if which("kustomize") else ("kubectl", "kustomize")
 
     async def helm(self, given: HelmInput) -> Manifests:
-        objects, crds = msgspec.json.decode(await self._once("helm", given.key, lambda: self._template(given)))
+        rendering = await self._once("helm", given.key, lambda: self._template(given))
+        objects, crds, *joined = msgspec.json.decode(rendering)
         is_unvalidated = given.chart in self._sources.unvalidated and not given.skip_schema
-        return Manifests(objects, crds, [_UNVALIDATED] if is_unvalidated else [])
+        return Manifests(objects, crds, [_UNVALIDATED] if is_unvalidated else [], "---".join(joined))
 
     async def stage(
         self,
@@ -143,7 +147,7 @@ class Renderer:
             if source := _TEMPLATE.search(text):
                 template = source[1]
             (crds if _CRD_FILE.match(template) else objects).extend(files.objects_in(value, template))
-        return msgspec.json.encode([objects, crds])
+        return msgspec.json.encode([objects, crds, *joined_documents(output.decode(errors="replace"))])
 
     def _helm_flags(self, given: HelmInput) -> list[str]:
         for name, _ in given.set_file:

@@ -1,6 +1,6 @@
 """Turns the policies' verdicts on a rehearsal into the plan's problems and gaps."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from sextant._diagnosis.findings import ObjectRef
 from sextant._diagnosis.snapshot import group
@@ -15,6 +15,7 @@ from sextant.plan._policies.matching import matches_constraints
 from sextant.plan._policies.model import Inventory, Request, UndecidedError
 from sextant.plan._policies.requests import Requests
 from sextant.plan.consequences import next_pods
+from sextant.plan.consequences._unchecked import ENFORCING_POLICIES
 from sextant.plan.consequences.transition import POLICY_ENGINE_DOMAINS, Transition
 from sextant.plan.report import Entry, Unchecked
 
@@ -39,6 +40,7 @@ async def check(client: RestClient, transition: Transition) -> None:
     objections = await judge.objections([*made, *future])
     bystanders = [request for request in future if request.subject not in applied.written]
     objections = await _without_existing(objections, bystanders, Inventory(source, {}))
+    objections = [_doubting_placeholders(one, applied.placeholders) for one in objections]
 
     applied.problems += _problems(objections)
     applied.not_checked += _gaps(objections)
@@ -76,6 +78,16 @@ async def _without_existing(
     return [one for one in objections if not existed(one)]
 
 
+def _doubting_placeholders(objection: Objection, placeholders: Collection[str]) -> Objection:
+    """Make a refusal uncertain if the object or the policy has a stand-in for a variable that cannot be read."""
+    if objection.certain and placeholders:
+        text = str([objection.request.latest, objection.rule.definition])
+        if any(placeholder in text for placeholder in placeholders):
+            reason = f"it does here, perhaps only for a variable's placeholder: {objection.text}"
+            return objection._replace(text=reason, certain=False)
+    return objection
+
+
 def _problems(objections: Sequence[Objection]) -> Iterator[Entry]:
     """Yield one problem for each object. A workload that is refused itself gets no second one for its pods."""
     refusals = group((one.request.subject, one) for one in objections if one.certain)
@@ -95,7 +107,7 @@ def _gaps(objections: Sequence[Objection]) -> Iterator[Unchecked]:
     doubts = (one for one in objections if (one.rule.ref, one.request.subject) not in refused)
     subjects = group(((one.rule.ref, one.text), located(one.request.subject)) for one in doubts)
     for (policy, reason), names in sorted(subjects.items()):
-        yield Unchecked("enforcing policies", f"it may refuse {listing(sorted(names), 3)}: {reason}", policy)
+        yield Unchecked(ENFORCING_POLICIES, f"it may refuse {listing(sorted(names), 3)}: {reason}", policy)
 
 
 def _may_match(policy: JSONObject, binding: JSONObject, request: Request, inventory: Inventory) -> bool:

@@ -115,6 +115,10 @@ class Inventory:
         for configuration in self.all("admissionregistration.k8s.io", "ValidatingWebhookConfiguration"):
             yield from configuration.get("webhooks") or ()
 
+    def has_gap_in(self, namespace: str) -> bool:
+        """Whether a part of this namespace is unknown, such as a release that could not be rendered."""
+        return any(gap.namespace == namespace for gap in self._source.gaps)
+
     def has_gap(self, api_group: str, plurals: Collection[str] = ()) -> bool:
         """Whether some objects of these resources, or of the whole group, could not be read."""
         for gap in self._source.gaps:

@@ -1,4 +1,4 @@
-"""The admission requests of a rehearsal: the change's own writes, and what controllers create as a result."""
+"""The admission requests of a rehearsal: the change's own writes and hooks, and what controllers create as a result."""
 
 from collections.abc import Iterator
 
@@ -7,6 +7,7 @@ from sextant.apimachinery import meta
 from sextant.client.resources import ResourceType
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan._policies.model import Request
+from sextant.plan.changes._argo_hooks import is_hook
 from sextant.plan.consequences.transition import Transition, owner_of
 
 _CREATED_FOR_WORKLOADS = ("Pod", "PersistentVolumeClaim")
@@ -28,7 +29,8 @@ class Requests:
         sampled = set()
         for old, new, obj in transition.updates:
             ref = ObjectRef.of(obj)
-            if ref in transition.applied.written:
+            is_new_hook = not old and is_hook(obj) and not meta.controller_of(obj)
+            if is_new_hook or ref in transition.applied.written:
                 if old and meta.deletion_timestamp(old):
                     continue
                 if not new or meta.deletion_timestamp(new):

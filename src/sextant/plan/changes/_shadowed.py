@@ -5,7 +5,7 @@ Likewise a second ``env:`` drops the first, and so does a second object of the s
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any, NamedTuple
 
@@ -21,6 +21,7 @@ from sextant.plan.report import Entry
 
 _SEPARATOR = re.compile(r"(?m)^---(?!-)")
 _SOURCE = re.compile(r"(?m)^# Source: (\S+)")
+_KIND = re.compile(r"(?m)^kind:")
 
 
 class _Loss(NamedTuple):
@@ -30,24 +31,34 @@ class _Loss(NamedTuple):
     is_whole: bool = False
 
 
-def report_shadowed(applied: Applied, front: Front, streams: dict[str, str], former: str = "") -> None:
-    """Add the losses in YAML streams, given by their files' names, unless the ``former`` stream had them too."""
+def joined_documents(stream: str) -> list[str]:
+    """Return the documents that have ``kind`` twice, without parsing any."""
+    return [text for text in _SEPARATOR.split(stream) if len(_KIND.findall(text)) > 1]
+
+
+def report_shadowed(
+    applied: Applied, front: Front, streams: Mapping[str, str], former: str = "", namespace: str = ""
+) -> None:
+    """Add the losses in YAML streams, given by their files' names, unless the ``former`` stream had them too.
+
+    ``namespace`` is for the objects that name none, if it is not the front's.
+    """
     losses = list(_losses(streams))
     known = {loss for loss, _ in _losses({"": former})} if losses else set()
     cluster_scoped = {(one.group, one.kind) for one in served(front.copy) if not one.namespaced}
     for loss, file in losses:
         is_global = (loss.ref.group, loss.ref.kind) in cluster_scoped
-        ref = replace(loss.ref, namespace="" if is_global else loss.ref.namespace or front.namespace)
+        ref = replace(loss.ref, namespace="" if is_global else loss.ref.namespace or namespace or front.namespace)
         details = (f"See {file}.",) if file else ()
-        if loss.is_whole and applied.written.get(ref) == "deleted":
+        if loss.is_whole and front.written.get(ref) == "deleted":
             applied.problems.append(Entry("deleted", ref, f"is deleted, because {loss.message}", details))
         elif loss.is_whole and loss not in known:
             applied.notes.append(Entry("setting", ref, f"is not applied, because {loss.message}", details))
-        elif loss not in known and (ref in applied.written or ref in front.refusals):
+        elif loss not in known and (ref in front.written or ref in front.refusals):
             applied.notes.append(Entry("setting", ref, loss.message, details))
 
 
-def _losses(streams: dict[str, str]) -> Iterator[tuple[_Loss, str]]:
+def _losses(streams: Mapping[str, str]) -> Iterator[tuple[_Loss, str]]:
     """Yield each loss with its file or template."""
     seen: dict[ObjectRef, Any] = {}
     for file, text in _documents(streams):
@@ -65,7 +76,7 @@ def _losses(streams: dict[str, str]) -> Iterator[tuple[_Loss, str]]:
             yield from ((loss, file) for loss in _in_document(root, ref))
 
 
-def _documents(streams: dict[str, str]) -> Iterator[tuple[str, str]]:
+def _documents(streams: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     for file, stream in streams.items():
         for text in _SEPARATOR.split(stream):
             source = _SOURCE.search(text)

@@ -94,6 +94,7 @@ class Applications:
                 [Unchecked(f"a part of {sync.ref}", reason, sync.ref) for reason in reasons],
                 [chart for build in builds for chart in build.charts],
                 has_delete_hooks=any(map(is_delete_hook, objects)),
+                joined=generator.joined,
             )
 
         return Unit(digest(meta.key_of(owner), owner["spec"], [build.key for build in builds]), render)

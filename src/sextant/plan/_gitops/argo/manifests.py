@@ -24,6 +24,7 @@ from sextant.plan._gitops.model import ChartUse, RenderError, Scope, Unavailable
 from sextant.plan._gitops.rendering import HelmInput, Renderer
 from sextant.plan._gitops.sources import Sources
 from sextant.plan._gitops.staging import kustomization_file
+from sextant.plan.changes._shadowed import joined_documents
 
 _VARIABLE = re.compile(r"\$(?:\{([^${}]*)\}|([-*#$@!?\d]|\w+))", re.ASCII)
 _REVISION_LENGTHS = {"ARGOCD_APP_REVISION": 40, "ARGOCD_APP_REVISION_SHORT": 7, "ARGOCD_APP_REVISION_SHORT_8": 8}
@@ -67,6 +68,8 @@ class ManifestGenerator:
         self._sources = sources
         self._renderer = renderer
         self.not_checked: set[str] = set()
+        self.joined: dict[str, str] = {}
+        """For ``Rendered.joined``."""
 
     async def builds(self) -> list[Build]:
         if self._spec.source_hydrator:
@@ -146,6 +149,9 @@ class ManifestGenerator:
         contents = directories.selected_files(place.tree, place.folder, place.source.directory)
 
         async def run() -> list[JSONObject]:
+            for name, data in contents.items():
+                if joined := joined_documents(data.decode(errors="replace")):
+                    self.joined[name] = "---".join(joined)
             return [obj for name, data in contents.items() for obj in directories.objects_of(name, data)]
 
         return Build(digest([hashlib.sha256(data).hexdigest() for data in contents.values()]), run)
@@ -222,6 +228,8 @@ class ManifestGenerator:
         api_versions = options.api_versions or self._scope.api_versions()
         rendered = await self._renderer.helm(replace(given, kube_version=kube_version, api_versions=api_versions))
         self.not_checked.update(rendered.not_checked)
+        if rendered.joined:
+            self.joined[given.key] = rendered.joined  # helm has put the template's name into each document
         return rendered.crds + rendered.objects
 
     async def _value_files(self, place: _Place) -> list[str]:

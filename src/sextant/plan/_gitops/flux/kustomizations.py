@@ -12,7 +12,7 @@ from sextant.plan._gitops import files
 from sextant.plan._gitops.flux import owners
 from sextant.plan._gitops.flux.artifacts import Artifact, artifact_of
 from sextant.plan._gitops.flux.specs import KustomizationSpec, Overlay, spec_of
-from sextant.plan._gitops.flux.variables import Variables, load_variables
+from sextant.plan._gitops.flux.variables import Variables, load_variables, placeholder
 from sextant.plan._gitops.model import (
     Guessed,
     Policy,
@@ -152,7 +152,8 @@ def _finished(built: list[JSONObject], ref: ObjectRef, spec: KustomizationSpec, 
             withheld.append(Withheld(obj, reason, digest(obj, ascii(variables.values), variables.unreadable)))
         else:
             if variables.guessed:
-                guessed.append(Guessed(final, min(variables.guessed.values()), _uses(obj, variables)))
+                placeholders = frozenset(map(placeholder, variables.guessed))
+                guessed.append(Guessed(final, min(variables.guessed.values()), _uses(obj, variables), placeholders))
             objects.append(owners.with_metadata(final, labels=labels, annotations=spec.common_metadata.annotations))
         if variables.undefined:
             message = (

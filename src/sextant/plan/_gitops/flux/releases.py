@@ -90,7 +90,11 @@ class HelmReleases:
         try:
             values = await values_of(spec, ref.namespace, scope)
         except UnavailableError:
-            with suppress(UnavailableError):  # the scope must see the chart's source too, or its change would not count
+            # The scope must see the other values and the chart's source too, or their changes would not count.
+            for source in spec.values_from:
+                with suppress(UnavailableError):
+                    await scope.find(ObjectRef(source.kind, ref.namespace, source.name))
+            with suppress(UnavailableError):
                 await self._chart(spec, ref.namespace, scope)
             raise
         chart = await self._chart(spec, ref.namespace, scope)
@@ -195,7 +199,8 @@ class HelmReleases:
         not_checked = owners.unchecked_settings(ref, spec, unsupported)
         not_checked += [Unchecked("a part of a chart", reason, ref) for reason in reasons]
         charts = [ChartUse(given.chart, given.values[0])]
-        return Rendered(steps, not_checked, charts, has_delete_hooks=any(map(is_delete_hook, hooks)))
+        joined = {given.name: manifests.joined} if manifests.joined else {}
+        return Rendered(steps, not_checked, charts, has_delete_hooks=any(map(is_delete_hook, hooks)), joined=joined)
 
     async def _post_render(
         self, objects: list[JSONObject], ref: ObjectRef, spec: ReleaseSpec, *, needs_targets: bool = False

@@ -16,7 +16,7 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.plan._gitops import files
 from sextant.plan._gitops.flux.envsubst import substitute
 from sextant.plan._gitops.flux.specs import PostBuild
-from sextant.plan._gitops.model import PLACEHOLDER, RenderError, Scope, UnavailableError, UnreadableError
+from sextant.plan._gitops.model import RenderError, Scope, UnavailableError, UnreadableError
 from sextant.plan._gitops.secrets import entries_of, keys_of
 
 _NAME = re.compile(r"[_A-Za-z][_A-Za-z0-9]*")
@@ -60,10 +60,15 @@ class Variables:
             if not self.has_placeholders:
                 raise UnavailableError(reason)
             self.guessed[name] = reason
-            return "" if has_default and name not in self.values else PLACEHOLDER + name.lower().replace("_", "-")
+            return "" if has_default and name not in self.values else placeholder(name)
         if value is None and not has_default:
             self.undefined.add(name)
         return (value or "").replace("\n", "")
+
+
+def placeholder(name: str) -> str:
+    """Return what stands for a variable that cannot be read, such as ``unknown-domain``. It is a valid DNS label."""
+    return "unknown-" + name.lower().replace("_", "-")
 
 
 async def load_variables(post_build: PostBuild, namespace: str, scope: Scope) -> Variables:

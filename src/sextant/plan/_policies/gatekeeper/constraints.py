@@ -69,6 +69,8 @@ class Gatekeeper:
 
     def require_certain(self, reviews: list[Review]) -> None:
         """Raise UndecidedError if something that is not evaluated may save a request from its refusal."""
+        if self._webhook is _DEFAULT_WEBHOOK and self.inventory.has_gap_in("gatekeeper-system"):
+            raise UndecidedError("Gatekeeper's webhook, which may exempt it, could not be read")
         if self._webhook.get("matchConditions"):
             raise UndecidedError("the match conditions of Gatekeeper's webhook may exempt it")
         if self.inventory.has_gap(_CONFIG, ["configs"]) or self.inventory.has_gap(_MUTATIONS):

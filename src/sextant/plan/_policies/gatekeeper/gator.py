@@ -19,15 +19,18 @@ from sextant.foundation.jsonio import JSONObject
 from sextant.plan._policies.expressions import WHO_WRITES, require_no_secret_values
 from sextant.plan._policies.model import Request, UndecidedError
 from sextant.plan._policies.programs import Answer, Program
+from sextant.plan.consequences._harm.settings import flattened
 
 _MAX_CASES = 2_000
 _UNAVAILABLE = {
     r"\binventory\b": "it reads Gatekeeper's inventory of the cluster",
-    r"\bexternal_data\b|\bhttp\s*[.\[]|\blookup_ip_addr\b": "it calls another server",
+    r"external_data|http\s*(\.\s*send|\[)|lookup_ip_addr": "it calls another server",
+    r"match_schema|verify_schema|json\s*\[": "its JSON schemas may name files of this machine",
     r"\buserInfo\b|\breview\.options\b": WHO_WRITES,
     r"\bnamespaceObject\b|\b_unstable\b": "it reads the Namespace object",
     r"\bopa\.runtime\b": "it reads Gatekeeper's environment",
 }
+"""Rego that is not run. A network namespace keeps ``http.send`` from no Unix socket, and a ``$ref`` from no file."""
 _VIOLATIONS = re.compile(r"got \d+ violations but want none: got messages \[(.*)\]", re.DOTALL)
 
 
@@ -43,7 +46,7 @@ class Gator(Program[Case]):
     name = "gator"
 
     def violation(self, template: JSONObject, constraint: JSONObject, request: Request) -> str | None:
-        code = str(template["spec"]["targets"]).replace(r"\n", " ").replace(r"\t", " ")
+        code = "\n".join(text for _, text in flattened(template["spec"]["targets"]))
         for pattern, reason in _UNAVAILABLE.items():
             if re.search(pattern, code):
                 raise UndecidedError(reason)

@@ -17,7 +17,8 @@ _TEMPLATE_PATHS = {
     "jobs.batch": TEMPLATE,
     "cronjobs.batch": JOB_TEMPLATE,
 }
-_POD_FIELD = re.compile(r"(object|oldObject)\.(spec|metadata(?!\.namespace\b))")
+_POD_FIELD = re.compile(r"(object|oldObject)\.(spec|metadata)")
+_POD_FIELD_BUT_NAMESPACE = re.compile(r"(object|oldObject)\.(spec|metadata(?!\.namespace\b))")
 
 
 def template_path(request: Request) -> str | None:
@@ -25,6 +26,7 @@ def template_path(request: Request) -> str | None:
     return _TEMPLATE_PATHS.get(request.resource.group_resource)
 
 
-def rewritten(part: Any, path: str) -> Any:
+def rewritten(part: Any, path: str, *, keeps_namespace: bool) -> Any:
     """Return a part of a policy in which ``object.spec`` has become ``object.PATH.spec``, and likewise the metadata."""
-    return orjson.loads(_POD_FIELD.sub(rf"\1.{path}.\2", orjson.dumps(part).decode())) if path else part
+    field = _POD_FIELD_BUT_NAMESPACE if keeps_namespace else _POD_FIELD
+    return orjson.loads(field.sub(rf"\1.{path}.\2", orjson.dumps(part).decode())) if path else part

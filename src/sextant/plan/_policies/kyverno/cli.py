@@ -2,7 +2,7 @@
 
 Each rule becomes a policy of its own that only selects by kind, since the matching is already done. One run has one
 operation and one version of each object, so a plan needs a few. The program knows no old object. Whether an update
-may keep an existing violation is therefore found by judging the old object too.
+may keep an existing violation is therefore found by judging the creation of the old object, as Kyverno does.
 """
 
 import re
@@ -16,7 +16,7 @@ import orjson
 from sextant._diagnosis.findings import ObjectRef
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan._policies.expressions import require_no_secret_values
-from sextant.plan._policies.model import DELETE, Request, UndecidedError, require_known
+from sextant.plan._policies.model import CREATE, DELETE, Request, UndecidedError, require_known
 from sextant.plan._policies.programs import Answer, PendingError, Program
 
 _RULE_FIELDS = "name match exclude validate preconditions context skipBackgroundRequests reportProperties"
@@ -35,6 +35,10 @@ class Case(NamedTuple):
     @property
     def subject(self) -> JSONObject:
         return (self.request.old or {}) if self.is_about_old else self.request.latest
+
+    @property
+    def operation(self) -> str:
+        return CREATE if self.is_about_old else self.request.operation
 
 
 class KyvernoCli(Program[Case]):
@@ -67,7 +71,7 @@ class KyvernoCli(Program[Case]):
             "resources.yaml": b"\n---\n".join(map(orjson.dumps, objects.values())),
         }
         arguments = ["apply", "policies.yaml", "--resource=resources.yaml", "--policy-report", "--output-format=json"]
-        arguments += ["--continue-on-fail", f"--set=request.operation={cases[0].request.operation}"]
+        arguments += ["--continue-on-fail", f"--set=request.operation={cases[0].operation}"]
         results = {}
         for result in _results(await self._output(arguments, files)):
             ref = ObjectRef.named_by(result["resources"][0])
@@ -131,7 +135,7 @@ def _batches(cases: Sequence[Case]) -> list[list[Case]]:
     numbers: dict[tuple[Request, bool], int] = {}
     batches = defaultdict(list)
     for case in cases:
-        operation, version = case.request.operation, (case.request, case.is_about_old)
+        operation, version = case.operation, (case.request, case.is_about_old)
         if version not in numbers:
             numbers[version] = versions[operation, ObjectRef.of(case.subject)]
             versions[operation, ObjectRef.of(case.subject)] += 1

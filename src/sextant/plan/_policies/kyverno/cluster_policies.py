@@ -58,7 +58,8 @@ class PolicyRule(Rule):
         if request.operation == DELETE and not validate.keys() & {"deny", "foreach", "assert"}:
             return None  # patterns and signatures are about a new object
         is_lenient = request.operation == UPDATE and validate.get("allowExistingViolations") is not False
-        may_keep_violation = is_lenient and self._selects(replace(request, new=request.old))
+        is_lenient = is_lenient and _is_enforcing(self._usual_action(validate))
+        may_keep_violation = is_lenient and self._selects(replace(request, new=request.old, old=None))
         kind = "Pod" if self._path else request.resource.kind
         return self._cli.violation(self._rule, kind, request, may_keep_violation=may_keep_violation)
 
@@ -77,7 +78,7 @@ class PolicyRule(Rule):
     @cached_property
     def _validations(self) -> Validations:
         require_known(self._rule, _CEL_RULE_FIELDS)
-        rule = rewritten(self._rule, self._path)
+        rule = rewritten(self._rule, self._path, keeps_namespace=False)
         validate, cel = rule["validate"], rule["validate"]["cel"]
         require_known(validate, "cel message failureAction failureActionOverrides allowExistingViolations")
         require_known(cel, "expressions variables auditAnnotations generate")
@@ -103,14 +104,20 @@ class PolicyRule(Rule):
         return any(self._is_enforced(check, request) for check in checks)
 
     def _is_enforced(self, check: JSONObject, request: Request) -> bool:
-        action = check.get("failureAction") or self._spec.get("validationFailureAction")
-        for override in check.get("failureActionOverrides") or self._spec.get("validationFailureActionOverrides") or ():
+        action, overrides = self._usual_action(check), check.get("failureActionOverrides")
+        if not overrides and check.get("failureAction") and not _is_enforcing(action):
+            return False  # the policy's overrides can only soften a rule's own action
+        for override in overrides or self._spec.get("validationFailureActionOverrides") or ():
             selector = override.get("namespaceSelector")
             is_named = lists(override.get("namespaces") or ["*"], request.scope)
             if is_named and selects_namespace(selector, request, self._inventory):
                 action = override.get("action")
                 break
-        return str(action).lower() == "enforce"
+        return _is_enforcing(action)
+
+    def _usual_action(self, check: JSONObject) -> object:
+        """Return the action in the namespaces without an override."""
+        return check.get("failureAction") or self._spec.get("validationFailureAction")
 
     def _is_generated_for(self, request: Request) -> bool:
         if template_path(request) != self._path or not _allows_autogen(self._spec):
@@ -126,6 +133,10 @@ class PolicyRule(Rule):
         entries = (entry for entry in exception["exceptions"] if entry["policyName"] == policy_name)
         is_named = any(lists(entry["ruleNames"], rule_name) for entry in entries)
         return is_named and block_matches(exception["match"], request, self._inventory)
+
+
+def _is_enforcing(action: object) -> bool:
+    return str(action).lower() == "enforce"
 
 
 def _allows_autogen(spec: JSONObject) -> bool:

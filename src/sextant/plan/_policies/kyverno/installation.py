@@ -49,7 +49,8 @@ class Installation:
     def require_certain(self, request: Request) -> None:
         """Raise UndecidedError if something that is not evaluated may save a request from its refusal."""
         is_system = request.scope in (self._namespace, *_USUALLY_FILTERED)
-        if not self._settings and (self._installed_in or is_system or request.resource.kind in _USUALLY_FILTERED_KINDS):
+        may_be_installed = self._installed_in or self.inventory.has_gap_in(self._namespace)
+        if not self._settings and (may_be_installed or is_system or request.resource.kind in _USUALLY_FILTERED_KINDS):
             raise UndecidedError("Kyverno's ConfigMap, which may exempt it, could not be read")
         for key in ("matchConditions", "excludeUsernames", "excludeGroups", "excludeRoles", "excludeClusterRoles"):
             if self._settings.get(key, "") not in ("", "[]", "system:nodes"):

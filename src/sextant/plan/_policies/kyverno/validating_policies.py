@@ -77,7 +77,8 @@ class ValidatingPolicy(Rule):
 
     @cached_property
     def _validations(self) -> Validations:
-        text = orjson.dumps(rewritten(self._spec, self._path)).replace(b".orValue(", b".lenientOrValue(")
+        spec = rewritten(self._spec, self._path, keeps_namespace=True)
+        text = orjson.dumps(spec).replace(b".orValue(", b".lenientOrValue(")
         return Validations(orjson.loads(text), _FUNCTIONS)
 
     def _constraints(self, request: Request) -> JSONObject:
