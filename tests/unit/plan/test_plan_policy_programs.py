@@ -1,13 +1,16 @@
 """Policies that are not in CEL go to ``gator`` and ``kyverno``. Stand-ins print those programs' formats."""
 
 import json
-import os
 import shutil
+import socket
+import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+from sextant.plan._gitops.tools import Tools
+from sextant.plan._policies import programs, sandbox
 from tests.support.policies import cluster_policy, constraint, pod, request, template, verdict, verdicts, web
 
 pytestmark = pytest.mark.slow
@@ -15,22 +18,26 @@ REGO = """package tags
 violation[{"msg": "no latest"}] { endswith(input.review.object.spec.containers[_].image, ":latest") }"""
 PATTERN = {"message": "no latest", "pattern": {"spec": {"containers": [{"image": "!*:latest"}]}}}
 
-RECORDER = """
+PRELUDE = """
 import json, os, pathlib, sys
-with open(sys.argv[0] + ".log", "a") as log:
-    print(json.dumps({"env": dict(os.environ), "network": os.readlink("/proc/self/ns/net")}), file=log)
 def read(name):
     return [json.loads(text) for text in pathlib.Path(name).read_text().split("\\n---\\n")]
 """
 GATOR = """
 for test in read("suite.yaml")[0]["tests"]:
-    case = test["cases"][0]
-    is_bad = ":latest" in str(read(case["object"])[0]["request"]["object"])
-    status = "FAIL" if is_bad else "PASS"
-    print(f"=== RUN   {test['name']}\\n    === RUN   {case['name']}\\n    --- {status}: {case['name']}\\t(0.004s)")
-    if is_bad:
-        print("        unexpected number of violations: got 1 violations but want none: got messages [no latest]")
-    print(f"--- {status}: {test['name']}\\t(0.004s)")
+    print(f"=== RUN   {test['name']}")
+    if "syntax error" in str(read(test["template"])):
+        print(f"--- FAIL: {test['name']}\\t(0.004s)\\n  adding template: rego_parse_error")
+        continue
+    statuses = []
+    for case in test["cases"]:
+        is_bad = ":latest" in str(read(case["object"])[0]["request"]["object"])
+        statuses.append("FAIL" if is_bad else "PASS")
+        print(f"    === RUN   {case['name']}\\n    --- {statuses[-1]}: {case['name']}\\t(0.004s)")
+        if is_bad:
+            print("        unexpected number of violations: got 1 violations but want none: got messages [no latest]")
+    print(f"--- {min(statuses)}: {test['name']}\\t(0.004s)")
+print("FAIL\\tsuite.yaml\\t0.004s\\nFAIL")
 """
 KYVERNO = """
 results = []
@@ -45,38 +52,140 @@ ENGINES = {
     "gator": ([template(rego=REGO), constraint()], GATOR),
     "kyverno": ([cluster_policy(validate=PATTERN)], KYVERNO),
 }
+LOOK_AROUND = """
+import resource, socket
+def succeeds(action, *arguments):
+    try:
+        action(*arguments)
+    except OSError:
+        return False
+    return True
+file, *addresses = json.loads(sys.argv[1])
+print(json.dumps({
+    "reads": [succeeds(open, name) for name in ("given", file)],
+    "connects": [succeeds(socket.socket(socket.AF_UNIX).connect, address) for address in addresses],
+    "variables": sorted(os.environ.keys() - {"LC_CTYPE"}),
+    "memory": resource.getrlimit(resource.RLIMIT_DATA)[1],
+}))
+"""
+AS_USER = {
+    "root": [],
+    "ordinary": ["unshare", "--map-user=1000", "--map-group=1000"],
+    "restricted": [
+        *("unshare", "--map-root-user", "sh", "-c"),
+        'echo 0 > /proc/sys/user/max_net_namespaces && exec "$@"',  # the limit of this new user namespace alone
+        "-",
+    ],
+}
+RUN_SANDBOXED = """
+import asyncio, pathlib, sys
+from sextant.plan._gitops.tools import Tools
+from sextant.plan._policies import sandbox
+work, program, python, argument = sys.argv[1:]
+async def needed(tools, executable):
+    return {executable, *map(pathlib.Path, python.split(":"))}
+sandbox._needed_to_start = needed
+tools = Tools(pathlib.Path(work))
+(tools.home / "given").touch()
+outcome = asyncio.run(sandbox.run_sandboxed(tools, pathlib.Path(program), [argument]))
+print((outcome.out + outcome.err).decode())
+"""
+PYTHON = Path(sys.executable).resolve()
+PYTHON_FILES = [str(PYTHON), sys.base_prefix, "/lib", "/lib64", "/usr/lib", "/etc/ld.so.cache"]
+
+
+def write_program(path, code):
+    path.write_text(f"#!{PYTHON} -IS\n{PRELUDE}{code}")
+    path.chmod(0o755)
+    return path
 
 
 @pytest.fixture
 def install(tmp_path, monkeypatch):
-    """Make a folder with only ``unshare`` the PATH. The function adds a program, and returns the log of its runs."""
-    if unshare := shutil.which("unshare"):
-        (tmp_path / "unshare").symlink_to(unshare)
-    monkeypatch.setenv("PATH", str(tmp_path))
+    """Make an empty folder the PATH. The function adds a stand-in, and returns the list of sandboxed runs."""
+    runs = []
+
+    async def needed(_tools, executable):
+        return {executable, *map(Path, PYTHON_FILES)}
+
+    async def run(tools, program, arguments):
+        runs.append(program.name)
+        return await sandbox.run_sandboxed(tools, program, arguments)
 
     def add(name, code):
-        program = tmp_path / name
-        program.unlink(missing_ok=True)
-        program.write_text(f"#!{sys.executable} -IS\n{RECORDER}{code}")
-        program.chmod(0o755)
-        return tmp_path / f"{name}.log"
+        write_program(tmp_path / name, code)
+        return runs
 
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr(sandbox, "_needed_to_start", needed)
+    monkeypatch.setattr(programs, "run_sandboxed", run)
     return add
+
+
+def run_as(user, folder, argument):
+    program = write_program(folder / "gator", LOOK_AROUND)
+    arguments = [folder / "work", program, ":".join(PYTHON_FILES), json.dumps(argument)]
+    command = [*AS_USER[user], sys.executable, "-c", RUN_SANDBOXED, *arguments]
+    return subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("user", ["root", "ordinary"])
+def test_a_program_reaches_no_file_socket_or_variable_of_the_user(user, tmp_path, monkeypatch):
+    for variable in ("KUBECONFIG", "AWS_SECRET_ACCESS_KEY", "HTTPS_PROXY"):
+        monkeypatch.setenv(variable, "hunter2")
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "private").write_text("hunter2")
+    abstract = f"\0sextant-test-{tmp_path.stat().st_ino}"
+    with socket.socket(socket.AF_UNIX) as named, socket.socket(socket.AF_UNIX) as unnamed:
+        for listener, address in ((named, "s"), (unnamed, abstract)):
+            listener.bind(address)
+            listener.listen()
+        targets = [str(tmp_path / "private"), str(tmp_path / "s"), abstract]
+        done = run_as(user, tmp_path, targets)
+        control = subprocess.check_output([tmp_path / "gator", json.dumps(targets)], cwd=tmp_path / "work/home")
+    assert json.loads(control)["reads"] == json.loads(control)["connects"] == [True, True]
+    assert not done.stderr
+    expected = {"reads": [True, False], "connects": [False, False], "variables": ["HOME", "TMPDIR"], "memory": 4 << 30}
+    assert json.loads(done.stdout) == expected
+
+
+@pytest.mark.root
+def test_without_a_namespace_nothing_is_run(tmp_path):
+    done = run_as("restricted", tmp_path, ["given"])
+    assert "UnavailableError: gator only runs in a sandbox" in done.stderr
+    assert not done.stdout
+
+
+@pytest.mark.root
+async def test_a_program_gets_its_shared_libraries_and_no_other_program(tmp_path):
+    (tmp_path / "gator").symlink_to(shutil.which("ls"))
+    paths = ["/dev/null", shutil.which("cat"), "/etc/passwd"]
+    outcome = await sandbox.run_sandboxed(Tools(tmp_path / "work"), tmp_path / "gator", paths)
+    assert outcome.out == b"/dev/null\n"
+
+
+@pytest.mark.root
+async def test_a_script_in_place_of_the_program_is_not_checked(tmp_path, monkeypatch):
+    write_program(tmp_path / "gator", GATOR)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert "not checked: gator only runs in a sandbox" in await verdict(ENGINES["gator"][0], pod("good:2"))
 
 
 @pytest.mark.root
 @pytest.mark.parametrize("name", ENGINES)
-async def test_one_confined_run_judges_all_requests(name, install, monkeypatch):
+async def test_one_run_judges_all_requests(name, install):
     policies, code = ENGINES[name]
-    log = install(name, code)
-    for variable in ("KUBECONFIG", "AWS_SECRET_ACCESS_KEY", "HTTPS_PROXY", "KUBERNETES_SERVICE_HOST"):
-        monkeypatch.setenv(variable, "hunter2")
+    runs = install(name, code)
     found = await verdicts(policies, request(pod()), request(pod("good:2", name="other")))
-    assert found == ["refused: no latest", "allowed"]
-    [run] = map(json.loads, log.read_text().splitlines())
-    assert "hunter2" not in str(run["env"])
-    assert run["env"]["HOME"] != os.environ.get("HOME")
-    assert run["network"] != str(Path("/proc/self/ns/net").readlink())
+    assert (found, runs) == (["refused: no latest", "allowed"], [name])
+
+
+@pytest.mark.root
+async def test_an_invalid_template_is_not_checked_and_the_error_is_shown(install):
+    install("gator", GATOR)
+    found = await verdict([template(rego="syntax error"), constraint()], pod("good:2"))
+    assert found == "not checked: gator failed: adding template: rego_parse_error"
 
 
 @pytest.mark.root
@@ -105,9 +214,10 @@ async def test_a_violation_is_kept_only_if_the_rule_itself_refuses_to_create_it(
 
 
 @pytest.mark.root
-async def test_a_rule_about_the_paths_of_an_ingress_calls_no_server(install):
+@pytest.mark.parametrize("rule", ['input.review.object.spec.rules[_].http["paths"]', "json.match_schema({}, {})"])
+async def test_a_rule_about_an_ingress_or_a_schema_calls_no_server(rule, install):
     install("gator", GATOR)
-    policies = [template(rego=REGO + "\nx { input.review.object.spec.rules[_].http.paths }"), constraint()]
+    policies = [template(rego=f"{REGO}\nx {{ {rule} }}"), constraint()]
     assert await verdict(policies, pod()) == "refused: no latest"
 
 
@@ -119,15 +229,10 @@ async def test_a_program_that_fails_allows_nothing(name, install):
 
 
 @pytest.mark.parametrize("name", ENGINES)
-async def test_without_the_program_or_a_namespace_nothing_is_run(name, install):
-    policies, code = ENGINES[name]
-    assert await verdict(policies, pod()) == f"not checked: it is not written in CEL, and {name} is not installed"
-    log = install(name, code)
-    install("unshare", "sys.exit('unshare: unshare failed: Operation not permitted')")
-    assert "only runs in a network namespace" in await verdict(policies, pod())
-    log.with_name("unshare").unlink()
-    assert "only runs in a network namespace" in await verdict(policies, pod())
-    assert not log.exists()
+@pytest.mark.usefixtures("install")
+async def test_without_the_program_a_policy_is_not_checked(name):
+    found = await verdict(ENGINES[name][0], pod())
+    assert found == f"not checked: it is not written in CEL, and {name} is not installed"
 
 
 @pytest.mark.parametrize(
@@ -136,7 +241,7 @@ async def test_without_the_program_or_a_namespace_nothing_is_run(name, install):
         ([template(rego=REGO + "\nx { data.inventory.cluster }"), constraint()], "inventory"),
         ([template(rego=REGO + "\nx {\nhttp.send({}) }"), constraint()], "another server"),
         ([template(rego=REGO + "\nx {\rhttp.send({}) }"), constraint()], "another server"),
-        ([template(rego=REGO + "\nx { json.match_schema({}, {}) }"), constraint()], "files"),
+        ([template(rego=REGO + '\nx := {"$ref": "https://schemas.invalid"}'), constraint()], "another server"),
         ([template(rego=REGO + "\nx { input.review.userInfo }"), constraint()], "who makes the change"),
         ([cluster_policy(validate=PATTERN, context=[{"name": "a", "apiCall": {}}])], "asks the cluster"),
         ([cluster_policy(validate={"foreach": [{"Context": [{"ImageRegistry": {}}]}]})], "a registry"),
@@ -146,8 +251,8 @@ async def test_without_the_program_or_a_namespace_nothing_is_run(name, install):
     ],
 )
 async def test_a_policy_that_needs_more_than_the_request_is_not_checked(policies, reason, install):
-    logs = [install(name, code) for name, (_, code) in ENGINES.items()]
+    runs = [install(name, code) for name, (_, code) in ENGINES.items()]
     found = await verdict(policies, pod())
     assert found.startswith("not checked")
     assert reason in found
-    assert not any(log.exists() for log in logs)
+    assert not any(runs)

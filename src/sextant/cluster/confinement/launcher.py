@@ -1,4 +1,4 @@
-"""The process that enters a sandbox, as root or as any other user, and runs one build tool there.
+"""The process that enters a sandbox, as root or as any other user, and runs one tool there.
 
 The tool is the first process of a PID namespace, so nothing that it starts outlives it.
 """
@@ -6,9 +6,11 @@ The tool is the first process of a PID namespace, so nothing that it starts outl
 import json
 import os
 import re
+import resource
 import signal
 import sys
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import NoReturn
 
@@ -21,7 +23,7 @@ PASSED_VARIABLES = re.compile(
     r"|PYTHON(PATH|UNBUFFERED|USERBASE)|SOURCE_DATE_EPOCH|DIST_EXTRA_CONFIG|XDG_CONFIG_(HOME|DIRS)"
 )
 """The environment variables that a tool gets: those of pip, compilers, proxies and certificate authorities."""
-_SANDBOX_FAILED = 125
+SANDBOX_FAILED = 125
 _BOOTSTRAP = (
     "import sys; root = sys.argv.pop(1); root in sys.path or sys.path.insert(0, root); "
     f"from {__name__} import main; main()"
@@ -30,42 +32,62 @@ _BOOTSTRAP = (
 
 
 def launch_command(
-    argv: Sequence[str], grants: Iterable[sandbox.Grant] | None, env: Mapping[str, str], scratch: Path
+    argv: Sequence[str],
+    grants: Iterable[sandbox.Grant] | None,
+    env: Mapping[str, str],
+    scratch: Path,
+    *,
+    is_offline: bool = False,
+    limits: Mapping[int, int] | None = None,
 ) -> list[str]:
     """Return the command that runs ``argv`` with only ``grants`` visible, and ``env`` added to the passed variables.
 
-    With ``grants`` None, only the environment is restricted. ``scratch`` is any directory.
+    With ``grants`` None, only the environment is restricted. ``scratch`` is any directory. A sandbox that
+    ``is_offline`` has no network, and no variable but ``env``. ``limits`` are values by ``RLIMIT_*`` number.
     """
     mounts = (
         None
         if grants is None
         else [[str(grant.path), grant.is_writable, grant.source, grant.is_resolved] for grant in grants]
     )
-    settings = json.dumps({"mounts": mounts, "env": dict(env), "scratch": str(scratch)})
-    return [sys.executable, "-I", "-c", _BOOTSTRAP, str(Path(sextant.__path__[0]).parent), settings, *argv]
+    settings = {
+        "mounts": mounts,
+        "env": dict(env),
+        "scratch": str(scratch),
+        "is_offline": is_offline,
+        "limits": list((limits or {}).items()),
+    }
+    return [sys.executable, "-I", "-c", _BOOTSTRAP, str(Path(sextant.__path__[0]).parent), json.dumps(settings), *argv]
 
 
 def main() -> NoReturn:
     """Run the command that ``launch_command`` has made, and exit with the tool's code."""
     settings, argv = json.loads(sys.argv[1]), sys.argv[2:]
-    env = {name: value for name, value in os.environ.items() if PASSED_VARIABLES.fullmatch(name)} | settings["env"]
+    env = settings["env"]
+    if not settings["is_offline"]:
+        env = {name: value for name, value in os.environ.items() if PASSED_VARIABLES.fullmatch(name)} | env
+    for kind, limit in settings["limits"]:
+        with suppress(ValueError):  # it has a lower limit
+            resource.setrlimit(kind, (limit, limit))
     for number in (signal.SIGINT, signal.SIGPIPE):
         signal.signal(number, signal.SIG_DFL)
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)  # a terminal would let it type commands
     try:
         if settings["mounts"] is not None:
             grants = [sandbox.Grant(Path(path), *rest) for path, *rest in settings["mounts"]]
-            _enter(grants, Path(settings["scratch"]))
+            _enter(grants, Path(settings["scratch"]), is_offline=settings["is_offline"])
         os.execvpe(argv[0], argv, env)  # noqa: S606 - no shell
     except OSError as error:
         sys.stderr.write(f"{error}\n")
-        sys.exit(_SANDBOX_FAILED)
+        sys.exit(SANDBOX_FAILED)
 
 
-def _enter(grants: list[sandbox.Grant], scratch: Path) -> None:
+def _enter(grants: list[sandbox.Grant], scratch: Path, *, is_offline: bool) -> None:
     """Return in a sandboxed child process. The parent waits for it, and exits."""
     is_root, home = os.geteuid() == 0, Path.home()
     sandbox.unshare_processes()
+    if is_offline:
+        sandbox.unshare_network()
     if pid := os.fork():
         code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
         os._exit(code if code >= 0 else 128 - code)

@@ -33,6 +33,7 @@ CAPABILITIES = {"CAP_DAC_OVERRIDE": 1, "CAP_NET_BIND_SERVICE": 10}
 
 _CLONE_FS, _CLONE_NEWNS, _MS_SLAVE = 0x200, 0x20000, 1 << 19
 _CLONE_NEWIPC, _CLONE_NEWUSER, _CLONE_NEWPID, _PR_SET_PDEATHSIG = 0x8000000, 0x10000000, 0x20000000, 1
+_CLONE_NEWNET = 0x40000000
 _PR_CAPBSET_DROP, _PR_SET_NO_NEW_PRIVS, _CAPABILITY_VERSION_3 = 24, 38, 0x20080522
 _LANDLOCK_CREATE_RULESET, _LANDLOCK_ADD_RULE, _LANDLOCK_RESTRICT_SELF = 444, 445, 446
 _LANDLOCK_ACCESS_FS_REFER, _LANDLOCK_SCOPE_SIGNAL = 1 << 13, 2
@@ -75,6 +76,11 @@ def unshare_processes() -> None:
         _call("unshare", _CLONE_NEWUSER | _CLONE_NEWPID | _CLONE_NEWIPC)
         for name, text in (("setgroups", "deny"), ("uid_map", f"{uid} {uid} 1"), ("gid_map", f"{gid} {gid} 1")):
             Path("/proc/self", name).write_text(text)
+
+
+def unshare_network() -> None:
+    """Move this process into an empty network namespace, which also hides abstract Unix sockets."""
+    _call("unshare", _CLONE_NEWNET)
 
 
 def end_with_parent() -> None:

@@ -93,14 +93,20 @@ class Tools:
         }
 
 
-def _limit(pid: int) -> None:
-    """Bound a process's memory and files, and its CPU time, which also ends it if this process is killed."""
+def resource_limits() -> dict[int, int]:
+    """Return the bounds of a process's memory and files, and of its CPU time, which ends it if this one is killed."""
+    limits: dict[int, int] = {}
     if sys.platform == "linux":
         limits = {
             resource.RLIMIT_DATA: _MAX_MEMORY_BYTES,
             resource.RLIMIT_FSIZE: _MAX_WRITTEN_BYTES,
             resource.RLIMIT_CPU: DEADLINE_SECONDS,
         }
-        for kind, limit in limits.items():
+    return limits
+
+
+def _limit(pid: int) -> None:
+    if sys.platform == "linux":
+        for kind, limit in resource_limits().items():
             with suppress(ProcessLookupError, PermissionError):  # it has ended, or has a lower limit
                 resource.prlimit(pid, kind, (limit, limit))

@@ -1,6 +1,5 @@
-"""Runs an engine's own program on policies that may come from a commit: without credentials, and without a network."""
+"""Runs an engine's own program, in a sandbox, on policies that may come from a commit."""
 
-import sys
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -11,10 +10,8 @@ from sextant.foundation._platform.processes import which
 from sextant.plan._gitops.model import UnavailableError
 from sextant.plan._gitops.tools import Tools
 from sextant.plan._policies.model import UndecidedError
+from sextant.plan._policies.sandbox import run_sandboxed
 from sextant.plan.changes.programs import TEMPORARY_PREFIX
-
-_UNSHARE = ("--user", "--net", "--")
-_PROXY_VARIABLES = ("HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy")  # their URLs may hold a password
 
 Question = TypeVar("Question")
 Answer = str | UndecidedError | None
@@ -61,18 +58,12 @@ class Program(ABC, Generic[Question]):
         """Run the program in a new folder with these files, and return all that it prints."""
         if not (program := which(self.name)):
             raise UndecidedError(f"it is not written in CEL, and {self.name} is not installed")
-        unconfined = UndecidedError(f"{self.name} only runs in a network namespace, which unshare cannot make here")
-        if sys.platform != "linux" or not which("unshare"):
-            raise unconfined
         with temporary_directory(TEMPORARY_PREFIX) as directory:
             tools = Tools(directory)
             for name, content in files.items():
                 (tools.home / name).write_bytes(content)
-            command = [*_UNSHARE, str(Path.cwd() / program), *arguments]
             try:
-                outcome = await tools.run("unshare", command, env=dict.fromkeys(_PROXY_VARIABLES, ""))
+                outcome = await run_sandboxed(tools, Path(program), arguments)
             except UnavailableError as error:
-                raise UndecidedError(str(error).replace("unshare", self.name)) from error
-        if outcome.err.startswith(b"unshare: unshare"):
-            raise unconfined
+                raise UndecidedError(str(error)) from error
         return (outcome.out + b"\n" + outcome.err).decode(errors="replace")

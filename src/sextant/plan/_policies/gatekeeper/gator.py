@@ -1,14 +1,19 @@
 """Asks ``gator verify`` about constraints in Rego. Unlike ``gator test``, it takes whole admission requests.
 
-Each question is a test case that expects no violation. The program prints one of these for it::
+Each constraint is a test, and each request one of its cases, which expects no violation. The program prints::
 
-    --- PASS: NAME (0.003s)
-    --- FAIL: NAME (0.003s)
-        unexpected number of violations: got 1 violations but want none: got messages [MESSAGE]
+    === RUN   TEST
+        === RUN   CASE
+        --- FAIL: CASE (0.003s)
+            unexpected number of violations: got 1 violations but want none: got messages [MESSAGE]
+    --- FAIL: TEST (0.003s)
+
+If the template or the constraint is invalid, no case runs, and the error follows the test's result.
 """
 
 import re
 import secrets
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
@@ -24,13 +29,12 @@ from sextant.plan.consequences._harm.settings import flattened
 _MAX_CASES = 2_000
 _UNAVAILABLE = {
     r"\binventory\b": "it reads Gatekeeper's inventory of the cluster",
-    r"external_data|http\s*(\.\s*send|\[)|lookup_ip_addr": "it calls another server",
-    r"match_schema|verify_schema|json\s*\[": "its JSON schemas may name files of this machine",
+    r"external_data|\bhttp\W+send\b|lookup_ip_addr|\$ref\W+https?:": "it calls another server",
     r"\buserInfo\b|\breview\.options\b": WHO_WRITES,
     r"\bnamespaceObject\b|\b_unstable\b": "it reads the Namespace object",
     r"\bopa\.runtime\b": "it reads Gatekeeper's environment",
 }
-"""Rego that is not run. A network namespace keeps ``http.send`` from no Unix socket, and a ``$ref`` from no file."""
+"""Rego whose verdict would be wrong: what it reads is undefined here, and an undefined rule finds no violation."""
 _VIOLATIONS = re.compile(r"got \d+ violations but want none: got messages \[(.*)\]", re.DOTALL)
 
 
@@ -59,20 +63,36 @@ class Gator(Program[Case]):
         if len(questions) > _MAX_CASES:
             raise UndecidedError(f"gator would have more than {_MAX_CASES:,} cases to judge")
         prefix = secrets.token_hex(8)  # so that no policy's message can pass for another one's result
-        cases = {f"{prefix}-{number}": case for number, case in enumerate(questions)}
-        files: dict[str, bytes] = {}
-        tests = []
-        for name, case in cases.items():
-            template, constraint, review = (f"{name}-{part}.json" for part in ("template", "constraint", "review"))
-            files |= {template: case.template, constraint: case.constraint, review: _review(case.request)}
-            check = {"name": name, "object": review, "assertions": [{"violations": "no"}]}
-            tests.append({"name": f"{prefix}-test", "template": template, "constraint": constraint, "cases": [check]})
-        suite = {"apiVersion": "test.gatekeeper.sh/v1alpha1", "kind": "Suite", "tests": tests}
-        files["suite.yaml"] = orjson.dumps(suite)
-        output = await self._output(["verify", "--verbose", "suite.yaml"], files)
-        answers = _answers(output, prefix)
-        missing = UndecidedError("gator gave no result")
-        return {case: answers.get(name, missing) for name, case in cases.items()}
+        names = {case: f"{prefix}-case-{number}" for number, case in enumerate(questions)}
+        tests = defaultdict(list)
+        for case in questions:
+            tests[case.template, case.constraint].append(case)
+        suite = {f"{prefix}-test-{number}": cases for number, cases in enumerate(tests.values())}
+        output = await self._output(["verify", "--verbose", "suite.yaml"], _files(suite, names))
+        results = _results(output, prefix)
+        answers = {}
+        for test, cases in suite.items():
+            failure = results.get(test) or UndecidedError("gator gave no result")
+            for case in cases:
+                answers[case] = results.get(names[case], failure)
+        return answers
+
+
+def _files(suite: Mapping[str, Sequence[Case]], names: Mapping[Case, str]) -> dict[str, bytes]:
+    """Return ``suite.yaml`` and the files that it names. The cases of a test share their template and constraint."""
+    files = {}
+    tests = []
+    for test, cases in suite.items():
+        template, constraint = f"{test}-template.json", f"{test}-constraint.json"
+        files |= {template: cases[0].template, constraint: cases[0].constraint}
+        checks = []
+        for case in cases:
+            review = f"{names[case]}.json"
+            files[review] = _review(case.request)
+            checks.append({"name": names[case], "object": review, "assertions": [{"violations": "no"}]})
+        tests.append({"name": test, "template": template, "constraint": constraint, "cases": checks})
+    files["suite.yaml"] = orjson.dumps({"apiVersion": "test.gatekeeper.sh/v1alpha1", "kind": "Suite", "tests": tests})
+    return files
 
 
 def _document(obj: JSONObject, spec: JSONObject) -> bytes:
@@ -86,14 +106,15 @@ def _review(request: Request) -> bytes:
     return orjson.dumps(review)
 
 
-def _answers(output: str, prefix: str) -> dict[str, Answer]:
-    """Read the cases' results. Each ends where the result of its test begins."""
+def _results(output: str, prefix: str) -> dict[str, Answer]:
+    """Read the results of cases and tests. Each ends at the next line that names one, or at the suite's result."""
     answers: dict[str, Answer] = {}
-    result = rf"--- (PASS|FAIL): ({prefix}-\d+)\t.*?\n(.*?)--- \w+: {prefix}-test"
-    for status, name, text in re.findall(result, output, re.DOTALL):
+    end = rf"^ *(?:=== RUN|--- \w+:) +{prefix}|^(?:ok|FAIL)\tsuite\.yaml\t"
+    result = rf"--- (PASS|FAIL): ({prefix}-\w+-\d+)\t.*?\n(.*?)(?={end})"
+    for status, name, text in re.findall(result, output, re.DOTALL | re.MULTILINE):
         if status == "PASS":
             answers[name] = None
-        elif violations := _VIOLATIONS.search(text):
+        elif "-case-" in name and (violations := _VIOLATIONS.search(text)):
             answers[name] = violations[1]
         else:
             answers[name] = UndecidedError(f"gator failed: {' '.join(text.split())[:300]}")

@@ -1,0 +1,56 @@
+"""Runs a program where it sees only itself, its shared libraries and its work folder, and has no network.
+
+A policy can name any file, URL or Unix socket, and may come from a commit. The sandbox is the one that confines builds.
+"""
+
+import asyncio
+import os
+import re
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+from sextant.foundation._platform.processes import which
+from sextant.foundation.programs import Outcome
+from sextant.plan._gitops.model import UnavailableError
+from sextant.plan._gitops.tools import Tools, resource_limits
+
+if sys.platform == "linux":
+    from sextant.cluster.confinement.launcher import SANDBOX_FAILED, launch_command
+    from sextant.cluster.confinement.sandbox import Grant
+
+_SYSTEM_FILES = ("/dev/null", "/dev/urandom", "/etc/ld.so.cache")
+_LIBRARY = re.compile(r"^\t(?:\S+ => )?(/.*) \(0x[0-9a-f]+\)$", re.MULTILINE)
+
+
+async def run_sandboxed(tools: Tools, program: Path, arguments: Sequence[str]) -> Outcome:
+    """Run a program in ``tools.home``. Raises UnavailableError if there can be no sandbox, or past a limit."""
+    if sys.platform != "linux":
+        raise UnavailableError(f"{program.name} only runs in a sandbox, which needs Linux")
+
+    executable = await asyncio.to_thread(program.resolve)
+    grants = [Grant(path) for path in await _needed_to_start(tools, executable)]
+    grants.append(Grant(tools.home, is_writable=True))
+    env = dict.fromkeys(("HOME", "TMPDIR"), str(tools.home))
+    python, *launch = launch_command(
+        [str(executable), *arguments], grants, env, tools.work, is_offline=True, limits=resource_limits()
+    )
+    try:
+        outcome = await tools.run(python, launch)
+    except UnavailableError as error:
+        message = str(error).replace(python, program.name).replace(Path(python).name, program.name)
+        raise UnavailableError(message) from error
+    if outcome.code == SANDBOX_FAILED:
+        cause = outcome.err.decode(errors="replace").strip()
+        needs = "Linux 5.12, the right to make namespaces, and the program itself rather than a script"
+        raise UnavailableError(f"{program.name} only runs in a sandbox, which needs {needs} ({cause})")
+    return outcome
+
+
+async def _needed_to_start(tools: Tools, executable: Path) -> set[Path]:
+    """Return the files without which a program does not start. The engines' own releases need no library."""
+    names = [str(executable), *_SYSTEM_FILES]
+    if which("ldd"):
+        listing = await tools.run("ldd", [str(executable)])  # it fails for a static program, and lists nothing
+        names += _LIBRARY.findall(os.fsdecode(listing.out))
+    return {Path(os.path.normpath(name)) for name in names}  # noqa: ASYNC240 - it reads no file
