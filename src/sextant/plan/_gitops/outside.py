@@ -27,7 +27,7 @@ def guessed_resources(objects: Iterable[JSONObject], kinds: Kinds) -> list[Resou
     for obj in objects:
         if is_custom(group_of(obj)) and not kinds.any_version(group_of(obj), obj["kind"]):
             by_kind[group_of(obj), obj["kind"]].append(obj)
-    resources = []
+    resources: list[ResourceType] = []
     for (group, kind), found in by_kind.items():
         is_namespaced = kinds.is_namespaced(found[0]) and all(map(meta.namespace, found))
         versions = sorted({obj["apiVersion"].rpartition("/")[2] for obj in found})

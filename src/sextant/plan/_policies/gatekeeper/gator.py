@@ -80,7 +80,7 @@ class Gator(Program[Case]):
 
 def _files(suite: Mapping[str, Sequence[Case]], names: Mapping[Case, str]) -> dict[str, bytes]:
     """Return ``suite.yaml`` and the files that it names. The cases of a test share their template and constraint."""
-    files = {}
+    files: dict[str, bytes] = {}
     tests = []
     for test, cases in suite.items():
         template, constraint = f"{test}-template.json", f"{test}-constraint.json"
