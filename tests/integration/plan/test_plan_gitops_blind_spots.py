@@ -182,3 +182,65 @@ async def test_schema_validation_is_off_for_one_action_only(tmp_path):
     write_tree(tmp_path, {"cluster/a.yaml": one, "cluster/b.yaml": both})
     report = await plan_of(tmp_path)
     assert [part.object.name for part in report.not_checked if part.what == "a part of a chart"] == ["a"]
+
+
+@pytest.mark.parametrize(
+    "owner",
+    [
+        kustomization("shop", sourceRef={"kind": "OCIRepository", "name": "flux-system"}),
+        kustomization("shop", path="other", sourceRef={"kind": "GitRepository", "name": "mirror"}),
+        application(),
+        application(source={"repoURL": "https://mirror.test/a", "path": "."}),
+    ],
+)
+async def test_a_part_that_is_not_located_may_read_any_file_that_no_other_reads(tmp_path, owner):
+    before = {"cluster/shop.yaml": owner, "cluster/other.yaml": kustomization("other")}
+    checkout(tmp_path, before | {"other/a.yaml": config_map("a"), "deploy/shop/b.yaml": config_map("b")})
+    report = await plan_of(write_tree(tmp_path, {"deploy/shop/b.yaml": config_map("c")}))
+    (gap,) = report.not_checked
+    assert gap.object.name == "shop"
+    assert "deploy/shop/b.yaml" in gap.reason
+
+
+async def test_a_file_of_a_rendered_part_is_no_gap_of_one_that_is_not_located(tmp_path):
+    before = {f"cluster/{name}.yaml": kustomization(name) for name in ("absent", "other")}
+    checkout(tmp_path, before | {"other/a.yaml": config_map("a")})
+    report = await plan_of(write_tree(tmp_path, {"other/b.yaml": config_map("b")}))
+    assert (writes(report), report.not_checked) == ({"configmap/b": "created"}, [])
+
+
+async def test_an_object_that_another_kustomization_declares_is_not_deleted_for_good(tmp_path):
+    before = {f"cluster/{name}.yaml": kustomization(name, path="shop") for name in ("one", "two")}
+    checkout(tmp_path, before | {"shop/a.yaml": config_map("a")})
+    report = await plan_of(write_tree(tmp_path, {"cluster/two.yaml": ""}))
+    assert writes(report) == {"kustomization/two": "deleted"}
+    assert "then creates it again" in as_json(report)
+
+
+async def test_a_hook_that_is_created_anew_is_not_deleted(tmp_path):
+    metadata = {"name": "a", "namespace": "default", "annotations": {"helm.sh/hook": "post-install,post-upgrade"}}
+    hook = {"apiVersion": "example.test/v1", "kind": "Route", "metadata": metadata}
+    checkout(tmp_path, CHART | {"cluster/web.yaml": release("web", hook)})
+    report = await plan_of(write_tree(tmp_path, {"cluster/web.yaml": release("web", hook, config_map("a"))}))
+    assert writes(report)["configmap/a"] == "created"
+    assert "custom resource is deleted" not in as_json(report)
+
+
+async def test_a_refused_statefulset_names_its_changed_immutable_field(tmp_path):
+    def database(service):
+        template = {"metadata": {"labels": {"app": "db"}}, "spec": {"containers": [{"name": "db", "image": "db:1"}]}}
+        spec = {"serviceName": service, "selector": {"matchLabels": {"app": "db"}}, "template": template}
+        return {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db"}, "spec": spec}
+
+    checkout(tmp_path, {"cluster/db.yaml": kustomization("db"), "db/a.yaml": database("one")})
+    report = await plan_of(write_tree(tmp_path, {"db/a.yaml": database("two")}), kubernetes_version="1.34")
+    assert "it changes spec.serviceName: " in as_json(report)
+
+
+async def test_a_part_that_is_rendered_from_a_copy_of_a_changed_folder_is_a_gap(tmp_path):
+    source = flux_object("source", "OCIRepository", "copy", url="oci://copy.test/a")
+    owner = kustomization("shop", sourceRef={"kind": "OCIRepository", "name": "copy"})
+    checkout(tmp_path, {"cluster/a.yaml": source, "cluster/b.yaml": owner, "deploy/shop/a.yaml": config_map("a")})
+    write_tree(tmp_path, {"deploy/shop/a.yaml": config_map("b")})
+    report = await plan_of(tmp_path, mirrors={"oci://copy.test/a": str(tmp_path / "deploy")})
+    assert "rendered from another source" in as_json(report)

@@ -32,6 +32,7 @@ from sextant.plan._gitops.rendering import Renderer
 from sextant.plan._gitops.repository import Repository, top_folder
 from sextant.plan._gitops.secrets import is_secret, nested_values
 from sextant.plan._gitops.sources import Sources
+from sextant.plan._gitops.unlocated import unlocated_parts
 from sextant.plan._gitops.walk import Commit, Walker
 from sextant.plan._gitops.writer import Writer
 from sextant.plan.changes.programs import TEMPORARY_PREFIX, Exit
@@ -114,6 +115,10 @@ class GitOps:
         applied = await Reconciliation(
             walks.walker, writer, self._root, walks.head, walks.base, {one.message for one in self._refused_in_base}
         ).run()
+        if walks.base and self._base_root:
+            applied.not_checked += await unlocated_parts(
+                walks.head, walks.base, self._root, self._base_root, walks.walker.repository, self._sources
+            )
         add_findings(applied, walks.head, walks.base or {}, writer, walks.impact)
         has_hidden_owners = any(one.error and one.footprint.has_owners for one in walks.head.values())
         if not _unreached(walks.walker, applied) and not has_hidden_owners:  # which may use the same sources

@@ -49,6 +49,8 @@ def add_findings(applied: Applied, head: Commit, base: Commit, writer: Writer, i
             applied.not_checked.append(Unchecked(f"what goes with {ref}", reason, ref))
     applied.not_checked += _delete_hooks(base, writer)
     applied.not_checked += restrictions.not_evaluated(head, base, writer)
+    gaps = {gap.object for gap in applied.not_checked if gap.what == f"what {gap.object} deploys"}
+    unchanged = [ref for ref in unchanged if ref not in gaps]
     if unchanged and writer.is_of_commit:
         _add_unchanged(applied, sorted(set(unchanged)), head, impact)
     elif assumed := [ref for ref in unchanged if ref in head and head[ref].footprint.files]:

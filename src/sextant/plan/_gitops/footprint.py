@@ -28,7 +28,8 @@ from sextant.plan._gitops.staging import FILE_NAMES
 _WORD = re.compile(r"[\w./@+-]+")
 _VARIABLE_PART = re.compile(r"[^/]*[*?\[{$].*")
 _REFERENCED_SOURCE = re.compile(r"\$(?!ARGOCD_)[\w-]+/")
-_DECLARES_OWNERS = re.compile(r"repoURL|sourceRef|chartRef")
+_DECLARES_OWNERS = re.compile(r'repoURL|chartRef|(?<!re)sourceRef(?!"?:[\s{]*"?(storeRef|generatorRef))')
+"""An ExternalSecret has a ``sourceRef`` too, and other objects have a ``resourceRef``."""
 _PATH_OF_THE_TOP = re.compile(r"""path"?: *["']?(\./?["'\s,}]|\*)""")
 _TEMPLATED_PATH = re.compile(r"""path"?: *["']?(\./)?(\{\{|\$\{)""")
 
@@ -43,6 +44,8 @@ class Footprint:
     """Whether the unit may deploy Applications, Kustomizations or HelmReleases."""
     is_complete: bool = True
     """False if a folder could not be listed, such as a submodule that is not checked out."""
+    own_files: frozenset[str] = frozenset()
+    """Those of the files that it reaches without the owners that it may deploy."""
 
     def differences(self, other: "Footprint") -> list[str]:
         """Return the paths of the files that only one has, or that differ."""
@@ -90,12 +93,16 @@ class Footprints:
             paths.discard(".")
         paths |= {f"{path}/{word}" for path in paths for word in settings.words if "../" in word}
         texts, is_complete = self._reachable(paths)
+        own_files = frozenset(texts)
         has_owners = any(text.has_owners for text in (settings, *texts.values()))
         if has_owners:
             texts, is_complete = self._reachable([*paths, *self._mentioned_paths([settings, *texts.values()])])
         words = settings.words.union(*(text.words for text in texts.values()))
         digests = {name: text.digest for name, text in texts.items()}
-        return Footprint(digests, words, has_owners or not is_complete, is_complete)
+        return Footprint(digests, words, has_owners or not is_complete, is_complete, own_files)
+
+    def has_files(self, path: str) -> bool:
+        return bool(self._files_at(path).texts)
 
     def _reachable(self, paths: Iterable[str]) -> _Listing:
         texts: dict[str, _Text] = {}
@@ -188,9 +195,29 @@ def _named_paths(owner: JSONObject, inputs: list[JSONObject]) -> Iterator[str]:
             yield from _paths_of_source(source)
 
 
+def source_folders(owner: JSONObject) -> Iterator[tuple[JSONObject, str]]:
+    """Yield the folders that an owner renders, each after its source: Flux's reference, or Argo CD's entry."""
+    spec = _mapping(owner.get("spec"))
+    if owner["kind"] == "Kustomization":
+        yield _mapping(spec.get("sourceRef")), _literal_part(str(spec.get("path") or "."))
+    elif owner["kind"] == "HelmRelease":
+        chart = _mapping(_mapping(spec.get("chart")).get("spec"))
+        source = _mapping(chart.get("sourceRef"))
+        if source.get("kind") in ("GitRepository", "Bucket"):
+            yield source, _literal_part(str(chart.get("chart") or "."))
+    elif owner["kind"] == "Application":
+        used = {"sources": spec["sources"]} if spec.get("sources") else spec  # which overrides ``source``
+        for source in filter(_has_folder, _sources(used)):
+            yield source, _literal_part(str(source.get("path") or "."))
+
+
+def _has_folder(source: JSONObject) -> bool:
+    return not source.get("chart") and bool(source.get("path") or not source.get("ref"))
+
+
 def _paths_of_source(source: JSONObject) -> Iterator[str]:
     folder = str(source.get("path") or "")
-    has_folder = not source.get("chart") and bool(folder or not source.get("ref"))
+    has_folder = _has_folder(source)
     if has_folder:
         yield folder
     helm = _mapping(source.get("helm"))

@@ -89,6 +89,12 @@ class Git:
         branches = re.findall(r"\trefs/(?:heads|remotes/[^/\n]+)/(.+)", listing)
         return Refs(frozenset(branches), frozenset(re.findall(r"\trefs/tags/(.+)", listing)))
 
+    async def checkout_files(self, repository: Path) -> list[str]:
+        """Return the paths of a working tree's files, without the untracked ones that Git ignores."""
+        options = ["-c", "core.fsmonitor=false", f"--work-tree={repository}"]
+        listed = await self._git(repository, [*options, "ls-files", "-z", "--cached", "--others", "--exclude-standard"])
+        return [os.fsdecode(name) for name in listed.split(b"\0") if name]
+
     async def remotes(self, repository: Path) -> list[str]:
         listing = os.fsdecode(await self._git(repository, ["remote", "--verbose"]))
         return re.findall(r"\t(.*) \(fetch\)", listing)

@@ -2,13 +2,14 @@
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable
+from functools import cached_property
 
 from sextant._diagnosis.findings import ObjectRef
 from sextant.apimachinery import meta
 from sextant.client._apply.pruning import DATA_KINDS
 from sextant.foundation.jsonio import JSONObject
 from sextant.plan._gitops.model import Policy, RenderError, UnavailableError
-from sextant.plan._gitops.walk import Outcome, Walker
+from sextant.plan._gitops.walk import Commit, Outcome, Walker
 from sextant.plan._gitops.writer import Writer
 from sextant.plan.model import Applied
 from sextant.plan.report import Entry, Unchecked
@@ -20,7 +21,8 @@ _OWN_FINALIZERS = ("fluxcd.io", "argoproj.io")
 class Pruner:
     """Finds an owner's objects by their marks. One that another owner has taken over in the meantime stays."""
 
-    def __init__(self, walker: Walker, writer: Writer, applied: Applied) -> None:
+    def __init__(self, walker: Walker, writer: Writer, applied: Applied, head: Commit) -> None:
+        self._head = head
         self._walker = walker
         self._writer = writer
         self._applied = applied
@@ -82,13 +84,38 @@ class Pruner:
             live = self._writer.stored(ref)
             if not live or not may_go(live):
                 continue
-            if self._still_belongs(live, owner, policy):
+            if owner.kind == "Kustomization" and (other := self._other_declarer(ref, owner)):
+                self._name_shared(ref, owner, other)
+            elif self._still_belongs(live, owner, policy):
                 await self._delete(ref, live)
             elif ref.kind in DATA_KINDS or self._walker.controller_of(ref):
                 message = f"moves away from {owner}, which deletes it if it is reconciled first"
                 self._applied.notes.append(
                     Entry("deleted", ref, message, ("Turn off its pruning in an earlier commit.",))
                 )
+
+    @cached_property
+    def _declarers(self) -> dict[ObjectRef, ObjectRef]:
+        """By object, a Kustomization of the commit that applies it at every reconciliation."""
+        declarers: dict[ObjectRef, ObjectRef] = {}
+        for ref, outcome in self._head.items():
+            if ref.kind == "Kustomization" and not outcome.policy.is_suspended:
+                objects = [obj for obj in outcome.rendered.objects if not outcome.policy.ignores(obj)]
+                declarers |= dict.fromkeys(self._writer.kinds.by_ref(objects, outcome.policy.namespace), ref)
+        return declarers
+
+    def _other_declarer(self, ref: ObjectRef, owner: ObjectRef) -> ObjectRef | None:
+        """Return the Kustomization that goes on declaring an object, without having changed it in this plan."""
+        other = self._declarers.get(ref)
+        return other if other != owner and ref not in self._writer.written else None
+
+    def _name_shared(self, ref: ObjectRef, owner: ObjectRef, other: ObjectRef) -> None:
+        """Flux prunes an object only if it has the pruner's labels, which each Kustomization overwrites in its turn."""
+        message = f"{owner} deletes it if it was the last to apply it, and {other} then creates it again"
+        advice = "Turn off its pruning in an earlier commit."
+        self._applied.notes.append(Entry("deleted", ref, message, (advice,)))
+        if ref.kind in DATA_KINDS or self._walker.controller_of(ref):
+            self._applied.not_checked.append(Unchecked("deletions", "what it holds may be lost in between", ref))
 
     def _still_belongs(self, live: JSONObject, owner: ObjectRef, policy: Policy) -> bool:
         if not policy.mark:

@@ -47,6 +47,9 @@ class Sources:
     async def refs(self, repository: Path) -> Refs:
         return await self.tools.once(("refs", repository), lambda: self._git.refs(repository))
 
+    async def checkout_files(self, repository: Path) -> list[str]:
+        return await self._git.checkout_files(repository)
+
     async def remotes(self, repository: Path) -> list[str]:
         return await self._git.remotes(repository)
 

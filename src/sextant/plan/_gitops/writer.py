@@ -25,7 +25,7 @@ from sextant.plan._gitops.secrets import as_stored, is_secret
 from sextant.plan.changes.discovery import served
 from sextant.plan.changes.front import Front, WriteRequest
 from sextant.plan.changes.inferred_release import managed_part
-from sextant.plan.changes.refusals import refusal_of, with_mistyped_fields
+from sextant.plan.changes.refusals import refusal_of, with_fixed_fields, with_mistyped_fields
 from sextant.plan.model import Refusal
 from sextant.plan.redaction import Redactor
 from sextant.plan.rehearsal import Rehearsal
@@ -93,7 +93,7 @@ class Writer(Front):
             await self.write(await self._request(resource, obj, policy, earlier))
         except StatusError as error:
             if error.reason != "Invalid" or not is_forced:
-                return refusal_of(ref, with_mistyped_fields(error, resource, obj))
+                return with_fixed_fields(refusal_of(ref, with_mistyped_fields(error, resource, obj)), live, obj)
             return await self._recreate(obj, policy)
         if self.written.get(ref) == "deleted" and not meta.deletion_timestamp(self.stored(ref) or {}):
             self.written[ref] = "changed"

@@ -39,6 +39,7 @@ from sextant.plan.changes.refusals import (
     raise_if_disconnected,
     refusal_of,
     refusals_in,
+    with_fixed_fields,
     with_mistyped_fields,
     without_documents,
 )
@@ -199,7 +200,13 @@ class Front:
         except StatusError as error:
             is_there = error.reason == "AlreadyExists" and resource in {NAMESPACES, CUSTOMRESOURCEDEFINITIONS}
             if not is_there and (request.method, error.code) != ("DELETE", 404):
-                self.refusals.setdefault(ref, refusal_of(ref, with_mistyped_fields(error, resource, body)))
+                refusal = refusal_of(ref, with_mistyped_fields(error, resource, body))
+                live = (
+                    self.copy.cluster.mirror.get(resource, ref.namespace, ref.name)
+                    if ref.kind == "StatefulSet"
+                    else None
+                )
+                self.refusals.setdefault(ref, with_fixed_fields(refusal, live, body))
             raise
 
     async def _describe(self, request: Request) -> Reply:

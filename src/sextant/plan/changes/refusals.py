@@ -2,6 +2,7 @@
 
 import json
 import re
+from dataclasses import replace
 from typing import Any
 
 from sextant._diagnosis.findings import ObjectRef
@@ -11,6 +12,7 @@ from sextant.api.kinds import catalog
 from sextant.apimachinery.schema.decoding import DecodeError
 from sextant.apimachinery.status import StatusError, bad_request
 from sextant.client.resources import ResourceType
+from sextant.foundation.jsonio import JSONObject
 from sextant.plan.model import PlanError, Refusal
 
 _CAUSES = {
@@ -95,6 +97,25 @@ def _by_name(path: str, patch: Any) -> str:
         else:
             steps.append(step)
     return ".".join(steps)
+
+
+def with_fixed_fields(refusal: Refusal, live: JSONObject | None, sent: object) -> Refusal:
+    """Name the immutable fields that a manifest or a patch changes in a StatefulSet. The server lists the others."""
+    spec = sent.get("spec") if isinstance(sent, dict) else None
+    if not live or not isinstance(spec, dict) or "updates to statefulset spec" not in refusal.message:
+        return refusal
+    fixed = [name for name in spec if f"'{name}'" not in refusal.message and not name.startswith("$")]
+    changed = [f"spec.{name}" for name in fixed if not _is_contained(spec[name], live["spec"].get(name))]
+    return replace(refusal, message=f"it changes {', '.join(changed)}: {refusal.message}") if changed else refusal
+
+
+def _is_contained(sent: object, stored: object) -> bool:
+    """Whether a value is the stored one, apart from the defaults that the server has added."""
+    if isinstance(sent, dict) and isinstance(stored, dict):
+        return all(_is_contained(value, stored.get(key)) for key, value in sent.items())
+    if isinstance(sent, list) and isinstance(stored, list):
+        return len(sent) == len(stored) and all(map(_is_contained, sent, stored))
+    return sent == stored or not (sent or stored)
 
 
 def refusal_of(ref: ObjectRef, error: StatusError) -> Refusal:

@@ -9,6 +9,7 @@ from sextant._diagnosis.wording import listing
 from sextant.api._workloads.templates import template_of
 from sextant.apimachinery import meta
 from sextant.foundation.jsonio import JSONObject
+from sextant.plan.changes._argo_hooks import HOOK
 from sextant.plan.consequences.not_run import is_configuration
 from sextant.plan.consequences.transition import REPLICATED_KINDS, Transition, is_custom, owner_of, remaining
 from sextant.plan.report import Entry, Report
@@ -39,6 +40,9 @@ def check(transition: Transition, report: Report) -> None:
         elif ref.kind == "PersistentVolume" and ref.name not in claimed:
             report.problems.append(Entry("deleted", ref, "the volume is deleted", held))
         elif is_custom(ref.group) and ref not in transition.applied.followed:
+            is_hook = "helm.sh/hook" in meta.annotations(old) or HOOK in meta.annotations(old)
+            if is_hook and remaining(transition.after, ref):  # each run creates it anew
+                continue
             goes_with_application = is_configuration(ref) and ref.namespace in removed_from
             is_derived = (owners and ref not in transition.applied.written) or "helm.sh/hook" in meta.annotations(old)
             entry = Entry("deleted", ref, "the custom resource is deleted", held)
