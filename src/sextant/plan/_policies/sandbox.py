@@ -25,26 +25,25 @@ _LIBRARY = re.compile(r"^\t(?:\S+ => )?(/.*) \(0x[0-9a-f]+\)$", re.MULTILINE)
 
 async def run_sandboxed(tools: Tools, program: Path, arguments: Sequence[str]) -> Outcome:
     """Run a program in ``tools.home``. Raises UnavailableError if there can be no sandbox, or past a limit."""
-    if sys.platform != "linux":
-        raise UnavailableError(f"{program.name} only runs in a sandbox, which needs Linux")
-
-    executable = await asyncio.to_thread(program.resolve)
-    grants = [Grant(path) for path in await _needed_to_start(tools, executable)]
-    grants.append(Grant(tools.home, is_writable=True))
-    env = dict.fromkeys(("HOME", "TMPDIR"), str(tools.home))
-    python, *launch = launch_command(
-        [str(executable), *arguments], grants, env, tools.work, is_offline=True, limits=resource_limits()
-    )
-    try:
-        outcome = await tools.run(python, launch)
-    except UnavailableError as error:
-        message = str(error).replace(python, program.name).replace(Path(python).name, program.name)
-        raise UnavailableError(message) from error
-    if outcome.code == SANDBOX_FAILED:
-        cause = outcome.err.decode(errors="replace").strip()
-        needs = "Linux 5.12, the right to make namespaces, and the program itself rather than a script"
-        raise UnavailableError(f"{program.name} only runs in a sandbox, which needs {needs} ({cause})")
-    return outcome
+    if sys.platform == "linux":
+        executable = await asyncio.to_thread(program.resolve)
+        grants = [Grant(path) for path in await _needed_to_start(tools, executable)]
+        grants.append(Grant(tools.home, is_writable=True))
+        env = dict.fromkeys(("HOME", "TMPDIR"), str(tools.home))
+        python, *launch = launch_command(
+            [str(executable), *arguments], grants, env, tools.work, is_offline=True, limits=resource_limits()
+        )
+        try:
+            outcome = await tools.run(python, launch)
+        except UnavailableError as error:
+            message = str(error).replace(python, program.name).replace(Path(python).name, program.name)
+            raise UnavailableError(message) from error
+        if outcome.code == SANDBOX_FAILED:
+            cause = outcome.err.decode(errors="replace").strip()
+            needs = "Linux 5.12, the right to make namespaces, and the program itself rather than a script"
+            raise UnavailableError(f"{program.name} only runs in a sandbox, which needs {needs} ({cause})")
+        return outcome
+    raise UnavailableError(f"{program.name} only runs in a sandbox, which needs Linux")
 
 
 async def _needed_to_start(tools: Tools, executable: Path) -> set[Path]:
