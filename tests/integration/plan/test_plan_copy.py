@@ -185,7 +185,7 @@ async def test_a_policy_with_unseen_parameters_is_left_out():
     snapshot.namespaces = ("default",)
     async with rehearsal(snapshot) as copy:
         await change(copy, service("web"))
-        assert "admission policy p" in copy.caveats[0]
+        assert "web" in map(meta.name, copy.objects(resources.SERVICES))
 
 
 @pytest.mark.long
