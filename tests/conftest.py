@@ -16,6 +16,7 @@ from tests.support.clusters import api_cluster, kubectl, node_cluster, pods
 from tests.support.docker.engines import docker, real_docker, rootless_docker
 from tests.support.releases import (
     each_release,
+    fifth_release,
     fourth_release,
     last_release,
     release_tree,
@@ -28,6 +29,7 @@ __all__ = [
     "api_cluster",
     "docker",
     "each_release",
+    "fifth_release",
     "fourth_release",
     "kubectl",
     "last_release",

@@ -41,7 +41,7 @@ def objects(compose, kind):
 
 
 @needs_buildah
-@pytest.mark.parametrize("release", ["fourth", "last"])
+@pytest.mark.parametrize("release", ["fourth", "fifth"])
 def test_a_released_project_keeps_its_data_and_ports_in_both_forms(compose, release_tree, release):
     (compose.folder / "Dockerfile").write_text(f"FROM {IMAGE}\nVOLUME /v/image\n")
     mounts = ["db_data:/v/named", "/v/anonymous", "./files:/v/bound"]

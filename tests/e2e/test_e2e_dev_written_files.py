@@ -110,7 +110,9 @@ def deployed_by(release, cluster):
     return project
 
 
-@pytest.mark.parametrize("role", ["fourth", pytest.param("last", marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    "role", ["fourth", pytest.param("fifth", marks=pytest.mark.long), pytest.param("last", marks=pytest.mark.long)]
+)
 def test_any_file_outlasts_a_container_of_an_earlier_release(cluster, release_tree, role):
     project = deployed_by(release_tree(role), cluster)
     files = write_any_files(project, seed=2)

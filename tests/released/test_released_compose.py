@@ -1,4 +1,4 @@
-"""A Compose project that runs on a cluster of the last release, through an upgrade of that cluster."""
+"""A Compose project that runs on a cluster of an earlier release, through an upgrade of that cluster."""
 
 import subprocess
 import sys
@@ -29,8 +29,8 @@ def cluster(tmp_path):
         cluster.stop()
 
 
-def test_a_running_project_outlasts_an_upgrade_and_then_moves_to_containers(cluster, last_release, tmp_path):
-    old = Cluster(cluster.root, [*cluster.prefix, "env", f"PYTHONPATH={last_release}/src"])
+def test_a_running_project_outlasts_an_upgrade_and_then_moves_to_containers(cluster, fifth_release, tmp_path):
+    old = Cluster(cluster.root, [*cluster.prefix, "env", f"PYTHONPATH={fifth_release}/src"])
     old.start("--only", "node")
     subprocess.run([sys.executable, CHECKOUT / "examples/01-hello/build", tmp_path / "hello.tar"], check=True)
     assert old.sextant("image load", str(tmp_path / "hello.tar")).code == 0

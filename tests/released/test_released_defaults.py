@@ -31,7 +31,9 @@ def layout(tmp_path):
     return Layout(tmp_path / "data").create()
 
 
-@pytest.mark.parametrize(("role", "defaults"), [("third", "0.1.0"), ("fourth", "0.2.0"), ("last", "0.2.0")])
+@pytest.mark.parametrize(
+    ("role", "defaults"), [("third", "0.1.0"), ("fourth", "0.2.0"), ("fifth", "0.2.0"), ("last", "0.2.0")]
+)
 def test_a_cluster_keeps_the_defaults_of_the_release_that_made_it(layout, release_tree, role, defaults):
     environment = os.environ | {"PYTHONPATH": str(release_tree(role) / "src")}
     subprocess.run([sys.executable, "-c", SAVE, layout.root], env=environment, check=True)

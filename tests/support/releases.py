@@ -8,7 +8,14 @@ from pathlib import Path
 
 import pytest
 
-RELEASES = {"first": "a68e1eb", "second": "0e09729", "third": "2acaf782", "fourth": "fb7e2890", "last": "89446eaf"}
+RELEASES = {
+    "first": "a68e1eb",
+    "second": "0e09729",
+    "third": "2acaf782",
+    "fourth": "fb7e2890",
+    "fifth": "89446eaf",
+    "last": "e772ee7d9",
+}
 """Role to commit, oldest first. At a release, the last one gets its ordinal, and the new one becomes the last."""
 
 
@@ -31,6 +38,11 @@ def third_release(release_tree: Callable[[str], Path]) -> Path:
 @pytest.fixture(scope="session")
 def fourth_release(release_tree: Callable[[str], Path]) -> Path:
     return release_tree("fourth")
+
+
+@pytest.fixture(scope="session")
+def fifth_release(release_tree: Callable[[str], Path]) -> Path:
+    return release_tree("fifth")
 
 
 @pytest.fixture(scope="session")
