@@ -68,19 +68,29 @@ SUPERSEDED_LINES = {
     # A new image asks nothing new of the scheduler, so this gap is not the commit's.
     "Plan: not fully checked. 0 to create, 1 to change, 0 to delete, 1 to restart. Not checked: scheduling.",
 }
+SHOWN_RELEASES = ["fifth", "last"]
+
+
+@long_test
+@pytest.mark.parametrize("release", SHOWN_RELEASES)
+def test_no_demonstration_of_a_release_is_left_out(release, release_tree):
+    """The test below goes by today's pages."""
+    assert {demo.page for demo in demos(release_tree(release))} <= {demo.page for demo in demos()}
 
 
 @long_test
 @pytest.mark.slow
 @pytest.mark.timeout(0)  # the shell has the page's own limit
 @pytest.mark.parametrize("name", [demo.page for demo in demos()])
-def test_what_the_last_release_showed_still_happens(name, last_release, demo_shell):
-    demo = {one.page: one for one in demos(last_release)}.get(name)
+@pytest.mark.parametrize("release", SHOWN_RELEASES)
+def test_what_a_release_showed_still_happens(name, release, release_tree, demo_shell):
+    tree = release_tree(release)
+    demo = {one.page: one for one in demos(tree)}.get(name)
     if demo is None or demo in demos():
         pytest.skip("today's page is new or shows the same, and is run")
     if reason := missing_for(demo):
         pytest.skip(reason)
-    for step, seen in zip(demo.steps, demo_shell.run(demo, last_release), strict=False):
+    for step, seen in zip(demo.steps, demo_shell.run(demo, tree), strict=False):
         # A command may say more than it did.
         missing = set(normal(step.expected)) - {"...", *normal(seen), *SUPERSEDED_LINES}
         assert not missing, f"$ {step.command}\n{seen}"

@@ -17,7 +17,7 @@ from sextant.client.response_status import is_not_found
 from sextant.client.rest import DeleteOptions, RestClient
 from sextant.controllers.context import ControllersConfig
 from sextant.controllers.daemonset.placement import target_node
-from sextant.controllers.factory import manager_on
+from sextant.controllers.factory import create
 from sextant.controllers.manager import ControllerManager
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.lifecycle import StandaloneHost
@@ -136,7 +136,7 @@ async def world(request, tmp_path):
         await server.start(host)
         transport = server.transport("admin", ("system:masters",))
         client = RestClient(transport, clock=clock)
-        manager = manager_on(server, config)
+        manager = create(config, {"apiserver": server})
         kubelet = PretendKubelet(client)
         async with StandaloneHost("controllers", clock) as inner:
             await manager.start(inner)

@@ -11,7 +11,7 @@ from sextant.foundation.jsonio import JSONObject
 
 
 async def named_object(session: Session, resource: ResourceType, name: str) -> JSONObject:
-    """Get an object. A Compose service was a Deployment up to 0.3.0, so its Service answers to that name too."""
+    """Get an object. A Compose service that has no Deployment, as in a cluster of 0.4.0, answers with its Service."""
     try:
         return await session.client.get(resource, name, session.namespace)
     except StatusError as error:

@@ -1,5 +1,6 @@
 """Resolving arguments (``x``, ``pod/x``, ``deploy/x``) and selectors to pods and containers."""
 
+from sextant.api._containers import state_of
 from sextant.api._workloads.rollout import condition
 from sextant.apimachinery.labels import selector_from_label_selector, selector_from_set
 from sextant.cli.kubectl._named_objects import named_object
@@ -60,11 +61,13 @@ def _selector_of(owner: JSONObject, word: str) -> str:
     return str(selector_from_set(selector))
 
 
-def _readiness(pod: JSONObject) -> tuple[bool, bool, bool, str]:
+def _readiness(pod: JSONObject) -> tuple[bool, bool, bool, bool, str]:
     status = pod.get("status") or {}
     ready = condition(pod, "Ready", "True")
     is_ending = "deletionTimestamp" in pod["metadata"]  # it may still be ready, but what is written there is lost
-    return (status.get("phase") != "Running", is_ending, not ready, pod["metadata"].get("creationTimestamp", ""))
+    is_earlier_run = bool((state := state_of(pod)) and state.is_earlier_run)
+    created = pod["metadata"].get("creationTimestamp", "")
+    return (is_earlier_run, status.get("phase") != "Running", is_ending, not ready, created)
 
 
 def container_names(pod: JSONObject, *, init: bool = True) -> list[str]:

@@ -21,6 +21,7 @@ from sextant._diagnosis.report import (
 from sextant._diagnosis.rule import registered_rules
 from sextant._diagnosis.sockets import application_sockets
 from sextant._diagnosis.urls import URL
+from sextant.api._containers import FACADE_LABEL, is_facade
 from sextant.apimachinery.status import StatusError, suppress_status
 from sextant.cli._linux_only import is_linux
 from sextant.cli.kubectl._named_objects import named_object
@@ -149,7 +150,9 @@ async def _resolve(session: Session, request: WhyRequest) -> tuple[ObjectRef | s
         resource = (await session.discovery.resource_for(kind)).type
         obj = await named_object(session, resource, name)
         ref = ObjectRef(resource.kind, session.namespace if resource.namespaced else "", name, resource.group)
-        if resource == DEPLOYMENTS and obj["kind"] == "Service":
+        if is_facade(obj):
+            ref = ObjectRef("Service", session.namespace, obj["metadata"]["labels"][FACADE_LABEL])
+        elif resource == DEPLOYMENTS and obj["kind"] == "Service":
             ref = ObjectRef.of(obj)
         return ref, "" if request.all_namespaces else name if resource.kind == "Namespace" else ref.namespace
     namespace = session.namespace if session.is_namespace_given and not request.all_namespaces else ""

@@ -3,6 +3,7 @@ import { kubernetes, may } from "./api.js";
 import { pathOf } from "./kinds.js";
 import { revisionsOf } from "./pods.js";
 import { navigate } from "./router.js";
+import { isFacade } from "./status.js";
 import { button, element, fill, problem, quiet, row } from "./ui/dom.js";
 import { ago } from "./ui/format.js";
 
@@ -47,7 +48,9 @@ export async function actions(kind, current, signal) {
   const [path, title] = [pathOf(kind, namespace, name), `${kind.kind} ${name}`];
   const allows = (verb, subresource = "") =>
     may({ verb, group: kind.group, resource: kind.plural, subresource, namespace, name });
-  const rollsOut = kind.group === "apps" && ["Deployment", "StatefulSet", "DaemonSet"].includes(kind.kind);
+  const isEditable = !isFacade(current());
+  const rollsOut =
+    isEditable && kind.group === "apps" && ["Deployment", "StatefulSet", "DaemonSet"].includes(kind.kind);
 
   function scale() {
     const field = element("input", {
@@ -102,7 +105,7 @@ export async function actions(kind, current, signal) {
   }
 
   const [scales, patches, deletes] = await Promise.all([
-    kind.subresources.includes("scale") && allows("patch", "scale"),
+    isEditable && kind.subresources.includes("scale") && allows("patch", "scale"),
     rollsOut && allows("patch"),
     allows("delete"),
   ]);

@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
+from sextant.api._containers import is_facade
 from sextant.apimachinery.labels import selector_from_label_selector
 from sextant.apimachinery.meta import annotations, controller_of
 from sextant.apimachinery.status import StatusError, suppress_status
@@ -68,7 +69,7 @@ class DeploymentController:
 
     async def sync(self, key: str) -> Result | None:
         deployment = self._deployments.get(key)
-        if deployment is None:
+        if deployment is None or is_facade(deployment):
             return None
         selector = selector_from_label_selector(deployment["spec"].get("selector"))
         owned = await self._ref_manager.claim(deployment, selector, candidates(self._sets, deployment, selector))

@@ -6,6 +6,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
 
+from sextant.api._containers import is_facade
 from sextant.api._projects import EXTERNAL_ANNOTATION, MISSING_MOUNTS_ANNOTATION
 from sextant.api._workloads.rollout import condition, has_missed_image, is_rolled_out
 from sextant.api._workloads.templates import pod_template
@@ -122,6 +123,9 @@ class Deployer:
         if namespace not in ("", self._namespace):
             section(obj, "metadata", "labels")[HOME_LABEL] = self._namespace
         before = await find(self._client, resource, name, namespace)
+        if before and is_facade(before):
+            await delete_object(self._client, resource, name, namespace, meta.uid(before))
+            before = None
         owner = _project_of(before) if before else ""
         if before and resource.kind == _CLAIM and owner != self._project:
             applied.append(Applied(resource, before, before, is_borrowed=True))

@@ -1,6 +1,7 @@
 """The headless Service, the NetworkPolicy and a copy of the definition of each service that has containers.
 
 Containers need none. They let pods find and reach the containers, and tell ``why`` and the console of the service.
+The control plane derives the service's facades from them; see ``api._facades``.
 """
 
 import asyncio
@@ -9,18 +10,21 @@ from collections.abc import Iterable, Mapping, Sequence
 from http import HTTPStatus
 from typing import TYPE_CHECKING
 
+import msgspec
 import orjson
 
 from sextant._compose.convergence.cluster.sessions import in_session
 from sextant._compose.engine.project import Project
 from sextant._compose.workloads.one_offs import NAME_LABEL
 from sextant._compose.workloads.session import Session
-from sextant.api import _projects
-from sextant.api._containers import DROPPED_ANNOTATION
+from sextant.api import _facades, _projects
+from sextant.api._containers import DROPPED_ANNOTATION, FACADE_LABEL, is_facade
 from sextant.api._projects import FIELD_MANAGER, PROJECT_LABEL, resource_name
 from sextant.api.docker_annotations import DNS_ALIASES, OWN_NETWORK
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import suppress_status
+from sextant.client._facades import FACADE_TYPES, delete_facades
+from sextant.client.lookup import find
 from sextant.client.resources import CONFIGMAPS, NETWORKPOLICIES, SERVICES, ResourceType
 from sextant.client.rest import Selection
 from sextant.dev._deploying.networks import join_networks, leave_other_networks
@@ -37,8 +41,11 @@ _NOT_COPIED = ("environment", "build", "x-")
 """Variables get a key each. The others may have secrets that no pod shows."""
 
 
-@in_session
-async def announce(session: Session, plans: Sequence["ServicePlan"], image_ids: Mapping[str, str]) -> None:
+def announce(project: Project, plans: Sequence["ServicePlan"], image_ids: Mapping[str, str]) -> None:
+    in_session(_announce)(project, plans, image_ids)
+
+
+async def _announce(session: Session, plans: Sequence["ServicePlan"], image_ids: Mapping[str, str]) -> None:
     assert session.definition is not None
     client, document = session.client, session.definition.model.document
     project, namespace = session.place
@@ -64,20 +71,31 @@ async def announce(session: Session, plans: Sequence["ServicePlan"], image_ids: 
         service = await apply(SERVICES, _headless_service(plan))
         await apply(CONFIGMAPS, _definition(plan, image_ids[plan.key], service))
     await leave_other_networks(client, project, namespace, networks)
+    for plan in plans:
+        await _warn_of_taken_names(session, plan)
+
+
+async def _warn_of_taken_names(session: Session, plan: "ServicePlan") -> None:
+    for kind, name in _outline(plan).names(resource_name(plan.key)):
+        live = await find(session.client, FACADE_TYPES[kind], name, session.place[1])
+        if live and not is_facade(live):
+            session.output.warn(f"service {plan.key}: {kind.lower()}/{name} is another object, not its containers")
 
 
 def withdraw(project: Project) -> None:
     """Delete the objects of the services that have no containers."""
-    _withdraw_others(project, {resource_name(one.service) for one in project.containers(all=True, one_offs=True)})
+    kept = {resource_name(one.service) for one in project.containers(all=True, one_offs=True)}
+    in_session(_withdraw_others)(project, kept)
 
 
-@in_session
 async def _withdraw_others(session: Session, kept: set[str]) -> None:
     project, namespace = session.place
     selection = Selection(labels=f"{PROJECT_LABEL}={project}")
     services = (await session.client.list(SERVICES, namespace, selection=selection))["items"] or ()
     unused = [one for one in services if DROPPED_ANNOTATION in meta.annotations(one) and meta.name(one) not in kept]
     await asyncio.gather(*(_delete(session, SERVICES, one) for one in unused))
+    if unused:  # the garbage collector would be too late for the workloads that may come next
+        await delete_facades(session.client, namespace, f"{FACADE_LABEL} in ({','.join(map(meta.name, unused))})")
     if not kept:
         await session.client.delete_collection(NETWORKPOLICIES, namespace, selection=selection)
 
@@ -124,6 +142,14 @@ def _definition(plan: "ServicePlan", image_id: str, service: JSONObject) -> JSON
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
 
 
+def _outline(plan: "ServicePlan") -> _facades.Outline:
+    dependencies = (plan.definition.dependencies(key).get(plan.key, {}) for key in plan.definition.services)
+    is_awaited = any(dependency.get("condition") == _facades.COMPLETED for dependency in dependencies)
+    mode = (plan.entry.get("deploy") or {}).get("mode", "")
+    ports = _facades.published_ports(plan.entry.get("ports", ()))
+    return _facades.Outline(plan.definition.image(plan.key), is_awaited or mode.endswith("-job"), ports)
+
+
 def _annotations(plan: "ServicePlan") -> dict[str, str]:
     needs = {resource_name(key): entry for key, entry in plan.definition.dependencies(plan.key).items()}
     hosts = [plan.key, plan.entry.get("container_name"), plan.entry.get("hostname")]
@@ -139,5 +165,6 @@ def _annotations(plan: "ServicePlan") -> dict[str, str]:
         _projects.COMPOSE_PROJECT_ANNOTATION: plan.definition.name,
         _projects.DEPENDS_ON_ANNOTATION: ",".join(f"{name}={entry['condition']}" for name, entry in needs.items()),
         _projects.EXACT_ANNOTATION: "true",
+        _facades.OUTLINE_ANNOTATION: msgspec.json.encode(_outline(plan)).decode(),
         DROPPED_ANNOTATION: orjson.dumps([one._asdict() for one in plan.dropped]).decode(),
     }

@@ -7,7 +7,7 @@ import { failedRequests } from "../failures.js";
 import { problems } from "../findings.js";
 import { linkTo, pageOfReference, pathTo } from "../kinds.js";
 import { inProject, projectChoice, projectOf } from "../projects.js";
-import { isHealthy, objectStatus, onHealth, replicas, rowStatus, workloadStatus } from "../status.js";
+import { isFacade, isHealthy, objectStatus, onHealth, replicas, rowStatus, workloadStatus } from "../status.js";
 import { Chart, fromMatrix, grid } from "../ui/chart.js";
 import { card, element, fill, heading, link, poll, problem, quiet, refill, show, table, value } from "../ui/dom.js";
 import { age, bytes, count, millicores, number, percent } from "../ui/format.js";
@@ -40,7 +40,8 @@ function workloads(namespace, project, signal) {
     value(replicas(object).join("/")),
   ];
   function update() {
-    const listed = [...collections].flatMap(([kind, { items }]) => items.map((one) => ({ ...one, kind })));
+    const objects = [...collections].flatMap(([kind, { items }]) => items.map((one) => ({ ...one, kind })));
+    const listed = objects.filter((one) => !isFacade(one));
     const all = inProject(listed, project);
     hasProjects = listed.some(projectOf);
     refill(filter, projectChoice(listed.map(projectOf), project));
