@@ -1,36 +1,45 @@
 """The labels of a project's containers, networks and volumes. Docker Compose sets those that have its name."""
 
+# ruff: noqa: PLC0414 - those that the engine reads too are exported from here
+from sextant.api._compose_labels import ANONYMOUS_OF as ANONYMOUS_OF
+from sextant.api._compose_labels import CONFIG_HASH as CONFIG_HASH
+from sextant.api._compose_labels import CONTAINER_NAME as CONTAINER_NAME
+from sextant.api._compose_labels import FOLDER_KEY as FOLDER_KEY
+from sextant.api._compose_labels import IMAGE_ID as IMAGE_ID
+from sextant.api._compose_labels import IMAGE_NAME as IMAGE_NAME
+from sextant.api._compose_labels import NUMBER as NUMBER
+from sextant.api._compose_labels import ONE_OFF as ONE_OFF
+from sextant.api._compose_labels import PROJECT as PROJECT
+from sextant.api._compose_labels import SERVICE as SERVICE
+from sextant.api._compose_labels import SETTINGS_HASH as SETTINGS_HASH
+from sextant.api._compose_labels import VOLUME as VOLUME
+from sextant.api._compose_labels import WORKING_DIR as WORKING_DIR
 from sextant.foundation.jsonio import JSONObject
 
 WORKLOAD = "app.kubernetes.io/name"
-PROJECT = "com.docker.compose.project"
-SERVICE = "com.docker.compose.service"
-NUMBER = "com.docker.compose.container-number"
-ONE_OFF = "com.docker.compose.oneoff"
-WORKING_DIR = "com.docker.compose.project.working_dir"
 CONFIG_FILES = "com.docker.compose.project.config_files"
-CONTAINER_NAME = "sextant.dev/container-name"
-"""Compose's name for a container. The engine's has a suffix if another project has taken that one."""
-IMAGE_NAME = "sextant.dev/image-name"
-"""Compose's name for a container's image, if the node has another."""
 VOLUME_NAME = "sextant.dev/compose-volume"
 """Compose's name for a volume."""
-CONFIG_HASH = "com.docker.compose.config-hash"
 DEPENDS_ON = "com.docker.compose.depends_on"
-IMAGE_ID = "com.docker.compose.image"
 NETWORK = "com.docker.compose.network"
 REPLACE = "com.docker.compose.replace"
 VERSION = "com.docker.compose.version"
-VOLUME = "com.docker.compose.volume"
+UNNAMED = "com.docker.volume.anonymous"
+"""The engine's label on a volume that it has named itself."""
 SLUG = "com.docker.compose.slug"
-ANONYMOUS_OF = "sextant.dev/anonymous-volume"
-"""On an anonymous volume: the service that it was made for."""
 IMPLIED_NETWORK = "sextant.dev/implied-network"
 """On an ``external`` network that was missing. It is removed with its last container."""
 PRIVILEGED_HOOKS = "sextant.dev/privileged-hooks"
 """On a container: the digests of the hooks whose privileges were approved."""
 APPROVED_HOOKS = "sextant.dev/approved-hooks"
 """On a container that needed an approval: the digests of the only hooks that may run with it."""
+
+
+def have_other_settings(live: JSONObject, planned: JSONObject) -> bool:
+    """Whether a network or volume was made, by either Compose, from other settings than those of a planned body."""
+    found, wanted = live["Labels"] or {}, planned["Labels"]
+    stored = found.get(SETTINGS_HASH) or found.get(CONFIG_HASH)
+    return bool(stored) and stored not in (wanted[SETTINGS_HASH], wanted[CONFIG_HASH])
 
 
 def served_workload(service: JSONObject) -> str:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import quote
 
+from sextant._compose import labels
 from sextant._compose.configs.planning import plan_project
 from sextant._compose.configs.plans import Privilege, ProjectPlan, ServicePlan, Unasked
 from sextant._compose.engine.client import Engine, ignoring
@@ -138,7 +139,11 @@ def _foreign_volumes(service: ServicePlan, engine: Engine, owners: Mapping[str, 
         with ignoring(HTTPStatus.NOT_FOUND):
             found = engine.get(f"/volumes/{quote(volume.name, safe='')}")
         options = found.get("Options") or {}
-        owner = "a Docker client" if found and not found.get("Sextant") else owners.get(volume.claim)
+        owner = owners.get(volume.claim)
+        # What Docker Compose has made under the project's name is either the project's, or is not mounted.
+        is_of_compose = labels.FOLDER_KEY in found and found["Labels"][labels.PROJECT] == service.definition.name
+        if found and not found.get("Sextant") and (volume.is_external or not is_of_compose):
+            owner = "a Docker client"
         if "bind" in options.get("o", ""):
             yield Privilege(service.key, "volumes", options["device"], Unasked.GRANTED)
         elif owner:

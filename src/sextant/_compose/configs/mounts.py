@@ -8,6 +8,7 @@ from collections.abc import Collection
 from pathlib import Path
 
 from sextant._compose import labels
+from sextant._compose.configs.compose_hashes import volume_hash
 from sextant._compose.configs.draft import Draft, ignored, lookup
 from sextant._compose.configs.keys import Table, translate
 from sextant._compose.configs.plans import Unasked, VolumePlan, digest
@@ -162,7 +163,8 @@ def _named_volume(draft: Draft, key: str, entry: JSONObject) -> VolumePlan:
             "ClaimAnnotations": {VOLUME_ANNOTATION: name, EXTERNAL_ANNOTATION: str("external" in entry).lower()},
         }
     config_hash = digest(body)
-    own = body["Labels"] | place.labels(draft.plan.definition) | {labels.VOLUME: key, labels.CONFIG_HASH: config_hash}
+    own = body["Labels"] | place.labels(draft.plan.definition)
+    own |= {labels.VOLUME: key, labels.SETTINGS_HASH: config_hash, labels.CONFIG_HASH: volume_hash(entry)}
     body |= {"Labels": own | {VOLUME_ANNOTATION: name}, "Sextant": extension}
     return VolumePlan(name, "external" in entry, body, config_hash, dropped, extension.get("Claim", ""))
 

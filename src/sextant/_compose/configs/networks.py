@@ -1,6 +1,7 @@
 """A project's networks, and a service's endpoints, links, host names and ports."""
 
 from sextant._compose import labels
+from sextant._compose.configs.compose_hashes import network_hash
 from sextant._compose.configs.draft import Draft, ignored, lookup
 from sextant._compose.configs.keys import Table, translate
 from sextant._compose.configs.plans import Dropped, NetworkPlan, Place, digest
@@ -52,7 +53,8 @@ def plan_network(definition: Definition, place: Place, key: str) -> NetworkPlan:
     others = (pool for pool in lookup(entry, "ipam.config") or () if pool != chosen)
     dropped += [ignored("ipam.config", pool.get("subnet", ""), _ONLY_BRIDGES) for pool in others]
     config_hash = digest(body)
-    own = body.get("Labels", {}) | place.labels(definition) | {labels.NETWORK: key, labels.CONFIG_HASH: config_hash}
+    own = body.get("Labels", {}) | place.labels(definition)
+    own |= {labels.NETWORK: key, labels.SETTINGS_HASH: config_hash, labels.CONFIG_HASH: network_hash(entry)}
     body |= {"Labels": own, "Sextant": place.extension}
     return NetworkPlan(entry["name"], "external" in entry, body, config_hash, dropped)
 

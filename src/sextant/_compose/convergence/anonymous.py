@@ -28,10 +28,29 @@ def add_anonymous_volumes(project: Project, body: JSONObject, image: JSONObject,
         if inherited.get(target) and not (is_rebuilt and holds_dependencies(target)):
             mount["Source"] = inherited[target]
             continue
-        number = int(body["Labels"][labels.NUMBER])
-        of_pod = anonymous_volume(f"{project.name}-{service}", target, is_built=is_built, replicas=number)
+        claim = anonymous_claim(project, service, int(body["Labels"][labels.NUMBER]), target)
         own_labels = mount.get("VolumeOptions", {}).get("Labels", {}) | {labels.ANONYMOUS_OF: service}
-        mount["Source"] = _volume(project, of_pod["name"] if "persistentVolumeClaim" in of_pod else "", own_labels)
+        mount["Source"] = _volume(project, claim, own_labels)
+
+
+def anonymous_claim(project: Project, service: str, number: int, target: str) -> str:
+    """Return the claim that ``dev`` has for a replica's anonymous volume at ``target``, or "" if it has none."""
+    definition = project.definition
+    is_built = bool(definition and service in definition.services and definition.builder_of(service))
+    of_pod = anonymous_volume(f"{project.name}-{service}", target, is_built=is_built, replicas=number)
+    return str(of_pod["name"]) if "persistentVolumeClaim" in of_pod else ""
+
+
+def anonymous_extension(project: Project, claim: str) -> JSONObject:
+    """Return the extension of an anonymous volume. Without a ``claim``, the engine names one."""
+    assert project.place is not None
+    return {
+        "Project": project.place[0],
+        "Namespace": project.place[1],
+        "Claim": claim,
+        "ClaimLabels": {PROJECT_LABEL: project.place[0]},
+        "ClaimAnnotations": {EXTERNAL_ANNOTATION: "false", DISPOSABLE_ANNOTATION: "true"},
+    }
 
 
 def _sourceless_mounts(project: Project, host_config: JSONObject, image: JSONObject) -> list[JSONObject]:
@@ -53,17 +72,10 @@ def _clean(paths: Iterable[str]) -> set[str]:
 
 def _volume(project: Project, claim: str, own_labels: dict[str, str]) -> str:
     """Return the volume of ``claim``, or without one a new volume."""
-    assert project.place is not None
     for name, volume in list_volumes(project).items() if claim else ():
         if claim_of(project, volume) == claim:
             return name
-    extension = {
-        "Project": project.place[0],
-        "Namespace": project.place[1],
-        "Claim": claim,
-        "ClaimLabels": {PROJECT_LABEL: project.place[0]},
-        "ClaimAnnotations": {EXTERNAL_ANNOTATION: "false", DISPOSABLE_ANNOTATION: "true"},
-    }
+    extension = anonymous_extension(project, claim)
     # `volume prune` takes only what the engine has named, and must spare what `dev` may use.
     body = {"Name": os.urandom(32).hex() if claim else "", "Labels": own_labels, "Sextant": extension}
     return str(project.engine.post("/volumes/create", body=body)["Name"])

@@ -14,6 +14,7 @@ from types import SimpleNamespace
 from sextant._compose import labels, ports
 from sextant._compose.configs.planning import plan_project
 from sextant._compose.configs.plans import Names, Place, ServicePlan
+from sextant._compose.convergence.adoption import adopt_volumes
 from sextant._compose.convergence.anonymous import add_anonymous_volumes, anonymous_volumes
 from sextant._compose.convergence.hooks import approved_digests, privileged_digests
 from sextant._compose.convergence.images import Images
@@ -66,10 +67,11 @@ class Convergence:
         self._flags = flags
         self._one_off = one_off
         self._existing = project.containers(all=True, one_offs=True)
-        if not (project.place and {one.service for one in self._existing} >= set(names)):
+        if not (project.place and {one.service for one in self._existing if one.place} >= set(names)):
             from sextant._compose.convergence.cluster.records import reserve_names
 
             project.place = reserve_names(project)
+            self._existing = project.containers(all=True, one_offs=True)  # a moved folder has only now got its record
         self._plan = plan_project(self._definition, _place(project), names)
         self._images = Images(project, self._definition, self._plan.services, flags)
         self._networks = Networks(project, self._plan.networks)
@@ -77,6 +79,8 @@ class Convergence:
         self._successors: dict[str, str] = {}
         """The IDs of the new containers, by those of the ones that they replace."""
         self._surplus_ids: set[str] = set()
+        self._duplicates: set[tuple[str, int]] = set()
+        """The services and numbers of the replicas that each Compose has made, as 0.4.0 allowed."""
 
     def run(self) -> list[Container]:
         """Return the services' containers."""
@@ -90,6 +94,8 @@ class Convergence:
         self._prepare()
         changes = self._changes()
         self._surplus_ids = {one.id for change in changes.values() for one in change.surplus}
+        surplus = (one for change in changes.values() for one in change.surplus)
+        self._duplicates = {(one.service, one.number) for one in surplus if one.docker_folder}
         self._networks.create_missing()
         remove_containers(project, list(users.values()), self._flags.timeout)
         for key in replaced_volumes:
@@ -105,6 +111,7 @@ class Convergence:
         self._images.remove_replaced()
         if has_stopped or any(change.new for change in changes.values()):
             self._existing = project.containers(all=True, one_offs=True)
+        adopt_volumes(project, mounted(self._existing) | set(self._volumes.names.values()))
         for container in self._existing:
             self._settle(container, is_chosen=container.service in changes)
         return [one for one in self._existing if one.service in changes and not one.is_one_off]
@@ -143,7 +150,7 @@ class Convergence:
         keeps_scale = replicas and self._one_off and flags.no_recreate
         scale = len({one.number for one in replicas}) if keeps_scale else plan.replicas
         change, numbers = _Change(), set[int]()
-        for container in sorted(replicas, key=lambda one: (one in outdated, one.number)):
+        for container in sorted(replicas, key=lambda one: (one in outdated, one.number, one.place is None)):
             if len(numbers) == scale or container.number in numbers:  # an interrupted `up` leaves two
                 change.surplus.append(container)
                 continue
@@ -213,7 +220,7 @@ class Convergence:
 
     def engine_name(self, name: str) -> str:
         """Return ``name``, with a suffix if a container outside the project has it."""
-        others = (one for one in list_containers(self._project.engine) if one.place != self._project.place)
+        others = (one for one in list_containers(self._project.engine) if not self._project.has(one))
         return with_suffix(self._project, name) if any(one.engine_name == name for one in others) else name
 
     def _referred(self, service: str, referrer: ServicePlan) -> list[JSONObject]:
@@ -283,7 +290,8 @@ class Convergence:
         def must_restart(container: Container) -> bool:
             needs = self._definition.dependencies(container.service)
             gets_port = not (self._flags.no_start or self._flags.no_recreate) and ports.can_return(container.summary)
-            return gets_port or any(needs[name].get("restart") for name in updated & needs.keys())
+            had_duplicate = (container.service, container.number) in self._duplicates  # which has changed its files
+            return gets_port or had_duplicate or any(needs[name].get("restart") for name in updated & needs.keys())
 
         def replace(container: Container) -> None:
             self._remove_replaced(container)
@@ -313,7 +321,9 @@ class Convergence:
     def _settle(self, container: Container, *, is_chosen: bool) -> None:
         """Give a container its final name and its present networks, also if an earlier command was interrupted."""
         with ignoring(NOT_FOUND, CONFLICT):  # it was an orphan, or one still has the name
-            if re.fullmatch(f"[0-9a-f]{{12}}_{re.escape(container.name)}", container.engine_name):
+            is_temporary = re.fullmatch(f"[0-9a-f]{{12}}_{re.escape(container.name)}", container.engine_name)
+            had_duplicate = (container.service, container.number) in self._duplicates
+            if is_temporary or (had_duplicate and container.engine_name != self.engine_name(container.name)):
                 self._project.engine.post(f"{container.path}/rename", {"name": self.engine_name(container.name)})
             if not container.is_active:
                 self._networks.reconnect(container)

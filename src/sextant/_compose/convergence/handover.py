@@ -1,18 +1,22 @@
 """Removes a project's containers when ``dev`` or ``watch`` is about to run it as workloads.
 
-All volumes stay. The files outside them are set aside, and no container is removed until all of those are safe.
+They may be those of either Compose. All volumes stay, in the claims that the workloads mount.
+The files outside them are set aside, and no container is removed until all of those are safe.
 """
 
 import asyncio
 import tarfile
+from collections.abc import Sequence
 from functools import partial
+from pathlib import Path
 from types import SimpleNamespace
 
 from sextant._compose import labels
 from sextant._compose.definition import Choice, Definition, load_definition
-from sextant._compose.engine.client import NOT_FOUND, Engine, EngineError, ignoring
+from sextant._compose.engine.client import NOT_FOUND, EngineError
 from sextant._compose.engine.project import Container, Place, Project, list_containers
 from sextant._compose.engine.threads import in_parallel
+from sextant._compose.engine.volumes import mounted
 from sextant._docker.access import wait_for_engine
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import load_settings
@@ -29,17 +33,34 @@ _SETTINGS = {
 
 async def hand_over(layout: Layout, place: Place, *, keeps_files: bool) -> None:
     """Remove the project's containers, if it has any. ``keeps_files`` is False if the project is being deleted."""
-    if not any((layout.runtime / "docker/containers").glob("*")):  # asking would load the engine
+    stored = (layout.runtime / "docker" / folder for folder in ("containers", "volumes.v1"))
+    if not any(any(folder.glob("*")) for folder in stored):  # asking would load the engine
         return
     if (settings := load_settings(layout)) and not settings.has_docker_engine:
         return
     await wait_for_engine(layout.docker_socket)
-    listed = await asyncio.to_thread(list_containers, Engine(layout.docker_socket), labels.PROJECT)
-    if containers := [one for one in listed if one.place == place]:
-        await asyncio.to_thread(_take_down, layout, containers, keeps_files=keeps_files)
+    await asyncio.to_thread(_hand_over, layout, place, keeps_files=keeps_files)
 
 
-def _take_down(layout: Layout, containers: list[Container], *, keeps_files: bool) -> None:
+def _hand_over(layout: Layout, place: Place, *, keeps_files: bool) -> None:
+    from sextant._compose.convergence.adoption import adopt_volumes
+    from sextant._compose.convergence.cluster.records import read_own_record
+
+    project = Project(SimpleNamespace(**_SETTINGS, data_dir=layout.root))
+    project.place = place
+    record = read_own_record(project)
+    project.name, project.folder = record.compose_name, Path(record.folder)
+    if record.compose_files:
+        project.definition = _definition_of(project, record.compose_files, "", warns=False)
+    if containers := list(filter(project.has, list_containers(project.engine, labels.PROJECT))):
+        _take_down(project, containers, keeps_files=keeps_files)
+    elif keeps_files and project.definition:
+        declared = project.definition.model.document.get("volumes", {}).values()
+        adopt_volumes(project, [entry["name"] for entry in declared])
+
+
+def _take_down(project: Project, containers: list[Container], *, keeps_files: bool) -> None:
+    from sextant._compose.convergence.adoption import adopt_volumes
     from sextant._compose.convergence.cluster.claims import wait_for_pods
     from sextant._compose.convergence.cluster.services import withdraw
     from sextant._compose.convergence.cluster.sessions import in_session
@@ -47,14 +68,16 @@ def _take_down(layout: Layout, containers: list[Container], *, keeps_files: bool
     from sextant._compose.convergence.removal import remove_dataless_volumes
     from sextant._compose.convergence.stopping import remove_container, stop_containers
 
-    project = Project(SimpleNamespace(**_SETTINGS, data_dir=layout.root))
-    project.name = containers[0].labels[labels.PROJECT]
-    project.place = containers[0].place
-    project.definition = _definition_of(project, max(containers, key=lambda one: one.summary["Created"]))
+    newest = max(containers, key=lambda one: one.summary["Created"]).labels
+    project.name = newest[labels.PROJECT]
+    # `dev` may be deploying other files than those that have the containers' hooks.
+    files = newest.get(labels.CONFIG_FILES, "").split(",")
+    project.definition = _definition_of(project, files, newest[labels.WORKING_DIR], warns=True) or project.definition
     stop_containers(project, containers, None)
     if keeps_files:
         for container in containers:
             _keep_files(project, container)
+    adopt_volumes(project, mounted(containers))
     in_parallel(partial(remove_container, project), containers)
     remove_networks(project)
     remove_dataless_volumes(project, with_tmpfs=True)
@@ -66,21 +89,30 @@ def _keep_files(project: Project, container: Container) -> None:
     from sextant._compose.convergence.set_aside import set_aside
 
     try:
-        with ignoring(NOT_FOUND):  # that of `run --rm` has removed itself
-            if archive := set_aside(project, container):
-                project.output.warn(f"the files that {container.name} wrote outside volumes are now in {archive}")
+        if archive := set_aside(project, container):
+            project.output.warn(f"the files that {container.name} wrote outside volumes are now in {archive}")
     except (OSError, EngineError, tarfile.TarError) as error:
+        if _has_removed_itself(project, container):
+            return
         raise DevError(
             f"the files that {container.name} wrote outside volumes cannot be set aside: {error}\n"
             "the containers are stopped and kept: 'compose start' starts them, and 'compose down' gives their files up"
         ) from error
 
 
-def _definition_of(project: Project, container: Container) -> Definition | None:
-    """Read the files that a container was made from, which have the hooks. ``dev`` may be deploying others."""
-    files = container.labels[labels.CONFIG_FILES].split(",")
+def _has_removed_itself(project: Project, container: Container) -> bool:
+    """Whether a container is gone or going, as that of ``run --rm`` is once it has stopped."""
     try:
-        return load_definition(Choice(files, project.name, container.labels[labels.WORKING_DIR], profiles=["*"]))
+        return bool(project.engine.get(f"{container.path}/json")["State"]["Status"] == "removing")
+    except EngineError as error:
+        return error.status == NOT_FOUND and error.message.startswith("No such container")
+
+
+def _definition_of(project: Project, files: Sequence[str], directory: str, *, warns: bool) -> Definition | None:
+    """Read some files of the project, if that is possible. Otherwise ``warns`` says so, unless it has other files."""
+    try:
+        return load_definition(Choice(files, project.name, directory, profiles=["*"]))
     except (DevError, OSError) as error:
-        project.output.warn(f"the containers of {project.name} stop without any pre_stop: {error}")
+        if warns and not project.definition:
+            project.output.warn(f"the containers of {project.name} stop without any pre_stop: {error}")
         return None

@@ -80,8 +80,6 @@ def _pre_start_body(project: Project, container: Container, hook: JSONObject) ->
     entry = project.definition.services[container.service]
     user = hook.get("user") or (inspected["Config"]["User"] if entry.get("user") else "")
     variables = entry.get("environment", {}) | hook.get("environment", {})
-    extension = {key: inspected["Sextant"][key] for key in ("Namespace", "Project", "Service", "Mounts", "PodLabels")}
-    extension["PodLabels"]["sextant.dev/one-off"] = extension["PodLabels"].pop("app.kubernetes.io/name")
     identity = labels.PROJECT, labels.SERVICE, labels.WORKING_DIR, labels.CONFIG_FILES
     own_labels = {key: container.labels[key] for key in identity}
     return _process(project, hook | {"environment": variables, "user": user}) | {
@@ -94,8 +92,14 @@ def _pre_start_body(project: Project, container: Container, hook: JSONObject) ->
             "NetworkMode": inspected["HostConfig"]["NetworkMode"],
         },
         "NetworkingConfig": {"EndpointsConfig": {name: {} for name in inspected["NetworkSettings"]["Networks"]}},
-        "Sextant": extension,
+        "Sextant": _one_off_extension(inspected["Sextant"]) if container.place else None,
     }
+
+
+def _one_off_extension(of_replica: JSONObject) -> JSONObject:
+    extension = {key: of_replica[key] for key in ("Namespace", "Project", "Service", "Mounts", "PodLabels")}
+    extension["PodLabels"]["sextant.dev/one-off"] = extension["PodLabels"].pop("app.kubernetes.io/name")
+    return extension
 
 
 def _confinement(host_config: JSONObject) -> JSONObject:

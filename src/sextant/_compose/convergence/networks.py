@@ -29,9 +29,15 @@ class Networks:
         namesake = self._live.get(plan.name, {})
         is_shared = plan.is_external or plan.name != f"{self._project.name}_{key}"
         is_implied = labels.IMPLIED_NETWORK in (namesake.get("Labels") or ())
-        is_taken = place_of(namesake) not in (None, self._project.place) and not is_implied
+        is_taken = bool(namesake) and not (is_shared or is_implied) and self._is_of_other_folder(namesake)
         other_name = with_suffix(self._project, plan.name)
         return other_name if not is_shared and (is_taken or other_name in self._live) else plan.name
+
+    def _is_of_other_folder(self, network: JSONObject) -> bool:
+        """Whether a namesake of the project has a network. One of Docker Compose's shows that by its containers."""
+        if place := place_of(network):
+            return place != self._project.place
+        return _is_only_of_namesakes(self._project, network)
 
     @property
     def without_subnet(self) -> list[str]:
@@ -53,7 +59,7 @@ class Networks:
         changed = list(filter(self._has_changed, self._plans))
         for key in changed:
             members = _members(list_containers(self._project.engine), self.names[key])
-            if all(one.place == self._project.place for one in members):
+            if all(map(self._project.has, members)):
                 self._replace(key, members, grace_seconds)
             else:
                 self._project.output.warn(f"network {key} keeps its settings, as other projects' containers are on it")
@@ -71,13 +77,13 @@ class Networks:
     def remove_renamed(self) -> None:
         for name, network in self._live.items():
             is_planned = self._project.owns(network) and network["Labels"].get(labels.NETWORK) in self._plans
-            if is_planned and name not in self.names.values():
+            if is_planned and name not in self.names.values() and not self._is_of_other_folder(network):
                 _remove_if_unused(self._project, name)
 
     def _has_changed(self, key: str) -> bool:
         plan, live = self._plans[key], self._live[self.names[key]]
         is_own = self._project.owns(live) and not plan.is_external and live["Labels"].get(labels.NETWORK) == key
-        return is_own and live["Labels"].get(labels.CONFIG_HASH) != plan.hash
+        return is_own and labels.have_other_settings(live, plan.body)
 
     def _replace(self, key: str, members: list[Container], grace_seconds: int | None) -> None:
         stop_containers(self._project, members, grace_seconds)
@@ -117,6 +123,8 @@ def remove_networks(project: Project) -> None:
             is_removed = network["Name"] in wanted or project.owns(network)
         else:
             is_removed = project.owns(network) and network["Name"] not in external
+            if is_removed and not place_of(network):  # Docker Compose may have made it in another folder
+                is_removed = not _is_only_of_namesakes(project, network)
         if is_removed:
             names.append(network["Name"])
     in_parallel(lambda name: _remove_if_unused(project, name), names)
@@ -132,6 +140,13 @@ def _remove_if_unused(project: Project, name: str) -> None:
     with ignoring(NOT_FOUND):
         project.engine.delete(f"/networks/{name}")
     project.output.event("Network", shown, "Removed")
+
+
+def _is_only_of_namesakes(project: Project, network: JSONObject) -> bool:
+    """Whether a network has replicas of another folder's project with the same name, and none of this project."""
+    members = _members(list_containers(project.engine), network["Name"])
+    has_namesakes = any(one.number and one.labels[labels.PROJECT] == project.name for one in members)
+    return has_namesakes and not any(map(project.has, members))
 
 
 def _members(containers: list[Container], network: str) -> list[Container]:

@@ -1,17 +1,14 @@
 """What follows the removal of containers, and the removal of orphans."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from types import SimpleNamespace
 
 from sextant._compose import labels
 from sextant._compose.convergence.anonymous import anonymous_volumes
 from sextant._compose.convergence.stopping import remove_containers
-from sextant._compose.engine.client import CONFLICT, NOT_FOUND, ignoring
-from sextant._compose.engine.project import Container, Project
+from sextant._compose.engine.client import CONFLICT, NOT_FOUND, EngineError, ignoring
+from sextant._compose.engine.project import Container, Project, place_of
 from sextant._compose.engine.volumes import claim_of
-
-_UNNAMED = "com.docker.volume.anonymous"
-"""The engine's label on a volume that it has named itself."""
 
 
 def takes_orphans(project: Project, flags: SimpleNamespace) -> bool:
@@ -43,7 +40,7 @@ def release_anonymous_volumes(project: Project, removed: Sequence[Container], *,
         for volume in volumes:
             with ignoring(NOT_FOUND, CONFLICT):  # another container has borrowed it
                 project.engine.delete(f"/volumes/{volume['Name']}")
-    elif claims := [claim_of(project, volume) for volume in volumes if _UNNAMED not in volume["Labels"]]:
+    elif claims := [claim_of(project, volume) for volume in volumes if labels.UNNAMED not in volume["Labels"]]:
         from sextant._compose.convergence.cluster.claims import release_claims
 
         release_claims(project, claims, removed)
@@ -51,10 +48,36 @@ def release_anonymous_volumes(project: Project, removed: Sequence[Container], *,
 
 def remove_dataless_volumes(project: Project, *, with_tmpfs: bool) -> None:
     """Remove the engine's names for external claims, and perhaps the tmpfs volumes."""
-    for volume in project.volumes():
+    for volume in filter(place_of, project.volumes()):
         is_tmpfs = with_tmpfs and bool(volume["Options"])
         if is_tmpfs or volume["Sextant"]["External"]:
             with ignoring(NOT_FOUND, CONFLICT):  # it is still in use
                 project.engine.delete(f"/volumes/{volume['Name']}")
                 if is_tmpfs:
                     project.output.event("Volume", volume["Labels"][labels.VOLUME_NAME], "Removed")
+
+
+def remove_volumes_of_docker_compose(project: Project, services: Collection[str]) -> None:
+    """Remove the named volumes of ``services``, or of all, that Docker Compose has made and no ``up`` has adopted."""
+    from sextant._compose.workloads.removal import named_claims
+
+    volumes = project.volumes()
+    made = {volume["Name"]: volume for volume in volumes if not place_of(volume)}
+    if definition := project.definition:
+        names = made.keys() & named_claims(definition, services or definition.services).values()
+    else:
+        names = set() if services else set(made)
+    with_claims = {(volume["Labels"] or {}).get(labels.VOLUME_NAME) for volume in volumes}
+    for name in sorted(names):
+        if name in with_claims and labels.FOLDER_KEY not in made[name]:
+            project.output.warn(f"keeping Docker Compose's volume {name}, which may be another folder's")
+            continue
+        project.output.event("Volume", name, "Removing")
+        try:
+            project.engine.delete(f"/volumes/{name}", {"force": True})
+        except EngineError as error:
+            if error.status != CONFLICT:
+                raise
+            project.output.event("Volume", name, "Resource is still in use")
+        else:
+            project.output.event("Volume", name, "Removed")

@@ -1,5 +1,6 @@
 """Archives what a container has written outside its mounts, as docs/format/docker.md describes."""
 
+import base64
 import io
 import os
 import posixpath
@@ -10,13 +11,17 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import IO, Any
 
-from sextant._compose.engine.client import Stream
+import orjson
+
+from sextant._compose.engine.client import NOT_FOUND, Stream, ignoring
 from sextant._compose.engine.project import Container, Project
 from sextant.foundation.files import fsync_dir, make_dir
 from sextant.foundation.jsonio import JSONObject
 
 _DELETED = 2
 """A ``Kind`` of the engine's changes."""
+_SOCKET_MODE = 1 << 24
+"""Go's ``fs.ModeSocket``."""
 _INITS = ("/sbin/docker-init", "/usr/sbin/docker-init")
 
 
@@ -33,7 +38,9 @@ def set_aside(project: Project, container: Container) -> Path | None:
         project.engine.stream("GET", f"{container.path}/export") as export,
         tempfile.NamedTemporaryFile(dir=folder, prefix=".") as file,
     ):
-        _copy_members(export, paths, file)
+        for path in sorted(paths - _copy_members(export, paths, file)):
+            if not _is_socket(project, container, path):  # which has no content, and no place in an archive
+                raise tarfile.TarError(f"the engine's export lacks {path}")
         file.flush()
         os.fsync(file.fileno())
         archive.hardlink_to(file.name)
@@ -54,15 +61,27 @@ def _mount_points(inspected: JSONObject) -> set[str]:
     return {*declared, *(inspected["HostConfig"].get("Tmpfs") or ()), *_INITS}
 
 
-def _copy_members(export: Stream, paths: Collection[str], file: IO[bytes]) -> None:
+def _copy_members(export: Stream, paths: Collection[str], file: IO[bytes]) -> set[str]:
+    """Archive those of the ``paths`` that the export has, and return them."""
+    copied = set()
     with (
         tarfile.open(fileobj=io.BufferedReader(_Body(export.pieces())), mode="r|") as source,
         tarfile.open(fileobj=file, mode="w") as archive,
     ):
         for member in source:
             # The engine's list has U+FFFD for a byte that is not UTF-8.
-            if posixpath.normpath("/" + os.fsencode(member.name).decode(errors="replace")) in paths:
+            path = posixpath.normpath("/" + os.fsencode(member.name).decode(errors="replace"))
+            if path in paths:
                 archive.addfile(member, source.extractfile(member) if member.isreg() else None)
+                copied.add(path)
+    return copied
+
+
+def _is_socket(project: Project, container: Container, path: str) -> bool:
+    with ignoring(NOT_FOUND), project.engine.stream("HEAD", f"{container.path}/archive", {"path": path}) as reply:
+        status = orjson.loads(base64.b64decode(reply.headers["x-docker-container-path-stat"]))
+        return bool(status["mode"] & _SOCKET_MODE)
+    return False
 
 
 class _Body(io.RawIOBase):

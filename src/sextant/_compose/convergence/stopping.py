@@ -31,11 +31,12 @@ def remove_containers(
     runs_hooks: bool = True,
     with_volumes: bool = False,
 ) -> None:
-    """Stop and remove containers. ``with_volumes`` also deletes the anonymous volumes of one-offs."""
+    """Stop and remove containers. ``with_volumes`` also deletes the anonymous volumes, except those of orphans."""
 
     def stop_and_remove(container: Container) -> None:
         _stop(project, container, grace_seconds, None, runs_hooks=runs_hooks)
-        remove_container(project, container, with_volumes=with_volumes and container.is_one_off)
+        is_spared = project.is_orphan(container.service) and not container.is_one_off
+        remove_container(project, container, with_volumes=with_volumes and not is_spared)
 
     dependents_first(project, containers, stop_and_remove)
 

@@ -36,7 +36,14 @@ class Volumes:
             volume = self._live.get(name, {})
             if not plan.claim and self._project.owns(volume) and volume["Options"]:
                 return name
-        return plan.name if self._is_unmanaged(plan.name) else ""
+        return plan.name if self._is_unmanaged(plan.name) and not self._is_of_other_folder(plan) else ""
+
+    def _is_of_other_folder(self, plan: "VolumePlan") -> bool:
+        """Whether Docker Compose has made the volume of that name for a namesake, and the project does not share it."""
+        live, project = self._live[plan.name], self._project
+        is_of_namesake = (live["Labels"] or {}).get(labels.PROJECT) == project.name and not project.owns(live)
+        is_of_namesake = is_of_namesake and labels.FOLDER_KEY in live and not plan.is_external
+        return is_of_namesake and plan.name not in mounted(project.containers(all=True, one_offs=True))
 
     def _is_unmanaged(self, name: str) -> bool:
         """Whether one of Docker's clients has made a volume."""
@@ -45,6 +52,9 @@ class Volumes:
     def check(self) -> None:
         """Raise if an external volume is missing. A claim takes precedence over a volume of Docker's clients."""
         unmanaged = {key for key, name in self.names.items() if self._is_unmanaged(name)}
+        for plan in self._plans.values():
+            if self._has_claim_and_volume(plan):
+                self._warn_of_unused(plan)
         doubtful = {key: plan for key, plan in self._plans.items() if plan.is_external or key in unmanaged}
         if not doubtful:
             return
@@ -55,13 +65,26 @@ class Volumes:
             if plan.claim and has_claim(
                 self._project, plan.claim, is_external=plan.is_external, is_required=is_required
             ):
+                if key in unmanaged and self._project.owns(self._live[plan.name]):
+                    self._warn_of_unused(plan)
                 self.names.pop(key, None)
-            elif not plan.is_external:
+            elif not (plan.is_external or self._project.owns(self._live[plan.name])):
                 self._project.output.warn(
                     f'volume "{plan.name}" already exists but was not created by Docker Compose. '
                     "Use `external: true` to use an existing volume"
                 )
         self._live = list_volumes(self._project)  # a claim's twin may have been replaced
+
+    def _has_claim_and_volume(self, plan: "VolumePlan") -> bool:
+        """Whether the project has a volume from each Compose under one name, as 0.4.0 allowed."""
+        is_of_docker_compose = self._is_unmanaged(plan.name) and self._project.owns(self._live[plan.name])
+        return is_of_docker_compose and self._find(plan) != plan.name
+
+    def _warn_of_unused(self, plan: "VolumePlan") -> None:
+        self._project.output.warn(
+            f'volume "{plan.name}" exists twice: the claim {plan.claim} is mounted, and not the volume of Docker '
+            f"Compose. Copy what you need of it, and then run 'docker volume remove {plan.name}'"
+        )
 
     def to_replace(self, *, may_ask: bool) -> list[str]:
         """Return the volumes whose settings have changed, and whose data the user gives up at a terminal."""
@@ -69,7 +92,7 @@ class Volumes:
         for key in filter(self._has_changed, self.names):
             problem = f'Volume "{self._plans[key].name}" exists but doesn\'t match configuration in compose file.'
             if may_ask and os.isatty(0) and os.isatty(1) and confirm(f"{problem} Recreate (data will be lost)?"):
-                if any(one.place != self._project.place for one in self.users(key)):
+                if not all(map(self._project.has, self.users(key))):
                     raise RefusalError(f"{problem} It cannot be recreated, as another project uses it")
                 keys.append(key)
             else:
@@ -78,8 +101,8 @@ class Volumes:
 
     def _has_changed(self, key: str) -> bool:
         plan, live = self._plans[key], self._live[self.names[key]]
-        is_own = self._project.owns(live) and not (plan.is_external or live["Sextant"]["External"])
-        return is_own and (live["Labels"] or {}).get(labels.CONFIG_HASH, plan.hash) != plan.hash
+        is_own = self._project.owns(live) and not (plan.is_external or live.get("Sextant", {}).get("External"))
+        return is_own and labels.have_other_settings(live, plan.body)
 
     def are_mounted(self, keys: Iterable[str], container: Container) -> bool:
         """Whether a container has those volumes of ``keys`` that exist."""
@@ -99,7 +122,8 @@ class Volumes:
         """Tell the engine of each volume that has gained or lost ``external``, which decides what may delete it."""
         for key, name in self.names.items():
             plan, live = self._plans[key], self._live[name]
-            if plan.claim and self._project.owns(live) and live["Sextant"]["External"] != plan.is_external:
+            is_own = place_of(live) == self._project.place
+            if plan.claim and is_own and live["Sextant"]["External"] != plan.is_external:
                 self._project.engine.post("/volumes/create", body=plan.body | {"Name": name})
 
     def create_missing(self) -> None:

@@ -1,14 +1,18 @@
 """A blocking client of the Engine API. Each request has its own connection, so threads may share the client.
 
 It reads HTTP itself, because ``http.client`` imports ``ssl`` and ``email``, which takes longer than a whole ``ps``.
+
+A reply may rightly take any time, as those to ``wait`` and ``stop`` do. So it is the engine that has a deadline: while
+a reply is silent, the client pings the engine now and then, and gives up if that does not answer.
 """
 
 import contextlib
 import io
 import os
+import select
 import socket
 import struct
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import IO, Any, Self
 from urllib.parse import quote, urlencode
@@ -24,6 +28,9 @@ NOT_FOUND, CONFLICT = 404, 409
 _FRAME_HEADER = struct.Struct(">BxxxI")
 _PIECE = 1 << 16
 _READ_SECONDS = 60.0
+_SILENCE_SECONDS = 15.0
+"""After how long a silent reply causes a ping."""
+_SEND_SECONDS = 300.0
 
 
 class EngineError(SextantError):
@@ -55,12 +62,31 @@ class ignoring:  # noqa: N801 - as ``contextlib.suppress``
         return isinstance(error, EngineError) and error.status in self._statuses
 
 
+class _Receiver(io.RawIOBase):
+    """Reads a connection, and calls ``on_silence`` whenever nothing has arrived for a while."""
+
+    def __init__(self, connection: socket.socket, on_silence: Callable[[], object]) -> None:
+        self._connection = connection
+        self._on_silence = on_silence
+        self._poll = select.poll()
+        self._poll.register(connection, select.POLLIN)
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        has_timeout = self._connection.gettimeout() is not None
+        while not (has_timeout or self._poll.poll(_SILENCE_SECONDS * 1000)):
+            self._on_silence()
+        return self._connection.recv_into(buffer)
+
+
 class Stream:
     """A reply whose body is still to be read. ``close`` from another thread ends the reading without an error."""
 
-    def __init__(self, connection: socket.socket) -> None:
+    def __init__(self, connection: socket.socket, on_silence: Callable[[], object]) -> None:
         self.connection = connection
-        self._reader = io.BufferedReader(connection.makefile("rb", 0), _PIECE)
+        self._reader = io.BufferedReader(_Receiver(connection, on_silence), _PIECE)
         self._is_closed = False
         self.status = int(self._line().split()[1])
         fields = (line.decode("latin-1").partition(":") for line in iter(self._line, b""))
@@ -176,10 +202,11 @@ class Engine:
             connection = on_failure.enter_context(socket.socket(socket.AF_UNIX))
             try:
                 self._connect(connection)
-                connection.settimeout(timeout_seconds)
+                connection.settimeout(timeout_seconds or _SEND_SECONDS)
                 with contextlib.suppress(ConnectionError):  # the reply says why it has not read the body
                     _send(connection, f"{method} /v1.45{quote(path)}?{_query(params)}", fields, body)
-                reply = on_failure.enter_context(Stream(connection))
+                connection.settimeout(timeout_seconds)
+                reply = on_failure.enter_context(Stream(connection, self._ping))
             except OSError as error:
                 raise NoEngineError(error) from error
             if reply.status >= 400:
@@ -188,6 +215,9 @@ class Engine:
                 raise EngineError(reply.status, message.strip() or f"status {reply.status}")
             on_failure.pop_all()
         return reply
+
+    def _ping(self) -> None:
+        self.stream("HEAD", "/_ping", timeout_seconds=_READ_SECONDS).close()
 
     def _connect(self, connection: socket.socket) -> None:
         """Connect through a descriptor, as the data directory's path may be too long for a socket's address."""

@@ -1,6 +1,12 @@
-"""One command's project, and its containers."""
+"""One command's project, and its containers.
 
-from collections.abc import Collection, Iterable
+A project has two kinds of containers, networks and volumes. Those of ``sextant compose`` name its place in the cluster.
+Those of Docker Compose have only its name and perhaps its folder, which tells them from a namesake's.
+"""
+
+import os
+import re
+from collections.abc import Collection, Iterable, Mapping
 from types import SimpleNamespace
 
 from sextant._compose import labels
@@ -8,6 +14,8 @@ from sextant._compose.context import Context
 from sextant._compose.definition import Definition
 from sextant._compose.engine.client import Engine, NoEngineError, Stream
 from sextant._compose.errors import NotRunningError
+from sextant.api._compose_labels import folder_of_docker_compose
+from sextant.api._project_names import HOME_LABEL, PROJECT_LABEL
 from sextant.cluster.layout import Layout
 from sextant.foundation.jsonio import JSONObject
 
@@ -33,11 +41,17 @@ class Container:
         self.place = place_of(summary)
         self.engine_name: str = next(name[1:] for name in summary["Names"] if name.count("/") == 1)  # no legacy link
         own = self.labels if self.place else {}
+        self.docker_folder = "" if self.place else folder_of_docker_compose(self.labels, summary["ImageID"])
+        """The project's folder, if Docker Compose has made the container."""
         self.name = own.get(labels.CONTAINER_NAME, self.engine_name)
+        if self.docker_folder:  # an interrupted replacement leaves a prefix
+            self.name = re.sub("^[0-9a-f]{12}_", "", self.name)
         self.image: str = own.get(labels.IMAGE_NAME) or summary["Image"]
         self.service = self.labels.get(labels.SERVICE, "")
-        self.is_one_off = own.get(labels.ONE_OFF) == "True"
-        self.number = 0 if self.is_one_off else int(own.get(labels.NUMBER, 0))
+        of_compose = self.labels if self.place or self.docker_folder else {}
+        self.is_one_off = of_compose.get(labels.ONE_OFF) == "True"
+        number = of_compose.get(labels.NUMBER, "")
+        self.number = int(number) if number.isdecimal() and not self.is_one_off else 0
 
     @property
     def is_active(self) -> bool:
@@ -81,8 +95,42 @@ class Project(Context):
         self.name = ""
         self.place: Place | None = None
 
+    def is_home(self, folder: str) -> bool:
+        """Whether what Docker Compose has made in ``folder``, under the project's name, is this project's.
+
+        A folder that is gone has been moved. With ``-p``, the name alone decides.
+        """
+        own = (self.folder, self.definition.directory) if self.definition else (self.folder,)
+        return bool(self.choice.name) or os.path.realpath(folder) in map(str, own) or not os.access(folder, os.F_OK)
+
     def owns(self, listed: JSONObject) -> bool:
-        return self.place is not None and place_of(listed) == self.place
+        """Whether either Compose has made a network or volume for this project."""
+        if place := place_of(listed):
+            return place == self.place
+        given = listed.get("Labels") or {}
+        if given.get(labels.PROJECT) != self.name or not given.keys() & {labels.NETWORK, labels.VOLUME}:
+            return False
+        return labels.FOLDER_KEY not in listed or self.is_home(listed[labels.FOLDER_KEY])
+
+    def has(self, container: Container) -> bool:
+        """Whether either Compose has made a container for this project."""
+        if container.place:
+            return container.place == self.place
+        if not (container.docker_folder and container.labels[labels.PROJECT] == self.name):
+            return False
+        return self.is_home(container.docker_folder) or self._has_data_of(container)
+
+    def _has_data_of(self, container: Container) -> bool:
+        """Whether a container mounts a volume of the project's own. In another folder, Docker Compose takes those."""
+        names = {mount.get("Name") for mount in container.summary["Mounts"]}
+        volumes = (volume for volume in self.volumes() if volume["Name"] in names and place_of(volume))
+        return any(not volume["Sextant"]["External"] for volume in volumes)
+
+    def has_event(self, attributes: Mapping[str, str]) -> bool:
+        """Whether one of ``events`` is about a container of this project, and not of a namesake."""
+        if PROJECT_LABEL in attributes:
+            return (attributes[PROJECT_LABEL], attributes.get(HOME_LABEL)) == self.place
+        return labels.CONFIG_HASH in attributes and self.is_home(attributes.get(labels.WORKING_DIR, ""))
 
     def containers(
         self,
@@ -92,8 +140,8 @@ class Project(Context):
         one_offs: bool = False,
     ) -> list[Container]:
         """Return the active or ``all`` containers of the ``services``, or else of any service, orphans included."""
-        listed = list_containers(self.engine, f"{labels.PROJECT}={self.name}") if self.place else []
-        own = (one for one in listed if one.place == self.place and (not services or one.service in services))
+        listed = list_containers(self.engine, f"{labels.PROJECT}={self.name}")
+        own = (one for one in listed if self.has(one) and (not services or one.service in services))
         wanted = (one for one in own if (all or one.is_active) and (one_offs or not one.is_one_off))
         return sorted(wanted, key=lambda one: (one.is_one_off, one.service, one.number))
 
@@ -112,8 +160,6 @@ class Project(Context):
         return list(filter(self.owns, self.engine.get("/networks")))
 
     def events(self, **period: str | None) -> Stream:
-        """Subscribe to the events of the project's containers."""
-        assert self.place is not None, "it has been deployed"
-        name, namespace = self.place
-        own = [f"sextant.dev/project={name}", f"sextant.dev/project-namespace={namespace}"]
+        """Subscribe to the events of the project's containers, and of its namesakes'."""
+        own = [f"{labels.PROJECT}={self.name}"]
         return self.engine.stream("GET", "/events", {"filters": {"type": ["container"], "label": own}, **period})

@@ -3,7 +3,12 @@
 from types import SimpleNamespace
 
 from sextant._compose.convergence.networks import remove_networks
-from sextant._compose.convergence.removal import release_anonymous_volumes, remove_dataless_volumes, takes_orphans
+from sextant._compose.convergence.removal import (
+    release_anonymous_volumes,
+    remove_dataless_volumes,
+    remove_volumes_of_docker_compose,
+    takes_orphans,
+)
 from sextant._compose.convergence.stopping import remove_containers
 from sextant._compose.engine.project import Container, Project
 from sextant._compose.engine.threads import Background
@@ -25,6 +30,10 @@ def down(project: Project, flags: SimpleNamespace) -> None:
         release_anonymous_volumes(project, [one for one in removed if one not in orphans], deletes=flags.volumes)
         if not flags.volumes:
             release_anonymous_volumes(project, orphans, deletes=False)
+    else:
+        _remove_from_engine(project, removed, flags)
+    if flags.volumes:
+        remove_volumes_of_docker_compose(project, flags.services)
     left = dict.fromkeys(one.name if one.is_one_off else one.service for one in containers if one not in removed)
     if left and not flags.services:
         project.output.warn(f"{', '.join(left)} not removed: that takes --remove-orphans, or a service's --profile")

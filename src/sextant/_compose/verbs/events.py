@@ -20,7 +20,7 @@ def events(project: Project, flags: SimpleNamespace) -> None:
         for event in stream.documents():
             given = event["Actor"]["Attributes"]
             is_chosen = not flags.services or given.get(labels.SERVICE) in flags.services
-            if is_chosen and given.get(labels.ONE_OFF) != "True":
+            if is_chosen and project.has_event(given) and given.get(labels.ONE_OFF) != "True":
                 show(_event_text(event, is_json=flags.json))
 
 

@@ -25,6 +25,7 @@ def rm(project: Project, flags: SimpleNamespace) -> None:
     if flags.force:
         show(question)
     if flags.force or confirm(question):
-        in_parallel(partial(remove_container, project), stopped)
-        withdraw(project)
+        in_parallel(partial(remove_container, project, with_volumes=flags.volumes), stopped)
+        if project.place:
+            withdraw(project)
         release_anonymous_volumes(project, stopped, deletes=flags.volumes)

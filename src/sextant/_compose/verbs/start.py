@@ -28,6 +28,6 @@ def start(project: Project, flags: SimpleNamespace) -> None:
 
 def _require_ports(project: Project, containers: list[Container]) -> None:
     """Refuse if another project has taken a container's port meanwhile: its clients would reach the wrong server."""
-    others = [one.summary for one in list_containers(project.engine) if one.place != project.place]
+    others = [one.summary for one in list_containers(project.engine) if not project.has(one)]
     if lost := [port for one in containers for port in lost_ports(one.summary, others)]:
         raise RefusalError(f"Bind for 127.0.0.1:{lost[0]} failed: port is already allocated; 'up' takes another")

@@ -31,6 +31,9 @@ async def create_volume(call: Call) -> Reply:
     if options.cluster_volume_spec is not None:
         raise UnavailableError("ClusterVolumeSpec needs Swarm, which is not supported by Sextant")
     catalog = call.engine.volumes.catalog
+    if options.sextant and call.flag("move"):
+        moving = catalog.move(options.name, options.labels or {}, options.sextant)
+        return json_reply(catalog.describe(await call.engine.daemon.shield(moving)))
     volume = await catalog.create(
         options.name, options.driver, options.labels, options.driver_opts, extension=options.sextant
     )

@@ -12,15 +12,19 @@ import stat
 from functools import partial
 from pathlib import Path
 
+import msgspec
+
 from sextant._docker.daemon import Daemon
 from sextant._docker.errors import ConflictError, NotFoundError
 from sextant._docker.filters import Filters
 from sextant._docker.model.extension import VolumeExtension, shown
 from sextant._docker.objects import NAMESPACE
 from sextant._docker.times import SECOND, format_time
+from sextant._docker.volumes import project_claims
 from sextant._docker.volumes.claims import Claims, new_claim_name
 from sextant._docker.volumes.records import VolumeRecords
 from sextant._docker.volumes.volume import ANONYMOUS_LABEL, DRIVER, Volume, validate, validate_driver
+from sextant.api import _compose_labels as compose
 from sextant.apimachinery import meta
 from sextant.client.cache.informer import EventHandler, last_state
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS
@@ -77,9 +81,8 @@ class Catalog:
                 if self.volumes.get(volume.name) is volume:
                     await self._follow_claim(volume)
 
-        for volume in self.volumes.values():
-            if (volume.namespace, volume.claim) == (meta.namespace(claim), meta.name(claim)):
-                self._daemon.spawn(retrying("reading a claim", partial(check, volume), self._daemon.clock), "claim")
+        for volume in self.with_claim(claim):
+            self._daemon.spawn(retrying("reading a claim", partial(check, volume), self._daemon.clock), "claim")
 
     async def _follow_claim(self, volume: Volume) -> None:
         if directory := await self._claims.locate(volume):
@@ -114,6 +117,7 @@ class Catalog:
             "Options": volume.options,
             "Scope": "local",
             **shown(volume.extension),
+            **({compose.FOLDER_KEY: volume.folder} if volume.folder else {}),
         }
 
     def select(self, filters: Filters) -> list[Volume]:
@@ -146,12 +150,50 @@ class Catalog:
             if extension and name in self.volumes:
                 await self._require_same_claim(self.volumes[name], extension)
             if name not in self.volumes:
-                await self._add(Volume(name, self._daemon.now(), labels, options, extension=extension))
+                volume = Volume(name, self._daemon.now(), labels, options, extension=extension)
+                if not (extension or options):
+                    volume.extension = await self._existing_claim(volume)
+                await self._add(volume)
             elif extension:
                 await self._declare(self.volumes[name], extension)
             if user:
                 self.users.setdefault(name, set()).add(user)
             return self.volumes[name]
+
+    async def _existing_claim(self, volume: Volume) -> VolumeExtension | None:
+        """Return where a project already has the data of a volume that Docker Compose creates, if anywhere."""
+        labels = volume.labels or {}
+        if not (compose.PROJECT in labels and compose.VOLUME in labels):
+            return None
+        claim = await project_claims.find_named(self._daemon.client, labels[compose.PROJECT], volume.name)
+        return project_claims.extension_for(claim) if claim else None
+
+    def with_claim(self, claim: JSONObject) -> list[Volume]:
+        place = meta.namespace(claim), meta.name(claim)
+        return [volume for volume in self.volumes.values() if (volume.namespace, volume.claim) == place]
+
+    async def note_folder(self, name: str, folder: str) -> None:
+        """Remember from which folder Docker Compose mounts one of its volumes, as its labels tell only the project."""
+        async with self.locks.hold(name):
+            volume = self.volumes.get(name)
+            if volume and not volume.extension and compose.VOLUME in (volume.labels or {}) and volume.folder != folder:
+                volume.folder = folder
+                await self._records.save(name, volume)
+
+    async def move(self, name: str, labels: dict[str, str], extension: VolumeExtension) -> Volume:
+        """Give a client's volume to a project, with new ``labels``. Its name and its directory stay."""
+        async with self.locks.hold(name):
+            old = self.get(name)
+            if old.extension or not old.claim:
+                raise ConflictError(f"move {name}: it is a project's already, or has no data of its own")
+            claim = extension.claim or old.claim
+            await self._claims.move(old.claim, claim, extension)
+            moved = msgspec.structs.replace(old, labels=labels, claim=claim, extension=extension, folder="")
+            await self._records.save(name, moved)
+            self._adopted[name] = self.directory(old)
+            self.volumes[name] = moved
+            await self._claims.delete(NAMESPACE, old.claim)
+            return moved
 
     async def _require_same_claim(self, volume: Volume, wanted: VolumeExtension) -> None:
         if not volume.claim:

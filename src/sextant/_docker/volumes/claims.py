@@ -117,6 +117,43 @@ class Claims:
             await self._provision(volume, directory)
         return directory
 
+    async def move(self, claim: str, name: str, extension: VolumeExtension) -> None:
+        """Bind the data of the engine's ``claim`` to the new claim ``name`` of a project. It may be repeated.
+
+        The PersistentVolume is never without a claim, so its data is never reclaimed. The caller deletes the old claim.
+        """
+        namespace = extension.namespace
+        old = await self._client.get(PERSISTENTVOLUMECLAIMS, claim, NAMESPACE)
+        volume_name = old["spec"]["volumeName"]
+        await self._remove_twin(old, namespace, name)
+        if (new := await self._find_lasting(namespace, name)) is None:
+            # What a later apply of the project lacks would be removed if this were applied too.
+            spec = _SPEC | {"storageClassName": "", "volumeName": volume_name}
+            metadata = {"name": name, "namespace": namespace}
+            new = await self._client.create(PERSISTENTVOLUMECLAIMS, {"metadata": metadata, "spec": spec})
+        if new["spec"].get("volumeName") != volume_name:
+            raise ConflictError(f"the claim {namespace}/{name} has other data")
+        await self._apply(name, extension)
+        holder = {"namespace": namespace, "name": name, "uid": meta.uid(new), "resourceVersion": None}
+        await self._client.patch(PERSISTENTVOLUMES, volume_name, {"spec": {"claimRef": holder}})
+        for twin in await self._twins(old):
+            patch = {"metadata": {"labels": {TWIN_OF: meta.uid(new)}}}
+            await self._client.patch(PERSISTENTVOLUMECLAIMS, meta.name(twin), patch, meta.namespace(twin))
+        await self._wait_until_bound(namespace, name)
+
+    async def _remove_twin(self, original: JSONObject, namespace: str, name: str) -> None:
+        """Delete a claim if it is a twin of ``original``, through which a project's workloads have had the data."""
+        twin = await find(self._client, PERSISTENTVOLUMECLAIMS, name, namespace)
+        if twin is None or meta.labels(twin).get(TWIN_OF) != meta.uid(original):
+            return
+        if any(_mounts(pod, name) for pod in (await self._client.list(PODS, namespace))["items"] or ()):
+            raise ConflictError(f"a pod uses the claim {namespace}/{name}")
+        await self.delete(namespace, name)
+
+    async def _twins(self, claim: JSONObject) -> list[JSONObject]:
+        selection = Selection(labels=f"{TWIN_OF}={meta.uid(claim)}")
+        return (await self._client.list(PERSISTENTVOLUMECLAIMS, selection=selection))["items"] or []
+
     async def declare(self, name: str, extension: VolumeExtension) -> bool:
         """Note on a claim whether its project now calls it external. Return False if it is not that project's."""
         claim = await find(self._client, PERSISTENTVOLUMECLAIMS, name, extension.namespace)
@@ -203,12 +240,9 @@ class Claims:
         claim = await find(self._client, PERSISTENTVOLUMECLAIMS, volume.claim, volume.namespace)
         if claim is None:
             return []
-        twins = await self._client.list(
-            PERSISTENTVOLUMECLAIMS, selection=Selection(labels=f"{TWIN_OF}={meta.uid(claim)}")
-        )
         users = []
         own = [claim] if volume.extension else []  # only the engine's pods are in its namespace
-        for one in (*own, *(twins["items"] or ())):
+        for one in (*own, *await self._twins(claim)):
             namespace = meta.namespace(one)
             for resource in (PODS, DEPLOYMENTS, STATEFULSETS, CRONJOBS):
                 objects = (await self._client.list(resource, namespace))["items"]

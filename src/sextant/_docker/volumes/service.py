@@ -24,10 +24,11 @@ from sextant._docker.model import mounts
 from sextant._docker.model.extension import ContainerExtension
 from sextant._docker.model.mounts import BindOptions, DriverConfig, Mount, MountPoint, VolumeOptions
 from sextant._docker.store.service import ContainerStore
-from sextant._docker.volumes import host_paths, mounting
+from sextant._docker.volumes import docker_compose, host_paths, mounting
 from sextant._docker.volumes.binds import Binds, within
 from sextant._docker.volumes.catalog import Catalog
 from sextant._docker.volumes.volume import DRIVER
+from sextant.api import _compose_labels as compose
 from sextant.foundation.jsonio import JSONObject
 from sextant.runtime.pods.state import Container as Task
 from sextant.runtime.spec.mounts import merge
@@ -55,6 +56,14 @@ class Volumes:
                 self.catalog.users.setdefault(entry["Name"], set()).add(container.id)
                 if volume := self.catalog.volumes.get(entry["Name"]):
                     entry["Source"] = str(self.catalog.directory(volume))  # the data directory may have moved
+            await self._note_folder(container)
+
+    async def _note_folder(self, container: Container) -> None:
+        if folder := docker_compose.project_folder(container):
+            for entry in _volume_entries(container):
+                volume = self.catalog.volumes.get(entry["Name"])
+                if volume and (volume.labels or {}).get(compose.PROJECT) == container.labels[compose.PROJECT]:
+                    await self.catalog.note_folder(volume.name, folder)
 
     def require_sources(self, host_config: JSONObject, extension: ContainerExtension | None) -> None:
         """Refuse a bind mount of ``Mounts`` whose source is missing. Blocks."""
@@ -77,10 +86,13 @@ class Volumes:
                 container.resolved_sources.pop(destination, None)  # a lender's
             await asyncio.to_thread(self._resolve_sources, container)
             await self._copy_up(container, [one for one in _volume_entries(container) if one["Destination"] in points])
+            await self._note_folder(container)
         except Exception:
             await self.release(container, remove_anonymous=False)
             for name in {entry["Name"] for entry in _volume_entries(container)} - existing:
-                await self.catalog.remove_if_unused(name)
+                volume = self.catalog.volumes.get(name)
+                if volume and not volume.extension:  # a project's claim had its data before
+                    await self.catalog.remove_if_unused(name)
             container.mounts = []
             raise
 
@@ -109,11 +121,23 @@ class Volumes:
         elif mount.type == "volume":
             options = mount.volume_options or VolumeOptions()
             driver = options.driver_config or DriverConfig()
-            # As in Docker 26, a volume that gets its name here lacks the label by which a default prune selects.
-            name = "" if point.is_from_config else mount.source or secrets.token_hex(32)
+            name = await self._volume_name(container, destination, point)
             volume = await self.catalog.create(name, driver.name, options.labels, driver.options, container.id)
             entry |= {"Name": volume.name, "Driver": DRIVER, "Source": str(self.catalog.directory(volume))}
         return entry | {"RW": not mount.read_only}
+
+    async def _volume_name(self, container: Container, destination: str, point: MountPoint) -> str:
+        """Return the name of the volume to mount or create. With "", the catalog makes an anonymous one."""
+        source, client = point.spec.source, self._daemon.client
+        if docker_compose.project_folder(container):
+            if source:
+                await docker_compose.provide_named(client, self.catalog, container, source)
+            elif name := await docker_compose.provide_anonymous(client, self.catalog, container, destination):
+                # With a source in its request, the data outlasts a creation that fails later.
+                point.spec.source = name
+                return name
+        # As in Docker 26, a volume that gets its name here lacks the label by which a default prune selects.
+        return "" if point.is_from_config else source or secrets.token_hex(32)
 
     def _resolve_sources(self, container: Container) -> None:
         """Update ``resolved_sources``, while the container does not run."""
@@ -255,8 +279,17 @@ class Volumes:
         await self.unmount(container)
         for entry in _volume_entries(container):
             self.catalog.users.get(entry["Name"], set()).discard(container.id)
-            if remove_anonymous and not _spec(container, entry).source:
+            if remove_anonymous and self._is_anonymous(container, entry):
                 await self.catalog.remove_if_unused(entry["Name"])
+
+    def _is_anonymous(self, container: Container, entry: JSONObject) -> bool:
+        """Whether a mount has no source, or one that was made as an anonymous volume of the container's service."""
+        if not _spec(container, entry).source:
+            return True
+        volume = self.catalog.volumes.get(entry["Name"])
+        service = (volume.labels or {}).get(compose.ANONYMOUS_OF) if volume else None
+        was_created = container.state.status == "removing"  # one whose creation is undone has only been lent it
+        return was_created and service is not None and service == container.labels.get(compose.SERVICE)
 
     @contextlib.asynccontextmanager
     async def sources(self, container: Container) -> AsyncIterator[list[JSONObject]]:

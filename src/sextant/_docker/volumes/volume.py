@@ -8,6 +8,7 @@ import msgspec
 from sextant._docker.errors import InvalidParameterError, NotFoundError
 from sextant._docker.model.extension import VolumeExtension
 from sextant._docker.objects import NAMESPACE
+from sextant.api._compose_labels import rename_own_hash
 
 DRIVER = "local"
 ANONYMOUS_LABEL = "com.docker.volume.anonymous"
@@ -26,6 +27,12 @@ class Volume(msgspec.Struct, rename="camel"):
     claim: str = ""
     """The name of its PersistentVolumeClaim."""
     extension: VolumeExtension | None = None
+    folder: str = ""
+    """If Docker Compose has made it: the project folder from which it was last mounted."""
+
+    def __post_init__(self) -> None:
+        if self.labels:
+            rename_own_hash(self.labels)
 
     @property
     def namespace(self) -> str:

@@ -1,26 +1,18 @@
 """Adds volumes to a pod template, and makes the claims that keep their data. No I/O."""
 
-import hashlib
 import posixpath
 from collections.abc import Mapping
 
-from sextant.api._project_names import resource_name
+# ruff: noqa: PLC0414 - the names that the engine needs too are exported from here
+from sextant.api._claim_names import anonymous_claim_name
+from sextant.api._claim_names import digest as digest
+from sextant.api._claim_names import object_name as object_name
 from sextant.foundation.jsonio import JSONObject
 
 PROJECT_VOLUME = "project-folder"
 """The hostPath volume of a project's folder. Bind mounts are its subPaths, which the node resolves safely."""
 _CLAIM_SIZE = "1Gi"  # the local cluster does not enforce it
 _DEPENDENCY_FOLDERS = ("node_modules", ".venv", "venv")
-
-
-def object_name(text: str) -> str:
-    """Return an object's name for a Compose name such as ``shop_db-data``. A long one ends in a hash."""
-    name = resource_name(text)
-    return name if len(text) <= 45 else f"{name[:45].rstrip('-')}-{digest(text)}"
-
-
-def digest(text: str) -> str:
-    return hashlib.sha256(text.encode(errors="replace")).hexdigest()[:6]
 
 
 def add_mount(template: JSONObject, volume: JSONObject, target: str, *, sub_path: str = "", read_only: bool) -> None:
@@ -57,7 +49,7 @@ def anonymous_volume(prefix: str, target: str, *, is_built: bool, replicas: int)
     """
     if replicas > 1 or (is_built and holds_dependencies(target)):
         return {"name": f"anonymous-{digest(target)}", "emptyDir": {}}
-    return claimed_volume(f"{object_name(prefix)}-{digest(target)}")
+    return claimed_volume(anonymous_claim_name(prefix, target))
 
 
 def mounted_anonymously(workload: JSONObject) -> set[str]:

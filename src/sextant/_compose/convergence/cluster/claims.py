@@ -85,6 +85,16 @@ def release_claims(project: Project, names: Collection[str], removed: Sequence[C
     in_session(release)(project)
 
 
+def vacate_claim(project: Project, name: str) -> bool:
+    """Leave the data of an earlier anonymous volume dangling, unless it is in use. Return whether its name is free."""
+
+    async def vacate(session: Session) -> bool:
+        await leave_dangling(session.client, *session.place, [name], spares_lasting=False)
+        return await find(session.client, PERSISTENTVOLUMECLAIMS, name, session.place[1]) is None
+
+    return name not in claims_in_use(project) and in_session(vacate)(project)
+
+
 @in_session
 async def renew_claims(session: Session, services: Collection[str], removed: Sequence[Container]) -> None:
     """Leave all anonymous volumes of ``services`` dangling."""

@@ -5,7 +5,13 @@ from sextant._compose.engine.project import Place
 from sextant._compose.identity import new_name
 from sextant._compose.workloads.session import Session
 from sextant.api._projects import resource_name
-from sextant.dev._deploying.records import list_records, path_text
+from sextant.dev._deploying.records import Record, list_records, path_text
+
+
+@in_session
+async def read_own_record(session: Session) -> Record:
+    assert session.record is not None, "the project has a place"
+    return session.record
 
 
 @in_session
