@@ -10,6 +10,7 @@ import signal
 from types import SimpleNamespace
 from typing import Any, NamedTuple
 
+from sextant._compose.both_forms import set_containers_aside, workloads_beside_containers
 from sextant._compose.definition import load_definition
 from sextant._compose.docker_host import require_this_machine
 from sextant._compose.engine.project import Project, find_place, project_containers
@@ -25,6 +26,8 @@ class _Route(NamedTuple):
     """A verb's ``module:function`` in ``verbs``, and in ``workloads`` with the flags that it lacks there.
 
     A verb that ``creates`` containers starts the cluster. One that ``wakes`` does so only if there is a stopped one.
+    Of a project that has both forms, a verb that ``ends`` services acts on both, and one that ``starts`` or creates
+    any keeps only the workloads.
     """
 
     containers: str = ""
@@ -32,6 +35,8 @@ class _Route(NamedTuple):
     lacking_flags: tuple[str, ...] = ()
     creates: bool = False
     wakes: bool = False
+    starts: bool = False
+    ends: bool = False
 
 
 _ROUTES = {
@@ -40,12 +45,12 @@ _ROUTES = {
     "commit": _Route("images:commit"),
     "cp": _Route("cp:cp", "copying:copy"),
     "create": _Route("up:up", "up:up", ("scale",), creates=True),
-    "down": _Route("down:down", "removing:down", wakes=True),
+    "down": _Route("down:down", "removing:down", wakes=True, ends=True),
     "events": _Route("events:events"),
     "exec": _Route("exec:execute", "executing:execute", ("privileged",)),
     "export": _Route("cp:export"),
     "images": _Route("images:images"),
-    "kill": _Route("signals:kill", "lifecycle:kill"),
+    "kill": _Route("signals:kill", "lifecycle:kill", ends=True),
     "logs": _Route("logs:logs", "logs:logs"),
     "ls": _Route(workloads="listing:ls"),
     "pause": _Route("signals:pause"),
@@ -53,13 +58,13 @@ _ROUTES = {
     "ps": _Route("listing:ps", "listing:ps"),
     "pull": _Route(workloads="pulling:pull"),
     "push": _Route("images:push", wakes=True),
-    "restart": _Route("restart:restart", "lifecycle:restart", wakes=True),
-    "rm": _Route("rm:rm", "removing:remove", wakes=True),
+    "restart": _Route("restart:restart", "lifecycle:restart", wakes=True, starts=True),
+    "rm": _Route("rm:rm", "removing:remove", wakes=True, ends=True),
     "run": _Route("run:run", "run:run", ("label", "cap_add", "cap_drop"), creates=True),
     "scale": _Route("up:scale", creates=True),
-    "start": _Route("start:start", "lifecycle:start", wakes=True),
+    "start": _Route("start:start", "lifecycle:start", wakes=True, starts=True),
     "stats": _Route("stats:stats"),
-    "stop": _Route("stop:stop", "lifecycle:stop"),
+    "stop": _Route("stop:stop", "lifecycle:stop", ends=True),
     "top": _Route("listing:top"),
     "unpause": _Route("signals:unpause"),
     "up": _Route("up:up", "up:up", creates=True),
@@ -97,11 +102,51 @@ def run_handler(path: str, settings: SimpleNamespace, flags: SimpleNamespace) ->
 def _route(verb: str, project: Project, flags: SimpleNamespace) -> int:
     route = _ROUTES[verb]
     watches = getattr(flags, "watch", False)
-    if route.containers and _runs_on_engine(project, route, flags) and not (watches and _hands_over(project, flags)):
-        if route.creates and project.asks_for_workloads():
-            project.output.warn("this project has containers: 'down', then 'up', moves it to Kubernetes workloads")
-        handler = f"watch:{verb}" if watches else route.containers
-        return _load(f"verbs.{handler}")(project, flags) or exit_codes.OK
+    if not (route.containers and _runs_on_engine(project, route, flags)):
+        return _run_on_workloads(verb, project, flags)
+    if workloads := workloads_beside_containers(project):
+        return _run_on_both_forms(verb, project, flags, workloads)
+    if watches and _hands_over(project, flags):
+        return _run_on_workloads(verb, project, flags)
+    if route.creates and project.asks_for_workloads():
+        project.output.warn("this project has containers: 'down', then 'up', moves it to Kubernetes workloads")
+    return _run_on_containers(verb, project, flags)
+
+
+def _run_on_containers(verb: str, project: Project, flags: SimpleNamespace) -> int:
+    handler = f"watch:{verb}" if getattr(flags, "watch", False) else _ROUTES[verb].containers
+    return _load(f"verbs.{handler}")(project, flags) or exit_codes.OK
+
+
+def _run_on_both_forms(verb: str, project: Project, flags: SimpleNamespace, workloads: list[str]) -> int:
+    route = _ROUTES[verb]
+    if route.creates or route.starts:
+        _require_support_of_workloads(verb, flags)
+        set_containers_aside(project)
+        return _run_on_workloads(verb, project, flags)
+    if route.ends:
+        without_deletions = SimpleNamespace(**vars(flags) | {"volumes": False, "rmi": ""})  # containers still use those
+        return _run_on_workloads(verb, project, without_deletions) or _run_on_containers(verb, project, flags)
+    if project.containers(one_offs=True) or not route.workloads:
+        project.output.warn(
+            f"this project also has {', '.join(workloads)}, which this command leaves out: "
+            "'up' keeps only those workloads, and 'down' removes both forms"
+        )
+        return _run_on_containers(verb, project, flags)
+    return _run_on_workloads(verb, project, flags)
+
+
+def _run_on_workloads(verb: str, project: Project, flags: SimpleNamespace) -> int:
+    _require_support_of_workloads(verb, flags)
+    if getattr(flags, "watch", False):  # only this turns containers into workloads
+        from sextant._compose.convergence.handover import hand_over
+
+        project.settings.hand_over = hand_over
+    return run_handler(f"workloads.{_ROUTES[verb].workloads}", project.settings, flags)
+
+
+def _require_support_of_workloads(verb: str, flags: SimpleNamespace) -> None:
+    route = _ROUTES[verb]
     lacking = [f"the flag --{name.replace('_', '-')}" for name in route.lacking_flags if getattr(flags, name)]
     if not route.workloads:
         lacking = [f"the command {verb}"]
@@ -112,11 +157,6 @@ def _route(verb: str, project: Project, flags: SimpleNamespace) -> int:
             f"this project does not run on the Docker engine, so it does not support {lacking[0]}\n"
             "'up' starts a Compose file there. 'down', then 'up', moves a project of Kubernetes workloads with its data"
         )
-    if watches:  # only this turns containers into workloads
-        from sextant._compose.convergence.handover import hand_over
-
-        project.settings.hand_over = hand_over
-    return run_handler(f"workloads.{route.workloads}", project.settings, flags)
 
 
 def _hands_over(project: Project, flags: SimpleNamespace) -> bool:

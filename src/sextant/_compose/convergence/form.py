@@ -24,6 +24,13 @@ async def uses_workloads(session: Session, *, has_workloads: bool) -> bool:
     if obstacle := _oversized_service(session) or await storage_obstacle(session):
         session.output.progress(f"note: this project runs as Kubernetes workloads, as {obstacle}")
         return True
+    if has_workloads and not await session.all_services():
+        names = ", ".join(one.name for one in await session.one_offs())
+        session.output.progress(
+            f"note: this project runs as Kubernetes workloads, as a container of 'run' is left: {names}. "
+            "'down --remove-orphans', then 'up', moves it to containers with its data"
+        )
+        return True
     if has_workloads:
         session.output.progress(
             "note: this project runs as Kubernetes workloads: 'down', then 'up', moves it to containers with its data"

@@ -20,7 +20,23 @@ from sextant._diagnosis.wording import listing, shorten
 UNHIDE = "If the image has that file, mount the volume elsewhere or with subPath."
 _WAITING = ("CreateContainerConfigError", "CreateContainerError", "RunContainerError", "PostStartHookError")
 _MISSING_REFERENCE = re.compile(r"(secret|configmap) \".*\" not found|couldn't find key|failed to sync \w+ cache")
+_LOW_MEMORY = "Raise the limit; the unit m means millibytes, Mi megabytes."
 _FAILURES = (
+    (
+        "another copy of service .* runs on the data",
+        "another copy of it runs on the same data",
+        "Stop the copy that the message names. This one then starts, if it is a workload or has a restart policy.",
+    ),
+    (
+        "(?i)no space left|space exceeded|DiskPressure|disk quota exceeded",
+        "the node's disk is full, or was until just now",
+        "Free some space on the disk that 'sextant status' names. A restart policy keeps trying by itself.",
+    ),
+    (
+        "(?i)bind: cannot assign requested address",
+        "the address of a published port is not one of this machine's",
+        "Give the machine the address in the message, or correct it. A restart policy keeps trying by itself.",
+    ),
     (
         "PostStartHook",
         "its postStart hook fails",
@@ -35,7 +51,7 @@ _FAILURES = (
     (
         "OOM-killed|memory limit too low|cannot allocate memory",
         "its memory limit of {memory} is too low",
-        "Raise the limit; the unit m means millibytes, Mi megabytes.",
+        _LOW_MEMORY,
     ),
     ("no command specified", "neither it nor its image has a command", "Set command."),
     ("chdir", "its workingDir cannot be entered", "Correct workingDir."),
@@ -103,7 +119,7 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
                 break
         else:
             if memory.endswith("m") or (memory.isdecimal() and len(memory) < 7):
-                cause, step = f"its memory limit of {memory} is too low", _FAILURES[3][2]
+                cause, step = f"its memory limit of {memory} is too low", _LOW_MEMORY
         if "volume" in cause and (involved := _mounts_named(container, message)):
             cause += f" ({listing(involved)})"
         evidence = [Evidence("status", shorten(message, 600), ObjectRef.of(container.pod), container.name)]

@@ -5,7 +5,7 @@ import re
 from collections.abc import Sequence
 from urllib.parse import unquote
 
-from sextant._docker.api import containers, files, images, networks, streams, system, volumes
+from sextant._docker.api import containers, files, images, networks, projects, streams, system, volumes
 from sextant._docker.api.calls import MAX_JSON_BYTES, Call, Route, Version, json_reply
 from sextant._docker.engine import Engine
 from sextant._docker.errors import DockerError, InvalidParameterError, NotFoundError, UnavailableError, UnsupportedError
@@ -17,7 +17,9 @@ from sextant.wire.http.messages import BodyReadError, BodyTooLargeError, Reply, 
 logger = logging.getLogger("sextant.docker")
 
 ROUTES = [
-    route for subject in (system, containers, streams, files, images, networks, volumes) for route in subject.ROUTES
+    route
+    for subject in (system, containers, streams, files, images, networks, volumes, projects)
+    for route in subject.ROUTES
 ]
 _VERSIONED_PATH = re.compile(r"/v([0-9.]{1,20})(/.*)", re.DOTALL)
 _CANCELLABLE = re.compile(r"/(build|images/create|images/load|push|wait|attach)$")

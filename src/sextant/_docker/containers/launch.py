@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator
 
 from sextant._docker.container import Container
 from sextant._docker.containers import pods
+from sextant._docker.containers.copies import describe_task
 from sextant._docker.containers.parts import Parts
 from sextant._docker.errors import DockerError, UnavailableError
 from sextant._docker.oci import spec as oci_spec
@@ -146,6 +147,7 @@ class Launch:
             if self._run.task is not None or container.image_id != self._container.image_id:
                 raise DockerError("an admission webhook or policy has changed the containers of the container's pod")
             container.config[PINNED_LAYER] = self._parts.store.layer_key(self._container)
+            describe_task(self._container, container)
             self._parts.volumes.take_over_mounts(self._container, container)
             self._run.task = container
 

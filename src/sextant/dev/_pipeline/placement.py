@@ -6,7 +6,7 @@ import hashlib
 import json
 import os
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -56,11 +56,11 @@ class Placer:
     async def locate(self) -> str | None:
         """Return the namespace to delete the project from; None if the project of this name is another folder's."""
         namesakes = self._namesakes(await list_records(self._client))
-        names = frozenset[str]()
-        if namesakes and not self._own(namesakes, names):
+        own = self._own(namesakes)
+        if namesakes and not own:
             with contextlib.suppress(DevError):  # a folder that cannot be read takes over no other's project
-                names = frozenset((await self._read(self._namespace))[1])
-        if own := self._own(namesakes, names):
+                own = _before_move(namesakes, *await self._read(self._namespace))
+        if own:
             return own.namespace
         return None if any(record.namespace == self._namespace for record in namesakes) else self._namespace
 
@@ -76,7 +76,8 @@ class Placer:
         """
         records, name = await list_records(self._client), self._options.name
         project, objects = await self._read(self._namespace)
-        own = self._own(self._namesakes(records), frozenset(objects))
+        namesakes = self._namesakes(records)
+        own = self._own(namesakes) or _before_move(namesakes, project, objects)
         if own and own.namespace != self._namespace:
             project, objects = await self._read(own.namespace)
         record = own or Record(name, self._namespace)
@@ -177,16 +178,12 @@ class Placer:
         # Compose has no -n, so it goes where dev was told to put this folder's project.
         return [*usual, *(record for record in namesakes if record.folder == self._folder and record not in usual)]
 
-    def _own(self, namesakes: list[Record], names: frozenset[str]) -> Record | None:
-        """Return the record of this folder, or else one that it takes over.
-
-        That is any with ``--name``, and otherwise one whose folder has gone and whose objects have the same ``names``.
-        """
+    def _own(self, namesakes: list[Record]) -> Record | None:
+        """Return the record of this folder, or else with ``--name`` any that has the name."""
         same_folder = [record for record in namesakes if record.folder == self._folder]
         if same_folder or self._options.is_named:
             return next(iter(same_folder or reversed(namesakes)), None)
-        orphans = (record for record in namesakes if not os.access(record.folder, os.F_OK))
-        return next((record for record in orphans if names and names == record.object_names), None)
+        return None
 
     async def _conflict(
         self, project: Project, objects: dict[str, ResourceType | None], neighbours: list[Record], own: Record | None
@@ -263,6 +260,31 @@ async def settle(
     elif conflict and not record.instead_of:
         cache.progress(f"warning: a host name of {record.name} may lead to another project, as {conflict}")
     return replace(target, namespace=record.namespace)
+
+
+def _before_move(namesakes: Sequence[Record], project: Project, object_names: Collection[str]) -> Record | None:
+    """Return the record that a project had before its folder was moved: one whose folder has gone, and that is like it.
+
+    ``dev`` and ``compose`` make different objects of one Compose file, and profiles or an edit add services. So for a
+    Compose project it is enough that one has all workloads of the other.
+    """
+    names, compose_name = frozenset(object_names), project.contents.compose.name
+    orphans = [record for record in namesakes if not os.access(record.folder, os.F_OK)]
+    for record in orphans:
+        if names and names == record.object_names:
+            return record
+    own = _workload_names(names)
+    for record in orphans:
+        theirs = _workload_names(record.object_names)
+        is_same_compose_project = bool(compose_name) and record.compose_name == compose_name
+        if is_same_compose_project and own and theirs and (own <= theirs or theirs <= own):
+            return record
+    return None
+
+
+def _workload_names(object_names: Collection[str]) -> set[str]:
+    kinds_and_names = (text.partition("/") for text in object_names)
+    return {name for kind, _, name in kinds_and_names if kind in ("deployment", "job")}
 
 
 def _aliases(project: Project) -> set[str]:

@@ -24,6 +24,7 @@ from sextant.runtime.image.store import Image, ImageStore
 from sextant.runtime.image.volumes import ImageVolumes
 from sextant.runtime.pods._direct_streams import DirectStreams
 from sextant.runtime.pods._docker_sockets import DockerSockets
+from sextant.runtime.pods._single_owner import claim_places
 from sextant.runtime.pods._writable_layers import WritableLayers
 from sextant.runtime.pods.sandboxes import SandboxService
 from sextant.runtime.pods.state import CREATED, EXITED, READY, RUNNING, UNKNOWN, Container, Sandbox, State
@@ -188,6 +189,7 @@ class ContainerService:
             await asyncio.to_thread(cdi.inject, spec, devices, self._cdi_dirs)
         if hooks := self._sandboxes.hooks.find(sandbox):
             await hooks.adjust(spec)
+        await claim_places(self._state, container, spec)
         await self.docker_sockets.add(sandbox, spec, rootfs)
         spec = self.handler(container).adapt(spec)
         is_frozen = spec["root"] == {"path": str(rootfs), "readonly": True}
