@@ -16,7 +16,7 @@ from sextant.wire.grpc.calls import UnaryCall
 from sextant.wire.grpc.framing import GrpcError, Status
 from sextant.wire.http.basic_auth import parse_basic_header
 from sextant.wire.http.htpasswd import is_right
-from sextant.wire.http.passwords import PasswordVerifier
+from sextant.wire.http.passwords import PasswordVerifier, QueueFullError
 from sextant.wire.proto.codec import Schema
 
 CHECK: Final = "/envoy.service.auth.v3.Authorization/Check"
@@ -59,13 +59,21 @@ class BasicAuthService:
         header = _map(attributes.get("request", {}).get("http", {}), "headers").get("authorization", "")
         version = passwords_version(self._world, ingress.namespace, auth)
         credentials = _credentials(header)
-        if credentials and await self._verifier.verify(passwords.hashes, *credentials):
+        try:
+            is_approved = credentials and await self._verifier.verify(passwords.hashes, *credentials, queue=ingress.key)
+        except QueueFullError:  # waiting calls would use up the streams that the gateway has for all Ingresses
+            return _denial(429, "Too Many Requests", "retry-after", "1")
+        if is_approved:
             approval = {"fields": [{"key": "approved_passwords", "value": {"string_value": version}}]}
             return SCHEMA["CheckResponse"].encode({"status": {"code": Status.OK}, "dynamic_metadata": approval})
         realm = auth.realm.replace("\\", "\\\\").replace('"', '\\"')
-        challenge = {"header": {"key": "www-authenticate", "value": f'Basic realm="{realm}"'}}
-        denial = {"status": {"code": 401}, "headers": [challenge], "body": "401 Authorization Required\n"}
-        return SCHEMA["CheckResponse"].encode({"status": {"code": Status.UNAUTHENTICATED}, "denied_response": denial})
+        return _denial(401, "Authorization Required", "www-authenticate", f'Basic realm="{realm}"')
+
+
+def _denial(code: int, reason: str, header: str, value: str) -> bytes:
+    headers = [{"header": {"key": header, "value": value}}]
+    denial = {"status": {"code": code}, "headers": headers, "body": f"{code} {reason}\n"}
+    return SCHEMA["CheckResponse"].encode({"status": {"code": Status.UNAUTHENTICATED}, "denied_response": denial})
 
 
 def _matches(password: bytes, hashed: str) -> bool:

@@ -1,15 +1,33 @@
 """Password verification for servers whose clients send their password with every request."""
 
 import asyncio
+import contextlib
 import hmac
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Hashable, Mapping
+from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
 import bcrypt
 
+from sextant.foundation.errors import SextantError
+
 U = TypeVar("U")
 MAX_CACHED: Final = 10_000
+_THREADS: Final = 2
+_MAX_QUEUED: Final = 256
+
+
+class QueueFullError(SextantError):
+    """Too many passwords of one queue wait to be checked."""
+
+
+@dataclass(slots=True)
+class _Queue:
+    """The checks of one site. Only those that hold a turn compete with other sites' for the threads."""
+
+    length: int = 0
+    turns: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(_THREADS))
 
 
 def matches_bcrypt(password: bytes, hashed: str) -> bool:
@@ -27,12 +45,19 @@ class PasswordVerifier:
         self._matches = matches
         self._key = os.urandom(32)
         self._correct: set[bytes] = set()
-        self._threads = asyncio.Semaphore(2)
+        self._threads = asyncio.Semaphore(_THREADS)
+        self._queues: dict[Hashable, _Queue] = {}
 
-    async def verify(self, hashes: Mapping[U, str], user: U, password: bytes) -> bool:
+    async def verify(self, hashes: Mapping[U, str], user: U, password: bytes, *, queue: Hashable = None) -> bool:
         """Whether ``password`` is that of ``user``, given ``hashes``, the password hashes by user name.
 
         The result is False for an unknown user. ``hashes`` may change between calls.
+        A server of several sites names a ``queue`` for each. The queues take turns, so guesses at one site do not
+        hold up the others.
+
+        Raises:
+            QueueFullError: the named ``queue`` is full.
+
         """
         if not hashes:
             return False
@@ -41,7 +66,7 @@ class PasswordVerifier:
         digest = hmac.digest(self._key, repr((user, hashed, password)).encode(), "sha256")
         if is_known and digest in self._correct:
             return True
-        async with self._threads:
+        async with self._turn_in(queue), self._threads:
             try:
                 is_correct = await asyncio.to_thread(self._matches, password, hashed) and is_known
             except ValueError:
@@ -53,3 +78,17 @@ class PasswordVerifier:
                 self._correct.pop()
             self._correct.add(digest)
         return is_correct
+
+    @contextlib.asynccontextmanager
+    async def _turn_in(self, name: Hashable) -> AsyncIterator[None]:
+        queue = self._queues.setdefault(name, _Queue())
+        if name is not None and queue.length >= _MAX_QUEUED:
+            raise QueueFullError(f"{queue.length} passwords wait to be checked")
+        queue.length += 1
+        try:
+            async with queue.turns:
+                yield
+        finally:
+            queue.length -= 1
+            if not queue.length:
+                del self._queues[name]
