@@ -2,16 +2,18 @@
 
 import base64
 import datetime as dt
+import re
 from types import SimpleNamespace
 
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
 
 from sextant.mesh.ca import storage
 from sextant.mesh.ca.authority import ROOT_SECONDS, Authority, AuthorityError
 from sextant.mesh.ca.identity import Authenticator, Identity
-from sextant.mesh.ca.issuer import Issuer
+from sextant.mesh.ca.issuer import SCHEMA, Issuer
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.workloads import Workload
 from sextant.mesh.server.control import PushController
@@ -152,3 +154,50 @@ async def test_a_generated_root_is_extended_in_its_last_year(tmp_path):
     stored.check_current(late + ROOT_SECONDS - 1)
     root = x509.load_pem_x509_certificate(stored.roots.encode())
     x509.load_pem_x509_certificate(LEAF.chain.encode()).verify_directly_issued_by(root)
+
+
+def presenting(chain):
+    leaf = x509.load_pem_x509_certificate(chain.encode())
+    identity = TLSIdentity(
+        uris=("spiffe://cluster.local/ns/a/sa/b",), der=leaf.public_bytes(serialization.Encoding.DER)
+    )
+    return Peer("in-process", True, identity)
+
+
+class TokenIsThePod(Authenticator):
+    async def review(self, token):
+        return Identity("a", "b", token.removeprefix("pod="))
+
+
+async def signed_for(issuer, peer, token=None):
+    key = ec.generate_private_key(ec.SECP256R1())
+    csr = x509.CertificateSigningRequestBuilder(x509.Name([])).sign(key, hashes.SHA256())
+    request = SCHEMA["Request"].encode({"csr": csr.public_bytes(serialization.Encoding.PEM).decode()})
+    metadata = [("authorization", f"Bearer {token}")] if token else []
+    call = SimpleNamespace(peer=peer, metadata=metadata, clock=SimpleNamespace(now=lambda: NOW))
+    return SCHEMA["Response"].decode(await issuer.create_certificate(request, call))["cert_chain"][0]
+
+
+@pytest.mark.parametrize("source", ["SDS", "CreateCertificate"])
+async def test_a_pods_certificate_is_renewed_only_with_its_token(source):
+    world = World()
+    issuer = Issuer(world, ROOT, TokenIsThePod())
+    if source == "SDS":
+        secret = issuer.secrets(Workload(namespace="a", service_account="b", is_authenticated=True), NOW)["default"]
+        stolen = presenting(re.search(rb"-----BEGIN CERT.*?END CERTIFICATE-----", secret.body, re.DOTALL)[0].decode())
+    else:
+        stolen = presenting(await signed_for(issuer, Peer("in-process", True), "pod=p"))
+    with pytest.raises(GrpcError, match="token is required"):
+        await signed_for(issuer, stolen)
+    with pytest.raises(GrpcError, match="token is required"):
+        await PushController(world, issuer).identify(
+            Caller(Node("sidecar~10.0.0.1~p.a~a.svc.cluster.local"), stolen, ())
+        )
+    assert await signed_for(issuer, stolen, "pod=p")
+
+
+async def test_a_machine_outside_the_cluster_renews_its_certificate_with_that():
+    issuer = Issuer(World(), ROOT, TokenIsThePod())
+    first = await signed_for(issuer, Peer("in-process", True), "pod=")
+    second = await signed_for(issuer, presenting(first))
+    assert await signed_for(issuer, presenting(second))

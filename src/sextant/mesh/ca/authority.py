@@ -119,10 +119,12 @@ class Authority:
         key = ec.generate_private_key(ec.SECP256R1())
         return KeyPair("".join(self._chain(key.public_key(), names, now, seconds, peer)), _private(key))
 
-    def sign(self, request: x509.CertificateSigningRequest, identity: str, now: float, seconds: float) -> list[str]:
+    def sign(
+        self, request: x509.CertificateSigningRequest, identity: str, now: float, seconds: float, *, peer: str = ""
+    ) -> list[str]:
         """Sign the CSR ``request`` for the SPIFFE ID ``identity``, valid for ``seconds``.
 
-        The CSR's own names are ignored.
+        The CSR's own names are ignored. ``peer`` is as for ``issue``.
 
         Returns the certificate chain, which ends in the roots.
 
@@ -141,7 +143,7 @@ class Authority:
             raise AuthorityError(
                 f"requested TTL {seconds:.0f}s is greater than the max allowed TTL {LONGEST_SECONDS:.0f}s"
             )
-        return [*self._chain(key, [identity], now, seconds), self.roots]
+        return [*self._chain(key, [identity], now, seconds, peer), self.roots]
 
     def _chain(self, key: PublicKey, names: Sequence[str], now: float, seconds: float, peer: str = "") -> list[str]:
         alternatives = [*map(_general_name, names), *([_peer_name(peer)] if peer else [])]
@@ -162,6 +164,18 @@ class Authority:
                     x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(extension.value), critical=False
                 )
         return [_pem(builder.sign(self._key, hashes.SHA256())), *self._intermediates]
+
+
+def has_peer_metadata(der: bytes) -> bool:
+    """Whether a DER certificate has peer metadata, as that of every sidecar and every other pod has.
+
+    Raises:
+        ValueError: the certificate is malformed.
+
+    """
+    extensions = x509.load_der_x509_certificate(der).extensions
+    names = (name for one in extensions if isinstance(one.value, x509.SubjectAlternativeName) for name in one.value)
+    return any(isinstance(name, x509.OtherName) and name.type_id == PEER_METADATA_OID for name in names)
 
 
 def _revoked_serials(pem: str) -> frozenset[tuple[x509.Name, int]]:

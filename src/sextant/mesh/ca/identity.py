@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from sextant.apimachinery.status import StatusError
 from sextant.client.rest import RestClient
 from sextant.foundation.jsonio import JSONObject
+from sextant.mesh.ca.authority import has_peer_metadata
 from sextant.wire.grpc.framing import GrpcError, Status
 from sextant.wire.http.messages import Peer, TransportError
 
@@ -29,6 +30,17 @@ def is_local(peer: Peer) -> bool:
         return False
 
 
+def _refuse_certificate_of_pod(der: bytes) -> None:
+    try:
+        is_of_pod = has_peer_metadata(der)
+    except ValueError as error:
+        raise GrpcError(Status.UNAUTHENTICATED, f"the client certificate is malformed: {error}") from error
+    if is_of_pod:
+        raise GrpcError(
+            Status.UNAUTHENTICATED, "a pod's certificate is not enough: its service account's token is required"
+        )
+
+
 class Authenticator:
     """Authenticates and authorizes callers, through the Kubernetes API if there is a cluster."""
 
@@ -41,7 +53,8 @@ class Authenticator:
         """Authenticate a caller. Return None for a plaintext caller without credentials.
 
         Over plaintext, tokens are accepted only from this machine. A certificate of another trust domain is not
-        accepted, even if its root is trusted.
+        accepted, even if its root is trusted. Nor is a pod's certificate: whoever has copied its key could
+        renew it for ever, while the pod's token ends with the pod.
 
         Raises:
             GrpcError: the credentials are invalid, are missing over TLS, or cannot be checked now.
@@ -50,6 +63,8 @@ class Authenticator:
         token = str(dict(metadata).get("authorization", "")).removeprefix("Bearer ").strip()
         if token and (peer.is_tls or is_local(peer)):
             return await self.review(token)
+        if peer.identity and peer.identity.der:
+            _refuse_certificate_of_pod(peer.identity.der)
         for uri in peer.identity.uris if peer.identity else ():
             if (found := re.fullmatch(r"spiffe://([^/]+)/ns/([^/]+)/sa/([^/]+)", uri)) and found[1] in trust_domains:
                 return Identity(found[2], found[3])

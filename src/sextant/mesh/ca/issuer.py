@@ -10,6 +10,7 @@ from sextant.mesh.ca.authority import DAY, Authority, AuthorityError
 from sextant.mesh.ca.identity import Authenticator
 from sextant.mesh.generate.secrets import authority_secret, certificate_secret
 from sextant.mesh.generate.tls import OWN_CERTIFICATE, ROOT_CERTIFICATE
+from sextant.mesh.model import peers
 from sextant.mesh.model.push_context import World
 from sextant.mesh.model.workloads import Workload
 from sextant.mesh.xds.resources import Resource
@@ -83,12 +84,13 @@ class Issuer:
         if identity is None:
             raise GrpcError(Status.UNAUTHENTICATED, "request authenticate failure")
         name = self._world.settings.spiffe_id(identity.namespace, identity.account)
+        # The metadata marks the certificate as a pod's, which cannot be renewed without the pod's token.
+        peer = peers.Peer("", identity.namespace, "", "", "", "").text if identity.pod else ""
         try:
             fields = SCHEMA["Request"].decode(message)
             request = x509.load_pem_x509_csr(fields.get("csr", "").encode())
-            chain = self.authority.sign(
-                request, name, call.clock.now(), max(fields.get("validity_duration", 0), 0) or self.lifetime
-            )
+            seconds = max(fields.get("validity_duration", 0), 0) or self.lifetime
+            chain = self.authority.sign(request, name, call.clock.now(), seconds, peer=peer)
         except (ProtoError, ValueError, UnsupportedAlgorithm, AuthorityError) as error:
             raise GrpcError(Status.INVALID_ARGUMENT, f"CSR signing error ({error})") from error
         digest = sha256(request.tbs_certrequest_bytes).digest()
