@@ -149,6 +149,29 @@ async def test_a_check_that_only_reports_does_not_fail_the_commit(tmp_path, fail
     assert [sent["state"] for _, sent in requests] == [state]
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(("ending", "reason"), [("timeout", "PipelineRunTimeout"), ("cancellation", "Cancelled")])
+async def test_a_run_that_is_cut_short_fails_its_commit(tmp_path, ending, reason):
+    await initialize(Options(directory=project(tmp_path, GO), commit_status="github"), "default", None, [].append)
+    closing = yamlio.load((tmp_path / ".tekton/pipeline.yaml").read_text())["spec"]["finally"]
+    triggers = yamlio.load_all((tmp_path / ".tekton/triggers.yaml").read_text())
+    (template,) = next(one for one in triggers if one["kind"] == "TriggerTemplate")["spec"]["resourcetemplates"]
+    spec = {"timeouts": template["spec"].get("timeouts", {}), "params": as_pairs({"revision": COMMIT})}
+    run = Simulation(task("fetch"), task("deploy", "fetch"), closing=closing, **spec)
+    run.run["metadata"]["annotations"] = template["metadata"]["annotations"]
+    run.end("fetch", **{"CHAINS-GIT_COMMIT": COMMIT})
+    if ending == "timeout":
+        assert run.expire().now == pytest.approx(3600, abs=1)
+    else:
+        run.settle(status="Cancelled")
+    async with git_host() as (server, requests):
+        fields = run.given_to("report") | {"api": server}
+        del fields["secret"]
+        await CommitStatus(**fields).report("sesame")
+    assert [sent["state"] for _, sent in requests] == ["failure"]
+    assert run.end("report").state == (reason,)
+
+
 async def test_a_run_without_its_token_does_not_deploy(tmp_path):
     await initialize(Options(directory=project(tmp_path, GO), commit_status="github"), "default", None, [].append)
     *_, check, deploy = yamlio.load((tmp_path / ".tekton/pipeline.yaml").read_text())["spec"]["tasks"]

@@ -91,6 +91,18 @@ async def test_a_run_waits_survives_a_restart_and_is_cancelled(cluster):
         await reaches(cluster, PIPELINERUNS, "r", "Failed: Tasks Completed: 2 (Failed: 1, Cancelled 1)")
 
 
+async def test_a_run_that_is_cancelled_before_its_start_may_ask_for_its_final_tasks(cluster):
+    pipeline = {"tasks": [{"name": "a", "taskSpec": TASK}], "finally": [{"name": "z", "taskSpec": TASK}]}
+    metadata = {"name": "r", "annotations": {"sextant.dev/finally-on-cancel": "true"}}
+    await create(cluster, SERVICEACCOUNTS, "default")
+    async with controller(cluster):
+        run = {"metadata": metadata, "spec": {"pipelineSpec": pipeline, "status": "Cancelled"}}
+        await cluster.client().create(PIPELINERUNS, run, "default")
+        await reaches(cluster, PIPELINERUNS, "r", "CancelledRunningFinally")
+        await reaches(cluster, TASKRUNS, "r-z", "Pending: Pending")
+        assert [one["metadata"]["name"] for one in (await cluster.client().list(TASKRUNS))["items"]] == ["r-z"]
+
+
 async def test_a_standby_controller_takes_over_when_the_leader_stops(cluster):
     def candidate():
         return running({"pipelines": Pipelines(cluster.client(), PipelinesConfig(leader_elect=True))})

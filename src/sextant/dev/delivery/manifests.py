@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from sextant.addons.imagepolicy.definition import POLICIES
 from sextant.addons.pipelines.model.kinds import PIPELINERUNS, PIPELINES
 from sextant.addons.pipelines.model.params import as_pairs
+from sextant.addons.pipelines.pipelinerun.plan import FINALLY_ON_CANCEL
 from sextant.addons.pipelines.pipelinerun.queue import CONCURRENCY_GROUP
 from sextant.addons.pipelines.pruner import KEEP
 from sextant.addons.pipelines.triggers.interceptors import FORGES, GIT_HEAD
@@ -162,6 +163,9 @@ class Flow:
         spec = {"pipelineRef": {"name": self.name}, "params": as_pairs({"revision": "$(tt.params.commit)"})}
         settings: JSONObject = {"workspaces": workspaces, "taskRunSpecs": overrides}
         annotations = {KEEP: "5", CONCURRENCY_GROUP: self.name}
+        if self.commit_status:  # final tasks report it, and would not run after the whole run's timeout or cancellation
+            settings["timeouts"] = {"pipeline": "1h15m", "tasks": "1h"}
+            annotations[FINALLY_ON_CANCEL] = "true"
         checks = [task["name"] for task in self.stages.tasks if task["name"] in CHECKS]  # they get nothing of the node
         if any(host not in LOOPBACK_NAMES for host, _ in local_endpoints([self.image])):
             settings["taskRunTemplate"] = {"podTemplate": {"hostNetwork": True}}

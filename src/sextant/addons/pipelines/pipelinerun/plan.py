@@ -54,6 +54,15 @@ class Skip(StrEnum):
 
 
 _REQUESTED = {"Cancelled": Skip.STOPPING, "CancelledRunFinally": Skip.CANCELLED, "StoppedRunFinally": Skip.STOPPED}
+FINALLY_ON_CANCEL = "sextant.dev/finally-on-cancel"
+"""On a PipelineRun, if ``true``: the status ``Cancelled`` counts as ``CancelledRunFinally``."""
+
+
+def requested_status(run: JSONObject) -> str:
+    """Return how the user has asked a PipelineRun to end, or ""."""
+    requested: str = run["spec"].get("status", "")
+    runs_finally = (run["metadata"].get("annotations") or {}).get(FINALLY_ON_CANCEL) == "true"
+    return "CancelledRunFinally" if requested == "Cancelled" and runs_finally else requested
 
 
 @dataclass(slots=True)
@@ -91,7 +100,7 @@ class Plan:
         self.cancel: list[tuple[JSONObject, str]] = []
         self.wake = math.inf
         self._run, self._status, self._now = run, run["status"], now
-        self._request = run["spec"].get("status", "")
+        self._request = requested_status(run)
         self._pipeline = self._status["pipelineSpec"]
         self._variables = pipeline_variables(run, self._pipeline)
         self._problems: list[RunError] = []

@@ -14,7 +14,7 @@ from sextant.addons.pipelines.model.validation import (
     task_variables,
 )
 from sextant.addons.pipelines.model.variables import Variables, substitute
-from sextant.addons.pipelines.pipelinerun.plan import BY_CANCELLATION, Plan, pipeline_variables
+from sextant.addons.pipelines.pipelinerun.plan import BY_CANCELLATION, Plan, pipeline_variables, requested_status
 from sextant.addons.pipelines.pipelinerun.queue import BY_GROUP, groups_of, run_ahead, take_position
 from sextant.addons.pipelines.resolution import resolve
 from sextant.client.resources import PERSISTENTVOLUMECLAIMS
@@ -40,7 +40,7 @@ class PipelineRunReconciler:
     async def _proceed(self, run: JSONObject) -> float:
         status, now = run["status"], self._cluster.now()
         if "pipelineSpec" not in status:
-            if run["spec"].get("status") == "Cancelled":
+            if requested_status(run) == "Cancelled":
                 raise RunError(f'PipelineRun "{run["metadata"]["name"]}" was cancelled', "Cancelled")
             if ahead := self._run_ahead(run):
                 del status["startTime"]  # waiting does not count towards the timeout
