@@ -1,0 +1,63 @@
+"""A service never runs twice, loses no acknowledged record, and always comes back, in whatever order commands come.
+
+``python -m tests.support.ownership`` plays further sequences, and replays one that has failed.
+"""
+
+import pytest
+
+from tests.support.clusters import needs_node
+from tests.support.effort import scaled
+from tests.support.ownership.machine import COMMITS, CURRENT, Releases, open_folder
+from tests.support.ownership.sequence import Setup, new_sequence
+from tests.support.rootless import why_not_rootless
+
+pytestmark = [*needs_node, pytest.mark.timeout(1800)]
+
+STEPS = 30
+# Each owner follows each other one, with a restore, a move and each kind of fault in between.
+SHORT_ROUND = """
+docker-up sextant-up sextant-run docker-up kill-monitor dev snapshot docker-up to-containers restore-last-snapshot
+sextant-stop sextant-up to-containers move sextant-up crash-on-full-disk reboot move dev sextant-down-v docker-up
+"""
+
+
+@pytest.fixture(scope="module")
+def releases():
+    with open_folder("releases-") as folder:
+        yield Releases(folder)
+
+
+@pytest.mark.long
+def test_a_short_round(releases, tmp_path):
+    with new_sequence(Setup(), releases, tmp_path) as sequence:
+        for step in SHORT_ROUND.split():
+            sequence.play(step)
+
+
+def play_random_steps(setup, seed, releases, logs):
+    with new_sequence(setup, releases, logs) as sequence:
+        for step in sequence.random_steps(seed, STEPS):
+            sequence.play(step)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(scaled(1)))
+@pytest.mark.parametrize("start", [CURRENT, *COMMITS])
+def test_random_steps(start, seed, releases, tmp_path):
+    play_random_steps(Setup(start), seed, releases, tmp_path)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(1000, 1000 + scaled(1)))
+def test_random_steps_without_root(seed, releases, tmp_path):
+    if reason := why_not_rootless():
+        pytest.skip(reason)
+    play_random_steps(Setup("0.4.0", is_rootless=True), seed, releases, tmp_path)
+
+
+@pytest.mark.long
+def test_the_checks_find_the_second_copy_that_0_4_0_starts(releases, tmp_path):
+    with new_sequence(Setup("0.4.0", subject="0.4.0"), releases, tmp_path) as sequence:
+        sequence.play("docker-up")
+        with pytest.raises(AssertionError, match="two copies run at once"):
+            sequence.play("sextant-up")
