@@ -15,6 +15,7 @@ from sextant.apimachinery.status import StatusError
 from sextant.apiserver.bootstrap import SERVICE_NAME, api_endpoint_slice, api_endpoints
 from sextant.apiserver.objects.contract import DeleteOptions, ResourceStore
 from sextant.apiserver.server import ApiServer
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import timeout
 from sextant.foundation.jsonio import JSONObject
 from sextant.store.engine import DeleteRangeRequest, Engine, PutRequest, RangeRequest, StoreError, prefix_end
@@ -55,9 +56,9 @@ class EndpointReconciler:
             _log.warning("this server stays in the kubernetes Service for up to %d s: %r", TTL_SECONDS, error)
 
     async def _run(self) -> None:
-        while True:
-            await self._server.clock.sleep(INTERVAL_SECONDS)
-            await self._announce()
+        async for attempt in every(INTERVAL_SECONDS, "API server endpoints", self._server.clock, _log):
+            with attempt:
+                await self._announce()
 
     async def _announce(self) -> None:
         engine = self._server.engine

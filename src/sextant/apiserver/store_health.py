@@ -3,6 +3,7 @@
 import logging
 from typing import Final
 
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import one_sentence
 from sextant.store.engine import Engine, RangeRequest, StoreError
@@ -25,9 +26,9 @@ class StoreHealth:
         return self._problem
 
     async def run(self) -> None:
-        while True:
-            await self._clock.sleep(INTERVAL_SECONDS)
-            await self.probe()
+        async for attempt in every(INTERVAL_SECONDS, "store health probe", self._clock, _log):
+            with attempt:
+                await self.probe()
 
     async def probe(self) -> None:
         try:

@@ -16,8 +16,8 @@ from sextant.client.endpoint import client_for
 from sextant.client.resources import ResourceType
 from sextant.client.rest import RestClient
 from sextant.cluster.layout import Layout
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import SystemClock
-from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.files import write_atomic
 
 _LOOK_SECONDS = 15.0
@@ -42,15 +42,18 @@ async def answer_registry(layout: Layout, components: Mapping[str, Any]) -> None
     """Write the list whenever the registry waits for it, in the control plane's process."""
     file = layout.digests_in_use
     client = None
-    while True:
-        await SystemClock().sleep(_LOOK_SECONDS)
-        if file.exists() or not file.parent.is_dir():
-            continue
-        client = client or client_for(components["apiserver"], "system:images-in-use", ("system:masters",))
-        try:
+    async for attempt in every(
+        _LOOK_SECONDS,
+        "list of images in use",
+        SystemClock(),
+        logger,
+        complaint="the registry deletes no image until those in use are known",
+    ):
+        with attempt:
+            if file.exists() or not file.parent.is_dir():
+                continue
+            client = client or client_for(components["apiserver"], "system:images-in-use", ("system:masters",))
             await asyncio.to_thread(write_atomic, file, "\n".join(sorted(await digests_in_use(client))))
-        except (SextantError, OSError) as error:
-            logger.warning("the registry deletes no image until those in use are known: %s", one_sentence(error))
 
 
 async def digests_in_use(client: RestClient) -> set[str]:

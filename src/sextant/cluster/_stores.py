@@ -26,6 +26,7 @@ from sextant.foundation._inventory import (
     is_broken_link,
     is_empty,
 )
+from sextant.foundation._periodic import every
 from sextant.foundation._reporting import report_warning
 from sextant.foundation.clock import Clock, SystemClock
 
@@ -189,9 +190,9 @@ async def keep_recording(layout: Layout, has_started: asyncio.Event, clock: Cloc
     """Record the stores once their systems have started, regularly, and when cancelled."""
     try:
         await has_started.wait()
-        while True:
-            await asyncio.to_thread(record_stores, layout)
-            await clock.sleep(_RECORD_SECONDS)
+        async for attempt in every(_RECORD_SECONDS, "record of stores", clock, logger, first_after=0):
+            with attempt:
+                await asyncio.to_thread(record_stores, layout)
     finally:
         record_stores(layout)
 

@@ -5,6 +5,7 @@ import os
 import signal
 import socket
 
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 
 DUMP_SIGNAL = signal.SIGUSR2
@@ -59,6 +60,8 @@ class Notifier:
 
     async def ping_watchdog(self, clock: Clock) -> None:
         """Send ``WATCHDOG=1`` periodically, to show the service manager that the event loop is responsive."""
-        while self.watchdog_seconds:
-            self.send("WATCHDOG=1")
-            await clock.sleep(self.watchdog_seconds / 6)
+        if not self.watchdog_seconds:
+            return
+        async for attempt in every(self.watchdog_seconds / 6, "watchdog ping", clock, logger, first_after=0):
+            with attempt:
+                self.send("WATCHDOG=1")

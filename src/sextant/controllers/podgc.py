@@ -3,6 +3,8 @@
 Upstream counterpart: ``pkg/controller/podgc``.
 """
 
+import logging
+
 from sextant.apimachinery.meta import parse_rfc3339
 from sextant.apimachinery.status import suppress_status
 from sextant.client.lookup import find
@@ -12,8 +14,11 @@ from sextant.controllers import conditions, pods
 from sextant.controllers.context import ControllerContext
 from sextant.controllers.nodes.health import ready_status
 from sextant.controllers.nodes.lifecycle import NODE_INDEX, by_node
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import polling
 from sextant.foundation.jsonio import JSONObject
+
+logger = logging.getLogger(__name__)
 
 Pods = list[JSONObject]
 
@@ -40,9 +45,9 @@ class PodGarbageCollector:
     async def run(self) -> None:
         for informer in self._informers:
             await informer.wait_synced()
-        while True:
-            await self.collect()
-            await self._clock.sleep(CHECK_SECONDS)
+        async for attempt in every(CHECK_SECONDS, "pod garbage collection", self._clock, logger, first_after=0):
+            with attempt:
+                await self.collect()
 
     async def collect(self) -> None:
         """Run one garbage collection pass."""

@@ -8,7 +8,7 @@ from urllib.parse import unquote
 
 import orjson
 
-from sextant.apimachinery.status import StatusError, unauthorized
+from sextant.apimachinery.status import unauthorized
 from sextant.apiserver.authn.chain import bearer_token, with_authenticated_group
 from sextant.apiserver.pki.cluster import ClusterPKI
 from sextant.apiserver.request.chain import HandlerChain
@@ -17,9 +17,10 @@ from sextant.apiserver.request.user import UserInfo
 from sextant.client.resources import CONFIGMAPS
 from sextant.client.rest import RestClient
 from sextant.extension.reviews import DelegatedReviews
+from sextant.foundation._periodic import every
 from sextant.foundation.component import Host, Status
 from sextant.foundation.files import write_atomic
-from sextant.wire.http.messages import Request, TransportError
+from sextant.wire.http.messages import Request
 from sextant.wire.http.server import HttpServer, TCPListener
 from sextant.wire.tls import ServerTLS
 
@@ -126,12 +127,15 @@ class SecureServer:
             self._trust = trust
 
     async def _follow_trust(self, file: Path, host: Host) -> None:
-        while True:
-            await host.clock.sleep(_RELOAD_SECONDS)
-            try:
+        async for attempt in every(
+            _RELOAD_SECONDS,
+            "front proxy settings",
+            host.clock,
+            host.logger,
+            complaint="the front proxy's settings could not be read again",
+        ):
+            with attempt:
                 await self._read_trust(file)
-            except (StatusError, TransportError, OSError) as error:
-                host.logger.warning("the front proxy's settings could not be read again: %s", error)
 
 
 def _text(header: str) -> str:

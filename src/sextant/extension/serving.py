@@ -38,6 +38,7 @@ from sextant.client.controller.structural import schema_of
 from sextant.extension._admission import configurable_plugins
 from sextant.extension.group import ApiGroup, Call, Source
 from sextant.extension.mirror import Mirror, call
+from sextant.foundation._periodic import every
 from sextant.foundation.component import Host, Status
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import Reply
@@ -125,13 +126,16 @@ class GroupHandler:
         return registered
 
     async def _poll(self, registered: RegisteredResource, seconds: float) -> None:
-        while True:
-            await self._host.clock.sleep(seconds)
-            try:
+        async for attempt in every(
+            seconds,
+            "poll for watchers",
+            self._host.clock,
+            _log,
+            complaint=f"watchers of {registered.group_resource} wait",
+        ):
+            with attempt:
                 if registered.store.kind.hub.watcher_count:
                     await self._mirrors[registered.resource.plural].refresh()
-            except status.StatusError as error:
-                _log.warning("watchers of %s wait: %s", registered.group_resource, error)
 
 
 @runtime_checkable

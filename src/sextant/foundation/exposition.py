@@ -13,6 +13,7 @@ from pathlib import Path
 from time import process_time
 from typing import Literal
 
+from sextant.foundation._periodic import FAILED_ROUNDS
 from sextant.foundation._platform.limits import open_files
 
 Kind = Literal["counter", "gauge", "histogram"]
@@ -127,10 +128,19 @@ def loop_delay_lines() -> list[str]:
     return LOOP_DELAY.lines("sextant_event_loop_delay_seconds", "How long ready work waited for the event loop.")
 
 
+def periodic_task_lines() -> list[str]:
+    """Render the number of failed rounds of each periodic task that has started in this process."""
+    counts = [f"{label_text([('task', name)])} {count}" for name, count in sorted(FAILED_ROUNDS.items())]
+    if not counts:
+        return []
+    return family("sextant_periodic_task_failures_total", "counter", "Rounds of a periodic task that failed.", *counts)
+
+
 def process_lines() -> list[str]:
-    """Render the process metrics: the event loop's delay and, where there is /proc, resource usage and start time."""
+    """Render the process metrics: those of its event loop and, where there is /proc, resource usage and start time."""
+    event_loop = [*loop_delay_lines(), *periodic_task_lines()]
     if sys.platform != "linux" or not Path("/proc/self/stat").exists():
-        return loop_delay_lines()
+        return event_loop
     # the fields of stat(5) after the command's name, which may hold anything: 22 is the start, 23 virtual memory, 24
     # pages
     stat = Path("/proc/self/stat").read_text().rpartition(")")[2].split()
@@ -143,7 +153,7 @@ def process_lines() -> list[str]:
         *family("process_open_fds", "gauge", "Open file descriptors.", len(list(Path("/proc/self/fd").iterdir()))),
         *family("process_max_fds", "gauge", "The most file descriptors that may be open.", open_files()),
         *family("process_start_time_seconds", "gauge", "When the process began, in seconds since 1970.", began),
-        *loop_delay_lines(),
+        *event_loop,
     ]
 
 

@@ -2,12 +2,16 @@
 
 import ctypes
 import gc
+import logging
 import os
 import sys
 from collections.abc import Callable
 from typing import Final
 
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
+
+logger = logging.getLogger(__name__)
 
 LOOK_SECONDS: Final = 30.0
 QUIET_SHARE: Final = 0.1
@@ -52,14 +56,17 @@ def _processor_seconds() -> float:
 async def give_back_when_quiet(clock: Clock, used: Callable[[], float] = _processor_seconds) -> None:
     """Release memory whenever the process is idle, until cancelled. ``used`` returns the CPU seconds consumed."""
     due, due_after_work = clock.monotonic(), 0.0
-    while True:
+    before = used()
+    async for attempt in every(LOOK_SECONDS, "release of memory", clock, logger):
+        with attempt:
+            if (began := used()) - before < QUIET_SHARE * LOOK_SECONDS:
+                if clock.monotonic() >= due and began >= due_after_work:
+                    gc.collect()
+                    cost = used() - began
+                    due, due_after_work = (
+                        clock.monotonic() + cost / COLLECTING_SHARE,
+                        began + cost * WORK_PER_COLLECTION,
+                    )
+                # cheap, and caches let go of their objects minutes after a collection
+                trim_heap()
         before = used()
-        await clock.sleep(LOOK_SECONDS)
-        if (began := used()) - before >= QUIET_SHARE * LOOK_SECONDS:
-            continue
-        if clock.monotonic() >= due and began >= due_after_work:
-            gc.collect()
-            cost = used() - began
-            due, due_after_work = clock.monotonic() + cost / COLLECTING_SHARE, began + cost * WORK_PER_COLLECTION
-        # cheap, and caches let go of their objects minutes after a collection
-        trim_heap()

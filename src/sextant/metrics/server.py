@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
+from sextant.foundation._periodic import every
 from sextant.foundation.component import Component, Host, Status
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.regex import Regex
@@ -199,20 +200,20 @@ class MetricsServer:
 
     async def _report_problems(self, host: Host) -> None:
         alert = StorageAlert(self.notifier, urlsplit(self._external_url).netloc)
-        while True:
-            texts = [self.storage.problem, *(f"Damaged: {damage}" for damage in self.storage.damages[:3])]
-            texts += self._warnings
-            if not self.runtime.is_configured:
-                texts.append("Configuration reload has failed.")
-            self._notifications.update(set(filter(None, texts)), host.clock.now())
-            alert.update(self.storage.problem, host.clock.now())
-            await host.clock.sleep(1)
+        async for attempt in every(1, "report of problems", host.clock, host.logger, first_after=0):
+            with attempt:
+                texts = [self.storage.problem, *(f"Damaged: {damage}" for damage in self.storage.damages[:3])]
+                texts += self._warnings
+                if not self.runtime.is_configured:
+                    texts.append("Configuration reload has failed.")
+                self._notifications.update(set(filter(None, texts)), host.clock.now())
+                alert.update(self.storage.problem, host.clock.now())
 
     async def _expire_label_caches(self, host: Host) -> None:
-        while True:
-            await host.clock.sleep(_LABEL_CACHE_SECONDS)
-            self._rule_engine.label_cache.expire()
-            self._api_engine.label_cache.expire()
+        async for attempt in every(_LABEL_CACHE_SECONDS, "label cache expiry", host.clock, host.logger):
+            with attempt:
+                self._rule_engine.label_cache.expire()
+                self._api_engine.label_cache.expire()
 
     async def _begin(self, part: Component, host: Host) -> None:
         self._parts.append(part)
@@ -279,18 +280,18 @@ class MetricsServer:
         self.scrapes.apply([job for job in loaded.jobs if job.job_name not in suspended], loaded.external_labels)
 
     async def _follow_fallbacks(self, host: Host) -> None:
-        while True:
-            await host.clock.sleep(CHECK_SECONDS)
-            async with self._changing:
-                loaded, before = self._loaded, self._fallbacks.replacements.items()
-                tenant_jobs = self._monitors.tenant_jobs() if self._monitors else set()
-                pools = {name: pool for name, pool in self.scrapes.pools.items() if name not in tenant_jobs}
-                if loaded is None or not self._fallbacks.update(loaded.fallback_jobs, pools):
-                    continue
-                self._scrape(self._monitors.extend(loaded) if self._monitors else loaded)
-                if self._monitors is not None:
-                    for name, replacement in self._fallbacks.replacements.items() - before:
-                        self._monitors.announce_replacement(replacement, name)
+        async for attempt in every(CHECK_SECONDS, "fallback scrape jobs", host.clock, host.logger):
+            with attempt:
+                async with self._changing:
+                    loaded, before = self._loaded, self._fallbacks.replacements.items()
+                    tenant_jobs = self._monitors.tenant_jobs() if self._monitors else set()
+                    pools = {name: pool for name, pool in self.scrapes.pools.items() if name not in tenant_jobs}
+                    if loaded is None or not self._fallbacks.update(loaded.fallback_jobs, pools):
+                        continue
+                    self._scrape(self._monitors.extend(loaded) if self._monitors else loaded)
+                    if self._monitors is not None:
+                        for name, replacement in self._fallbacks.replacements.items() - before:
+                            self._monitors.announce_replacement(replacement, name)
 
     def _listen_for_hangups(self) -> None:
         try:
@@ -313,12 +314,12 @@ class MetricsServer:
 
     async def _follow_files(self, host: Host) -> None:
         seconds = self.flags.number("config.auto-reload-interval") / 1000
-        while True:
-            await host.clock.sleep(seconds)
-            assert self._loaded is not None
-            has_changed = stamps(self.flags, self._loaded.config) != self._loaded.stamp
-            if has_changed or not self.runtime.is_configured:  # a file that was missing may have appeared
-                await self._reload_quietly()
+        async for attempt in every(seconds, "automatic reload", host.clock, host.logger):
+            with attempt:
+                assert self._loaded is not None
+                has_changed = stamps(self.flags, self._loaded.config) != self._loaded.stamp
+                if has_changed or not self.runtime.is_configured:  # a file that was missing may have appeared
+                    await self._reload_quietly()
 
     # what is asked of it
 

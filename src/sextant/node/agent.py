@@ -147,7 +147,7 @@ class NodeAgent:
         """Register the node, sync its pods and start serving the kubelet API."""
         self._host = host
         if (freezer := self._freezer) is not None:
-            self._guard(lambda: freezer.thaw_when_abandoned(host.clock), "freezer")
+            host.spawn(freezer.thaw_when_abandoned(host.clock), name="freezer")
         runtime = await self._wait_for_runtime(host)
         services_informer = self._informers.informer(SERVICES)
         slices = self._informers.informer(ENDPOINTSLICES)
@@ -182,7 +182,7 @@ class NodeAgent:
             await asyncio.to_thread(self._provisioned.start)
         await self._evictions.observe()
         await retrying("registering the node", lambda: self._heartbeat.register(runtime), host.clock)
-        self._guard(self._registration.keep_lease, "lease")
+        host.spawn(self._registration.keep_lease(), name="lease")
         host.spawn(self._services.events.run(), name="events")
         host.spawn(self._services.statuses.run(), name="statuses")
         host.spawn(self._informers.run(), name="informers")
@@ -202,13 +202,13 @@ class NodeAgent:
         if self._config.publishes_local_ports:
             await self._local_ports.start(host)
         self._guard(self._follow_runtime, "pleg")
-        self._guard(self._heartbeat.run, "status")
+        host.spawn(self._heartbeat.run(), name="status")
         self._guard(self._evictions.enforce_allocatable, "allocatable")
-        self._guard(self._evictions.run, "eviction")
-        self._guard(lambda: sweeper.run(self._adopt_orphans), "housekeeping")
+        host.spawn(self._evictions.run(), name="eviction")
+        host.spawn(sweeper.run(self._adopt_orphans), name="housekeeping")
         self._guard(self._reclaim_volumes, "volumes")
         if self._services.kept_files:
-            self._guard(self._kept_files.run, "kept files")
+            host.spawn(self._kept_files.run(), name="kept files")
 
     async def _reclaim_volumes(self) -> None:
         own = persistent_directory(self._config.data_dir)

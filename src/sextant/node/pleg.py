@@ -1,10 +1,14 @@
 """The pod lifecycle event generator (PLEG): reports which pods have changed in the container runtime."""
 
+import logging
 from collections.abc import Callable
 
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock, polling
 from sextant.foundation.tasks import first_of
 from sextant.node.cri import POD_UID, CRIClient, CRIError
+
+logger = logging.getLogger(__name__)
 
 RELIST_SECONDS = 1.0
 _EVENTED_RELIST_SECONDS = 5.0
@@ -35,10 +39,11 @@ async def follow(
 
 async def _relist(cri: CRIClient, clock: Clock, on_change: Callable[[str], None], seconds: float) -> None:
     before: set[tuple[str, str, str]] = set()
-    while True:
-        items = [*await cri.sandboxes(), *await cri.containers()]
-        now = {(item["labels"].get(POD_UID, ""), item["id"], item["state"]) for item in items}
-        for uid in {uid for uid, _, _ in now ^ before}:
-            on_change(uid)
-        before = now
-        await clock.sleep(seconds)
+    # A runtime that does not answer ends the event stream too, so that the caller connects again.
+    async for attempt in every(seconds, "container relist", clock, logger, first_after=0, fatal=CRIError):
+        with attempt:
+            items = [*await cri.sandboxes(), *await cri.containers()]
+            now = {(item["labels"].get(POD_UID, ""), item["id"], item["state"]) for item in items}
+            for uid in {uid for uid, _, _ in now ^ before}:
+                on_change(uid)
+            before = now

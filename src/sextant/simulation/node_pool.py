@@ -17,6 +17,7 @@ from sextant.client.endpoint import ApiEndpoint, client_for
 from sextant.client.resources import NODES, PERSISTENTVOLUMES, PODS, SERVICES, STORAGECLASSES
 from sextant.client.response_status import is_already_exists
 from sextant.controllers.nodes.ttl import ttl_annotation
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import real_time
 from sextant.foundation.component import Host
 from sextant.foundation.deferred import DeferredModule
@@ -148,9 +149,9 @@ class NodePool:
         self.connected.add(name)
 
     async def _keep_leases(self) -> None:
-        while True:
-            await real_time(self._admin.clock).sleep(RENEW_SECONDS)
-            await self.renew_leases()
+        async for attempt in every(RENEW_SECONDS, "simulated node leases", real_time(self._admin.clock), logger):
+            with attempt:
+                await self.renew_leases()
 
     async def _renew_lease(self, name: str) -> None:
         try:

@@ -6,11 +6,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from sextant.foundation._periodic import every
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host
 from sextant.foundation.tasks import guard
-from sextant.store.engine import CompactedError, StoreError
+from sextant.store.engine import CompactedError
 
 LEASE_TICK_SECONDS = 0.5
 LEASES_PER_TICK = 500
@@ -89,18 +90,21 @@ class BackgroundTasks:
     async def _expire_leases(self) -> None:
         # a failure is the log's: told to everybody, and the leases are read again with it
         revocations: Sequence[asyncio.Future[None]] = ()
-        while True:
+        await self._engine.leases_granted()
+        before = self._clock.monotonic()
+        # An exception here can leave a lease half revoked in memory, so it stops the store. A start reads the log.
+        async for attempt in every(LEASE_TICK_SECONDS, "lease expiry", self._clock, self._host.logger, fatal=Exception):
+            with attempt:
+                now = self._clock.monotonic()
+                late = now - before - LEASE_TICK_SECONDS
+                if late > PAUSE_SECONDS:
+                    self._host.logger.warning("stood still, extending leases", extra={"seconds": round(late, 3)})
+                    self._engine.extend_leases(late)
+                # looked at, not waited for: a pause must be noticed while the disk takes its time, too
+                if all(revocation.done() for revocation in revocations):
+                    revocations = self._engine.expire_leases(now, LEASES_PER_TICK)
             await self._engine.leases_granted()
             before = self._clock.monotonic()
-            await self._clock.sleep(LEASE_TICK_SECONDS)
-            now = self._clock.monotonic()
-            late = now - before - LEASE_TICK_SECONDS
-            if late > PAUSE_SECONDS:
-                self._host.logger.warning("stood still, extending leases", extra={"seconds": round(late, 3)})
-                self._engine.extend_leases(late)
-            # looked at, not waited for: a pause must be noticed while the disk takes its time, too
-            if all(revocation.done() for revocation in revocations):
-                revocations = self._engine.expire_leases(now, LEASES_PER_TICK)
 
     async def _keep_checkpointing(self) -> None:
         while True:
@@ -111,22 +115,33 @@ class BackgroundTasks:
             await self._clock.sleep(CHECKPOINT_SECONDS)
 
     async def _keep_telling_progress(self) -> None:
-        while True:
-            await self._clock.sleep(self._engine.progress_seconds)
-            self._engine.tick_progress()
+        async for attempt in every(
+            lambda: self._engine.progress_seconds, "watch progress", self._clock, self._host.logger
+        ):
+            with attempt:
+                self._engine.tick_progress()
 
     async def _compact_by_time(self, seconds: float) -> None:
         samples: deque[int] = deque()
-        while True:
-            samples.append(self._engine.revision)
-            if len(samples) > SAMPLES:
-                await self._compact(samples.popleft())
-            await self._clock.sleep(seconds / SAMPLES)
+        async for attempt in every(
+            seconds / SAMPLES,
+            "periodic compaction",
+            self._clock,
+            self._host.logger,
+            first_after=0,
+            complaint="cannot compact",
+        ):
+            with attempt:
+                samples.append(self._engine.revision)
+                if len(samples) > SAMPLES:
+                    await self._compact(samples.popleft())
 
     async def _compact_by_revisions(self, revisions: int) -> None:
-        while True:
-            await self._clock.sleep(REVISION_TICK_SECONDS)
-            await self._compact(self._engine.revision - revisions)
+        async for attempt in every(
+            REVISION_TICK_SECONDS, "revision compaction", self._clock, self._host.logger, complaint="cannot compact"
+        ):
+            with attempt:
+                await self._compact(self._engine.revision - revisions)
 
     async def _compact(self, revision: int) -> None:
         if revision <= 0:
@@ -135,5 +150,3 @@ class BackgroundTasks:
             await self._engine.compact(revision)
         except CompactedError:
             return  # by somebody else, or nothing was written since
-        except StoreError as exc:
-            self._host.logger.warning("cannot compact", extra={"revision": revision, "cause": str(exc)})

@@ -1,12 +1,16 @@
 """Automatic recovery from a full disk."""
 
+import logging
 import shutil
 from pathlib import Path
 from typing import Final
 
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 from sextant.foundation.files import can_allocate
 from sextant.store.engine import Alarm
+
+logger = logging.getLogger(__name__)
 
 LOOK_SECONDS: Final = 5.0
 ENOUGH_BYTES: Final = 4 << 20
@@ -17,9 +21,11 @@ async def disarm_when_there_is_room(clock: Clock, directory: Path, alarms: set[A
 
     It polls until then. Use it for an alarm raised by a full disk, not by the quota.
     """
-    while Alarm.NOSPACE in alarms:
-        await clock.sleep(LOOK_SECONDS)
-        disk = shutil.disk_usage(directory)
-        enough = min(ENOUGH_BYTES, disk.total // 20)
-        if disk.free >= enough or can_allocate(directory, enough):
-            alarms.discard(Alarm.NOSPACE)
+    async for attempt in every(LOOK_SECONDS, "check for disk space", clock, logger):
+        with attempt:
+            disk = shutil.disk_usage(directory)
+            enough = min(ENOUGH_BYTES, disk.total // 20)
+            if disk.free >= enough or can_allocate(directory, enough):
+                alarms.discard(Alarm.NOSPACE)
+        if Alarm.NOSPACE not in alarms:
+            return

@@ -10,6 +10,7 @@ from uuid import uuid4
 
 import msgspec
 
+from sextant.foundation._periodic import every
 from sextant.foundation.component import Host, Status
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.registry import Deps, Factory, Registry
@@ -175,12 +176,12 @@ class TelemetryService:
             Path(uri.removeprefix("file:")) for uri in self._config.uris if uri.startswith("file:") or ":" not in uri
         ]
         before = _stamps(files)
-        while True:
-            await host.clock.sleep(self._config.watch_seconds)
-            now = _stamps(files)
-            if now != before:
-                before = now
-                self._wanted.set()
+        async for attempt in every(self._config.watch_seconds, "configuration file watch", host.clock, host.logger):
+            with attempt:
+                now = _stamps(files)
+                if now != before:
+                    before = now
+                    self._wanted.set()
 
 
 def _warn_of_unused_level(config: LogsConfig, logger: logging.Logger) -> None:

@@ -17,13 +17,13 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.endpoint import client_for
 from sextant.client.response_status import is_not_found
 from sextant.client.rest import RestClient, Selection
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.config import ConfigError
 from sextant.foundation.files import write_atomic
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.registry import Deps, Factory
-from sextant.wire.http.messages import TransportError
 
 PAUSE_SECONDS = 5.0
 _WATCH_SECONDS = 300
@@ -48,15 +48,20 @@ class PolicyMirror:
         await self._client.close()
 
     async def _run(self) -> None:
-        told = ""
-        while True:
-            try:
-                while await self._copy_and_wait():
-                    told = ""
-            except (StatusError, TransportError, OSError) as problem:
-                if told != (told := str(problem)):
-                    logger.info("the last image policies stay in force: %s", problem)
-            await self._client.clock.sleep(PAUSE_SECONDS)
+        # A round waits for a change, so the next one follows at once.
+        async for attempt in every(
+            0,
+            "copy of image policies",
+            self._client.clock,
+            logger,
+            first_after=0,
+            retry_after=PAUSE_SECONDS,
+            complaint="the last image policies stay in force",
+            level=logging.INFO,
+        ):
+            with attempt:
+                if not await self._copy_and_wait():
+                    await self._client.clock.sleep(PAUSE_SECONDS)
 
     async def _copy_and_wait(self) -> bool:
         """Write the ClusterImagePolicies to the file, then wait for a change. Return whether they changed."""

@@ -27,6 +27,7 @@ from sextant.addons.inference.stats import SourceStats
 from sextant.addons.inference.workers import WorkerPool
 from sextant.client.endpoint import connect
 from sextant.client.kubeconfig import load_file
+from sextant.foundation._periodic import every
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.component import Host
 from sextant.foundation.tasks import guard
@@ -105,9 +106,9 @@ class InferenceServer:
                     raise
 
         async def poll() -> None:
-            while True:
-                await host.clock.sleep(config.repository_poll_secs)
-                await repository.sync()
+            async for attempt in every(config.repository_poll_secs, "model repository poll", host.clock, host.logger):
+                with attempt:
+                    await repository.sync()
 
         if config.model_repository and config.model_control_mode == "poll":
             _keep_running(host, "model repository", poll)

@@ -26,7 +26,6 @@ from sextant.addons.pipelines.triggers import kinds as triggers
 from sextant.addons.pipelines.triggers.listener import Listeners
 from sextant.addons.pipelines.triggers.poller import Poller
 from sextant.addons.pipelines.triggers.sink import Sink
-from sextant.apimachinery.status import StatusError
 from sextant.client.cache.informer import SharedInformer
 from sextant.client.controller.bundled import offer_definitions
 from sextant.client.controller.predicates import generation_changed
@@ -36,13 +35,12 @@ from sextant.client.events import EventRecorder
 from sextant.client.leaderelection import Candidacy
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, PODS, ResourceType
 from sextant.client.rest import RestClient, Selection
+from sextant.foundation._periodic import every
 from sextant.foundation.component import Host
 from sextant.foundation.config import ConfigError
-from sextant.foundation.errors import one_sentence
 from sextant.foundation.path_access import ReadPath
 from sextant.foundation.registry import Deps, Factory
 from sextant.images.remote._cluster_route import ClusterRoute
-from sextant.wire.http.messages import TransportError
 from sextant.wire.http.proxies import is_loopback
 from sextant.wire.http.server import TCPListener
 from sextant.wire.tls import ServerTLS
@@ -168,17 +166,17 @@ class Pipelines:
 
     async def _give_way(self, logger: logging.Logger) -> None:
         """End the process when Tekton is installed, so that no task runs twice."""
-        reported = ""
-        while True:
-            await self._cluster.client.clock.sleep(DEFINITION_CHECK_SECONDS)
-            try:
+        async for attempt in every(
+            DEFINITION_CHECK_SECONDS,
+            "check for Tekton",
+            self._cluster.client.clock,
+            logger,
+            complaint="cannot tell whether Tekton is installed, which would run tasks twice",
+            fatal=ConfigError,
+        ):
+            with attempt:
                 if await self._is_foreign(TASKRUNS):
                     raise ConfigError(_REPLACED)
-                reported = ""
-            except (StatusError, TransportError, TimeoutError) as error:
-                if (problem := one_sentence(error)) != reported:
-                    logger.warning("cannot tell whether Tekton is installed, which would run tasks twice: %s", problem)
-                reported = problem
 
     async def _sign_while_standing_by(self, resource: ResourceType) -> None:
         async def reconcile(key: str) -> Result | None:

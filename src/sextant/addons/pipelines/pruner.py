@@ -13,6 +13,7 @@ from sextant.addons.pipelines.model.runs import RunError, is_done, source_of
 from sextant.apimachinery.meta import parse_rfc3339
 from sextant.apimachinery.status import StatusError
 from sextant.client.rest import DeleteOptions
+from sextant.foundation._periodic import every
 from sextant.foundation.jsonio import JSONObject
 from sextant.wire.http.messages import TransportError
 
@@ -65,12 +66,12 @@ def check_limit(run: JSONObject) -> None:
 
 
 async def prune(cluster: Cluster, keep: int, max_age: float = math.inf) -> None:
-    while True:
-        await cluster.client.clock.sleep(PERIOD_SECONDS)
-        for resource in (PIPELINERUNS, TASKRUNS):
-            for run in prunable(cluster.caches[resource].lister.list(), keep, cluster.now(), max_age):
-                name, namespace, uid = (run["metadata"][key] for key in ("name", "namespace", "uid"))
-                try:
-                    await cluster.client.delete(resource, name, namespace, options=DeleteOptions(uid=uid))
-                except (StatusError, TransportError, TimeoutError) as error:
-                    logger.warning("%s %s/%s was not pruned: %s", resource.kind, namespace, name, error)
+    async for attempt in every(PERIOD_SECONDS, "pruning of runs", cluster.client.clock, logger):
+        with attempt:
+            for resource in (PIPELINERUNS, TASKRUNS):
+                for run in prunable(cluster.caches[resource].lister.list(), keep, cluster.now(), max_age):
+                    name, namespace, uid = (run["metadata"][key] for key in ("name", "namespace", "uid"))
+                    try:
+                        await cluster.client.delete(resource, name, namespace, options=DeleteOptions(uid=uid))
+                    except (StatusError, TransportError, TimeoutError) as error:
+                        logger.warning("%s %s/%s was not pruned: %s", resource.kind, namespace, name, error)

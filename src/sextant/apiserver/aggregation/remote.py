@@ -1,7 +1,6 @@
 """Controller for APIServices backed by a Service. Each has its own task, so a dead one delays no other."""
 
 import asyncio
-import contextlib
 import logging
 from dataclasses import replace
 
@@ -14,7 +13,7 @@ from sextant.apiserver.pki.credentials import FrontProxy
 from sextant.apiserver.request.delegates import Delegate
 from sextant.apiserver.server import ApiServer
 from sextant.apiserver.webhooks.services import ServiceResolver
-from sextant.foundation.clock import timeout
+from sextant.foundation._periodic import every
 from sextant.foundation.instruments import PROCESS, Meter
 from sextant.foundation.jsonio import JSONObject
 from sextant.store.engine import StoreError
@@ -76,23 +75,32 @@ class RemoteAvailabilityController:
         """
         clock, openapi_due = self._server.clock, 0.0
         try:
-            while not changed.is_set():
-                found = await availability.check(backend)
-                if backend.is_available and found.resources is None:
-                    _OUTAGES.inc(name, found.reason)
-                backend.is_available = found.resources is not None
-                if backend.is_available and (found.resources != delegate.resources or clock.monotonic() >= openapi_due):
-                    v2, v3 = await availability.openapi_v2(backend), await availability.openapi_v3(backend)
-                    delegate = replace(delegate, openapi_v2=v2, openapi_v3=v3)
-                    openapi_due = clock.monotonic() + _OPENAPI_SECONDS
+            async for attempt in every(
+                lambda: _AVAILABLE_SECONDS if backend.is_available else _UNAVAILABLE_SECONDS,
+                "APIService availability",
+                clock,
+                _log,
+                first_after=0,
+                wake=changed,
+            ):
                 if changed.is_set():
                     return
-                delegate = replace(delegate, resources=found.resources)
-                self._delegates.put(delegate)
-                await self._report(name, found)
-                with contextlib.suppress(TimeoutError):
-                    async with timeout(clock, _AVAILABLE_SECONDS if backend.is_available else _UNAVAILABLE_SECONDS):
-                        await changed.wait()
+                with attempt:
+                    found = await availability.check(backend)
+                    if backend.is_available and found.resources is None:
+                        _OUTAGES.inc(name, found.reason)
+                    backend.is_available = found.resources is not None
+                    if backend.is_available and (
+                        found.resources != delegate.resources or clock.monotonic() >= openapi_due
+                    ):
+                        v2, v3 = await availability.openapi_v2(backend), await availability.openapi_v3(backend)
+                        delegate = replace(delegate, openapi_v2=v2, openapi_v3=v3)
+                        openapi_due = clock.monotonic() + _OPENAPI_SECONDS
+                    if changed.is_set():
+                        return
+                    delegate = replace(delegate, resources=found.resources)
+                    self._delegates.put(delegate)
+                    await self._report(name, found)
         finally:
             await backend.close()
 

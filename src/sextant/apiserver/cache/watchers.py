@@ -17,6 +17,7 @@ from sextant.apimachinery.status import StatusError, gone_expired, internal
 from sextant.apiserver.cache.cacher import ADDED, DELETED, MODIFIED, WatchCache, WatchCacheEvent
 from sextant.apiserver.persistence._bulk import exceeds
 from sextant.apiserver.persistence.encoded import FieldExtractor, StoredObject
+from sextant.foundation._periodic import every
 from sextant.foundation._timeslices import TimeSlice
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
@@ -325,13 +326,13 @@ class WatchTimers:
 
     async def run(self) -> None:
         """Send due bookmarks and close timed-out watches, until cancelled."""
-        while True:
-            await self._clock.sleep(_TICK_SECONDS)
-            soon = self._clock.monotonic() + _TICK_SECONDS
-            hubs = {id(hub): hub for due, _, watcher, hub in self._due[:64] if due <= soon and watcher.bookmarks}
-            for hub in hubs.values():
-                hub.cache.request_progress()
-            self._fire()
+        async for attempt in every(_TICK_SECONDS, "watch bookmarks and timeouts", self._clock, _log):
+            with attempt:
+                soon = self._clock.monotonic() + _TICK_SECONDS
+                hubs = {id(hub): hub for due, _, watcher, hub in self._due[:64] if due <= soon and watcher.bookmarks}
+                for hub in hubs.values():
+                    hub.cache.request_progress()
+                self._fire()
 
     def _fire(self) -> None:
         now = self._clock.monotonic()

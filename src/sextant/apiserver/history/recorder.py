@@ -10,7 +10,6 @@ import logging
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass
-from itertools import chain, repeat
 from typing import Final
 
 from sextant.api.changes import Change, Gap
@@ -22,6 +21,7 @@ from sextant.apiserver.objects.verbs import Commit
 from sextant.apiserver.request.body import manager_of
 from sextant.apiserver.request.context import ApiHandler, RequestContext
 from sextant.apiserver.request.user import LOOPBACK
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 from sextant.store.engine import StoreError
 from sextant.store.errors import CodedError, RefusedError
@@ -151,12 +151,16 @@ class Recorder:
             await self.flush()
 
     async def expire_regularly(self) -> None:
-        for pause in chain([_FIRST_EXPIRY_SECONDS], repeat(_EXPIRY_SECONDS)):
-            await self._clock.sleep(pause)
-            try:
+        async for attempt in every(
+            _EXPIRY_SECONDS,
+            "history expiry",
+            self._clock,
+            _log,
+            first_after=_FIRST_EXPIRY_SECONDS,
+            complaint="old changes are not deleted",
+        ):
+            with attempt:
                 await asyncio.to_thread(self.archive.expire)
-            except ArchiveError as error:
-                _log.warning("old changes are not deleted: %s", error)
 
     async def flush(self) -> None:
         """Archive the queued writes. If the caller is cancelled, they are archived all the same."""

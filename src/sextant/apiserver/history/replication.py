@@ -16,6 +16,7 @@ from sextant.api.changes import Change, ChangeList, Gap
 from sextant.apimachinery import meta
 from sextant.apiserver.history.archive import ArchiveError, Position, Query
 from sextant.apiserver.history.recorder import Recorder
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock, timeout
 from sextant.store.engine import CompactedError, Engine, KeyValue, PutRequest, RangeRequest, StoreError, WatchRequest
 
@@ -87,12 +88,17 @@ class Replicator:
 
     async def follow(self) -> None:
         """Archive every batch, beginning after the last one that the archive has."""
-        while True:
-            try:
+        async for attempt in every(
+            RETRY_SECONDS,
+            "history replication",
+            self._clock,
+            _log,
+            first_after=0,
+            complaint="the other API servers' changes are not read, trying again",
+            level=logging.DEBUG,
+        ):
+            with attempt:
                 await self._follow()
-            except (StoreError, ArchiveError) as error:
-                _log.debug("the other API servers' changes are not read, trying again: %r", error)
-            await self._clock.sleep(RETRY_SECONDS)
 
     def _add_gap(self, gap: Gap) -> None:
         self._gaps[gap.reason] = Gap(self._gaps.get(gap.reason, gap).start, gap.end, gap.reason)

@@ -6,8 +6,9 @@ is the same.
 
 import logging
 
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
-from sextant.store.engine import CompactedError, Engine, StoreError
+from sextant.store.engine import CompactedError, Engine
 
 logger = logging.getLogger("sextant.apiserver.persistence.compaction")
 
@@ -18,15 +19,12 @@ async def compact_regularly(engine: Engine, clock: Clock, interval_seconds: floa
     Runs until cancelled.
     """
     previous = 0
-    while True:
-        current = previous
-        try:
-            current = (await engine.status()).revision
-            if previous:
-                await engine.compact(previous)
-        except CompactedError:
-            logger.debug("history up to revision %d was compacted already", previous)
-        except StoreError as exc:
-            logger.warning("compaction failed revision=%d error=%s", previous, exc)
-        previous = current
-        await clock.sleep(interval_seconds)
+    async for attempt in every(interval_seconds, "compaction", clock, logger, first_after=0):
+        with attempt:
+            revision = previous
+            previous = (await engine.status()).revision
+            try:
+                if revision:
+                    await engine.compact(revision)
+            except CompactedError:
+                logger.debug("history up to revision %d was compacted already", revision)

@@ -20,6 +20,7 @@ from sextant.client.cache.reflector import Reflector, ReflectorSettings
 from sextant.client.cache.sharing import share_equal_values
 from sextant.client.resources import ResourceType
 from sextant.client.rest import RestClient, Selection
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock, polling
 from sextant.foundation.jsonio import JSONObject
 
@@ -215,10 +216,10 @@ class SharedInformer:
 
     async def _resync_listener(self, registration: Registration, seconds: float) -> None:
         """Repeat the store to one handler. Its queue has every change that led there, so it never goes back in time."""
-        while True:
-            await self._clock.sleep(seconds)
-            for obj in self.store.list():
-                registration.updated(obj, obj)
+        async for attempt in every(seconds, "handler resync", self._clock, self._logger):
+            with attempt:
+                for obj in self.store.list():
+                    registration.updated(obj, obj)
 
     async def _process(self) -> None:
         while True:
@@ -237,9 +238,9 @@ class SharedInformer:
             registration.end_of_initial()
 
     async def _resync(self) -> None:
-        while True:
-            await self._clock.sleep(self._resync_seconds)
-            self._fifo.resync(self.store.list())
+        async for attempt in every(self._resync_seconds, "informer resync", self._clock, self._logger):
+            with attempt:
+                self._fifo.resync(self.store.list())
 
     def _apply(self, delta: Delta) -> None:
         match delta.type:

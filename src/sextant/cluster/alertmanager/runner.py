@@ -20,6 +20,7 @@ from sextant.cluster.sdnotify import Notifier
 from sextant.cluster.supervision._alertmanager_fallback import content_of as _content
 from sextant.cluster.supervision._alertmanager_fallback import note_accepted, note_refused, read_if_possible
 from sextant.cluster.systems import ALERTMANAGER
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 from sextant.foundation.programs import started_program
 
@@ -173,11 +174,13 @@ async def _copy_log(stream: asyncio.StreamReader) -> list[str]:
 
 async def _ping_while_it_answers(notifier: Notifier, clock: Clock) -> None:
     """Pass Alertmanager's signs of life to the supervisor's watchdog, which restarts both processes without them."""
+    if not notifier.watchdog_seconds:
+        return
     client = AlertmanagerClient(URL)
     try:
-        while notifier.watchdog_seconds:
-            await clock.sleep(notifier.watchdog_seconds / 12)
-            if await client.is_ready():
-                notifier.send("WATCHDOG=1")
+        async for attempt in every(notifier.watchdog_seconds / 12, "Alertmanager's watchdog ping", clock, logger):
+            with attempt:
+                if await client.is_ready():
+                    notifier.send("WATCHDOG=1")
     finally:
         await client.close()

@@ -22,6 +22,7 @@ from sextant.client.resources import ENDPOINTSLICES
 from sextant.client.rest import RestClient, Selection
 from sextant.cluster.balancer.relay import Relay
 from sextant.cluster.balancer.servers import ServerList, addresses_in
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.config import ConfigError
@@ -166,11 +167,13 @@ class ApiBalancer:
         return self._servers.to_check() | self._connections.keys()
 
     async def _start_checks(self) -> None:
-        while True:
-            for address in self._to_check() - self._checked:
-                self._checked.add(address)
-                self._host.spawn(self._check(address), name=f"health of {address}")
-            await self._host.clock.sleep(CHECK_INTERVAL_SECONDS)
+        async for attempt in every(
+            CHECK_INTERVAL_SECONDS, "start of health checks", self._host.clock, logger, first_after=0
+        ):
+            with attempt:
+                for address in self._to_check() - self._checked:
+                    self._checked.add(address)
+                    self._host.spawn(self._check(address), name=f"health of {address}")
 
     async def _check(self, address: str) -> None:
         """Check a server's /readyz for as long as the server is of interest."""

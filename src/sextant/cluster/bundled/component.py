@@ -17,6 +17,7 @@ from sextant.cluster.bundled.model_access import grant_model_access
 from sextant.cluster.bundled.monitor_access import grant_monitor_access
 from sextant.cluster.bundled.node_role import keep_role_label
 from sextant.cluster.bundled.services import COLLECTOR, INFERENCE, ISTIOD, SystemService
+from sextant.foundation._periodic import every
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.component import Host
 from sextant.foundation.registry import Deps, Factory
@@ -113,9 +114,11 @@ class BundledObjects:
 
     async def _lead(self, service: SystemService) -> None:
         """Point the Service at this machine until cancelled. Repeating that undoes a former leader's late write."""
-        while True:
-            await self._persist(service.name, partial(service.point_at, self._client, self._config.shared_address))
-            await self._client.clock.sleep(_RESYNC_SECONDS)
+        async for attempt in every(
+            _RESYNC_SECONDS, "system service endpoints", self._client.clock, logger, first_after=0
+        ):
+            with attempt:
+                await self._persist(service.name, partial(service.point_at, self._client, self._config.shared_address))
 
     async def _persist(self, name: str, job: _Job) -> None:
         await guard(name, job, self._client.clock, Backoff(0.5, 30.0), logger)

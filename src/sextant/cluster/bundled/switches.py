@@ -28,6 +28,7 @@ from sextant.cluster.bundled.parts import (
     MONITORING_CRDS,
     SERVICE_LB,
 )
+from sextant.foundation._periodic import every
 from sextant.foundation.jsonio import JSONObject
 from sextant.store.engine import StoreError
 
@@ -102,9 +103,10 @@ class _Switches:
 
     async def follow(self) -> None:
         """Finish what is left. On a shared store, also serve the kinds of systems that other control planes add."""
+        rounds = every(RESYNC_SECONDS, "switches of bundled systems", self._server.clock, logger)
         while self._server.config.shared_store or self._stored or not self._is_recorded:
-            await self._server.clock.sleep(RESYNC_SECONDS)
-            await self.reconcile()
+            with await anext(rounds):
+                await self.reconcile()
 
     async def reconcile(self) -> None:
         try:

@@ -18,6 +18,7 @@ from sextant.cluster.confinement.profile import profile_of
 from sextant.cluster.confinement.sandbox import Grant, is_confined, update_namespace
 from sextant.cluster.layout import Layout
 from sextant.cluster.systems import System
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.config import ConfigError
 from sextant.foundation.errors import SextantError
@@ -51,10 +52,10 @@ class Follower:
     async def run(self, current_pid: Callable[[], int]) -> None:
         """Periodically update the sandbox mounts of the process ``current_pid()``, which is 0 while none is running."""
         try:
-            while True:
-                await self._clock.sleep(INTERVAL_SECONDS)
-                if current_pid():
-                    await self._attempt(current_pid)
+            async for attempt in every(INTERVAL_SECONDS, "sandbox mounts", self._clock, logger):
+                with attempt:
+                    if current_pid():
+                        await self._attempt(current_pid)
         finally:
             await self._disconnect()
 

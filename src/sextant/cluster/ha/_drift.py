@@ -15,9 +15,8 @@ from sextant.cluster.ha.membership import connect_etcd
 from sextant.cluster.ha.shared_keys import CONFIGURATION
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import LOOPBACK
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
-from sextant.foundation.errors import SextantError
-from sextant.store.engine import StoreError
 from sextant.store.etcd_client import EtcdClient
 
 _PREFIX = b"/sextant/configuration/v1/"
@@ -33,15 +32,19 @@ logger = logging.getLogger("sextant.etcd")
 
 
 async def keep_publishing(layout: Layout, clock: Clock) -> None:
-    while True:
-        try:
+    async for attempt in every(
+        _PUBLISH_SECONDS,
+        "configuration digests",
+        clock,
+        logger,
+        first_after=0,
+        retry_after=_RETRY_SECONDS,
+        complaint="the digests of the configuration were not published",
+        level=logging.DEBUG,  # 'status' names a member without digests
+    ):
+        with attempt:
             async with connect_etcd(layout, [LOOPBACK]) as client:
                 await publish(layout, client)
-        except (SextantError, StoreError, OSError) as error:  # 'status' names a member without digests
-            logger.debug("the digests of the configuration were not published: %s", error)
-            await clock.sleep(_RETRY_SECONDS)
-        else:
-            await clock.sleep(_PUBLISH_SECONDS)
 
 
 async def publish(layout: Layout, client: EtcdClient) -> None:

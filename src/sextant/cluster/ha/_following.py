@@ -25,9 +25,9 @@ from sextant.cluster.ha.founding import retire_data
 from sextant.cluster.ha.member import Member, MemberError, data_directory, require_member, save_member
 from sextant.cluster.ha.membership import add_learner, connect_etcd, peers_in_new_cluster, status_of, voter_among
 from sextant.cluster.layout import Layout
+from sextant.foundation._periodic import every
 from sextant.foundation._reporting import report_progress, report_warning
 from sextant.foundation.clock import Clock, SystemClock
-from sextant.foundation.errors import SextantError
 from sextant.foundation.files import write_atomic
 from sextant.store.engine import Alarm, KeyValue, StoreError
 from sextant.store.etcd_client import EtcdClient
@@ -162,17 +162,21 @@ async def await_invitation(
     layout: Layout, clock: Clock, restart_systems: Callable[[], None], try_lock: TryLock
 ) -> None:
     """Call ``restart_systems`` once this member is invited. Until then, clean up after interrupted restores."""
-    while True:
-        try:
+    async for attempt in every(
+        _CHECK_SECONDS,
+        "check for a restore",
+        clock,
+        logger,
+        first_after=0,
+        complaint="the other control planes could not be checked for a restore",
+    ):
+        with attempt:
             await lift_abandoned_fence(layout, try_lock)
             if not _mark(layout).exists() and (cluster_id := await _inviting_cluster(layout)):
                 write_atomic(_mark(layout), b"%d\n" % cluster_id)
                 logger.warning("another control plane has restored a snapshot: this one restarts to follow it")
                 restart_systems()
                 return
-        except (SextantError, StoreError, OSError) as error:
-            logger.warning("the other control planes could not be checked for a restore: %s", error)
-        await clock.sleep(_CHECK_SECONDS)
 
 
 async def follow_invitation(layout: Layout) -> None:

@@ -5,6 +5,7 @@ import logging
 import zlib
 from collections.abc import Callable
 
+from cryptography import x509
 from msgspec.structs import replace
 
 from sextant.cluster.ha._drift import keep_publishing
@@ -22,8 +23,10 @@ from sextant.cluster.ha.membership import (
 )
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import LOOPBACK
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError
+from sextant.foundation.timesync import is_confirmed
 from sextant.store.engine import StoreError
 
 CHECK_SECONDS = 3.0
@@ -88,16 +91,15 @@ async def watch_membership(layout: Layout, clock: Clock, on_removed: Callable[[]
 
 
 async def _follow_members(layout: Layout, clock: Clock, on_removed: Callable[[], None]) -> None:
-    while True:
-        await clock.sleep(CHECK_SECONDS)
-        try:
+    async for attempt in every(
+        CHECK_SECONDS, "check of etcd's members", clock, logger, complaint="etcd's members could not be checked"
+    ):
+        with attempt:
             if not await _record_members(layout) and await _is_removed(layout, member := require_member(layout)):
                 save_member(layout, replace(member, phase="removed"))
                 logger.error("this machine was removed from the cluster, and stops; 'sextant down' ends its pods")
                 on_removed()
                 return
-        except (SextantError, StoreError, OSError) as error:
-            logger.warning("etcd's members could not be checked: %s", error)
 
 
 async def _record_members(layout: Layout) -> bool:
@@ -123,21 +125,24 @@ async def renew_certificates(layout: Layout, clock: Clock, restart: Callable[[],
     """Renew etcd's certificates when they are due, until cancelled.
 
     etcd rereads its own certificate for each connection, but its CA only at start. So ``restart`` is called once in
-    nine years, at a different moment on each machine.
+    nine years, at a different moment on each machine. It is called at once when a time service sets the clock back
+    before the CA's creation, which dates the CA anew, since etcd accepts no connection until then.
     """
     address, due = require_member(layout).address, 0.0
     authority = EtcdPKI(layout, clock).ca_file.read_bytes()
-    while True:
-        await clock.sleep(CHECK_SECONDS)
-        if clock.now() <= due:
-            continue
-        pki = EtcdPKI(layout, clock)
-        try:
+    async for attempt in every(
+        CHECK_SECONDS, "etcd certificate renewal", clock, logger, complaint="etcd's certificates were not renewed"
+    ):
+        with attempt:
+            now = clock.now()
+            begin = x509.load_pem_x509_certificate(authority).not_valid_before_utc.timestamp()
+            is_misdated = now < begin and is_confirmed(now)
+            if now <= due and not is_misdated:
+                continue
+            pki = EtcdPKI(layout, clock)
             await asyncio.to_thread(pki.ensure_member, address)
             due, previous_authority, authority = pki.next_renewal, authority, pki.ca_file.read_bytes()
-        except (SextantError, OSError, ValueError) as error:
-            logger.warning("etcd's certificates were not renewed: %s", error)
-            continue
-        if authority != previous_authority:
-            await clock.sleep(zlib.crc32(address.encode()) % _STAGGER_SECONDS)
-            restart()
+            if authority != previous_authority:
+                if not is_misdated:
+                    await clock.sleep(zlib.crc32(address.encode()) % _STAGGER_SECONDS)
+                restart()

@@ -16,6 +16,7 @@ from pathlib import Path
 from sextant.cluster.nodes.members import FurtherNode
 from sextant.cluster.settings import POD_BRIDGE, ClusterSettings
 from sextant.foundation._nftables_seal import TableSeal
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 from sextant.foundation.nftables import CHECK_SECONDS, GLANCE_SECONDS, is_in_kernel
 from sextant.foundation.programs import output_of
@@ -112,25 +113,26 @@ def remove_link() -> None:
 
 async def keep_rules(first: ClusterSettings, clock: Clock) -> None:
     """Keep the link's rules in place until cancelled, since the host's firewall may be reloaded or start later."""
-    told, uplinks = "", None
+    uplinks, check_at = None, 0.0
     seal = TableSeal(_TABLE)
-    while True:
-        if (current := await _uplinks()) != uplinks:
-            with seal.writing():
-                await _write_rules(first)
-            uplinks = current
-        try:
-            await let_through(NODES_LINK)
-            told = ""
-        except OSError as error:
-            if str(error) != told:
-                logger.warning("the machine's firewall may keep nodes from each other: %s", error)
-            told = str(error)
-        for _ in range(round(CHECK_SECONDS / GLANCE_SECONDS)):
-            await clock.sleep(GLANCE_SECONDS)
-            if not is_in_kernel(_TABLE) or seal.is_broken():
+    async for attempt in every(
+        GLANCE_SECONDS,
+        "rules of the nodes' link",
+        clock,
+        logger,
+        first_after=0,
+        complaint="the machine's firewall may keep nodes from each other",
+    ):
+        with attempt:
+            is_check_due = clock.monotonic() >= check_at
+            current = await _uplinks() if is_check_due else uplinks
+            if current != uplinks or not is_in_kernel(_TABLE) or seal.is_broken():
                 with seal.writing():
                     await _write_rules(first)
+                uplinks = current
+            if is_check_due:
+                check_at = clock.monotonic() + CHECK_SECONDS
+                await let_through(NODES_LINK)
 
 
 def _rules(first: ClusterSettings, uplinks: Sequence[str]) -> str:

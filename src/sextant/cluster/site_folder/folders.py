@@ -12,6 +12,7 @@ from typing import Final
 
 from sextant.cluster.layout import Layout
 from sextant.cluster.site_folder._held import hold_marker
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.files import write_if_changed
@@ -74,26 +75,26 @@ async def follow_folder(layout: Layout, name: str, create: Callable[[], Sync], c
     folder, sync = layout.root / name, None
     seen = synced = None
     due = 0.0
-    while True:
-        listing = await asyncio.to_thread(_list_if_present, folder)
-        if listing is None:
-            _report(layout, name, [])
-        elif (marker := hold_marker(layout, name)).exists():
-            _report(layout, name, [f"{name}/ is ignored, as it was before the upgrade: delete {marker} to use it"])
-        elif listing == seen and (listing != synced or clock.monotonic() >= due):
-            try:
-                sync = sync or create()
-                problems = await sync(listing)
-            except Exception as error:
-                if not isinstance(error, SextantError | OSError):
-                    logger.exception("%s was not synced", folder)
-                problems = [f"{name}/ was not synced: {one_sentence(error)}"]
-            if any(stamp is None and path.count("/") >= _MAX_DEPTH for path, stamp in listing.items()):
-                problems = [f"{name}/ has folders nested over {_MAX_DEPTH} deep, which are not read", *problems]
-            _report(layout, name, problems)
-            synced, due = listing, clock.monotonic() + RESYNC_SECONDS
-        seen = listing
-        await clock.sleep(LOOK_SECONDS)
+    async for attempt in every(LOOK_SECONDS, "site folder sync", clock, logger, first_after=0):
+        with attempt:
+            listing = await asyncio.to_thread(_list_if_present, folder)
+            if listing is None:
+                _report(layout, name, [])
+            elif (marker := hold_marker(layout, name)).exists():
+                _report(layout, name, [f"{name}/ is ignored, as it was before the upgrade: delete {marker} to use it"])
+            elif listing == seen and (listing != synced or clock.monotonic() >= due):
+                try:
+                    sync = sync or create()
+                    problems = await sync(listing)
+                except Exception as error:
+                    if not isinstance(error, SextantError | OSError):
+                        logger.exception("%s was not synced", folder)
+                    problems = [f"{name}/ was not synced: {one_sentence(error)}"]
+                if any(stamp is None and path.count("/") >= _MAX_DEPTH for path, stamp in listing.items()):
+                    problems = [f"{name}/ has folders nested over {_MAX_DEPTH} deep, which are not read", *problems]
+                _report(layout, name, problems)
+                synced, due = listing, clock.monotonic() + RESYNC_SECONDS
+            seen = listing
 
 
 def _problem_file(layout: Layout, name: str) -> Path:

@@ -21,6 +21,7 @@ from sextant.cluster.defaults.alertmanager import LAST_VALID, LAST_VALID_TEMPLAT
 from sextant.cluster.layout import Layout
 from sextant.cluster.systems import ALERTMANAGER
 from sextant.foundation import yamlio
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 from sextant.foundation.files import make_dir, write_atomic, write_if_changed
 from sextant.foundation.trees import remove_path
@@ -85,17 +86,19 @@ def _write_note(note: Path, text: str) -> None:
 
 async def keep_last_valid(layout: Layout, clock: Clock) -> None:
     """Copy each configuration that the runner reports as accepted, until cancelled."""
-    copied = problem = ""
-    while True:
-        accepted = read_sandboxed_note(_acceptance_note(layout))
-        try:
+    copied = ""
+    async for attempt in every(
+        _CHECK_SECONDS,
+        "copy of Alertmanager's configuration",
+        clock,
+        logger,
+        first_after=0,
+        complaint="no copy of Alertmanager's valid configuration is kept",
+    ):
+        with attempt:
+            accepted = read_sandboxed_note(_acceptance_note(layout))
             if accepted != copied and await asyncio.to_thread(_copy_if_unchanged, layout, accepted):
                 copied = accepted
-        except (OSError, yaml.YAMLError) as error:
-            if str(error) != problem:
-                logger.warning("no copy of Alertmanager's valid configuration is kept: %s", error)
-            problem = str(error)
-        await clock.sleep(_CHECK_SECONDS)
 
 
 def _copy_if_unchanged(layout: Layout, digest: str) -> bool:

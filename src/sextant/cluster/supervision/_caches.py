@@ -7,8 +7,8 @@ from pathlib import Path
 
 from sextant.cluster.layout import Layout
 from sextant.cluster.supervision.disk_floor import least_free_bytes
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
-from sextant.foundation.errors import SextantError
 
 _LOOK_SECONDS = 5.0
 _PAUSE_SECONDS = 300.0
@@ -17,13 +17,16 @@ logger = logging.getLogger("sextant.supervisor")
 
 
 async def free_caches_when_short(layout: Layout, clock: Clock) -> None:
-    while True:
-        await clock.sleep(_LOOK_SECONDS)
-        try:
+    async for attempt in every(
+        _LOOK_SECONDS,
+        "freeing of caches",
+        clock,
+        logger,
+        complaint="the caches were not freed",
+        retry_after=_PAUSE_SECONDS + _LOOK_SECONDS,
+    ):
+        with attempt:
             await free_caches(layout, clock.now())
-        except (OSError, SextantError) as error:
-            logger.warning("the caches were not freed: %s", error)
-            await clock.sleep(_PAUSE_SECONDS)
 
 
 async def free_caches(layout: Layout, now: float) -> None:

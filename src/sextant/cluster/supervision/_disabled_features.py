@@ -8,6 +8,7 @@ from sextant.cluster._optional_files import ignored_files
 from sextant.cluster.defaults.alertmanager import URL
 from sextant.cluster.layout import Layout
 from sextant.cluster.supervision.process_status import missing_systems
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 from sextant.foundation.exposition import family
 from sextant.wire.http.client import HttpClient
@@ -31,10 +32,10 @@ async def alert_of_missing_metrics(layout: Layout, machine: str, clock: Clock) -
         "labels": {"alertname": "FeatureDisabled", "feature": "metrics", "instance": machine, "severity": "critical"},
         "annotations": {"summary": "The metrics system does not start, so no alert fires: see 'sextant status'."},
     }
-    while True:
-        await clock.sleep(RESEND_SECONDS)
-        if "metrics" in missing_systems(layout.parts_file) and (failure := await _post(orjson.dumps([alert]))):
-            logger.warning("nobody is alerted that the metrics system is missing: %s", failure)
+    async for attempt in every(RESEND_SECONDS, "alert of missing metrics", clock, logger):
+        with attempt:
+            if "metrics" in missing_systems(layout.parts_file) and (failure := await _post(orjson.dumps([alert]))):
+                logger.warning("nobody is alerted that the metrics system is missing: %s", failure)
 
 
 async def _post(alerts: bytes) -> str:

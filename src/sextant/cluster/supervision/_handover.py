@@ -20,6 +20,7 @@ from sextant.cluster.settings import SupervisorLock, supervisor_pid
 from sextant.cluster.supervision import _code_copies, _trial, _upgrade_journal, _upgrade_worker
 from sextant.cluster.supervision._upgrade_journal import Build, Phase
 from sextant.cluster.supervision.running_code import running_fingerprint
+from sextant.foundation._periodic import every
 from sextant.foundation._reporting import report_warning
 from sextant.foundation.clock import Clock
 from sextant.foundation.files import write_if_changed
@@ -125,13 +126,12 @@ class Handover:
 
 async def resume_upgrades(layout: Layout, clock: Clock) -> None:
     """Give an unfinished upgrade a worker whenever it has none, until cancelled."""
-    while True:
-        await clock.sleep(RESUME_SECONDS)
-        try:
+    async for attempt in every(
+        RESUME_SECONDS, "resumption of upgrades", clock, logger, complaint="an interrupted upgrade is not resumed yet"
+    ):
+        with attempt:
             if await asyncio.to_thread(_upgrade_worker.ensure_worker, layout):
                 logger.warning("an interrupted upgrade is resumed: see %s", _upgrade_worker.log_file(layout))
-        except OSError as error:
-            logger.warning("an interrupted upgrade is not resumed yet: %s", error)
 
 
 async def sync_copies_later(layout: Layout, clock: Clock) -> None:

@@ -29,6 +29,7 @@ from sextant.cluster.offsite.locations import (
 )
 from sextant.cluster.supervision.disk_floor import least_free_bytes
 from sextant.foundation import _fstab
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.config import ConfigError, read_mapping
 from sextant.foundation.errors import SextantError
@@ -114,22 +115,22 @@ async def back_up_on_schedule(layout: Layout, clock: Clock) -> None:
     """Take scheduled backups until cancelled, rereading ``backup.yaml`` before each check."""
     failed: Schedule | None = None
     retry_at = 0.0
-    while True:
-        await clock.sleep(CHECK_SECONDS)
-        schedule = None
-        try:
+    async for attempt in every(
+        CHECK_SECONDS, "scheduled backup", clock, logger, complaint="the scheduled backup failed"
+    ):
+        with attempt:
             schedule = read_schedule(layout)
-            if schedule and (schedule != failed or clock.monotonic() >= retry_at):
+            if not schedule or (schedule == failed and clock.monotonic() < retry_at):
+                continue
+            try:
                 await back_up_if_due(layout, schedule, clock)
-                _failure_file(layout).unlink(missing_ok=True)
-        except (SextantError, OSError) as error:
-            if schedule or failed or clock.monotonic() >= retry_at:  # an invalid file is not logged every minute
-                logger.warning("the scheduled backup failed: %s", error)
-                delay = min(RETRY_SECONDS, parse_seconds(schedule.interval)) if schedule else RETRY_SECONDS
-                failed, retry_at = schedule, clock.monotonic() + delay
-            if schedule:
+            except Exception as error:
+                failed = schedule
+                retry_at = clock.monotonic() + min(RETRY_SECONDS, parse_seconds(schedule.interval))
                 with contextlib.suppress(OSError):  # a full disk, which ``status`` reports by itself
                     write_atomic(_failure_file(layout), os.fsencode(str(error)))
+                raise
+            _failure_file(layout).unlink(missing_ok=True)
 
 
 def backup_problem(layout: Layout) -> str:
@@ -225,6 +226,7 @@ async def _write_if_due(layout: Layout, schedule: Schedule, now: float) -> None:
     if warning := leave_shared_series(layout, names.values(), now):
         logger.warning("%s", warning)
         series, found = own_series(layout), []
+    await asyncio.to_thread(_delete_unfinished, directory, series)  # only now, since a clone may be writing one
     if found and abs(now - found[-1].time) < parse_seconds(schedule.interval):
         _note_success(layout, schedule, found[-1].time)
         return
@@ -322,11 +324,14 @@ def _delete_expired(layout: Layout, directory: Path, series: str, schedule: Sche
         logger.warning("%s", offer)
 
 
-def _archives(directory: Path, series: str) -> list[_Archive]:
-    """Return the archives whose names begin with ``series``, oldest first, and delete the unfinished ones."""
-    make_dir(directory)
+def _delete_unfinished(directory: Path, series: str) -> None:
     for unfinished in directory.glob(f".{series}*.part"):
         unfinished.unlink()
+
+
+def _archives(directory: Path, series: str) -> list[_Archive]:
+    """Return the archives whose names begin with ``series``, oldest first."""
+    make_dir(directory)
     return sorted(
         _Archive(name.number, name.time, path.stat().st_size, path)
         for path in directory.glob(f"{series}*")

@@ -19,6 +19,7 @@ from sextant.cluster.layout import Layout
 from sextant.cluster.settings import ClusterSettings, load_settings, save_settings
 from sextant.cluster.supervision.node_resources import has_pod_network
 from sextant.cluster.wiring.join import connected
+from sextant.foundation._periodic import every
 from sextant.foundation.errors import SextantError
 from sextant.wire.http.messages import TransportError
 
@@ -37,12 +38,12 @@ def follow_disabled_parts(layout: Layout, settings: ClusterSettings, api: Client
 
     async def watch() -> None:
         async with connected(api) as client:
-            while True:
-                await client.clock.sleep(CHECK_SECONDS)
-                if NODE_PARTS.intersection(await sync_disabled_parts(layout, client)) != NODE_PARTS & set(disabled):
-                    logger.info("the cluster's disabled parts have changed: restarting")
-                    os.kill(os.getpid(), signal.SIGTERM)
-                    return
+            async for attempt in every(CHECK_SECONDS, "check of disabled parts", client.clock, logger):
+                with attempt:
+                    if NODE_PARTS.intersection(await sync_disabled_parts(layout, client)) != NODE_PARTS & set(disabled):
+                        logger.info("the cluster's disabled parts have changed: restarting")
+                        os.kill(os.getpid(), signal.SIGTERM)
+                        return
 
     disabled = asyncio.run(at_start())
     threading.Thread(target=lambda: asyncio.run(watch()), name="disabled parts", daemon=True).start()

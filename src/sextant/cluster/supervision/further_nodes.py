@@ -56,7 +56,7 @@ async def look_after_nodes(layout: Layout, settings: ClusterSettings, clock: Clo
         for node in surplus_nodes(layout, settings) if CONTROL_PLANE not in settings.without else ():
             group.create_task(guard(node.process_name, partial(_delete, layout, node), clock, Backoff(1, 30), logger))
         if further_nodes(layout, settings):
-            group.create_task(guard("link", partial(link.keep_rules, settings, clock), clock, Backoff(1, 30), logger))
+            group.create_task(link.keep_rules(settings, clock))
 
 
 async def _delete(layout: Layout, node: FurtherNode) -> None:

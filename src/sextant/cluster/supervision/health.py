@@ -1,6 +1,7 @@
 """Whether a running cluster is ready, and why not: the verdict of ``sextant status``, which systemd gets too."""
 
 import asyncio
+import logging
 
 from sextant.cluster.layout import Layout
 from sextant.cluster.nodes.members import running_node_names
@@ -11,9 +12,12 @@ from sextant.cluster.supervision.process_status import Phase, load_states, missi
 from sextant.cluster.supervision.reserve import is_full
 from sextant.cluster.systems import NODE_LISTENERS
 from sextant.cluster.wiring.validity import validity_problem
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.processes import is_stopped
+
+logger = logging.getLogger(__name__)
 
 STALE_SECONDS = 40.0
 ANSWER_SECONDS = 20.0
@@ -57,10 +61,10 @@ async def report_to_service_manager(
     await has_started.wait()
     reported = await _summary(layout, settings)
     notifier.send(f"READY=1\n{status_line(reported)}")
-    while True:
-        await clock.sleep(REPORT_SECONDS)
-        if (summary := await _summary(layout, settings)) != reported:
-            notifier.send(status_line(reported := summary))
+    async for attempt in every(REPORT_SECONDS, "status for the service manager", clock, logger):
+        with attempt:
+            if (summary := await _summary(layout, settings)) != reported:
+                notifier.send(status_line(reported := summary))
 
 
 async def _summary(layout: Layout, settings: ClusterSettings) -> str:

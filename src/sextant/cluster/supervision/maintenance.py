@@ -9,6 +9,7 @@ from pathlib import Path
 
 from sextant.cluster.layout import Layout
 from sextant.cluster.supervision.reserve import DiskReserve, is_full
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 
 RESERVE_SECONDS = 5.0
@@ -33,7 +34,7 @@ async def keep_reserve(layout: Layout, clock: Clock) -> None:
         elif reserve.release(keep=1):  # the last piece is for ``up`` and ``down``
             logger.warning("the disk of %s is full: a part of the reserve is given up", layout.root)
 
-    await _repeat(look, RESERVE_SECONDS, clock, "the disk reserve was not kept")
+    await _repeat_in_thread(look, RESERVE_SECONDS, "disk reserve", clock, "the disk reserve was not kept")
 
 
 async def keep_logs_short(files: list[Path], clock: Clock) -> None:
@@ -41,7 +42,7 @@ async def keep_logs_short(files: list[Path], clock: Clock) -> None:
         for file in files:
             rotate_log(file)
 
-    await _repeat(look, LOG_SECONDS, clock, "logs were not rotated")
+    await _repeat_in_thread(look, LOG_SECONDS, "log rotation", clock, "logs were not rotated")
 
 
 async def keep_merged_kubeconfigs(layout: Layout, clock: Clock) -> None:
@@ -51,7 +52,7 @@ async def keep_merged_kubeconfigs(layout: Layout, clock: Clock) -> None:
         renew_merged(layout)
 
     await clock.sleep(_FIRST_RENEWAL_SECONDS)
-    await _repeat(look, _RENEWAL_SECONDS, clock, "merged kubeconfigs were not renewed")
+    await _repeat_in_thread(look, _RENEWAL_SECONDS, "merged kubeconfigs", clock, "merged kubeconfigs were not renewed")
 
 
 def rotate_log(file: Path, max_bytes: int = MAX_LOG_BYTES) -> None:
@@ -70,10 +71,7 @@ def rotate_log(file: Path, max_bytes: int = MAX_LOG_BYTES) -> None:
         os.truncate(file, 0)
 
 
-async def _repeat(work: Callable[[], None], seconds: float, clock: Clock, complaint: str) -> None:
-    while True:
-        try:
+async def _repeat_in_thread(work: Callable[[], None], seconds: float, name: str, clock: Clock, complaint: str) -> None:
+    async for attempt in every(seconds, name, clock, logger, first_after=0, complaint=complaint):
+        with attempt:
             await asyncio.to_thread(work)
-        except OSError as error:
-            logger.warning("%s: %s", complaint, error)
-        await clock.sleep(seconds)

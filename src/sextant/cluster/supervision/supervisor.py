@@ -21,8 +21,9 @@ from sextant.cluster.supervision.forking import ForkedProcess, own_command
 from sextant.cluster.supervision.notification import ReadySocket
 from sextant.cluster.supervision.prefork import Spare
 from sextant.cluster.supervision.process_status import HOPELESS_FAILURES, Phase, ProcessState, last_lines, save_states
+from sextant.foundation._periodic import every
 from sextant.foundation.backoff import Backoff
-from sextant.foundation.clock import Clock, timeout
+from sextant.foundation.clock import Clock
 from sextant.foundation.processes import cpu_seconds, is_stopped, set_oom_score_adj
 
 logger = logging.getLogger("sextant.supervisor")
@@ -139,10 +140,12 @@ class ProcessSpec:
 
     async def keep_probing(self, clock: Clock) -> None:
         channel = self._channel
-        while self.probe is not None and channel is not None:
-            await clock.sleep(self.watchdog_seconds / _WATCHDOG_LOOKS)
-            if self._has_served and await self.probe():
-                channel.pings += 1
+        if self.probe is None or channel is None:
+            return
+        async for attempt in every(self.watchdog_seconds / _WATCHDOG_LOOKS, "probe of a system", clock, logger):
+            with attempt:
+                if self._has_served and await self.probe():
+                    channel.pings += 1
 
     async def stop_when_held(self, clock: Clock) -> None:
         if self.hold_file is None:
@@ -355,12 +358,12 @@ class Supervisor:
 
     async def _keep_state_file(self) -> None:
         """Periodically retry writing the state file after a write failed on a full disk."""
-        while not self._stop.is_set():
-            with contextlib.suppress(TimeoutError):
-                async with timeout(self._clock, _SAVE_SECONDS):
-                    await self._stop.wait()
-            if not self._is_saved:
-                self._save()
+        async for attempt in every(_SAVE_SECONDS, "supervisor's state file", self._clock, logger, wake=self._stop):
+            with attempt:
+                if not self._is_saved:
+                    self._save()
+            if self._stop.is_set():
+                return
 
     def _save(self) -> None:
         self._is_saved = False

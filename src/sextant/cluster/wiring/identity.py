@@ -17,8 +17,8 @@ from sextant.cluster.nodes.members import further_nodes
 from sextant.cluster.settings import ClusterSettings
 from sextant.cluster.systems import SYSTEMS, System
 from sextant.foundation import yamlio
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock, SystemClock
-from sextant.foundation.errors import SextantError
 from sextant.foundation.files import write_atomic, write_if_changed
 from sextant.foundation.timesync import is_confirmed
 
@@ -62,21 +62,19 @@ async def keep_identity(layout: Layout, settings: ClusterSettings, clock: Clock)
     """
     authority, due = (layout.pki / "ca.crt").read_bytes(), 0.0
     begin = x509.load_pem_x509_certificate(authority).not_valid_before_utc.timestamp()
-    while True:
-        await clock.sleep(RENEWAL_CHECK_SECONDS)
-        now = clock.now()
-        if now <= due and not (now < begin and is_confirmed(now)):
-            continue
-        try:
+    async for attempt in every(
+        RENEWAL_CHECK_SECONDS, "certificate renewal", clock, logger, complaint="certificates were not renewed"
+    ):
+        with attempt:
+            now = clock.now()
+            if now <= due and not (now < begin and is_confirmed(now)):
+                continue
             pki = await asyncio.to_thread(ensure_identity, layout, settings, settings.certificate_names)
-        except (SextantError, OSError, ValueError) as error:
-            logger.warning("certificates were not renewed: %s", error)
-            continue
-        if due:
-            logger.info("certificates were renewed")
-        due = pki.next_renewal
-        if pki.ca_bundle() != authority:
-            signal.raise_signal(signal.SIGTERM)
+            if due:
+                logger.info("certificates were renewed")
+            if pki.ca_bundle() != authority:
+                signal.raise_signal(signal.SIGTERM)
+            due = pki.next_renewal
 
 
 def _write_node_credentials(layout: Layout, settings: ClusterSettings, server: str, pki: ClusterPKI) -> None:

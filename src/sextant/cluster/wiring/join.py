@@ -27,6 +27,7 @@ from sextant.cluster._keys.distribution import is_issued_by_newest, newer_bundle
 from sextant.cluster.layout import Layout
 from sextant.cluster.settings import CLUSTER_CIDR, SERVICE_CIDR, ClusterSettings
 from sextant.cluster.wiring.identity import node_kubeconfig
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import make_dir, write_atomic
@@ -85,15 +86,20 @@ def keep_certificates(layout: Layout, settings: ClusterSettings) -> None:
     """
 
     async def renew_later() -> None:
-        clock = SystemClock()
-        while True:
-            await _note_machine_key(layout, settings)
-            # in steps, since the machine may sleep or have its clock set
-            left = _seconds_left(layout)
-            await clock.sleep(min(left + 1, _CHECK_SECONDS) if left > 0 else _CHECK_SECONDS)
-            if await _follow_authority(layout, settings) or await _renew_if_due(layout, settings):
-                os.kill(os.getpid(), signal.SIGTERM)
-                return
+        def until_next_check() -> float:  # in steps, since the machine may sleep or have its clock set
+            return min(left + 1, _CHECK_SECONDS) if left > 0 else _CHECK_SECONDS
+
+        await _note_machine_key(layout, settings)
+        left = _seconds_left(layout)
+        async for attempt in every(
+            until_next_check, "node certificate renewal", SystemClock(), logger, retry_after=_CHECK_SECONDS
+        ):
+            with attempt:
+                if await _follow_authority(layout, settings) or await _renew_if_due(layout, settings):
+                    os.kill(os.getpid(), signal.SIGTERM)
+                    return
+                await _note_machine_key(layout, settings)
+                left = _seconds_left(layout)
 
     if _is_between_authorities(layout):
         asyncio.run(_follow_authority(layout, settings))

@@ -1,6 +1,7 @@
 """The console as a component: its port for browsers, and its Unix socket for sign-in links."""
 
 import contextlib
+import logging
 import socket
 from pathlib import Path
 from typing import Final
@@ -16,11 +17,14 @@ from sextant.console.web.links import socket_path
 from sextant.console.web.replies import UPSTREAM_ERRORS, data, refusal
 from sextant.console.web.router import Router
 from sextant.console.web.sessions import Sessions
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.component import Host
 from sextant.wire.http.messages import Request, Response
 from sextant.wire.http.server import HttpServer, TCPListener, UnixListener
 from sextant.wire.limits import Limits
+
+logger = logging.getLogger(__name__)
 
 _LIMITS: Final = Limits(resolution_seconds=5.0, drain_seconds=1.0)
 """Coarse timers, so that an idle console seldom wakes up."""
@@ -82,9 +86,9 @@ class ConsoleServer:
             return refusal(error)
 
     async def _end_expired_sessions(self) -> None:
-        while True:
-            await self._clock.sleep(_SWEEP_SECONDS)
-            await self._sessions.end_expired()
+        async for attempt in every(_SWEEP_SECONDS, "session expiry", self._clock, logger):
+            with attempt:
+                await self._sessions.end_expired()
 
 
 def _inherited(descriptor: int) -> socket.socket | None:

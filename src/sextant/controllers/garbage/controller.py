@@ -15,11 +15,11 @@ from sextant.controllers.context import ControllerContext
 from sextant.controllers.garbage.decisions import OwnerState, judge
 from sextant.controllers.garbage.graph import FOREGROUND, ORPHAN, Graph, Node, PendingWork, is_foreign
 from sextant.controllers.garbage.monitors import Monitors, wanted_resources
-from sextant.foundation.clock import polling, timeout
-from sextant.foundation.errors import SextantError, one_sentence
+from sextant.foundation._periodic import every
+from sextant.foundation.clock import polling
+from sextant.foundation.errors import SextantError
 from sextant.foundation.go.quoting import quote
 from sextant.foundation.jsonio import JSONObject
-from sextant.wire.http.messages import TransportError
 
 KINDS_PER_SECOND = 300
 RESYNC_SECONDS = 30.0
@@ -59,21 +59,23 @@ class GarbageCollector:
             await self._monitors.stop()
 
     async def _sync_monitors(self) -> None:
-        while True:
-            self._kinds_changed.clear()
-            try:
+        self._kinds_changed.clear()
+        async for attempt in every(
+            RESYNC_SECONDS,
+            "garbage collector's discovery",
+            self._clock,
+            self._logger,
+            first_after=0,
+            wake=self._kinds_changed,
+            complaint="discovery failed",
+        ):
+            if self._kinds_changed.is_set():
+                # A new kind is served a moment after its definition says so. Discovery reads all kinds: with many,
+                # changes are batched.
+                await self._clock.sleep(max(0.2, len(self._monitors) / KINDS_PER_SECOND))
+                self._kinds_changed.clear()
+            with attempt:  # after a failure, what is observed already goes on being observed
                 await self._discover()
-            except (StatusError, TransportError, TimeoutError) as exc:
-                # What is observed already goes on being observed.
-                self._logger.warning("discovery failed: %s", one_sentence(exc))
-            try:
-                async with timeout(self._clock, RESYNC_SECONDS):
-                    await self._kinds_changed.wait()
-            except TimeoutError:
-                continue
-            # A new kind is served a moment after its definition says so. Discovery reads all kinds: with many, changes
-            # are batched.
-            await self._clock.sleep(max(0.2, len(self._monitors) / KINDS_PER_SECOND))
 
     async def _discover(self) -> None:
         self._discovery.invalidate()

@@ -12,10 +12,10 @@ from urllib.parse import unquote
 import msgspec
 from msgspec import Meta
 
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.config import ConfigError
-from sextant.foundation.errors import SextantError
 from sextant.foundation.path_access import NoAccess, OutputDirectory, ReadPath
 from sextant.foundation.registry import Deps, Factory
 from sextant.images.registry.api import DistributionAPI
@@ -169,20 +169,25 @@ class RegistryServer:
         return ecosystems
 
     async def _collect(self, host: Host) -> None:
-        while True:
-            await host.clock.sleep(COLLECT_SECONDS)
-            keep = self._config.keep_untagged
-            try:
-                async with timeout(host.clock, _ANSWER_SECONDS):
-                    in_use = await self._ask_for_digests(host)
-            except OSError as error:  # no list can be written on a full disk, where unused blobs must still go
-                host.logger.warning("no image expires, since those in use are unknown: %s", str(error) or "no answer")
-                keep = sys.maxsize
-                in_use = set()
-            try:
+        async for attempt in every(
+            COLLECT_SECONDS,
+            "registry garbage collection",
+            host.clock,
+            host.logger,
+            complaint="garbage collection failed",
+        ):
+            with attempt:
+                keep = self._config.keep_untagged
+                try:
+                    async with timeout(host.clock, _ANSWER_SECONDS):
+                        in_use = await self._ask_for_digests(host)
+                except OSError as error:  # no list can be written on a full disk, where unused blobs must still go
+                    host.logger.warning(
+                        "no image expires, since those in use are unknown: %s", str(error) or "no answer"
+                    )
+                    keep = sys.maxsize
+                    in_use = set()
                 await asyncio.to_thread(self._api.collect_garbage, keep, in_use)
-            except (OSError, SextantError, ProtocolError) as error:
-                host.logger.warning("garbage collection failed: %s", error)
 
     async def _ask_for_digests(self, host: Host) -> set[str]:
         if not self._config.digests_in_use:
@@ -256,9 +261,8 @@ FACTORY = Factory("system", "registry", RegistryConfig, create)
 
 
 async def _expire_uploads(uploads: Uploads, host: Host) -> None:
-    while True:
-        await host.clock.sleep(IDLE_SECONDS)
-        try:
+    async for attempt in every(
+        IDLE_SECONDS, "upload expiry", host.clock, host.logger, complaint="an abandoned upload was not deleted"
+    ):
+        with attempt:
             uploads.expire()
-        except OSError as error:
-            host.logger.warning("an abandoned upload was not deleted: %s", error)

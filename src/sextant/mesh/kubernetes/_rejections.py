@@ -14,12 +14,13 @@ import msgspec
 from sextant.client.lookup import ensure
 from sextant.client.resources import CONFIGMAPS
 from sextant.client.rest import RestClient
-from sextant.foundation.tasks import first_of
+from sextant.foundation._periodic import every
 from sextant.mesh.model.push_context import World
 
 _NAMESPACE: Final = "kube-system"
 _NAME: Final = "sextant-mesh-rejections"
 _KEY: Final = "rejections.v1"
+_RETRY_SECONDS = 5.0
 _RENEW_SECONDS: Final = 30.0
 _LIFETIME_SECONDS: Final = 120.0
 _MAX_OBJECTS: Final = 100  # of a replica, so that several fit into a ConfigMap
@@ -54,13 +55,21 @@ class SharedRejections:
         yield from self._own()
 
     async def run(self) -> None:
-        while True:
+        async for attempt in every(
+            _RENEW_SECONDS,
+            "report of rejections",
+            self._client.clock,
+            logger,
+            first_after=0,
+            retry_after=_RETRY_SECONDS,
+            wake=self._is_outdated,
+        ):
             self._is_outdated.clear()
-            objects = self._to_publish()
-            if objects or self._published:
-                await self._publish(objects)
-                self._published = objects
-            await first_of(self._is_outdated.wait(), self._client.clock.sleep(_RENEW_SECONDS))
+            with attempt:
+                objects = self._to_publish()
+                if objects or self._published:
+                    await self._publish(objects)
+                    self._published = objects
 
     def _to_publish(self) -> dict[str, str]:
         return dict(sorted(dict(self._own()).items())[:_MAX_OBJECTS])

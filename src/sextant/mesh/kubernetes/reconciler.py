@@ -4,7 +4,6 @@ It writes only differences. Replicas whose results may differ, such as in what t
 """
 
 import asyncio
-import contextlib
 import datetime as dt
 import logging
 import math
@@ -15,8 +14,9 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.lookup import ensure, find
 from sextant.client.resources import CONFIGMAPS, DEPLOYMENTS, SERVICEACCOUNTS, SERVICES
 from sextant.client.rest import RestClient
+from sextant.foundation._periodic import every
 from sextant.foundation.backoff import Backoff
-from sextant.foundation.clock import Clock, timeout
+from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError
 from sextant.mesh.gatewayapi.listeners import is_ours, manual_hosts, refusal
 from sextant.mesh.inject._loaded_image import with_loaded_image
@@ -55,16 +55,22 @@ class _Loop:
 
     async def run(self, one_pass: Callable[[], Awaitable[None]]) -> None:
         backoff = Backoff(maximum=RESYNC_SECONDS)
-        while True:
+        async for attempt in every(
+            lambda: backoff.next() if self._has_failed else RESYNC_SECONDS,
+            "mesh reconciliation",
+            self._clock,
+            logger,
+            first_after=0,
+            retry_after=backoff.next,
+            wake=self.pending,
+        ):
             self.pending.clear()
             self._has_failed = False
-            await one_pass()
-            if not self._has_failed:
-                backoff.reset()
+            with attempt:
+                await one_pass()
+                if not self._has_failed:
+                    backoff.reset()
             await self._clock.sleep(PAUSE_SECONDS)
-            with contextlib.suppress(TimeoutError):
-                async with timeout(self._clock, backoff.next() if self._has_failed else RESYNC_SECONDS):
-                    await self.pending.wait()
 
     async def attempt(self, config: Config, work: Awaitable[None]) -> str:
         """Await ``work``, which reconciles the object ``config``; return the API server's rejection message, if any.

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
+from sextant.foundation._periodic import every
 from sextant.foundation._timeslices import SLICE_SECONDS, TimeSlice
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.component import Host
@@ -277,22 +278,23 @@ class PushController:
                     self.discovery.move(client, self._group(replace(workload, may_read_secrets=may)))
 
     async def _follow_rights(self) -> None:
-        while True:
-            await self._clock.sleep(RIGHTS_SECONDS)
-            try:
+        async for attempt in every(
+            RIGHTS_SECONDS, "review of proxies' rights", self._clock, logger, complaint="proxies keep their rights"
+        ):
+            with attempt:
                 await self.review_rights()
-            except GrpcError as error:
-                logger.warning("proxies keep their rights: %s", error)
 
     async def _keep_up(self) -> None:
         """Periodic maintenance: rotate workload certificates and drop cached state that no proxy uses."""
-        while True:
-            await self._clock.sleep(min(MAINTENANCE_SECONDS, self.issuer.lifetime / 10))
-            self.issuer.expire(self._clock.now())
-            self._logged.clear()
-            for group in self.workloads.keys() - self.discovery.members.keys():
-                del self._groups[self.workloads.pop(group)]
-                for table in (self.discovery.groups, self._served, self.failures):
-                    table.pop(group, None)
-            await self._serve_all()
-            self.world.collect()
+        async for attempt in every(
+            lambda: min(MAINTENANCE_SECONDS, self.issuer.lifetime / 10), "mesh maintenance", self._clock, logger
+        ):
+            with attempt:
+                self.issuer.expire(self._clock.now())
+                self._logged.clear()
+                for group in self.workloads.keys() - self.discovery.members.keys():
+                    del self._groups[self.workloads.pop(group)]
+                    for table in (self.discovery.groups, self._served, self.failures):
+                        table.pop(group, None)
+                await self._serve_all()
+                self.world.collect()

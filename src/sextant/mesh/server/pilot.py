@@ -18,10 +18,10 @@ from urllib.parse import urlsplit
 from sextant.client.events import EventRecorder
 from sextant.client.leaderelection import Candidacy
 from sextant.client.rest import RestClient
+from sextant.foundation._periodic import every
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.component import Component, Host
 from sextant.foundation.config import ConfigError
-from sextant.foundation.errors import SextantError
 from sextant.foundation.files import write_atomic
 from sextant.foundation.tasks import first_of, guard
 from sextant.mesh.ca.authority import ROOT_SECONDS, Authority
@@ -64,7 +64,7 @@ from sextant.mesh.xds.discovery_server import server_limits
 from sextant.wire._tolerance import redirecting_unclean_paths
 from sextant.wire.grpc.calls import UnaryCall
 from sextant.wire.grpc.server import GrpcServer
-from sextant.wire.http.messages import Reply, Request, TransportError
+from sextant.wire.http.messages import Reply, Request
 from sextant.wire.http.server import HttpServer
 from sextant.wire.limits import raise_open_files
 from sextant.wire.tls import ServerTLS
@@ -222,9 +222,7 @@ class Pilot:
             if self._config.leader_elect:
                 shared = SharedRejections(client, self._world, control.refusals)
                 control.observers.append(shared.changed)
-                host.spawn(
-                    guard("rejections", shared.run, host.clock, Backoff(maximum=30.0), logger), name="rejections"
-                )
+                host.spawn(shared.run(), name="rejections")
                 refusals = shared.of_all_replicas
             reconciler = Reconciler(
                 client,
@@ -267,9 +265,14 @@ class Pilot:
     async def _reload(self) -> None:
         """Watch the mesh configuration file and the CA, so that a root can be rotated without a restart."""
         issuer = self.control.issuer
-        while True:
-            await self._host.clock.sleep(RELOAD_SECONDS)
-            try:
+        async for attempt in every(
+            RELOAD_SECONDS,
+            "mesh settings and authority",
+            self._host.clock,
+            logger,
+            complaint="keeping the settings and the authority",
+        ):
+            with attempt:
                 if self._read_settings():
                     self.control.changed()
                 if (authority := await self._load(issuer.authority)).files != issuer.authority.files:
@@ -279,5 +282,3 @@ class Pilot:
                     self._write_certificate()
                     self.control.changed()
                     await persistently(self._host.clock, self._register)
-            except (SextantError, TransportError, OSError) as error:
-                logger.warning("keeping the settings and the authority: %s", error)

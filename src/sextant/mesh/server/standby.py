@@ -11,13 +11,12 @@ from typing import TYPE_CHECKING
 
 from sextant.client.leaderelection import Candidacy
 from sextant.client.rest import RestClient
+from sextant.foundation._periodic import every
 from sextant.foundation.component import Host
 from sextant.foundation.deferred import DeferredModule
-from sextant.foundation.errors import SextantError
 from sextant.foundation.tasks import first_of
 from sextant.mesh.ca.authority import Authority
 from sextant.mesh.kubernetes.demand import watch_demand
-from sextant.mesh.kubernetes.objects import API_ERRORS
 from sextant.mesh.kubernetes.registration import register
 from sextant.mesh.server.config import MeshConfig
 from sextant.mesh.server.startup import (
@@ -130,10 +129,9 @@ class Standby:
         self._authority = authority
 
     async def _follow_authority(self) -> None:
-        while True:
-            await self._host.clock.sleep(RELOAD_SECONDS)
-            try:
+        async for attempt in every(
+            RELOAD_SECONDS, "standby authority", self._host.clock, logger, complaint="keeping the authority"
+        ):
+            with attempt:
                 if (authority := await self._load_authority(self._authority)).files != self._authority.files:
                     await self._register(authority)
-            except (SextantError, *API_ERRORS) as error:
-                logger.warning("keeping the authority: %s", error)

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from sextant.foundation import yamlio
+from sextant.foundation._periodic import every
 from sextant.foundation._timeslices import CHEAP_ITEMS, LONG_SLICE_SECONDS, checkpoint, run_in_slices, with_checkpoints
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError
@@ -101,9 +102,9 @@ class DirectorySource:
 
     async def follow(self, clock: Clock) -> None:
         """Read the files in time slices, and apply their changes in one step, so that no proxy gets a part of them."""
-        while True:
-            await clock.sleep(POLL_SECONDS)
-            self._apply(*await run_in_slices(self._find_changes, is_repeatable=True, seconds=LONG_SLICE_SECONDS))
+        async for attempt in every(POLL_SECONDS, "mesh configuration files", clock, logger):
+            with attempt:
+                self._apply(*await run_in_slices(self._find_changes, is_repeatable=True, seconds=LONG_SLICE_SECONDS))
 
     def _find_changes(self) -> tuple[list[Key], list[Config]]:
         """Return the objects that are gone, and those that have changed. It may be abandoned and started again."""

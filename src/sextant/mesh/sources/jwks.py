@@ -8,6 +8,7 @@ import msgspec
 
 from sextant.client.egress import shared_egress_policy
 from sextant.client.rest import RestClient
+from sextant.foundation._periodic import every
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.component import Host
 from sextant.mesh.generate.authn import DISCOVERY_PATH, key_set_uri
@@ -18,7 +19,6 @@ from sextant.mesh.model.service_registry import declared_by
 from sextant.mesh.validation.checks import check_key_set
 from sextant.wire.egress import EgressPolicy
 from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import TransportError
 from sextant.wire.http.proxies import environment_proxy
 from sextant.wire.limits import ClientLimits
 from sextant.wire.tls import ClientTLS
@@ -56,21 +56,25 @@ class JwksResolver:
             self._host.spawn(self._follow(uri), name="key set")
 
     async def _follow(self, uri: str) -> None:
-        backoff = Backoff()
-        while uri in self._wanted:
-            egress = self._egress(uri)
-            try:
+        async for attempt in every(
+            REFRESH_SECONDS,
+            "JWKS refresh",
+            self._host.clock,
+            self._host.logger,
+            first_after=0,
+            retry_after=Backoff().next,
+            complaint=f"cannot fetch the keys at {uri}",
+        ):
+            if uri not in self._wanted:
+                break
+            with attempt:
+                egress = self._egress(uri)
                 body = await self._get(uri, egress)
                 if uri.endswith(DISCOVERY_PATH):
                     body = await self._get(msgspec.json.decode(body, type=_Issuer).jwks_uri, egress)
                 check_key_set(body)
-            except (OSError, ValueError, TransportError, msgspec.DecodeError) as error:
-                self._host.logger.warning("cannot fetch the keys at %s: %s", uri, error)
-                await self._host.clock.sleep(backoff.next())
-            else:
                 self._world.put(Config(KEY_SET, "", uri, {"jwks": body.decode()}))
                 self._changed(KEY_SET)
-                await self._host.clock.sleep(REFRESH_SECONDS)
         self._followed.remove(uri)
         self._world.remove((KEY_SET, "", uri))
 

@@ -17,6 +17,7 @@ from functools import partial
 from operator import attrgetter
 from typing import Any, Final
 
+from sextant.foundation._periodic import every
 from sextant.foundation._timeslices import TimeSlice
 from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host
@@ -273,19 +274,19 @@ class Discovery:
             yield bound
 
     async def _tick(self, clock: Clock) -> None:
-        while True:
-            await clock.sleep(TICK_SECONDS)
-            now = clock.monotonic()
-            with_ttl = {
-                client: None
-                for group, clients in self.members.items()
-                if any(collection.expiring for collection in self.groups[group].served.values())
-                for client in clients
-            }
-            timed, self.timed = self.timed, {}
-            for client in timed | with_ttl:
-                if client.is_open:
-                    client.tick(now, has_ttl=client in with_ttl)
+        async for attempt in every(TICK_SECONDS, "xDS timers", clock, logger):
+            with attempt:
+                now = clock.monotonic()
+                with_ttl = {
+                    client: None
+                    for group, clients in self.members.items()
+                    if any(collection.expiring for collection in self.groups[group].served.values())
+                    for client in clients
+                }
+                timed, self.timed = self.timed, {}
+                for client in timed | with_ttl:
+                    if client.is_open:
+                        client.tick(now, has_ttl=client in with_ttl)
 
     def admit(self, client: "Client", caller: Caller) -> None:
         """Add a client to its group, or end its stream with the reason for rejecting it."""

@@ -9,6 +9,7 @@ from typing import Final
 
 import numpy as np
 
+from sextant.foundation._periodic import every
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import one_sentence
@@ -229,14 +230,15 @@ class QueueManager:
 
     async def _wake_late_ones(self) -> None:
         """Wake the senders when samples are due, and lower their number to what the last period needed."""
-        while True:
-            busy, looks = 0, round(IDLE_SECONDS / LOOK_SECONDS)
-            for _ in range(looks):
-                await self._clock.sleep(LOOK_SECONDS)
-                busy += self._senders - self._idle
+        busy: list[int] = []
+        async for attempt in every(LOOK_SECONDS, "remote write shards", self._clock, self._logger):
+            with attempt:
+                busy.append(self._senders - self._idle)
                 if self._is_due() or self._senders > self._wanted:
                     await self._notify()
-            self._wanted = max(self._queue.min_shards, 1, math.ceil(busy / looks * SHARD_TOLERANCE))
+                if len(busy) >= round(IDLE_SECONDS / LOOK_SECONDS):
+                    self._wanted = max(self._queue.min_shards, 1, math.ceil(sum(busy) / len(busy) * SHARD_TOLERANCE))
+                    busy.clear()
 
     # the past
 
@@ -278,15 +280,15 @@ class QueueManager:
 
     async def _send_metadata_always(self) -> None:
         settings = self.settings.metadata_config
-        while True:
-            await self._clock.sleep(settings.send_interval)
-            items = list(self.metadata.items())
-            for start in range(0, len(items), settings.max_samples_per_send):
-                request = V1["WriteRequest"]()
-                for name, found in items[start : start + settings.max_samples_per_send]:
-                    kind = TYPES.index(found.type) if found.type in TYPES else 0
-                    request.metadata.add(type=kind, metric_family_name=name, help=found.help, unit=found.unit)
-                await self.endpoint.post(pack(request.SerializeToString()), 0)
+        async for attempt in every(settings.send_interval, "remote write of metadata", self._clock, self._logger):
+            with attempt:
+                items = list(self.metadata.items())
+                for start in range(0, len(items), settings.max_samples_per_send):
+                    request = V1["WriteRequest"]()
+                    for name, found in items[start : start + settings.max_samples_per_send]:
+                        kind = TYPES.index(found.type) if found.type in TYPES else 0
+                        request.metadata.add(type=kind, metric_family_name=name, help=found.help, unit=found.unit)
+                    await self.endpoint.post(pack(request.SerializeToString()), 0)
 
     def _on_failure(self, error: BaseException) -> None:
         self._logger.error("%s", one_sentence(error), exc_info=error)

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from sextant.foundation._periodic import every
 from sextant.foundation.component import Host, Status
 from sextant.foundation.instruments import Meter
 from sextant.foundation.tasks import TaskSet
@@ -177,17 +178,21 @@ class RuleManager:
         clock = self._host.clock
         slot = running.group.slot(clock.now()) + running.group.interval
         evaluations = 0
-        while True:
-            await clock.sleep(min(max(slot - clock.now(), 0.0), 2 * running.group.interval))
+
+        def until_slot() -> float:
+            return min(max(slot - clock.now(), 0.0), 2 * running.group.interval)
+
+        async for attempt in every(until_slot, "rule evaluation", clock, self._logger):
             if slot - clock.now() > running.group.interval:  # the clock was set back
                 slot = running.group.slot(clock.now()) + running.group.interval
                 continue
             group, running.is_evaluating = running.group, True
-            await self._evaluate(group, slot)
+            with attempt:
+                await self._evaluate(group, slot)
+                evaluations += 1
+                if evaluations == 2:
+                    self._restore(group)
             running.is_evaluating = False
-            evaluations += 1
-            if evaluations == 2:
-                self._restore(group)
             missed = max((clock.now() - slot) // group.interval - 1, 0.0)
             self._missed.inc(";".join(group.key), by=missed)
             self._iterations.inc(";".join(group.key), by=missed)

@@ -9,6 +9,7 @@ from pathlib import Path
 from secrets import token_hex
 from typing import Final
 
+from sextant.foundation._periodic import every
 from sextant.foundation.component import Host, Status
 from sextant.foundation.files import LockFile, make_dir
 from sextant.foundation.memory import trim_heap
@@ -167,30 +168,42 @@ class Storage(Querier):
             self._writer.metadata.setdefault(metric, metric_metadata)
 
     async def _sync_loop(self, host: Host) -> None:
-        while self._is_open:
-            await host.clock.sleep(SYNC_SECONDS)
-            log = self._writer.log
-            if log is not None and not log.is_broken:
-                try:
+        async for attempt in every(
+            SYNC_SECONDS,
+            "WAL sync",
+            host.clock,
+            self._logger,
+            complaint="samples may not be durable",
+            level=logging.ERROR,
+        ):
+            if not self._is_open:
+                return
+            # A failure marks the WAL as broken, so the next maintenance flushes the head to a block.
+            with attempt:
+                log = self._writer.log
+                if log is not None and not log.is_broken:
                     await asyncio.to_thread(log.sync)
-                except OSError as exc:
-                    # The WAL is now marked as broken, so the next maintenance flushes the head to a block.
-                    self._logger.error("samples may not be durable: %s", exc)  # noqa: TRY400 - a traceback adds nothing
 
     async def _maintenance_loop(self, host: Host) -> None:
         await self._replayed.wait()
         problem = ""
-        while self._is_open:
-            ulids = self._block_ulids()
-            await self._run_step(self._follow_clock)
-            await self._run_step(self._compactor.run_once)
-            self.selections.expire([*self._heads(), *self._compactor.blocks.all], host.clock.monotonic())
-            if self._block_ulids() != ulids:  # a head, or the buffers of a compaction, have been freed
-                await asyncio.to_thread(trim_heap)
-            if self.problem != problem:
-                problem = self.problem
-                host.report(Status.DEGRADED if problem else Status.READY, problem)
-            await host.clock.sleep(MAINTENANCE_SECONDS)
+        # A full disk is handled by each step. After any other error the head and the blocks may disagree, and only a
+        # restart, which replays the WAL, mends that.
+        async for attempt in every(
+            MAINTENANCE_SECONDS, "TSDB maintenance", host.clock, self._logger, first_after=0, fatal=Exception
+        ):
+            if not self._is_open:
+                return
+            with attempt:
+                ulids = self._block_ulids()
+                await self._run_step(self._follow_clock)
+                await self._run_step(self._compactor.run_once)
+                self.selections.expire([*self._heads(), *self._compactor.blocks.all], host.clock.monotonic())
+                if self._block_ulids() != ulids:  # a head, or the buffers of a compaction, have been freed
+                    await asyncio.to_thread(trim_heap)
+                if self.problem != problem:
+                    problem = self.problem
+                    host.report(Status.DEGRADED if problem else Status.READY, problem)
 
     def _block_ulids(self) -> list[str]:
         return [block.meta.ulid for block in self._compactor.blocks.all]

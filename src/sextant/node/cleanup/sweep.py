@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Collection
 from functools import partial
 from pathlib import Path
 
+from sextant.foundation._periodic import every
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
@@ -95,10 +96,11 @@ class Sweeper:
         turn = 0
         seen: list[JSONObject] | None = None
         containers: list[JSONObject] = []
-        while True:
-            await self._clock.sleep(PERIOD_SECONDS)
-            turn += 1
-            try:
+        async for attempt in every(
+            PERIOD_SECONDS, "housekeeping", self._clock, logger, complaint="housekeeping was cut short"
+        ):
+            with attempt:
+                turn += 1
                 pods = self._pods()  # their statuses change with their containers
                 if is_stale := pods != seen or turn % ROUNDS_PER_CLEANUP == 0:
                     active = [pod for pod in pods if (pod.get("status") or {}).get("phase") not in FINAL_PHASES]
@@ -116,8 +118,6 @@ class Sweeper:
                     await adopt_orphans()
                     await asyncio.to_thread(remove_strange_logs, self._services.log_root, set(self._known()))
                     await self.images.collect()
-            except (CRIError, OSError) as error:
-                logger.warning("housekeeping was cut short: %s", error)
 
     async def link_logs(self) -> None:
         """Make /var/log/containers show the logs of the runtime's containers, and no others."""

@@ -9,6 +9,7 @@ import logging
 from collections.abc import Callable, Collection
 from pathlib import Path
 
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import timeout
 from sextant.foundation.errors import one_sentence
 from sextant.node.cleanup.imagegc import ImageGCManager
@@ -67,13 +68,17 @@ class EvictionManager:
         return self._tracker.conditions
 
     async def run(self) -> None:
-        while True:
-            try:
+        # There is a pause after an eviction too: the kernel frees memory and disk blocks with a delay.
+        async for attempt in every(
+            MONITOR_SECONDS,
+            "eviction",
+            self._services.clock,
+            logger,
+            first_after=0,
+            complaint="eviction thresholds were not acted on",
+        ):
+            with attempt:
                 await self.synchronize()
-            except (CRIError, OSError) as error:
-                logger.warning("eviction thresholds were not acted on: %s", one_sentence(error))
-            # Also after an eviction: the kernel frees memory and disk blocks with a delay.
-            await self._services.clock.sleep(MONITOR_SECONDS)
 
     async def enforce_allocatable(self) -> None:
         """Enforce Node Allocatable on the cgroup of all pods, retrying until the kernel accepts the limits."""

@@ -30,6 +30,7 @@ from sextant.apimachinery import meta
 from sextant.client.lookup import find
 from sextant.client.resources import NAMESPACES, PODS
 from sextant.client.rest import RestClient, Selection
+from sextant.foundation._periodic import every
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import fsync_dir, write_atomic
 from sextant.foundation.jsonio import JSONObject
@@ -180,9 +181,9 @@ class KeptFiles:
                 await self._delete(record)
 
     async def run(self) -> None:
-        while True:
-            await self._client.clock.sleep(SWEEP_SECONDS)
-            await self.sweep()
+        async for attempt in every(SWEEP_SECONDS, "sweep of kept files", self._client.clock, logger):
+            with attempt:
+                await self.sweep()
 
     async def sweep(self) -> None:
         """Remove former holders' sandboxes, and the files that nothing will ask for."""

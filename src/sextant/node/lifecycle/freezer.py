@@ -12,6 +12,7 @@ import time
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
+from sextant.foundation._periodic import every
 from sextant.foundation._platform.locks import lock
 from sextant.foundation.cgroups import CgroupTree
 from sextant.foundation.clock import Clock, SystemClock
@@ -101,13 +102,13 @@ class Freezer:
 
     async def thaw_when_abandoned(self, clock: Clock) -> None:
         """Keep ending any freeze whose process has died, until cancelled."""
-        while True:
-            if self.epoch() is None:
-                with self._opened() as descriptor, contextlib.suppress(BlockingIOError):
-                    lock(descriptor)
-                    logger.warning("the process that froze containers has ended: they are thawed")
-                    self._thaw()
-            await clock.sleep(POLL_SECONDS)
+        async for attempt in every(POLL_SECONDS, "thaw of abandoned containers", clock, logger, first_after=0):
+            with attempt:
+                if self.epoch() is None:
+                    with self._opened() as descriptor, contextlib.suppress(BlockingIOError):
+                        lock(descriptor)
+                        logger.warning("the process that froze containers has ended: they are thawed")
+                        self._thaw()
 
     @contextlib.contextmanager
     def _opened(self) -> Iterator[int]:

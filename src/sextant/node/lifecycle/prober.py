@@ -14,6 +14,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 
 from sextant.api.docker_annotations import PROBE_UNTIL_READY, UNHEALTHY_AFTER, annotation, seconds_in
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONMapping
 from sextant.foundation.tasks import TaskSet
@@ -175,10 +176,16 @@ class ProbeManager:
             # an agent that has just restarted finds all containers at once: their probes are spread
             await self._clock.sleep(random.random() * period)  # noqa: S311 - spreads load, guards no secret
         ends_when_passed = self._probes_until_ready and kind == "readinessProbe" and "tcpSocket" in probe
-        while run.id in self._running and not (ends_when_passed and verdict.passed):
-            if await self._once(kind, container, run, address) and kind == "startupProbe":
+
+        def pause() -> float:
+            return _until_tick(self._clock.monotonic(), period) if verdict.passed else period
+
+        async for turn in every(pause, "container probe", self._clock, logger, first_after=0):
+            if run.id not in self._running or (ends_when_passed and verdict.passed):
                 return
-            await self._clock.sleep(_until_tick(self._clock.monotonic(), period) if verdict.passed else period)
+            with turn:
+                if await self._once(kind, container, run, address) and kind == "startupProbe":
+                    return
 
     async def _once(self, kind: str, container: JSONMapping, run: Container, address: str) -> bool:
         """Run a container's probe once and count the result. ``kind`` is the spec field, such as ``livenessProbe``.

@@ -4,21 +4,18 @@ Upstream counterpart: kubelet's ``syncNodeStatus`` and runtime state.
 """
 
 import asyncio
-import contextlib
 import logging
 from collections.abc import Callable
 from dataclasses import replace
 
 import orjson
 
-from sextant.apimachinery.status import StatusError
-from sextant.foundation.clock import Clock, timeout
-from sextant.foundation.errors import one_sentence
+from sextant.foundation._periodic import every
+from sextant.foundation.clock import Clock
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.cri import CRIClient, CRIError
 from sextant.node.machine.capacity import NodeCapacity
 from sextant.node.machine.registration import Health, NodeRegistration, node_status, signature
-from sextant.wire.http.messages import TransportError
 
 STATUS_SECONDS = 300.0
 CHECK_SECONDS = 10.0
@@ -74,15 +71,18 @@ class NodeHeartbeat:
         self._woken.set()
 
     async def run(self) -> None:
-        while True:
-            try:
-                await self.refresh()
-            except (StatusError, TransportError, TimeoutError) as error:
-                logger.warning("the node's status was not written: %s", one_sentence(error))
-            with contextlib.suppress(TimeoutError):
-                async with timeout(self._clock, CHECK_SECONDS):
-                    await self._woken.wait()
+        async for attempt in every(
+            CHECK_SECONDS,
+            "node status",
+            self._clock,
+            logger,
+            first_after=0,
+            wake=self._woken,
+            complaint="the node's status was not written",
+        ):
             self._woken.clear()
+            with attempt:
+                await self.refresh()
 
     async def refresh(self) -> None:
         """Write the status if it changed or the report interval has passed."""

@@ -22,8 +22,8 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.resources import LEASES, NODES
 from sextant.client.response_status import is_already_exists, is_not_found
 from sextant.client.rest import RestClient
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock, timeout
-from sextant.foundation.errors import one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.node.kubeletconfig import KubeletConfiguration
 from sextant.node.machine.capacity import NodeCapacity
@@ -31,7 +31,6 @@ from sextant.node.net.monitor import PASSED, PASSED_WITHOUT_DNS
 from sextant.node.net.tunnel import ADDRESS_ANNOTATION
 from sextant.node.pod.status import merge_conditions
 from sextant.node.volumes.claims import persistent_directory
-from sextant.wire.http.messages import TransportError
 
 LEASE_NAMESPACE = "kube-node-lease"
 LEASE_SECONDS = 40
@@ -297,13 +296,17 @@ class NodeRegistration:
 
     async def keep_lease(self) -> None:
         """Renew the node lease until cancelled. A failed renewal is retried at the next interval."""
-        while True:
-            try:
+        async for attempt in every(
+            RENEW_SECONDS,
+            "node lease",
+            self._clock,
+            logger,
+            first_after=0,
+            complaint="the node's lease was not renewed",
+        ):
+            with attempt:
                 async with timeout(self._clock, RENEW_SECONDS):
                     await self.renew_lease()
-            except (StatusError, TransportError, TimeoutError) as error:
-                logger.warning("the node's lease was not renewed: %s", one_sentence(error))
-            await self._clock.sleep(RENEW_SECONDS)
 
     async def renew_lease(self) -> None:
         """Renew the node's Lease."""

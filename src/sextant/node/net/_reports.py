@@ -12,6 +12,7 @@ from sextant.apimachinery.status import StatusError
 from sextant.client.events import EventRecorder
 from sextant.client.resources import NODES
 from sextant.client.rest import RestClient
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.jsonio import JSONObject
@@ -30,10 +31,10 @@ async def repeat_warnings(
     events: EventRecorder, clock: Clock, standing: Callable[[], Iterable[ServiceWarning]]
 ) -> None:
     """Keep the events of the ``standing`` warnings from expiring."""
-    while True:
-        await clock.sleep(REPEAT_SECONDS)
-        for service, reason, message in standing():
-            events.warning(service, reason, message)
+    async for attempt in every(REPEAT_SECONDS, "service warnings", clock, logger):
+        with attempt:
+            for service, reason, message in standing():
+                events.warning(service, reason, message)
 
 
 class ReportWriter:

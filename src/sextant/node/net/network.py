@@ -17,6 +17,7 @@ from sextant.client.cache.informer import EventHandler, SharedInformer
 from sextant.client.rest import RestClient
 from sextant.foundation import sysctls
 from sextant.foundation._nftables_seal import TableSeal
+from sextant.foundation._periodic import every
 from sextant.foundation.backoff import Backoff
 from sextant.foundation.component import Component, Host
 from sextant.foundation.conntrack import forget_flows, local_addresses
@@ -217,8 +218,7 @@ class NodeNetwork:
         if self._monitor is not None:
             await self._wait_for_listeners(host)
             await self._test(self._monitor)
-            keep_testing = partial(self._keep_testing, self._monitor)
-            host.spawn(guard("self-test", keep_testing, host.clock, Backoff(0.5, 10.0), logger), name="self-test")
+            host.spawn(self._keep_testing(self._monitor), name="self-test")
 
     async def stop(self) -> None:
         """Stop, leaving the rules in place so that pod traffic continues during an agent restart."""
@@ -239,17 +239,19 @@ class NodeNetwork:
 
     async def _keep_testing(self, monitor: ServiceMonitor) -> None:
         assert self._host is not None
-        while True:
-            await self._host.clock.sleep(RETEST_SECONDS if self.problem else TEST_SECONDS)
-            before = self.problem, self.untested, self.overlap
-            try:
-                async with self._writing:
-                    await self._restore_host()
-            except (ProgramError, OSError) as error:  # the test tells whether it matters
-                logger.info("the host's sysctls and routes were not restored: %s", one_sentence(error))
-            await self._test(monitor)
-            if (self.problem, self.untested, self.overlap) != before:
-                self._on_tested()
+        async for attempt in every(
+            lambda: RETEST_SECONDS if self.problem else TEST_SECONDS, "network self-test", self._host.clock, logger
+        ):
+            with attempt:
+                before = self.problem, self.untested, self.overlap
+                try:
+                    async with self._writing:
+                        await self._restore_host()
+                except (ProgramError, OSError) as error:  # the test tells whether it matters
+                    logger.info("the host's sysctls and routes were not restored: %s", one_sentence(error))
+                await self._test(monitor)
+                if (self.problem, self.untested, self.overlap) != before:
+                    self._on_tested()
 
     async def _test(self, monitor: ServiceMonitor) -> None:
         if self._problem:

@@ -18,6 +18,7 @@ from sextant.client.cache.informer import EventHandler
 from sextant.client.events import EventRecorder
 from sextant.client.resources import CONFIGMAPS, NODES
 from sextant.client.rest import RestClient, Selection
+from sextant.foundation._periodic import every
 from sextant.foundation.component import Host
 from sextant.foundation.conntrack import local_addresses
 from sextant.foundation.jsonio import JSONObject
@@ -214,9 +215,9 @@ class PortGuard:
                 yield service, claim, verdict
 
     async def _poll(self, host: Host) -> None:
-        while True:
-            await host.clock.sleep(POLL_SECONDS)
-            self._refresh()
+        async for attempt in every(POLL_SECONDS, "port guard", host.clock, logger):
+            with attempt:
+                self._refresh()
 
     def _node_updated(self, old: JSONObject, new: JSONObject) -> None:
         if (_addresses(old), _pod_ranges(old)) != (_addresses(new), _pod_ranges(new)):

@@ -18,11 +18,10 @@ from sextant.api.loadbalancers import Grant, NodeReport, port_name
 from sextant.apimachinery import meta
 from sextant.client.events import EventRecorder
 from sextant.client.rest import RestClient
-from sextant.foundation.backoff import Backoff
+from sextant.foundation._periodic import every
 from sextant.foundation.component import Host
 from sextant.foundation.conntrack import local_addresses
 from sextant.foundation.jsonio import JSONObject
-from sextant.foundation.tasks import guard
 from sextant.node.net._reports import ReportWriter, ServiceWarning, repeat_warnings
 from sextant.node.net.holders import PortHolders
 from sextant.node.net.portguard import GRANTED, REFUSED, PortGuard
@@ -89,10 +88,7 @@ class AddressPublisher:
         host.spawn(self._writer.run(), name="published port report")
         if self._address:
             host.spawn(repeat_warnings(self._events, host.clock, self._refusals), name="refused published ports")
-            host.spawn(
-                guard("published ports", partial(self._poll, wake), host.clock, Backoff(0.5, 10.0), logger),
-                name="published ports",
-            )
+            host.spawn(self._poll(wake), name="published ports")
 
     async def assign(
         self, services: Iterable[JSONObject], ports: Sequence[ServicePort], routes: Collection[Route] = ()
@@ -214,12 +210,12 @@ class AddressPublisher:
         self._taken = {port: name for port, name in taken.items() if port in self._claimed}
 
     async def _poll(self, wake: Callable[[], None]) -> None:
-        while True:
-            await self._client.clock.sleep(POLL_SECONDS)
-            before = self._addresses, self._taken
-            await self._survey()
-            if (self._addresses, self._taken) != before:
-                wake()
+        async for attempt in every(POLL_SECONDS, "survey of published ports", self._client.clock, logger):
+            with attempt:
+                before = self._addresses, self._taken
+                await self._survey()
+                if (self._addresses, self._taken) != before:
+                    wake()
 
 
 def main_address(addresses: Collection[str], routes: Collection[Route], advertised: str = "") -> str:

@@ -5,6 +5,7 @@ Promises: only packets from known nodes are accepted. Does not: encrypt. Upstrea
 
 import asyncio
 import contextlib
+import logging
 from collections.abc import Iterable
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any
@@ -14,12 +15,15 @@ import orjson
 from sextant.apimachinery import meta
 from sextant.client.cache.informer import EventHandler, SharedInformer
 from sextant.foundation._nftables_seal import TableSeal
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.nftables import TableWatch
 from sextant.foundation.programs import find_program, output_of
 from sextant.foundation.tasks import first_of
 from sextant.node.net.routes import OWN_METRIC, read_all_routes
+
+logger = logging.getLogger(__name__)
 
 ADDRESS_ANNOTATION = "sextant.dev/tunnel-address"
 LINK = "sextant-vx"
@@ -76,13 +80,13 @@ class Tunnel:
 
     async def _check_routes(self) -> None:
         """Have the tunnel set up again when a route is gone, as all are once its link was down."""
-        while True:
-            await self._clock.sleep(_ROUTE_CHECK_SECONDS)
-            if peers := self._written:
-                routes = await asyncio.to_thread(read_all_routes)
-                if peers.keys() - {route.destination for route in routes if route.link == LINK}:
-                    self._written = None
-                    self._changed.set()
+        async for attempt in every(_ROUTE_CHECK_SECONDS, "tunnel routes", self._clock, logger):
+            with attempt:
+                if peers := self._written:
+                    routes = await asyncio.to_thread(read_all_routes)
+                    if peers.keys() - {route.destination for route in routes if route.link == LINK}:
+                        self._written = None
+                        self._changed.set()
 
     async def _follow(self) -> None:
         while True:

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Protocol
 
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.node.plugins.protocols import REGISTRATION, call
@@ -41,17 +42,19 @@ class PluginWatcher:
     async def run(self) -> None:
         self._directory.mkdir(parents=True, exist_ok=True, mode=0o750)
         seen: set[_Socket] = set()
-        while True:
-            present = {(path, path.stat().st_ctime_ns) for path in self._directory.rglob("[!.]*") if path.is_socket()}
-            for socket in self._registered.keys() - present:
-                kind, name = self._registered.pop(socket)
-                if (kind, name) not in self._registered.values():
-                    await self._handlers[kind].deregister(name)
-            for socket in present - self._registered.keys():
-                if (problem := await self._register(socket)) and socket not in seen:
-                    logger.warning("the plug-in at %s is not registered: %s", socket[0], problem)
-            seen = present
-            await self._clock.sleep(POLL_SECONDS)
+        async for attempt in every(POLL_SECONDS, "plug-in registration", self._clock, logger, first_after=0):
+            with attempt:
+                present = {
+                    (path, path.stat().st_ctime_ns) for path in self._directory.rglob("[!.]*") if path.is_socket()
+                }
+                for socket in self._registered.keys() - present:
+                    kind, name = self._registered.pop(socket)
+                    if (kind, name) not in self._registered.values():
+                        await self._handlers[kind].deregister(name)
+                for socket in present - self._registered.keys():
+                    if (problem := await self._register(socket)) and socket not in seen:
+                        logger.warning("the plug-in at %s is not registered: %s", socket[0], problem)
+                seen = present
 
     async def _register(self, socket: _Socket) -> str:
         problem = ""

@@ -7,6 +7,7 @@ from glob import glob
 from pathlib import Path
 from typing import Final
 
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 from sextant.foundation.registry import Factory, Stability
 from sextant.prometheus.discovery.metrics import FILE_READ_ERRORS
@@ -35,14 +36,14 @@ class FileDiscoverer:
         """Poll the files and publish changed target groups, until cancelled."""
         interval = min(LOOK_SECONDS, self._settings.refresh_interval)
         read_all_at = 0.0
-        while True:
-            if clock.monotonic() >= read_all_at:
-                self._stamps.clear()
-                read_all_at = clock.monotonic() + self._settings.refresh_interval
-            groups = await asyncio.to_thread(lambda: list(self._changes()))
-            if groups:
-                publish(groups)
-            await clock.sleep(interval)
+        async for attempt in every(interval, "file discovery", clock, _LOGGER, first_after=0):
+            with attempt:
+                if clock.monotonic() >= read_all_at:
+                    self._stamps.clear()
+                    read_all_at = clock.monotonic() + self._settings.refresh_interval
+                groups = await asyncio.to_thread(lambda: list(self._changes()))
+                if groups:
+                    publish(groups)
 
     def _changes(self) -> Iterator[TargetGroup]:
         names = sorted({name for pattern in self._settings.files for name in glob(pattern)})  # noqa: PTH207 - it may be absolute

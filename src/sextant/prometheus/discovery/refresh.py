@@ -3,8 +3,8 @@
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
-from sextant.foundation.errors import one_sentence
 from sextant.prometheus.discovery.metrics import CONFIG_NAME, REFRESH_FAILURES
 from sextant.prometheus.discovery.target_group import Publish, TargetGroup
 
@@ -23,12 +23,15 @@ async def refresh_loop(
     If it fails, the previous targets are kept, and a warning names the discovery mechanism ``kind``.
     """
     REFRESH_FAILURES.inc(CONFIG_NAME.get(), kind, by=0)
-    while True:
-        try:
-            groups = await refresh()
-        except Exception as error:  # noqa: BLE001 - whatever it is, the next attempt may go well
+    async for attempt in every(
+        interval,
+        f"{kind} discovery",
+        clock,
+        _LOGGER,
+        first_after=0,
+        complaint=f"Unable to refresh target groups of {kind} discovery",
+    ):
+        with attempt:
+            publish(await refresh())
+        if attempt.has_failed:
             REFRESH_FAILURES.inc(CONFIG_NAME.get(), kind)
-            _LOGGER.warning("Unable to refresh target groups", extra={"discovery": kind, "err": one_sentence(error)})
-        else:
-            publish(groups)
-        await clock.sleep(interval)

@@ -9,6 +9,7 @@ from typing import Final
 
 import numpy as np
 
+from sextant.foundation._periodic import every
 from sextant.foundation._timeslices import TimeSlice
 from sextant.foundation.clock import Clock
 from sextant.foundation.errors import SextantError, one_sentence
@@ -137,7 +138,13 @@ class ScrapeLoop:
         await self._clock.sleep(offset_of(self.target, interval, self._clock.now(), seed))
         due, due_wall = self._clock.monotonic(), self._clock.now()
         begin = 0.0
-        while not self._is_stopping:
+
+        def until_due() -> float:
+            return due - self._clock.monotonic()
+
+        async for attempt in every(until_due, "scrape", self._clock, self._logger, first_after=0):
+            if self._is_stopping:
+                return
             late = max(self._clock.monotonic() - due, 0.0)  # timers may be a little early
             skipped = math.floor(late / interval)
             due, due_wall, late = due + skipped * interval, due_wall + skipped * interval, late - skipped * interval
@@ -147,10 +154,11 @@ class ScrapeLoop:
             last, begin = begin, self._clock.monotonic()
             if last:
                 self._metrics.intervals[str(interval)].add(begin - last)
-            await self.scrape(due_wall if is_on_time else self._clock.now())
+            with attempt:
+                await self.scrape(due_wall if is_on_time else self._clock.now())
             due, due_wall = due + interval, due_wall + interval
-            if not self._is_stopping:
-                await self._clock.sleep(due - self._clock.monotonic())
+            if self._is_stopping:
+                return  # type: ignore[unreachable]  # ``finish`` may be called during the scrape
 
     def finish(self) -> None:
         """Ask the scrape loop to stop once the current scrape has finished."""

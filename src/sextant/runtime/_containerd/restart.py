@@ -3,6 +3,7 @@
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 
+from sextant.foundation._periodic import every
 from sextant.foundation.jsonio import JSONObject
 from sextant.runtime._containerd.containers import Containers
 from sextant.runtime._containerd.daemon import Daemon
@@ -44,14 +45,16 @@ class RestartMonitor:
             for namespace, id_, container in self._table.everything()
             if _is_stopped(container["labels"]) and container["labels"].get(_POLICY, "always") == "always"
         }
-        while not self._manager.is_released:
-            await self._clock.sleep(_INTERVAL_SECONDS)
-            for namespace, id_, _ in self._table.everything():
-                try:
-                    await self._reconcile(namespace, id_, is_revived=(namespace, id_) in revived)
-                except Exception:
-                    logger.exception("container=%s/%s its restart policy was not applied", namespace, id_)
-            revived.clear()
+        async for attempt in every(_INTERVAL_SECONDS, "restart policies", self._clock, logger):
+            if self._manager.is_released:
+                return
+            with attempt:
+                for namespace, id_, _ in self._table.everything():
+                    try:
+                        await self._reconcile(namespace, id_, is_revived=(namespace, id_) in revived)
+                    except Exception:  # the other containers still get their turn
+                        logger.exception("container=%s/%s its restart policy was not applied", namespace, id_)
+                revived.clear()
 
     async def _reconcile(self, namespace: str, id_: str, *, is_revived: bool) -> None:
         container = self._table.find(namespace, id_)

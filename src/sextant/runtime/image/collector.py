@@ -2,8 +2,8 @@
 
 import logging
 
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
-from sextant.runtime.errors import CRIError
 from sextant.runtime.image.store import ImageStore
 
 # Longer than a kubelet's longest pause between two tries of a pull, which go on from what the last one has fetched.
@@ -20,9 +20,8 @@ class GarbageCollector:
         self._clock = clock
 
     async def run(self) -> None:
-        while True:
-            await self._clock.sleep(INTERVAL_SECONDS)
-            try:
+        async for attempt in every(
+            INTERVAL_SECONDS, "image garbage collection", self._clock, logger, complaint="garbage collection failed"
+        ):
+            with attempt:
                 await self._images.collect_in_thread()
-            except (CRIError, OSError) as error:
-                logger.warning("garbage collection failed: %s", error)

@@ -11,6 +11,7 @@ from typing import Any
 
 from sextant.foundation import sysctls
 from sextant.foundation._nftables_seal import TableSeal
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 from sextant.foundation.conntrack import Flow, forget_flows, local_addresses
 from sextant.foundation.files import write_atomic
@@ -89,18 +90,19 @@ class BridgeNetwork:
     async def keep_open(self, clock: Clock) -> None:
         """Keep the bridge's firewall rules in place, since Docker may start later or the firewall may be reloaded."""
         checked: int | None = None
-        while True:
-            was_there = is_in_kernel(f"ip {self.table}")
-            for _ in range(round(CHECK_SECONDS / GLANCE_SECONDS)):
-                await clock.sleep(GLANCE_SECONDS)
-                if was_there and (not is_in_kernel(f"ip {self.table}") or self._seal.is_broken()):
-                    break
-            if not self.problem:
-                self._keep_sysctls()
-            await self._restore_rules()
-            if not self.problem and ((version := firewall_version()) is None or version != checked):
-                await self.pass_firewall()
-                checked = None if self._firewall_problem else version
+        was_there, check_at = is_in_kernel(f"ip {self.table}"), clock.monotonic() + CHECK_SECONDS
+        async for attempt in every(GLANCE_SECONDS, "rules of the pod bridge", clock, logger, retry_after=CHECK_SECONDS):
+            with attempt:
+                is_lost = was_there and (not is_in_kernel(f"ip {self.table}") or self._seal.is_broken())
+                if not is_lost and clock.monotonic() < check_at:
+                    continue
+                if not self.problem:
+                    self._keep_sysctls()
+                await self._restore_rules()
+                if not self.problem and ((version := firewall_version()) is None or version != checked):
+                    await self.pass_firewall()
+                    checked = None if self._firewall_problem else version
+                was_there, check_at = is_in_kernel(f"ip {self.table}"), clock.monotonic() + CHECK_SECONDS
 
     async def pass_firewall(self) -> None:
         """Ensure that the host firewall forwards pod traffic; another program may have removed the rules."""

@@ -5,13 +5,15 @@ import base64
 import logging
 import signal
 from collections.abc import Callable
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
 from sextant.apimachinery import meta
 from sextant.apimachinery.status import StatusError
+from sextant.foundation._periodic import every
+from sextant.foundation.clock import SystemClock
 from sextant.foundation.jsonio import JSONMapping, JSONObject
 from sextant.foundation.tasks import TaskSet
 from sextant.node.cri import POD_UID
@@ -119,17 +121,17 @@ class LocalRuntime(SimulatedRuntime):
             self.exit(run, code)
 
     async def _refresh_volumes(self, uid: str, outdated: asyncio.Event) -> None:
-        while True:
+        async for attempt in every(
+            _REFRESH_SECONDS, "refresh of simulated volumes", SystemClock(), logger, first_after=0, wake=outdated
+        ):
             outdated.clear()
-            if found := self._lookup(uid):
-                pod, services = found
-                try:
-                    await services.make_volumes(pod)
-                except (VolumeSourceError, StatusError) as error:  # as under a kubelet, the files stay as they are
-                    logger.info("pod %s: volumes were not refreshed: %s", meta.name(pod), error)
-            with suppress(TimeoutError):
-                async with asyncio.timeout(_REFRESH_SECONDS):
-                    await outdated.wait()
+            with attempt:
+                if found := self._lookup(uid):
+                    pod, services = found
+                    try:
+                        await services.make_volumes(pod)
+                    except (VolumeSourceError, StatusError) as error:  # as under a kubelet, the files stay as they are
+                        logger.info("pod %s: volumes were not refreshed: %s", meta.name(pod), error)
 
     async def _stop(self, body: JSONObject) -> JSONObject:
         if (running := self._processes.get(body["containerId"])) is None:

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Self, overload
 
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.tasks import TaskSet
@@ -296,12 +297,16 @@ class EtcdClient(LeaseClient, Keys, Administration):
             raise store_error(error) from error
 
     async def _keep_syncing(self) -> None:
-        while True:
-            try:
+        async for attempt in every(
+            self._options.sync_seconds,
+            "etcd member sync",
+            self._clock,
+            self._logger,
+            first_after=0,
+            complaint="cannot ask for the members",
+        ):
+            with attempt:
                 await self.sync()
-            except StoreError as exc:
-                self._logger.warning("cannot ask for the members: %s", one_sentence(exc))
-            await self._clock.sleep(self._options.sync_seconds)
 
     def _task_failed(self, error: BaseException) -> None:
         self._logger.error("a background task failed: %s", one_sentence(error), exc_info=error)

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from functools import partial
 
+from sextant.foundation._periodic import every
 from sextant.foundation._timeslices import checkpoint
 from sextant.telemetry._datapoints.tracker import Tracker
 from sextant.telemetry._slicing import Sliced
@@ -68,6 +69,6 @@ class StreamProcessor(Processor, Sliced):
     async def _sweep_every(self, seconds: float, oldest: Callable[[], int]) -> None:
         """Periodically forget the streams that were last seen before ``oldest()``."""
         table = self._tracker.table
-        while True:
-            await self._settings.clock.sleep(seconds)
-            await self._run_on_state(lambda: table.forget(oldest()), table.size)
+        async for attempt in every(seconds, "stream expiry", self._settings.clock, self._settings.logger):
+            with attempt:
+                await self._run_on_state(lambda: table.forget(oldest()), table.size)

@@ -4,6 +4,7 @@ import ssl
 from dataclasses import replace
 from weakref import WeakSet
 
+from sextant.foundation._periodic import every
 from sextant.foundation.component import Host
 from sextant.telemetry.net.config import ClientTLSConfig
 from sextant.wire.tls import ClientTLS
@@ -21,14 +22,17 @@ def renewed_tls(config: ClientTLSConfig, host: Host) -> ClientTLS:
         contexts.add(context)
 
     async def renew() -> None:
-        while True:
-            await host.clock.sleep(config.reload_interval)
-            try:
+        async for attempt in every(
+            config.reload_interval,
+            "certificate reload",
+            host.clock,
+            host.logger,
+            complaint=f"failed to reload {config.cert_file}, the last certificate stays",
+        ):
+            with attempt:
                 # a pair that is half written spoils only the first context, which nobody uses
                 for context in (client_context(verify=False), *contexts):
                     context.load_cert_chain(config.cert_file, config.key_file)
-            except OSError as error:
-                host.logger.warning("failed to reload %s, the last certificate stays: %s", config.cert_file, error)
 
     host.spawn(renew(), name="certificate")
     return replace(config.made(), adjust=adjust)

@@ -9,6 +9,7 @@ from typing import Final
 
 from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord, LogsData, SeverityNumber
 
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError, one_sentence
@@ -19,6 +20,7 @@ from sextant.telemetry.config import LogProcessing, LogsConfig
 from sextant.telemetry.self_telemetry.declarative import client_of
 
 _LOGGER: Final = logging.getLogger("sextant.telemetry")
+_UNEXPORTED_LOGGER: Final = logging.getLogger("sextant")
 _SEVERITIES: Final = {"WARNING": "WARN", "CRITICAL": "FATAL"}
 
 
@@ -79,9 +81,11 @@ class _Sender(logging.Handler):
         self._waiting.append(encoded)
 
     async def _run(self) -> None:
-        while True:
-            await self._clock.sleep(self._config.schedule_delay / 1000)
-            await self._send()
+        async for attempt in every(
+            self._config.schedule_delay / 1000, "export of own logs", self._clock, _UNEXPORTED_LOGGER
+        ):
+            with attempt:
+                await self._send()
 
     async def _send(self) -> None:
         records = [self._waiting.popleft() for _ in range(len(self._waiting))]
@@ -105,4 +109,4 @@ def _text(value: object) -> str:
 
 def _tell(error: BaseException) -> None:
     """Log a warning through a logger that is not exported, so that one failure cannot cause another."""
-    logging.getLogger("sextant").warning("the collector's log was not sent: %s", one_sentence(error))
+    _UNEXPORTED_LOGGER.warning("the collector's log was not sent: %s", one_sentence(error))

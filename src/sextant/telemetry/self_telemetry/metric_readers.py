@@ -4,7 +4,7 @@ import logging
 from collections.abc import Sequence
 
 from sextant.foundation.component import Host
-from sextant.foundation.exposition import loop_delay_lines
+from sextant.foundation.exposition import loop_delay_lines, periodic_task_lines
 from sextant.telemetry.component import Settings
 from sextant.telemetry.config import MetricsConfig, PeriodicReader, PrometheusReader
 from sextant.telemetry.meter import Instruments
@@ -79,7 +79,7 @@ class MetricReaders:
             if request.path != "/metrics":
                 return plain(404, "404 page not found")
             text = exposition(self._instruments, reader, self._about)
-            text += "".join(f"{line}\n" for line in loop_delay_lines())
+            text += "".join(f"{line}\n" for line in (*loop_delay_lines(), *periodic_task_lines()))
             return Response(200, [("content-type", "text/plain; version=0.0.4; charset=utf-8")], text.encode())
 
         host = "127.0.0.1" if reader.host == "localhost" else reader.host

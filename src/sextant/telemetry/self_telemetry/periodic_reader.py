@@ -5,6 +5,7 @@ from typing import Any
 
 from opentelemetry.proto.metrics.v1 import metrics_pb2
 
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
@@ -14,6 +15,8 @@ from sextant.telemetry.meter import Instrument, Instruments, Labels
 from sextant.telemetry.self_telemetry.declarative import client_of
 
 _CUMULATIVE = metrics_pb2.AGGREGATION_TEMPORALITY_CUMULATIVE
+
+_NOT_SENT = "the collector's measurements were not sent"
 
 
 class PeriodicExportingReader:
@@ -37,23 +40,26 @@ class PeriodicExportingReader:
 
     async def stop(self) -> None:
         if self._host is not None:
-            await self._send(self._host)
+            try:
+                await self._send()
+            except Exception as error:  # noqa: BLE001 - the collector stops all the same
+                self._host.logger.warning("%s: %s", _NOT_SENT, one_sentence(error))
             self._host = None
         await self._client.stop()
 
     async def _run(self, host: Host) -> None:
-        await self._clock.sleep(self._reader.interval / 1000)
-        while self._host is not None:
-            await self._send(host)
-            await self._clock.sleep(self._reader.interval / 1000)
+        async for attempt in every(
+            self._reader.interval / 1000, "export of own metrics", self._clock, host.logger, complaint=_NOT_SENT
+        ):
+            if self._host is None:
+                return
+            with attempt:
+                await self._send()
 
-    async def _send(self, host: Host) -> None:
+    async def _send(self) -> None:
         message = measurements(self._instruments, self._about, self._began, self._clock)
-        try:
-            async with timeout(self._clock, self._reader.timeout / 1000):
-                await self._client.push(Payload.of(Signal.METRICS, message))
-        except Exception as error:  # noqa: BLE001 - the next attempt has the same numbers and newer ones
-            host.logger.warning("the collector's measurements were not sent: %s", one_sentence(error))
+        async with timeout(self._clock, self._reader.timeout / 1000):
+            await self._client.push(Payload.of(Signal.METRICS, message))
 
 
 def measurements(instruments: Instruments, about: Mapping[str, str], began: float, clock: Clock) -> Any:

@@ -4,6 +4,7 @@ import asyncio
 import logging
 from collections.abc import Sequence
 
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock, SystemClock
 from sextant.foundation.component import Host, Status
 from sextant.wire.http.accept import Acceptor, SocketFile, TCPListener, UnixListener, bind_tcp, bind_unix
@@ -98,10 +99,10 @@ class HttpServer:
             await state.abort_all()
 
     async def _turn_wheel(self, state: ServerState) -> None:
-        while True:
-            await self._clock.sleep(self._limits.resolution_seconds)
-            while state.wheel.advance(self._clock.monotonic()):
-                await self._clock.sleep(0)
+        async for attempt in every(self._limits.resolution_seconds, "connection timeouts", self._clock, state.logger):
+            with attempt:
+                while state.wheel.advance(self._clock.monotonic()):
+                    await self._clock.sleep(0)
 
     async def _listen(self, state: ServerState, listener: TCPListener | UnixListener) -> None:
         if isinstance(listener, UnixListener):

@@ -45,7 +45,7 @@ async def write(stage, body):
 
 
 async def kept(stage):
-    await stage._expire_or_warn()
+    await stage._expire_in_turn()
     logs = stage._store.read(lambda connection: [row[0] for row in connection.execute("SELECT body FROM logs")])
     lines = stage._output.read(lambda connection: [row[0] for row in connection.execute("SELECT body FROM lines")])
     assert logs == lines

@@ -1,6 +1,7 @@
 """``make-mirror``: continuously replicate keys to another store."""
 
 import asyncio
+import logging
 import os
 from collections.abc import Callable
 from itertools import groupby
@@ -13,6 +14,7 @@ from sextant.cli.commands.store.errors import CommandError
 from sextant.cli.commands.store.keys import key_range
 from sextant.cli.commands.store.quoting import quote
 from sextant.cli.commands.store.settings import Command, Settings
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.tasks import first_of
 from sextant.store.engine import (
@@ -24,6 +26,8 @@ from sextant.store.engine import (
     TxnRequest,
     WatchRequest,
 )
+
+logger = logging.getLogger(__name__)
 
 PAGE_KEYS = 100
 REPORT_SECONDS = 30.0
@@ -79,10 +83,9 @@ class Mirror:
         return DeleteRangeRequest(key) if event.type is EventType.DELETE else PutRequest(key, event.kv.value)
 
     async def report(self) -> None:
-        clock = SystemClock()
-        while True:
-            await clock.sleep(REPORT_SECONDS)
-            click.echo(self.count)
+        async for attempt in every(REPORT_SECONDS, "mirror report", SystemClock(), logger, fatal=OSError):
+            with attempt:
+                click.echo(self.count)
 
 
 @click.command(cls=Command)

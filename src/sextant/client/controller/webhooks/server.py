@@ -20,11 +20,10 @@ from sextant.client.controller.webhooks.handlers import convert
 from sextant.client.resources import CUSTOMRESOURCEDEFINITIONS, SECRETS
 from sextant.client.response_status import is_conflict
 from sextant.client.rest import RestClient
-from sextant.foundation.backoff import Backoff
+from sextant.foundation._periodic import every
 from sextant.foundation.component import Host
 from sextant.foundation.files import write_if_changed
 from sextant.foundation.jsonio import JSONObject
-from sextant.foundation.tasks import guard
 from sextant.wire._tolerance import redirecting_unclean_paths
 from sextant.wire.http.host_guard import DEFAULT_GUARD
 from sextant.wire.http.messages import Request, Response
@@ -85,17 +84,14 @@ class WebhookServer:
         self.target = {"caBundle": base64.b64encode(trusted).decode()}
         if options.namespace:
             self.target |= self._webhooks.in_cluster(options.namespace)
-            host.spawn(
-                guard("certificates", self._follow, host.clock, Backoff(maximum=10.0), logger), name="certificates"
-            )
+            host.spawn(self._follow(), name="certificates")
             return
         self.target["url"] = f"https://{join_host_port(options.host, server.addresses[0][1])}"
         for configuration in self._webhooks.configurations(self.target, self._watched_namespace):
             resource = CONFIGURATIONS[configuration["kind"]]
             if options.expires:
                 configuration["metadata"] |= self._expiry()
-                renew = partial(self._renew, configuration)
-                host.spawn(guard("expiry", renew, host.clock, Backoff(maximum=10.0), logger), name="expiry")
+                host.spawn(self._renew(configuration), name="expiry")
             await self._client.apply(resource, configuration, field_manager=self._webhooks.name, force=True)
             self._closing.push_async_callback(partial(self._unregister, configuration))
 
@@ -111,14 +107,14 @@ class WebhookServer:
 
     async def _renew(self, configuration: JSONObject) -> None:
         resource = CONFIGURATIONS[configuration["kind"]]
-        while True:
-            await self._client.clock.sleep(SYNC_SECONDS)
-            await self._client.patch(resource, configuration["metadata"]["name"], {"metadata": self._expiry()})
+        async for attempt in every(SYNC_SECONDS, "webhook expiry", self._client.clock, logger):
+            with attempt:
+                await self._client.patch(resource, configuration["metadata"]["name"], {"metadata": self._expiry()})
 
     async def _follow(self) -> None:
-        while True:
-            await self._client.clock.sleep(SYNC_SECONDS)
-            await self.sync_certificates()
+        async for attempt in every(SYNC_SECONDS, "webhook certificates", self._client.clock, logger):
+            with attempt:
+                await self.sync_certificates()
 
     async def sync_certificates(self) -> bytes:
         """Rotate the shared certificates if due, publish their bundle, serve the current one, and return the bundle."""

@@ -7,6 +7,7 @@ import os
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.files import fsync_dir
@@ -46,15 +47,19 @@ class DependencyCache:
     async def keep_within(self, limit: int) -> None:
         """Delete the least recently used files beyond ``limit`` bytes, until cancelled."""
         clock = self._host.clock
-        while True:
-            is_due = self._has_grown
-            self._has_grown = False
-            await clock.sleep(IN_USE_SECONDS)
-            try:
+        is_due, self._has_grown = self._has_grown, False
+        async for attempt in every(
+            IN_USE_SECONDS,
+            "dependency cache trim",
+            clock,
+            self._host.logger,
+            complaint="the dependency cache was not trimmed",
+        ):
+            with attempt:
                 if is_due:
                     await asyncio.to_thread(trim_dependencies, self._directory.resolve(), clock.now(), limit=limit)
-            except OSError as error:
-                self._host.logger.warning("the dependency cache was not trimmed: %s", error)
+            is_due = self._has_grown or attempt.has_failed
+            self._has_grown = False
 
     async def immutable(self, key: str, fill: Fill) -> Path:
         """Return a file that is downloaded once and never changes."""

@@ -8,6 +8,7 @@ from typing import Any, Final
 from opentelemetry.proto.common.v1.common_pb2 import KeyValue
 from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, MetricsData
 
+from sextant.foundation._periodic import every
 from sextant.foundation._timeslices import checkpoint
 from sextant.foundation.component import Host
 from sextant.telemetry._slicing import Sliced, stale_keys
@@ -78,14 +79,16 @@ class ServiceGraph(Connector, Sliced):
             await self._flush()
 
     async def _repeat(self, seconds: float, work: Callable[[], None]) -> None:
-        while True:
-            await self._clock.sleep(seconds)
-            await self._run_on_state(work, len(self._calls) + self._edges.size)
+        async for attempt in every(seconds, "service graph expiry", self._clock, self._settings.logger):
+            with attempt:
+                await self._run_on_state(work, len(self._calls) + self._edges.size)
 
     async def _flush_on(self) -> None:
-        while True:
-            await self._clock.sleep(self._config.metrics_flush_interval)
-            await self._flush()
+        async for attempt in every(
+            self._config.metrics_flush_interval, "service graph flush", self._clock, self._settings.logger
+        ):
+            with attempt:
+                await self._flush()
 
     # spans become edges
 

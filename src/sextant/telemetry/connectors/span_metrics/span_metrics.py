@@ -13,6 +13,7 @@ from opentelemetry.proto.common.v1.common_pb2 import AnyValue, KeyValue
 from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, MetricsData
 from opentelemetry.proto.trace.v1.trace_pb2 import Span, Status
 
+from sextant.foundation._periodic import every
 from sextant.foundation._timeslices import LONG_SLICE_SECONDS, run_in_slices, with_checkpoints
 from sextant.foundation.component import Host
 from sextant.telemetry._slicing import DECODED_ITEMS_AT_ONCE, ENCODED_ITEMS_AT_ONCE, Sliced
@@ -295,10 +296,12 @@ class SpanMetrics(Connector, Sliced):
     # what is sent
 
     async def _flush_on(self) -> None:
-        while True:
-            await self._settings.clock.sleep(self._config.metrics_flush_interval)
-            async with self._flushing:
-                await self._flush()
+        async for attempt in every(
+            self._config.metrics_flush_interval, "span metrics flush", self._settings.clock, self._settings.logger
+        ):
+            with attempt:
+                async with self._flushing:
+                    await self._flush()
 
     async def _flush(self) -> None:
         async with self._in_turn():

@@ -4,6 +4,7 @@ import asyncio
 from pathlib import Path
 from typing import Any, Final
 
+from sextant.foundation._periodic import every
 from sextant.foundation.component import Host
 from sextant.telemetry import pod_output
 from sextant.telemetry.component import Level, Payload, RefusedError, Settings, Signal
@@ -131,15 +132,19 @@ class Explorer:
         self._output.expire(before, self._left_by(self._store))
         self._store.max_bytes = self._left_by(self._output)
 
-    async def _expire_or_warn(self) -> None:
-        try:
-            async with self._writing:
-                await asyncio.to_thread(self._expire)
-        except StoreError as error:
-            self._logger.warning("expired telemetry cannot be deleted: %s", error)
+    async def _expire_in_turn(self) -> None:
+        async with self._writing:
+            await asyncio.to_thread(self._expire)
 
     async def _keep_expiring(self) -> None:
         """Expire regularly. The first time can take seconds after a long stop, so ``start`` does not wait for it."""
-        while True:
-            await asyncio.shield(self._expire_or_warn())  # its thread keeps the lock for which ``stop`` waits
-            await self._clock.sleep(_EXPIRY_SECONDS)
+        async for attempt in every(
+            _EXPIRY_SECONDS,
+            "explorer retention",
+            self._clock,
+            self._logger,
+            first_after=0,
+            complaint="expired telemetry cannot be deleted",
+        ):
+            with attempt:
+                await asyncio.shield(self._expire_in_turn())  # its thread keeps the lock for which ``stop`` waits

@@ -1,9 +1,10 @@
 """The ``file`` exporter: writes each request as a line of OTLP JSON, or as a length-prefixed protobuf message."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
+from sextant.foundation._periodic import every
 from sextant.foundation.component import Host
 from sextant.telemetry._slicing import Sliced
 from sextant.telemetry.component import Level, Payload, Settings, Signal
@@ -41,8 +42,8 @@ class FileExporter(Sliced):
         host.spawn(self._flush(host), name="flush")
 
     async def stop(self) -> None:
-        while self._files:
-            self._files.popitem()[1].close()
+        files, self._files = self._files, {}
+        _apply_to_all(RotatingFile.close, files.values())
 
     async def consume(self, payload: Payload) -> None:
         async with self._in_turn():  # keeps the order, and the files open
@@ -97,7 +98,18 @@ class FileExporter(Sliced):
         return file
 
     async def _flush(self, host: Host) -> None:
-        while True:
-            await host.clock.sleep(self._config.flush_interval or 1)
-            for file in self._files.values():
-                file.flush()
+        async for attempt in every(self._config.flush_interval or 1, "file flush", host.clock, self._settings.logger):
+            with attempt:
+                _apply_to_all(RotatingFile.flush, self._files.values())
+
+
+def _apply_to_all(action: Callable[[RotatingFile], None], files: Iterable[RotatingFile]) -> None:
+    """Flush or close every file, and only then raise the first error, since the files may be on different disks."""
+    errors = []
+    for file in files:
+        try:
+            action(file)
+        except OSError as error:
+            errors.append(error)
+    if errors:
+        raise errors[0]

@@ -3,6 +3,8 @@
 import asyncio
 from typing import Any, Final
 
+from sextant.foundation._periodic import every
+from sextant.foundation.clock import Clock
 from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.tasks import TaskSet
@@ -58,13 +60,14 @@ class KafkaProducer:
         self._tasks = TaskSet(lambda error: self._logger.error("%s", one_sentence(error), exc_info=error))
 
     async def start(self, host: Host) -> None:
-        del host
         self._thread = ClientThread(self._library.Producer, self._config.properties(), self._logger)
-        self._tasks.spawn(self._serve_reports(self._thread), name="delivery reports")
+        self._tasks.spawn(self._serve_reports(self._thread, host.clock), name="delivery reports")
 
-    async def _serve_reports(self, thread: ClientThread) -> None:
-        while True:
-            await thread.run(thread.client.poll, _POLL_SECONDS)
+    async def _serve_reports(self, thread: ClientThread, clock: Clock) -> None:
+        # The poll itself waits, so only a failure needs a pause.
+        async for attempt in every(0, "Kafka delivery reports", clock, self._logger, retry_after=_POLL_SECONDS):
+            with attempt:
+                await thread.run(thread.client.poll, _POLL_SECONDS)
 
     async def stop(self) -> None:
         thread, self._thread = self._thread, None

@@ -4,9 +4,9 @@ import asyncio
 import os
 from collections.abc import AsyncIterator, Iterator
 
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
-from sextant.foundation.errors import one_sentence
 from sextant.foundation.jsonio import JSONMapping
 from sextant.telemetry.cluster import ENDPOINTSLICES, ClusterAccess, EventHandler, InformerFactory, Selection
 from sextant.telemetry.exporters.loadbalancing.config import DNSConfig, KubernetesConfig, ResolverConfig
@@ -28,14 +28,18 @@ async def _fixed(names: list[str]) -> AsyncIterator[list[str]]:
 
 async def _by_dns(config: DNSConfig, host: Host) -> AsyncIterator[list[str]]:
     found: list[str] = []
-    while True:
-        try:
+    async for attempt in every(
+        config.interval or 5,
+        "resolution of backends",
+        host.clock,
+        host.logger,
+        first_after=0,
+        complaint=f"failed to resolve {config.hostname}, the backends stay",
+    ):
+        with attempt:
             async with timeout(host.clock, config.timeout or 1):
                 found = await addresses(config.hostname, config.port)
-        except OSError as error:
-            host.logger.warning("failed to resolve %s, the backends stay: %s", config.hostname, one_sentence(error))
         yield found
-        await host.clock.sleep(config.interval or 5)
 
 
 async def _by_endpoint_slices(config: KubernetesConfig, host: Host) -> AsyncIterator[list[str]]:

@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import Final
 from urllib.parse import urlsplit
 
+from sextant.foundation._periodic import every
 from sextant.foundation.component import Host
 from sextant.telemetry.component import Duration, Payload, Settings, Signal
 from sextant.telemetry.exporterhelper.config import QueueConfig, RetryConfig, check_timeout
@@ -73,20 +74,23 @@ class OTLPClient:
         """
         url = urlsplit(target)
         known: list[str] = []
-        while True:
-            try:
+        async for attempt in every(
+            _RESOLVE_SECONDS,
+            "resolution of the endpoint",
+            self._settings.clock,
+            self._settings.logger,
+            first_after=0,
+            complaint=f"failed to resolve {url.hostname}",
+        ):
+            with attempt:
+                while self._retired:
+                    await self._retired.pop().close()
                 found = [
                     f"{url.scheme}://{address}" for address in await addresses(url.hostname or "", url.port or 443)
                 ]
-            except OSError as error:
-                self._settings.logger.warning("failed to resolve %s: %s", url.hostname, error)
-                found = known
-            if found != known:
-                known, self._retired = found, list(self._channels)
-                self._channels = deque(self._channel(target, found[n:] + found[:n]) for n in range(len(found)))
-            await self._settings.clock.sleep(_RESOLVE_SECONDS)
-            while self._retired:
-                await self._retired.pop().close()
+                if found != known:
+                    known, self._retired = found, list(self._channels)
+                    self._channels = deque(self._channel(target, found[n:] + found[:n]) for n in range(len(found)))
 
     def _channel(self, target: str, places: list[str]) -> GrpcChannel:
         """Return a gRPC channel that dials the addresses in ``places``, with ``target`` as the expected server name."""

@@ -2,6 +2,7 @@
 
 import asyncio
 
+from sextant.foundation._periodic import every
 from sextant.foundation.component import Host
 from sextant.telemetry._datapoints.held import HeldPoints
 from sextant.telemetry._datapoints.metric import KINDS
@@ -30,10 +31,12 @@ class Interval(StreamProcessor):
             await self._export()
 
     async def _export_on(self) -> None:
-        while True:
-            await self._settings.clock.sleep(self._config.interval)
-            async with self._flushing:
-                await self._export()
+        async for attempt in every(
+            self._config.interval, "interval export", self._settings.clock, self._settings.logger
+        ):
+            with attempt:
+                async with self._flushing:
+                    await self._export()
 
     async def _export(self) -> None:
         payload = await self._run_on_state(self._take_held, self._held.table.size)

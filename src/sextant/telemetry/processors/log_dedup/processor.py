@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from opentelemetry.proto.common.v1.common_pb2 import AnyValue, KeyValueList
 
+from sextant.foundation._periodic import every
 from sextant.foundation.component import Host
 from sextant.telemetry._slicing import Sliced
 from sextant.telemetry._wiresteps.duplicates import HeldRecords, HoldBack, RecordKey
@@ -113,9 +114,11 @@ class LogDedup(Processor, Sliced):
         return identity([], _canonical(whole), _canonical(record.body), record.severity_number, record.severity_text)
 
     async def _export_on(self) -> None:
-        while True:
-            await self._settings.clock.sleep(self._config.interval)
-            await self.export()
+        async for attempt in every(
+            self._config.interval, "deduplicated log export", self._settings.clock, self._settings.logger
+        ):
+            with attempt:
+                await self.export()
 
     async def export(self) -> None:
         """Pass on everything that is held. What the pipeline refuses is logged and lost."""

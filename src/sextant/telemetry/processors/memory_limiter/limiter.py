@@ -3,6 +3,7 @@
 from collections.abc import Awaitable, Callable
 from typing import Final
 
+from sextant.foundation._periodic import every
 from sextant.foundation.component import Host, Status
 from sextant.foundation.memory import give_back
 from sextant.telemetry.component import Consumer, Level, Payload, Processor, RefusedError, Settings, Signal
@@ -64,14 +65,16 @@ class MemoryLimiter(Processor):
         return self.next.consume(payload)
 
     async def _watch(self, host: Host) -> None:
-        while True:
-            await self._settings.clock.sleep(self._config.check_interval)
-            was_refusing = self._is_refusing
-            self.check()
-            if self._is_refusing and not was_refusing:
-                host.report(Status.DEGRADED, "data refused due to high memory usage")
-            elif was_refusing and not self._is_refusing:
-                host.report(Status.READY)
+        async for attempt in every(
+            self._config.check_interval, "memory check", self._settings.clock, self._settings.logger
+        ):
+            with attempt:
+                was_refusing = self._is_refusing
+                self.check()
+                if self._is_refusing and not was_refusing:
+                    host.report(Status.DEGRADED, "data refused due to high memory usage")
+                elif was_refusing and not self._is_refusing:
+                    host.report(Status.READY)
 
     def check(self) -> None:
         """Measure memory use, and decide whether to reject data until the next check."""

@@ -2,9 +2,9 @@
 
 from typing import Final
 
+from sextant.foundation._periodic import every
 from sextant.foundation._timeslices import with_checkpoints
 from sextant.foundation.component import Host
-from sextant.foundation.errors import SextantError
 from sextant.telemetry._slicing import ENCODED_ITEMS_AT_ONCE
 from sextant.telemetry.component import Consumer, Level, Payload, Settings
 from sextant.telemetry.isolation import StatelessProcessor
@@ -55,9 +55,12 @@ class ResourceDetection(StatelessProcessor):
         return payload.replaced(message)
 
     async def _refresh(self) -> None:
-        while True:
-            await self._settings.clock.sleep(self._config.refresh_interval)
-            try:
+        async for attempt in every(
+            self._config.refresh_interval,
+            "resource detection",
+            self._settings.clock,
+            self._settings.logger,
+            complaint="resource refresh failed; keeping previous snapshot",
+        ):
+            with attempt:
                 self._found = await self._detection.detect()
-            except (SextantError, ExceptionGroup) as error:
-                self._settings.logger.warning("resource refresh failed; keeping previous snapshot: %s", error)

@@ -4,6 +4,7 @@ import asyncio
 from functools import partial
 from typing import Final
 
+from sextant.foundation._periodic import every
 from sextant.foundation._timeslices import LONG_SLICE_SECONDS, TimeSlice, urgent
 from sextant.foundation.component import Host
 from sextant.telemetry._slicing import ENCODED_ITEMS_AT_ONCE, Sliced
@@ -66,11 +67,11 @@ class TailSampler(Processor, Sliced):
         return split(payload.message()) if self.needs is Level.FULL else split_encoded(payload.parts)
 
     async def _tick_on(self) -> None:
-        while True:
-            await self._settings.clock.sleep(_TICK)
-            async with self._flushing:
-                self._buffer.tick += 1
-                await self._decide_due(self._buffer.tick - 1)
+        async for attempt in every(_TICK, "sampling decisions", self._settings.clock, self._settings.logger):
+            with attempt:
+                async with self._flushing:
+                    self._buffer.tick += 1
+                    await self._decide_due(self._buffer.tick - 1)
             self._has_room.set()
 
     async def _decide_due(self, tick: int) -> None:

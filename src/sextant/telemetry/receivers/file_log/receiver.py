@@ -11,6 +11,7 @@ from itertools import takewhile
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from sextant.foundation._periodic import every
 from sextant.foundation._timeslices import TimeSlice
 from sextant.foundation.bbolt import Database
 from sextant.foundation.component import Host
@@ -131,9 +132,9 @@ class FileLog:
                     file.close()
 
     async def _poll_on(self) -> None:
-        while True:
-            await self._clock.sleep(self._config.poll_interval)
-            await self.poll()
+        async for attempt in every(self._config.poll_interval, "log file poll", self._clock, self._settings.logger):
+            with attempt:
+                await self.poll()
 
     async def poll(self) -> None:
         """Poll once, reading all new records."""

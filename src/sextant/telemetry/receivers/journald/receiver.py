@@ -9,6 +9,7 @@ from typing import Final
 
 import orjson
 
+from sextant.foundation._periodic import every
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.files import write_atomic
@@ -74,13 +75,17 @@ class Journald:
             self._handover.leave(self._cursor)
 
     async def _follow(self) -> None:
-        while True:
-            try:
+        async for attempt in every(
+            _RESTART_SECONDS,
+            "journalctl",
+            self._settings.clock,
+            self._settings.logger,
+            first_after=0,
+            complaint="journalctl command failed",
+        ):
+            with attempt:
                 code = await self._run()
                 self._settings.logger.error("journalctl command exited", extra={"code": code})
-            except OSError as error:
-                self._settings.logger.warning("journalctl command failed", extra={"error": one_sentence(error)})
-            await self._settings.clock.sleep(_RESTART_SECONDS)
 
     async def _run(self) -> int:
         pipe, command = asyncio.subprocess.PIPE, self._config.command(self._cursor)
@@ -122,10 +127,10 @@ class Journald:
         return entry, cursor
 
     async def _flush_on(self) -> None:
-        while True:
-            await self._settings.clock.sleep(_FLUSH_SECONDS)
-            async with self._turn:
-                await self._flush()
+        async for attempt in every(_FLUSH_SECONDS, "journald flush", self._settings.clock, self._settings.logger):
+            with attempt:
+                async with self._turn:
+                    await self._flush()
 
     async def _flush(self, *, is_end: bool = False) -> None:
         await self._sender.send(self._pipeline.flush(self._now(), is_end=is_end))

@@ -1,6 +1,7 @@
 """The receiver ``k8s_objects``."""
 
 import asyncio
+import logging
 import threading
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
@@ -10,13 +11,14 @@ from typing import Any, Final
 import orjson
 from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 
+from sextant.foundation._periodic import every
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.files import write_atomic
 from sextant.foundation.regex import Regex
 from sextant.foundation.tasks import TaskSet
 from sextant.telemetry._slicing import Sliced
-from sextant.telemetry.cluster import NAMESPACES, Discovery, ResourceType, RestClient, Selection, StatusError
+from sextant.telemetry.cluster import NAMESPACES, Discovery, ResourceType, RestClient, Selection
 from sextant.telemetry.component import Consumer, Payload, Settings, Signal
 from sextant.telemetry.interfaces import Storage
 from sextant.telemetry.receivers._stopping import cancel_between_deliveries
@@ -24,7 +26,6 @@ from sextant.telemetry.receivers.k8s_objects.config import K8sObjectsConfig, Obj
 from sextant.telemetry.receivers.k8s_objects.records import records
 from sextant.telemetry.receivers.k8s_objects.watch import ResumableWatch, typed_items
 from sextant.telemetry.receivers.obsreport import ReceiverCounters
-from sextant.wire.http.messages import TransportError
 
 _OBJECTS_AT_ONCE: Final = 32
 
@@ -111,16 +112,21 @@ class K8sObjects(Sliced):
         clock = self._settings.clock
         await clock.sleep(one.initial_delay)
         selection = Selection(one.label_selector, one.field_selector, resource_version=one.resource_version)
-        while True:
-            try:
+        async for attempt in every(
+            self._config.interval_of(one),
+            "object pull",
+            clock,
+            self._settings.logger,
+            first_after=0,
+            level=logging.ERROR,
+            complaint=f"error in pulling object {resource}",
+        ):
+            with attempt:
                 async for page in client.list_pages(resource, namespace, selection=selection):
                     objects = typed_items(page, resource)
                     is_long = len(objects) > _OBJECTS_AT_ONCE and self._convert is records
                     convert = partial(self._convert, objects, resource.plural, self._now(), "")
                     await self._send(await self._run_stateless(convert, is_long=is_long))
-            except (StatusError, TransportError, TimeoutError) as error:
-                self._settings.logger.error("error in pulling object %s: %s", resource, one_sentence(error))  # noqa: TRY400
-            await clock.sleep(self._config.interval_of(one))
 
     async def _watch(self, client: RestClient, one: ObjectConfig, resource: ResourceType, namespace: str) -> None:
         key = f"{resource}/{namespace}/{one.label_selector}/{one.field_selector}"

@@ -1,19 +1,20 @@
 """The Target Allocator client, which fetches the scrape jobs assigned to this collector."""
 
+import logging
 import os
 from typing import Any, Final
 from urllib.parse import quote_plus, urlsplit
 
 import yaml
 
+from sextant.foundation._periodic import every
 from sextant.foundation.component import Host
-from sextant.foundation.errors import SextantError, one_sentence
+from sextant.foundation.errors import SextantError
 from sextant.prometheus.scrape.manager import ScrapeManager
 from sextant.telemetry.component import Settings
 from sextant.telemetry.net.config import ClientTLSConfig
 from sextant.telemetry.receivers.prometheus.config import PrometheusReceiverConfig, jobs_of, part_of
 from sextant.wire.http.client import HttpClient
-from sextant.wire.http.messages import TransportError
 from sextant.wire.limits import ClientLimits
 
 _MOST_BYTES: Final = 64 << 20
@@ -43,14 +44,17 @@ class TargetAllocatorClient:
         tls = self._config.tls.made() if url.scheme == "https" else None
         limits = ClientLimits(response_bytes=_MOST_BYTES)
         self._client = HttpClient(f"{url.scheme}://{url.netloc}", tls, limits=limits, clock=host.clock)
-        while True:
-            try:
+        async for attempt in every(
+            self._config.interval,
+            "target allocation",
+            self._settings.clock,
+            self._settings.logger,
+            first_after=0,
+            complaint="Failed to retrieve job list",
+            level=logging.ERROR,
+        ):
+            with attempt:
                 await self._ask(self._client, url.path.rstrip("/"))
-            except (AllocationError, TransportError, TimeoutError, ValueError, OSError) as error:
-                self._settings.logger.error(  # noqa: TRY400 - the service's fault, not ours
-                    "Failed to retrieve job list", extra={"error": one_sentence(error)}
-                )
-            await self._settings.clock.sleep(self._config.interval)
 
     async def close(self) -> None:
         if self._client is not None:

@@ -2,6 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.errors import SextantError, one_sentence
@@ -44,13 +45,17 @@ class Controller:
         await self._tasks.cancel()
 
     async def _run(self) -> None:
-        clock = self._settings.clock
-        await clock.sleep(self._interval.initial_delay)
-        while True:
-            begin = clock.monotonic()
-            await self.scrape()
-            passed = clock.monotonic() - begin
-            await clock.sleep(max(0.0, self._interval.collection_interval - passed))
+        await self._settings.clock.sleep(self._interval.initial_delay)
+        async for attempt in every(
+            self._interval.collection_interval,
+            "scrape of a receiver",
+            self._settings.clock,
+            self._settings.logger,
+            first_after=0,
+            is_fixed_rate=True,
+        ):
+            with attempt:
+                await self.scrape()
 
     async def scrape(self) -> None:
         """Scrape once. Errors are logged, and the next interval tries again."""

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Final
 
+from sextant.foundation._periodic import every
 from sextant.foundation.tasks import TaskSet
 from sextant.telemetry.component import Settings
 from sextant.telemetry.net.listeners import ReloadableListener
@@ -69,13 +70,16 @@ class StreamServer:
         await self._server.start_serving()
 
     async def _renew(self, sock: socket.socket, tls: ReloadingContext) -> None:
-        while True:
-            context = tls.current
-            await self._settings.clock.sleep(_CERTIFICATE_CHECK_SECONDS)
-            tls.refresh()
-            if tls.current is not context:
-                sock = sock.dup()  # an asyncio server keeps its context, and closes its socket
-                await self._accept(sock, tls.current)
+        context = tls.current
+        async for attempt in every(
+            _CERTIFICATE_CHECK_SECONDS, "certificate reload", self._settings.clock, self._settings.logger
+        ):
+            with attempt:
+                tls.refresh()
+                if tls.current is not context:
+                    sock = sock.dup()  # an asyncio server keeps its context, and closes its socket
+                    await self._accept(sock, tls.current)
+                    context = tls.current
 
     def _keep_certificate(self, error: BaseException) -> None:
         self._settings.logger.error("changed certificate cannot be loaded, the old one stays in use: %s", error)

@@ -6,6 +6,7 @@ import random
 from collections.abc import Mapping
 from typing import Any, Final
 
+from sextant.foundation._periodic import every
 from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.lines import LineTooLongError, read_lines
@@ -62,9 +63,11 @@ class StatsD(Sliced):
         await self.flush()
 
     async def _flush_on(self) -> None:
-        while True:
-            await self._settings.clock.sleep(self._config.aggregation_interval)
-            await self.flush()
+        async for attempt in every(
+            self._config.aggregation_interval, "StatsD flush", self._settings.clock, self._settings.logger
+        ):
+            with attempt:
+                await self.flush()
 
     async def flush(self) -> None:
         """Send the metrics aggregated since the last flush to the pipeline."""

@@ -5,6 +5,7 @@ from collections import deque
 from collections.abc import Mapping
 from typing import Any, Final
 
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import timeout
 from sextant.foundation.component import Host
 from sextant.foundation.errors import one_sentence
@@ -73,9 +74,9 @@ class SyslogReceiver:
         await self._sender.send(self._pipeline.flush(self._now(), is_end=True))
 
     async def _flush_on(self) -> None:
-        while True:
-            await self._settings.clock.sleep(_PAUSE)
-            await self._sender.send(self._pipeline.flush(self._now()))
+        async for attempt in every(_PAUSE, "syslog flush", self._settings.clock, self._settings.logger):
+            with attempt:
+                await self._sender.send(self._pipeline.flush(self._now()))
 
     # streams
 
