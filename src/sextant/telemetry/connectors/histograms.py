@@ -7,6 +7,8 @@ from typing import Any, Final, Protocol
 from sextant.telemetry.processors.buckets import Buckets, index_of, steps_to_fit
 
 FINEST_SCALE: Final = 20
+_COUNT_RANGE: Final = 1 << 64
+"""Counts wrap around here, as the Collector's do. One that OTLP cannot hold would fail the export of all series."""
 
 
 class Histogram(Protocol):
@@ -37,58 +39,63 @@ class ExplicitHistogram:
 
     def write(self, point: Any) -> None:
         point.explicit_bounds[:] = self._bounds
-        point.bucket_counts[:] = self._counts
-        point.count = sum(self._counts)
+        point.bucket_counts[:] = [count % _COUNT_RANGE for count in self._counts]
+        point.count = sum(self._counts) % _COUNT_RANGE
         point.sum = self._sum
 
 
 class ExponentialHistogram:
-    """An exponential histogram with the finest scale that fits its bucket limit."""
+    """An exponential histogram with the finest scale at which each sign's buckets fit the limit."""
 
     field: Final = "exponential_histogram"
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
         self._scale = FINEST_SCALE
-        self._counts: dict[int, int] = {}
+        self._positive: dict[int, int] = {}
+        self._negative: dict[int, int] = {}
         self._zeros = 0
         self._sum = 0.0
         self._least = self._greatest = 0.0
 
     def observe(self, value: float, times: int = 1) -> None:
-        is_first = not self._counts and not self._zeros
+        is_first = not self._positive and not self._negative and not self._zeros
         self._least = value if is_first else min(self._least, value)
         self._greatest = value if is_first else max(self._greatest, value)
         self._sum += value * times
-        if value <= 0:
+        if value == 0:
             self._zeros += times
             return
-        index = index_of(value, self._scale)
-        if self._counts and index not in self._counts:
-            ends = [Buckets(min(self._counts), (1,)), Buckets(max(self._counts), (1,)), Buckets(index, (1,))]
+        counts = self._positive if value > 0 else self._negative
+        index = index_of(abs(value), self._scale)
+        if counts and index not in counts:
+            ends = [Buckets(min(counts), (1,)), Buckets(max(counts), (1,)), Buckets(index, (1,))]
             steps = steps_to_fit(self._limit, ends)
             if steps:
                 self._coarsen(steps)
                 index >>= steps
-        self._counts[index] = self._counts.get(index, 0) + times
+        counts[index] = counts.get(index, 0) + times
 
     def _coarsen(self, steps: int) -> None:
-        counts: dict[int, int] = {}
-        for index, count in self._counts.items():
-            counts[index >> steps] = counts.get(index >> steps, 0) + count
-        self._counts, self._scale = counts, self._scale - steps
+        self._scale -= steps
+        for counts in (self._positive, self._negative):
+            finer = list(counts.items())
+            counts.clear()
+            for index, count in finer:
+                counts[index >> steps] = counts.get(index >> steps, 0) + count
 
     def write(self, point: Any) -> None:
-        point.count = self._zeros + sum(self._counts.values())
+        point.count = (self._zeros + sum(self._positive.values()) + sum(self._negative.values())) % _COUNT_RANGE
         point.sum = self._sum
         point.scale = self._scale
-        point.zero_count = self._zeros
+        point.zero_count = self._zeros % _COUNT_RANGE
         if point.count:
             point.min, point.max = self._least, self._greatest
-        if self._counts:
-            first, last = min(self._counts), max(self._counts)
-            point.positive.offset = first
-            point.positive.bucket_counts[:] = [self._counts.get(index, 0) for index in range(first, last + 1)]
+        for counts, buckets in ((self._positive, point.positive), (self._negative, point.negative)):
+            if counts:
+                first, last = min(counts), max(counts)
+                buckets.offset = first
+                buckets.bucket_counts[:] = [counts.get(index, 0) % _COUNT_RANGE for index in range(first, last + 1)]
 
 
 def histogram_maker(

@@ -126,7 +126,13 @@ class PersistentQueueStore:
 
     def load(self, entry: Entry) -> Payload | None:
         segment, offset, length = self._locations[entry.number]
-        payload = decode_record(os.pread(segment.descriptor, length, offset), self._signal)
+        try:
+            record = os.pread(segment.descriptor, length, offset)
+        except OSError as error:
+            details = {"file": str(segment.path), "error": error.strerror}
+            self._logger.error("a payload in the queue has become unreadable", extra=details)  # noqa: TRY400
+            return None
+        payload = decode_record(record, self._signal)
         if payload is None:
             self._logger.error("a payload in the queue has become unreadable", extra={"file": str(segment.path)})
         return payload
@@ -291,8 +297,11 @@ class PersistentQueueStore:
         os.close(segment.descriptor)
         self._stored_bytes -= segment.size - HEAD_BYTES
         # The .done file goes first: left behind, it would be applied to a later segment of the same name.
-        segment.path.with_suffix(".done").unlink(missing_ok=True)
-        segment.path.unlink(missing_ok=True)
+        try:
+            segment.path.with_suffix(".done").unlink(missing_ok=True)
+            segment.path.unlink(missing_ok=True)
+        except OSError as error:  # as on a disk that has turned read-only
+            self._logger.warning("what was sent cannot be deleted, it may be sent again: %s", error)
         if segment is self._active:
             self._active = None
 

@@ -179,3 +179,10 @@ async def test_a_new_series_is_forgotten_only_after_its_counts_are_sent(config: 
             await clock.advance(60)
     points = [item["sum"]["data_points"][0] for one in outlets.payloads for item in items(one) if "sum" in item]
     assert [point.get("as_int", 0) for point in points if point["attributes"]["service.name"] == "shop"] == [0, 3]
+
+
+@pytest.mark.parametrize("histogram", ["{}", "{exponential: {max_size: 4}}"])
+async def test_a_series_beyond_64_bits_costs_no_other_series(histogram: str) -> None:
+    rarely_sampled = [span(name="rare", trace_state="ot=th:ffffffffffffff")] * 300  # each stands for 2**56 spans
+    _, second = await flushed(f"histogram: {histogram}", [span(), *rarely_sampled], [span()])
+    assert values(second["calls"])[0] == 2

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from sextant.telemetry.exporters.loadbalancing import exporter as balancing
 from sextant.testing.cluster import Cluster, ClusterOptions
 from sextant.testing.collector import collector
 from sextant.testing.ports import free_port
@@ -53,6 +54,28 @@ async def test_a_name_that_is_not_known_yet_keeps_nothing_from_starting(names, t
         names["backends.test"] = ["127.0.0.1"]
         await eventually(lambda: back.sinks["sink"].payloads)
     assert [one.item_count for one in back.sinks["sink"].payloads] == [1]
+
+
+async def test_a_backend_that_cannot_be_set_up_is_tried_again(names, monkeypatch: pytest.MonkeyPatch) -> None:
+    failures, build = [OSError("the certificate is being replaced")], balancing.build_otlp
+
+    def build_or_fail(*arguments):
+        if failures:
+            raise failures.pop()
+        return build(*arguments)
+
+    port = free_port()
+    settings = f"""
+  protocol: {{otlp: {{tls: {{insecure: true}}}}}}
+  resolver: {{dns: {{hostname: backends.test, port: {port}, interval: 20ms}}}}
+  sending_queue: {{enabled: true}}
+  retry_on_failure: {{enabled: true, initial_interval: 20ms}}"""
+    async with collector(BACKEND % ("127.0.0.1", port)) as back, collector(sending("loadbalancing", settings)) as front:
+        monkeypatch.setattr(balancing, "build_otlp", build_or_fail)
+        await front.component("exporter", "loadbalancing").consume(spans("a"))
+        names["backends.test"] = ["127.0.0.1"]
+        await eventually(lambda: back.sinks["sink"].payloads)
+    assert not failures
 
 
 async def test_the_addresses_of_a_name_take_turns(names) -> None:

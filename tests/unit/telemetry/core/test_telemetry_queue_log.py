@@ -214,3 +214,26 @@ async def test_max_size_refuses_until_the_files_are_sent(tmp_path: Path, is_dura
         queue.finish(queue.take((), 2))
         await put(queue, large, large)
     await queue.close()
+
+
+async def test_a_failing_disk_ends_no_sender(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    def fail(*_arguments: object, **_options: object) -> None:
+        raise OSError(errno.EIO, "Input/output error")
+
+    queue = open_queue(tmp_path)
+    await put(queue, "a")
+    await queue.close()
+    again = open_queue(tmp_path)
+    (entry,) = again.take((), 1)
+    with monkeypatch.context() as broken:
+        broken.setattr(os, "pread", fail)
+        broken.setattr(Path, "unlink", fail)
+        assert again.load(entry) is None
+        again.finish([entry])
+    assert "has become unreadable" in caplog.text
+    assert "cannot be deleted" in caplog.text
+    await put(again, "b")
+    assert waiting(again) == ["b"]
+    await again.close()

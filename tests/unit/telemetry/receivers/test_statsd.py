@@ -149,3 +149,45 @@ async def test_the_socket_has_the_buffer_size_that_is_asked_for() -> None:
     async with running("endpoint: 127.0.0.1:0\nsocket_buffer_size: 20000") as (stage, _):
         # Linux doubles it.
         assert stage.server._socket.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF) in (20000, 40000)
+
+
+def observed_as(observer: str) -> str:
+    return f"timer_histogram_mapping: [{{statsd_type: timing, observer_type: {observer}}}]"
+
+
+@pytest.mark.parametrize(
+    ("line", "config"),
+    [
+        ("bad:18446744073709551615|c", ""),
+        ("bad:-18446744073709551615|c", ""),
+        ("bad:1e308|c|@0.001", ""),
+        ("bad:1|c|@1e-320", "counter_type: stochastic_int"),
+        pytest.param("bad:1|c|T" + "9" * 5000, "", id="long timestamp"),
+        ("bad:1|ms|@1e-30", observed_as("summary")),
+        ("bad:1|ms|@1e-30", observed_as("histogram")),
+        ("bad:1|ms|@1e-320", observed_as("histogram")),
+    ],
+)
+async def test_a_line_beyond_64_bits_costs_no_other_line(line: str, config: str) -> None:
+    port = free_port()
+    async with running(f"endpoint: 127.0.0.1:{port}\n{config}") as (_, sink):
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
+            sender.sendto(f"before:1|c\n{line}\nafter:1|c".encode(), ("127.0.0.1", port))
+        await delivered()
+    assert [metric["name"] for metric in without_times(sink)] == ["before", "after"]
+
+
+async def test_a_counter_keeps_its_sum_when_a_line_would_overflow_it() -> None:
+    (counter,) = await measured(f"a:{1 << 62}|c\na:{1 << 62}|c\na:1|c")
+    assert counter["sum"]["data_points"] == [{"as_int": (1 << 62) + 1}]
+
+
+async def test_negative_values_have_buckets_of_their_own() -> None:
+    (metric,) = await measured("t:-5|ms\nt:-20|ms\nt:3|ms\nt:0|ms", observed_as("histogram"))
+    (point,) = metric["exponential_histogram"]["data_points"]
+    assert (point["count"], point["zero_count"], point["min"], point["max"]) == (4, 1, -20, 3)
+    base = 2 ** (2 ** -point["scale"])
+    for side, values in (("negative", [5, 20]), ("positive", [3])):
+        counts = enumerate(point[side]["bucket_counts"], point[side]["offset"])
+        filled = [index for index, count in counts if count]
+        assert all(base**index < value <= base ** (index + 1) for index, value in zip(filled, values, strict=True))

@@ -21,7 +21,7 @@ class Counter:
         self.value = 0
 
     def write(self, point: Any) -> None:
-        point.as_int = self.value
+        point.as_int = self.value % (1 << 63)  # heavily sampled spans can exceed int64, which then looks like a reset
 
 
 @dataclass(slots=True)

@@ -1,5 +1,6 @@
 """File rotation by size."""
 
+import contextlib
 import os
 import re
 from collections.abc import Callable
@@ -30,22 +31,28 @@ class RotatingFile:
     def write(self, data: bytes) -> None:
         if self._rotation is not None and self._size and self._size + len(data) > self._rotation.max_megabytes << 20:
             self._rotate(self._rotation)
+        if self._file.closed:  # by a rotation, also by one that failed
+            self._path.touch(mode=0o600)
+            self._file = self._path.open("ab", buffering=_BUFFER)
+            self._size = self._path.stat().st_size
         self._file.write(data)
         self._size += len(data)
 
     def flush(self) -> None:
-        self._file.flush()
+        """Write the buffered records. After a failure they stay buffered, for the next attempt."""
+        if not self._file.closed:
+            self._file.flush()
 
     def close(self) -> None:
         self._file.close()
 
     def _rotate(self, rotation: RotationConfig) -> None:
+        self.flush()  # on a full disk, closing would discard the buffered records
         self._file.close()
         moment = datetime.fromtimestamp(self._now(), None if rotation.localtime else UTC)
         name = f"{self._path.stem}-{moment.strftime(_STAMP)[:-3]}{self._path.suffix}"
-        self._path.rename(self._path.with_name(name))
-        self._path.touch(mode=0o600)
-        self._file = self._path.open("ab", buffering=_BUFFER)
+        with contextlib.suppress(FileNotFoundError):  # somebody has deleted the file, perhaps to make room
+            self._path.rename(self._path.with_name(name))
         self._size = 0
         self._remove_old(rotation, moment)
 

@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 
 from sextant.foundation.component import Host
+from sextant.foundation.errors import SextantError, one_sentence
 from sextant.telemetry.component import ComponentID, Payload, RefusedError, Settings, Signal
 from sextant.telemetry.exporterhelper.exporter import SendingExporter
 from sextant.telemetry.exporters.loadbalancing.config import LoadBalancingConfig
@@ -76,7 +77,10 @@ class LoadBalancer:
 
     async def _watch(self, resolver: AsyncIterator[list[str]]) -> None:
         async for endpoints in resolver:
-            await self._change(endpoints)
+            try:
+                await self._change(endpoints)
+            except (SextantError, OSError, ValueError) as error:
+                self._settings.logger.warning("the backends were not changed: %s", one_sentence(error))
 
     async def _change(self, endpoints: Sequence[str]) -> None:
         """Apply a new backend list: start exporters for added backends, then stop those of removed ones."""

@@ -19,6 +19,7 @@ _SCOPE: Final = "github.com/open-telemetry/opentelemetry-collector-contrib/recei
 _DELTA: Final = AggregationTemporality.AGGREGATION_TEMPORALITY_DELTA
 _PERCENTILES: Final = (0.0, 10.0, 50.0, 90.0, 95.0, 100.0)
 _BUCKETS: Final = 160
+_INT64_LIMIT: Final = 1 << 63
 _GAUGES: Final = Mapping(statsd_type="timing", observer_type="gauge")
 
 
@@ -32,6 +33,8 @@ class _Instruments:
     singles: list[tuple[Description, float, int]] = field(default_factory=list)
     summaries: dict[Description, list[tuple[float, float]]] = field(default_factory=dict)
     histograms: dict[Description, ExplicitHistogram | ExponentialHistogram] = field(default_factory=dict)
+    counts: dict[Description, float] = field(default_factory=dict)
+    """The number of events that each summary or histogram stands for."""
 
 
 class Aggregator:
@@ -59,7 +62,7 @@ class Aggregator:
         """Parse a StatsD line and add it to the current interval's aggregates.
 
         Raises:
-            LineError: it is malformed, or there are too many series already.
+            LineError: it is malformed, it would overflow its series, or there are too many series already.
 
         """
         config = self._config
@@ -87,14 +90,20 @@ class Aggregator:
 
     def _add_counter(self, sender: _Instruments, found: Measurement) -> None:
         value = found.value * found.weight
-        if self._config.counter_type != "float":
-            value = self._rounded(value) if self._config.counter_type == "stochastic_int" else int(value)
         known = sender.counters.get(found.of)
+        if self._config.counter_type != "float":
+            _require_int64(value, found.of)
+            value = self._rounded(value) if self._config.counter_type == "stochastic_int" else int(value)
+            _require_int64(value + (known[0] if known else 0), found.of)
         self._held += known is None
         sender.counters[found.of] = (value, found.time) if known is None else (known[0] + value, known[1])
 
     def _observe(self, sender: _Instruments, found: Measurement, now: int) -> None:
         mapping = self._mappings[found.of.type]
+        if mapping.observer_type in ("summary", "histogram"):
+            count = sender.counts.get(found.of, 0) + found.weight
+            _require_int64(count, found.of)
+            sender.counts[found.of] = count
         if mapping.observer_type == "gauge":
             self._held += 1
             sender.singles.append((found.of, found.value, now))
@@ -124,6 +133,8 @@ class Aggregator:
         senders, self._senders, self._held = self._senders, {}, 0
         since, self._since = self._since, now
         for sender in senders.values():
+            if not (sender.gauges or sender.counters or sender.singles or sender.counts):
+                continue  # all its lines were discarded
             message = MetricsData()
             scope = message.resource_metrics.add().scope_metrics.add()
             scope.scope.name = _SCOPE
@@ -148,6 +159,12 @@ class Aggregator:
         for of, histogram in sender.histograms.items():
             histogram.write(_point(metrics, of, histogram.field, since, now))
             getattr(metrics[-1], histogram.field).aggregation_temporality = _DELTA
+
+
+def _require_int64(number: float, of: Description) -> None:
+    """Refuse a line whose result OTLP cannot hold. At the flush it would cost all senders their interval."""
+    if not -_INT64_LIMIT <= number < _INT64_LIMIT:
+        raise LineError(f'discarding metric "{of.name}": it overflows a 64-bit integer')
 
 
 def _point(metrics: Any, of: Description, kind: str, start: int, time: int) -> Any:

@@ -6,6 +6,7 @@ from typing import Final
 
 TYPES: Final = {"c": "counter", "g": "gauge", "ms": "timing", "h": "histogram", "d": "distribution"}
 _NANOSECONDS: Final = 1_000_000_000
+_TIME_DIGITS: Final = 20
 
 
 class LineError(ValueError):
@@ -92,7 +93,7 @@ def _number(text: str, what: str) -> float:
 def _time(text: str, type_: str) -> int:
     if type_ not in ("c", "g"):
         raise LineError("only GAUGE and COUNT metrics support a timestamp")
-    if not text.isdecimal() or int(text) * _NANOSECONDS >= 1 << 64:
+    if not text.isdecimal() or len(text) > _TIME_DIGITS or int(text) * _NANOSECONDS >= 1 << 64:
         raise LineError(f"invalid timestamp: {text}")
     return int(text) * _NANOSECONDS
 

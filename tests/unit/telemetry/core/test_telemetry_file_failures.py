@@ -1,0 +1,63 @@
+"""The file exporter outlasts a disk that refuses writes, and writes what it has buffered once there is room."""
+
+import contextlib
+import resource
+import signal
+
+import pytest
+
+from sextant.foundation.clock import VirtualClock
+from sextant.foundation.lifecycle import StandaloneHost
+from sextant.telemetry.exporters.file.config import FileConfig, RotationConfig
+from sextant.telemetry.exporters.file.exporter import FileExporter
+from sextant.telemetry.exporters.file.writer import RotatingFile
+from sextant.testing.telemetry import settings_for, spans
+
+MEGABYTE = b"x" * (1 << 20)
+
+
+@contextlib.contextmanager
+def no_file_beyond(size):
+    """Make writes past ``size`` bytes fail, as on a full disk. The size exceeds that of pytest's own files."""
+    limits, handler = resource.getrlimit(resource.RLIMIT_FSIZE), signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (size, limits[1]))
+    try:
+        yield
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+        signal.signal(signal.SIGXFSZ, handler)
+
+
+async def test_a_failed_flush_is_repeated_and_stops_nothing(tmp_path, caplog):
+    path, clock = tmp_path / "spans.json", VirtualClock()
+    path.write_bytes(MEGABYTE)
+    exporter = FileExporter(FileConfig(path=str(path), append=True), settings_for("file", clock=clock))
+    async with StandaloneHost("test", clock) as host:
+        await exporter.start(host)
+        await exporter.consume(spans("kept"))
+        with no_file_beyond(len(MEGABYTE)):
+            await clock.advance(3)
+        await clock.advance(1)
+        assert path.read_bytes().count(b'"kept"') == 1
+        await exporter.stop()
+    assert caplog.text.count("File too large") == 1
+
+
+def test_a_failed_rotation_loses_nothing_and_is_repeated(tmp_path):
+    file = RotatingFile(tmp_path / "out", RotationConfig(max_megabytes=1), VirtualClock().now, appends=False)
+    file.write(MEGABYTE[:-10])
+    file.write(b"buffered")
+    with no_file_beyond(len(MEGABYTE) - 10), pytest.raises(OSError, match="File too large"):
+        file.write(b"refused")
+    file.write(b"next")
+    file.close()
+    assert sorted(path.read_bytes()[-8:] for path in tmp_path.iterdir()) == [b"buffered", b"next"]
+
+
+def test_a_file_that_was_deleted_is_begun_anew_at_the_rotation(tmp_path):
+    file = RotatingFile(tmp_path / "out", RotationConfig(max_megabytes=1), VirtualClock().now, appends=False)
+    file.write(MEGABYTE)
+    (tmp_path / "out").unlink()
+    file.write(b"next")
+    file.close()
+    assert (tmp_path / "out").read_bytes() == b"next"
