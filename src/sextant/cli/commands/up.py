@@ -147,7 +147,8 @@ def _part_names(_context: click.Context, _option: click.Parameter, given: tuple[
     metavar="NAME,...",
     multiple=True,
     callback=_part_names,
-    help=f"Turn off these bundled parts: {', '.join(part.name for part in PARTS)}; '' clears the list.  "
+    help=f"Turn off these bundled parts, and turn on all others: {', '.join(part.name for part in PARTS)}; "
+    "'' clears the list.  "
     "[default: the last ones]",
 )
 @click.option("--detach", is_flag=True, help="Return when the cluster is ready and leave it running.")
@@ -303,7 +304,19 @@ def _checked_settings(
     preflight.require_node(settings, layout)
     settings = with_ranges(layout, settings, choices.get("cluster_cidr"), choices.get("service_cidr"))
     require_nodes(layout, settings, is_asked=choices.get("nodes") is not None)
+    _tell_enabled_parts(last, settings)
     return settings
+
+
+def _tell_enabled_parts(last: ClusterSettings, settings: ClusterSettings) -> None:
+    """Name the parts that come back because ``--disable`` replaces the saved list."""
+    if not (enabled := sorted(set(last.disabled) - set(settings.disabled))):
+        return
+    message = f"--disable replaces the saved list, so these parts are turned back on: {', '.join(enabled)}"
+    if set(settings.disabled) - set(last.disabled):  # the user may have meant to add to the list
+        everything = ",".join(sorted({*last.disabled, *settings.disabled}))
+        message = f"warning: {message}; to keep them off, give --disable {everything}"
+    click.echo(message, err=True)
 
 
 def _without_ranges(choices: dict[str, Any]) -> dict[str, Any]:
