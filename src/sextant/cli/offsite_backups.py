@@ -30,6 +30,7 @@ from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.cluster.supervision._read_back import replacing_compared
 from sextant.cluster.supervision.backup_schedule import FILE_NAME, Schedule, read_schedule
 from sextant.cluster.supervision.backups import BackupError, require_cluster
+from sextant.foundation._links import followed
 from sextant.foundation.clock import SystemClock
 
 
@@ -93,12 +94,13 @@ def back_up_encrypted(layout: Layout, save: transfer.Save, target: Path, recipie
     require_cluster(layout)
     keys = _keys(layout, target.name, recipients)
     is_file = not streams.is_stream(target)
+    written = followed(target) if is_file else target
     if is_file:
-        last_backup.require_same_disk(layout, target.parent)
+        last_backup.require_same_disk(layout, written.parent)
     with _interruptible(), (replacing_compared if is_file else streams.writer)(target) as file:
         transfer.write_encrypted(layout, save, target.name, file, keys)
     if is_file:
-        last_backup.note_files(layout, target.parent, [target.name])
+        last_backup.note_files(layout, written.parent, [written.name])
 
 
 def is_users_stream(layout: Layout, target: Path) -> bool:

@@ -357,6 +357,14 @@ def test_check_perf_deletes_more_keys_than_fit_in_a_revision(store, monkeypatch)
     assert store("get", "", "--prefix") == "/perf0\nbeside\n"
 
 
+def test_a_snapshot_is_saved_through_a_link(store, tmp_path):
+    link, target = tmp_path / "link.db", tmp_path / "target.db"
+    link.symlink_to(target.name)
+    store("snapshot", "save", str(link))
+    assert link.is_symlink()
+    store("snapshot", "status", str(target))
+
+
 def test_a_snapshot_is_examined(store, tmp_path):
     store("put", "a", "1")
     file = tmp_path / "s.db"

@@ -141,6 +141,29 @@ def test_a_folder_that_has_lost_its_archives_is_named(s3, tmp_path):
     assert f"written to {FOLDER}/ have vanished" in run(backup, root, FOLDER)
 
 
+@pytest.mark.parametrize("name", ["last.tar.gz", "last.tar.gz.age"])
+@pytest.mark.parametrize("has_target", [False, True])
+def test_a_backup_replaces_the_target_of_a_link(key, tmp_path, name, has_target):
+    link, target = tmp_path / name, tmp_path / "disk" / "archive"
+    target.parent.mkdir()
+    if has_target:
+        target.write_bytes(b"old")
+    link.symlink_to("disk/archive")
+    is_encrypted = name.endswith(".age")
+    run(backup, site(tmp_path / "a").root, str(link), *["-r", key] * is_encrypted)
+    assert link.is_symlink()
+    assert target.read_bytes().startswith(b"age-" if is_encrypted else b"\x1f\x8b")
+    assert list(target.parent.iterdir()) == [target]
+
+
+def test_a_link_to_an_absent_disk_fails_a_backup_and_stays(tmp_path):
+    link = tmp_path / "last.tar.gz"
+    link.symlink_to("absent/archive")
+    with pytest.raises(SextantError, match="absent/archive cannot be written"):
+        run(backup, site(tmp_path / "a").root, str(link))
+    assert link.is_symlink()
+
+
 def test_a_cloned_disk_begins_its_own_series_in_a_bucket(s3, tmp_path):
     root = site(tmp_path / "a").root
     run(backup, root, FOLDER)

@@ -16,6 +16,7 @@ from sextant.cluster._capture.manifest import MANIFEST, ORIGIN, VERSION, Manifes
 from sextant.cluster._capture.reading import reading
 from sextant.cluster._capture.tar_trees import IN_VOLUMES, VOLUMES, add_tree
 from sextant.cluster._capture.writing import is_compressed, writing
+from sextant.foundation._links import followed
 from sextant.foundation.files import fsync_dir
 
 __all__ = [
@@ -47,12 +48,13 @@ IMAGE_RECORDS = "runtime/images"
 def replacing(archive: Path) -> Iterator[IO[bytes]]:
     """Yield a file that only its owner can read. It becomes ``archive``, durably, unless the block raises.
 
-    A pipe or a device is written to instead.
+    A pipe or a device is written to instead. Of a symbolic link, the target is replaced.
     """
     if streams.is_stream(archive):
         with streams.writer(archive) as stream:
             yield stream
         return
+    archive = followed(archive)
     temporary = archive.with_name(f".{archive.name}.part")
     try:
         temporary.unlink(missing_ok=True)  # an existing file would keep its owner and mode

@@ -54,6 +54,7 @@ from sextant.cluster.supervision.snapshot_lock import locked
 from sextant.cluster.systems import systems
 from sextant.foundation._children.blocking import run_blocking
 from sextant.foundation._inventory import Inventory, is_empty
+from sextant.foundation._links import followed
 from sextant.foundation._reporting import report_progress, report_warning
 from sextant.foundation.clock import SystemClock
 from sextant.foundation.files import LockFile, fsync_dir, write_atomic
@@ -160,8 +161,9 @@ def save(layout: Layout, archive: Path, *, read_back: bool = False) -> None:
     """
     require_cluster(layout)
     is_file = not streams.is_stream(archive)
+    target = followed(archive.absolute()) if is_file else archive
     if is_file:
-        last_backup.require_same_disk(layout, archive.absolute().parent)
+        last_backup.require_same_disk(layout, target.parent)
     elif read_back:
         raise BackupError(f"{archive} is no regular file, so it cannot be read back")
     is_running = supervisor_pid(layout) is not None
@@ -173,7 +175,7 @@ def save(layout: Layout, archive: Path, *, read_back: bool = False) -> None:
             with _scratch(layout, is_running=is_running) as scratch:
                 verify_written(file, archive, scratch)
     if is_file:
-        last_backup.note_files(layout, archive.absolute().parent, [archive.name])
+        last_backup.note_files(layout, target.parent, [target.name])
 
 
 def _opened(layout: Layout, archive: Path) -> AbstractContextManager[IO[bytes]]:

@@ -14,6 +14,7 @@ from sextant.cli.commands.store.locations import engine_of
 from sextant.cli.commands.store.settings import Group, Settings
 from sextant.cluster.serve import run_loop
 from sextant.foundation import exit_codes
+from sextant.foundation._links import followed
 from sextant.foundation.errors import SextantError
 from sextant.store.engine import StoreError
 from sextant.store.local import FileLog
@@ -40,10 +41,11 @@ def save(settings: Settings, file: Path) -> int:
     """Save a snapshot to FILE atomically."""
 
     async def work(client: Client) -> None:
-        part = file.with_name(file.name + ".part")
+        target = followed(file)
+        part = target.with_name(target.name + ".part")
         try:
             await _download(client, part)
-            part.replace(file)
+            part.replace(target)
         except StoreError as error:
             raise CommandError(str(error), INTERRUPTED) from error
         finally:

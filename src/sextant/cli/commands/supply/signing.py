@@ -34,14 +34,15 @@ _form_option = click.option(
 )
 def generate_key_pair(prefix: str) -> None:
     """Write a new key pair in cosign's format. Its password is $COSIGN_PASSWORD, else it is asked for."""
+    from sextant.foundation._links import followed
     from sextant.foundation.files import write_atomic
     from sextant.images.signing.keys import PrivateKey
 
     private, public, key = Path(f"{prefix}.key"), Path(f"{prefix}.pub"), PrivateKey.generate()
     if private.exists() or public.exists():
         raise click.ClickException(f"{private} or {public} exists already: choose another --output-key-prefix")
-    write_atomic(private, key.encrypted_pem(_password(is_new=True)))
-    write_atomic(public, key.public.pem(), 0o644)
+    write_atomic(followed(private), key.encrypted_pem(_password(is_new=True)))
+    write_atomic(followed(public), key.public.pem(), 0o644)
     click.echo(f"Private key written to {private}\nPublic key written to {public}", err=True)
 
 
