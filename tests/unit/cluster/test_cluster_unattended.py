@@ -26,6 +26,9 @@ from sextant.client.kubeconfig import load_file
 from sextant.cluster import _shutdown
 from sextant.cluster._capture.tar_trees import add_changing
 from sextant.cluster.defaults.config_files import ALERTS_FILE, write_default_retention
+from sextant.cluster.ha.certificates import EtcdPKI
+from sextant.cluster.ha.member import Member, save_member
+from sextant.cluster.ha.member_lifecycle import renew_certificates
 from sextant.cluster.layout import Layout
 from sextant.cluster.rootless.node import _relaying_notifications
 from sextant.cluster.sdnotify import Notifier
@@ -211,6 +214,51 @@ async def test_a_running_cluster_dates_its_authority_anew_once_ntp_has_set_the_c
     assert signals == [signal.SIGTERM]
 
 
+def etcd_member_made_ahead(tmp_path, ahead):
+    layout = Layout(tmp_path).create()
+    save_settings(layout, ClusterSettings(node=False))
+    ClusterPKI(layout.pki, VirtualClock(ahead)).ensure()
+    EtcdPKI(layout, VirtualClock(ahead)).ensure_member("127.0.0.1")
+    save_member(layout, Member(1, "a", "127.0.0.1", "joining"))
+    return layout
+
+
+def valid_for_etcd(layout, now):
+    names = ("ca.crt", "member.crt", "client.crt")
+    found = [x509.load_pem_x509_certificate((layout.etcd_pki / name).read_bytes()) for name in names]
+    return [one.not_valid_before_utc.timestamp() <= now < one.not_valid_after_utc.timestamp() for one in found]
+
+
+@pytest.mark.slow
+def test_a_rotation_dates_etcds_authority_anew(tmp_path, monkeypatch):
+    now = SystemClock().now()
+    layout = etcd_member_made_ahead(tmp_path, now + 900 * DAY)
+    key = (layout.etcd_pki / "ca.key").read_bytes()
+    monkeypatch.setattr("sextant.apiserver.pki.cluster.is_confirmed", lambda _now: False)
+    assert sextant("certs", "rotate-ca", "--data-dir", tmp_path).exit_code == 0
+    assert valid_for_etcd(layout, now) == [True] * 3
+    assert (layout.etcd_pki / "ca.key").read_bytes() == key  # the other members still trust this one
+
+
+async def test_a_running_member_dates_etcds_authority_anew_once_ntp_has_set_the_clock_back(tmp_path, monkeypatch):
+    layout = etcd_member_made_ahead(tmp_path, NOW + 30 * DAY)
+    steps = [(NOW + 30 * DAY, False), (NOW, False), (NOW, True), (NOW, True)]
+    state, restarts, validity = SimpleNamespace(now=NOW + 30 * DAY, is_confirmed=False), [], []
+
+    async def sleep(_seconds):
+        validity.append(all(valid_for_etcd(layout, NOW)))
+        if not steps:
+            raise asyncio.CancelledError
+        state.now, state.is_confirmed = steps.pop(0)
+
+    for module in ("apiserver.pki.cluster", "cluster.ha.member_lifecycle"):
+        monkeypatch.setattr(f"sextant.{module}.is_confirmed", lambda _now: state.is_confirmed, raising=False)
+    clock = SimpleNamespace(now=lambda: state.now, sleep=sleep)
+    with pytest.raises(asyncio.CancelledError):
+        await renew_certificates(layout, clock, lambda: restarts.append(len(steps)))
+    assert (validity, restarts) == ([False, False, False, True, True], [1])
+
+
 def test_a_clock_that_was_far_ahead_cuts_no_client_off(tmp_path):
     trusted = ClusterPKI(tmp_path, VirtualClock(NOW)).authority().certificate
     ClusterPKI(tmp_path, VirtualClock(NOW + 9000 * DAY)).ensure()
@@ -361,6 +409,41 @@ async def test_cloned_disks_each_keep_their_own_backups(tmp_path, monkeypatch, c
         await on_disk("b", hours + 1)
     assert sorted(file.read_text() for file in (tmp_path / "shared").iterdir()) == ["a", "a", "b", "b"]
     assert caplog.text.count("was not written from this data directory") == 1
+
+
+CARD = "sys/class/net/eth0"
+MACHINE = {"etc/machine-id": "1", f"{CARD}/device": "", f"{CARD}/addr_assign_type": "0", f"{CARD}/address": "aa"}
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_clone"),
+    [
+        ({"etc/machine-id": "2"}, True),
+        ({f"{CARD}/address": "bb"}, True),
+        ({f"{CARD}/address": "bb", f"{CARD}/addr_assign_type": "1"}, False),
+        ({"sys/class/dmi/id/product_uuid": "readable now"}, False),
+    ],
+)
+async def test_a_clone_on_another_machine_deletes_none_of_the_originals_backups(
+    tmp_path, monkeypatch, changes, is_clone
+):
+    async def back_up(_layout, archive, _floor):
+        archive.touch()
+
+    async def back_up_on(machine, *hours):
+        for name, content in machine.items():
+            (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+            (tmp_path / name).write_text(content)
+        for hour in hours:
+            await back_up_if_due(Layout(tmp_path / "data"), f"{{keep: 2, directory: {tmp_path / 'shared'}}}", hour)
+        return set((tmp_path / "shared").iterdir())
+
+    monkeypatch.setattr(backup_schedule, "_back_up", back_up)
+    monkeypatch.setattr(backup_schedule, "least_free_bytes", lambda *_: 0)
+    monkeypatch.setattr("sextant.cluster.offsite._machine.ROOT", tmp_path)
+    originals = await back_up_on(MACHINE, 0, 24)
+    left = await back_up_on(MACHINE | changes, 48, 72, 96)
+    assert (len(left & originals), len(left - originals)) == (2 if is_clone else 0, 2)
 
 
 async def test_clones_that_back_up_in_the_same_second_get_different_names(tmp_path, monkeypatch):

@@ -143,5 +143,6 @@ def _install(layout: Layout, keys: "KeySet") -> None:
     if settings := load_settings(layout):  # 'run control-plane' saves none, and issues certificates at its start
         ensure_identity(layout.create(), settings, settings.certificate_names)
     if member := load_member(layout):
-        EtcdPKI(layout).ensure_member(member.address)
+        # The new CA has just been checked against this clock. So etcd's CA is dated anew if it begins in the future.
+        EtcdPKI(layout, trusts_clock=True).ensure_member(member.address)
     click.echo(f"{layout.pki / 'ca.crt'} is new: copy {layout.kubeconfig} again", err=True)

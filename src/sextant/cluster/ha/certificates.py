@@ -11,8 +11,8 @@ from sextant.wire.tls import ClientTLS
 class EtcdPKI(ClusterPKI):
     """The keys and certificates in ``pki/etcd``, created on first use and renewed before they expire."""
 
-    def __init__(self, layout: Layout, clock: Clock | None = None) -> None:
-        super().__init__(layout.etcd_pki, clock or SystemClock())
+    def __init__(self, layout: Layout, clock: Clock | None = None, *, trusts_clock: bool = False) -> None:
+        super().__init__(layout.etcd_pki, clock or SystemClock(), trusts_clock=trusts_clock)
 
     def authority(self) -> KeyPair:
         return self._load_or_make_authority("ca", "etcd-ca")

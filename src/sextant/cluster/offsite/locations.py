@@ -12,6 +12,7 @@ from typing import Literal, NamedTuple
 import msgspec
 
 from sextant.cluster.layout import Layout
+from sextant.cluster.offsite._machine import is_other_machine, machine_identifiers
 from sextant.foundation.errors import SextantError
 from sextant.foundation.files import write_atomic
 
@@ -135,18 +136,30 @@ class _Written(msgspec.Struct):
     since: float
     archives: list[tuple[int, int]]
     """The number and time of each."""
+    machine: dict[str, list[str]] = {}
+    """The identifiers of the machine that has written them."""
 
 
 def leave_shared_series(layout: Layout, names: Iterable[NumberedName], now: float) -> str:
-    """Begin a new series if a clone of this data directory wrote one of ``names``; return a warning then, else "".
+    """Begin a new series if this data directory is a clone, or has one; return a warning then, else "".
 
+    It is a clone if another machine has written its record. It has one if its record lacks one of ``names``.
     ``names`` are the archives of ``own_series`` in a folder. After a warning, none of them may be deleted.
     Where no record was kept, as by earlier releases, the archives until ``now`` count as this data directory's.
     """
     found = [(name.number, int(name.time)) for name in names]
     if (written := _read_written(layout)) is None:
-        _save_written(layout, _Written(1, int(now), sorted(found)))
+        _save_written(layout, _Written(1, int(now), sorted(found), machine_identifiers()))
         return ""
+    if is_other_machine(written.machine, machine_identifiers()):
+        shared = own_series(layout)
+        _begin_series(layout)
+        return (
+            f"the archives named {shared}* were written on another machine, of whose disk this may be a clone: "
+            f"those are no longer deleted from here, and new ones are named {own_series(layout)}*"
+        )
+    if not written.machine and (machine := machine_identifiers()):  # an earlier release has written the record
+        _save_written(layout, msgspec.structs.replace(written, machine=machine))
     if all(time < written.since for _, time in set(found) - set(written.archives)):
         return ""
     return leave_series(layout)
@@ -167,12 +180,13 @@ def note_archive(layout: Layout, name: NumberedName) -> None:
     written = _read_written(layout) or _Written(1, name.time, [])
     archives = [*written.archives, (name.number, int(name.time))]
     since = max([written.since, *(time + 1 for _, time in archives[:-REMEMBERED_ARCHIVES])])
-    _save_written(layout, _Written(1, since, archives[-REMEMBERED_ARCHIVES:]))
+    machine = written.machine | machine_identifiers()
+    _save_written(layout, _Written(1, since, archives[-REMEMBERED_ARCHIVES:], machine))
 
 
 def _begin_series(layout: Layout) -> None:
     write_atomic(layout.run / "owner-id", secrets.token_hex(16))
-    _save_written(layout, _Written(1, 0, []))
+    _save_written(layout, _Written(1, 0, [], machine_identifiers()))
 
 
 def _written_file(layout: Layout) -> Path:
