@@ -16,7 +16,7 @@ import pytest
 from sextant.images.oci.layout import FileEntry, write_archive, write_layer
 from tests.support.clusters import needs_node, until
 from tests.support.docker.images import PATH, layer_of
-from tests.support.ownership.machine import CURRENT, PROJECT, Machine, Releases, open_folder
+from tests.support.ownership.machine import CURRENT, PROJECT, Machine, Releases, open_folder, parent_of
 from tests.support.rootless import why_not_rootless
 
 POSTGRES = next((path.parent for path in Path("/usr/lib/postgresql").glob("*/bin/initdb")), None)
@@ -69,8 +69,13 @@ class Site:
         self._last_row = 0
 
     def servers(self):
-        """Return the first process of each PostgreSQL."""
-        return [pid for pid, words in self.machine.processes().items() if words[:2] == [f"{POSTGRES}/postgres", "-D"]]
+        """Return the first process of each PostgreSQL. Its children have the same command line for a moment."""
+        parents = {}
+        for pid, words in self.machine.processes().items():
+            if words[:2] == [f"{POSTGRES}/postgres", "-D"]:
+                with contextlib.suppress(OSError):  # It has just ended.
+                    parents[pid] = parent_of(pid)
+        return [pid for pid, parent in parents.items() if parent not in parents]
 
     def sql(self, server, statements):
         """Ask through the server's own socket, which also reaches a second copy, whose published port would move."""
