@@ -134,6 +134,23 @@ def test_what_a_command_writes_into_the_sources_reaches_the_folder(cluster):
     assert project.dev("--delete").code == 0
 
 
+def test_dev_separates_networks(cluster):
+    compose = f"""{BASE}\
+services:
+  vault: {{<<: *base, command: {SERVE}, networks: [back], ports: ["5083:80"]}}
+  insider: {{<<: *base, command: [sleep, inf], networks: [back, default]}}
+  outsider: {{<<: *base, command: [sleep, inf]}}
+networks: {{back: }}
+"""
+    project = Folder(cluster, "apart", {"compose.yaml": compose})
+    assert project.dev("--once").code == 0
+    assert project.ask("http://localhost:5083") == "served"
+    script = "timeout 2 wget -q -O- http://vault || echo apart"
+    assert project.sextant("compose", "exec", "insider", "sh", "-c", script).lines == ["served"]
+    assert project.sextant("compose", "exec", "outsider", "sh", "-c", script).lines == ["apart"]
+    project.sextant("compose", "down")
+
+
 @pytest.mark.parametrize("form", ["containers", "workloads"])
 def test_compose_separates_networks_and_stops_and_starts_in_place(cluster, form):
     compose = f"""{BASE}\

@@ -74,6 +74,17 @@ def test_a_service_admits_those_of_its_project_that_share_a_network(tmp_path):
         assert [name for name in ("db", "api", "web") if selector.matches({label: name})] == ["db", "api"]
 
 
+def test_dev_keeps_out_only_the_services_that_share_no_network(tmp_path):
+    services = "db: {image: x, networks: [back]}, api: {image: x, networks: [back, default]}, web: {image: x}"
+    objects = objects_of(options_of(tmp_path, services, "networks: {back: }", is_exact=False))
+    assert "networkpolicy/api-networks" not in objects
+    peer = objects["networkpolicy/db-networks"]["spec"]["ingress"][0]["from"][0]
+    assert peer["namespaceSelector"] == {}
+    selector = selector_from_label_selector(peer["podSelector"])
+    admitted = [name for name in ("db", "api", "web", "other") if selector.matches({"app.kubernetes.io/name": name})]
+    assert admitted == ["db", "api", "other"]
+
+
 def test_ports_move_while_they_are_taken_and_then_return(tmp_path, monkeypatch):
     monkeypatch.setattr(ports, "require_free", lambda *_: None)
     monkeypatch.setattr(ports, "_is_free_for_udp", lambda _: True)

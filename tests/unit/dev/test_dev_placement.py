@@ -133,6 +133,22 @@ async def test_folders_of_one_name_are_separate_projects(placer, tmp_path):
     assert await namespace_of(placer("moved/app", "b")) == "dev-app"
 
 
+@pytest.mark.parametrize(("services", "is_adopted"), [("db", True), ("db web", True), ("web", False)])
+async def test_dev_finds_the_project_that_compose_has_made_in_a_folder_since_moved(
+    client, tmp_path, services, is_adopted
+):
+    def options(parent, names, *, is_exact):
+        (folder := tmp_path / parent / "shop").mkdir(parents=True)
+        entries = ", ".join(f"{name}: {{image: nginx}}" for name in names.split())
+        (folder / "compose.yaml").write_text(f"services: {{{entries}}}")
+        return DevOptions(folder, "shop", is_exact=is_exact)
+
+    before = await namespace_of(Placer(client, options("old", "db", is_exact=True), "default"))
+    (tmp_path / "old").rename(tmp_path / "gone")
+    after = await namespace_of(Placer(client, options("new", services, is_exact=False), "default"))
+    assert (after == before) == is_adopted
+
+
 async def test_a_project_of_an_earlier_release_stays_where_it_is(client, placer):
     await deploy_without_record(client, "shop", workloads.service("web", {"app": "web"}, 80, 80))
     await deploy_without_record(client, "wiki", workloads.service("wiki", {"app": "wiki"}, 80, 80))

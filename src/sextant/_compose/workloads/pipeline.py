@@ -21,6 +21,7 @@ from sextant.cluster.images import NodeImageStore
 from sextant.cluster.settings import ClusterSettings, load_settings
 from sextant.dev._builds.release import Release, read_project
 from sextant.dev._deploying.applying import revision_of
+from sextant.dev._deploying.earlier_pods import keep_earlier_stop_times
 from sextant.dev._deploying.target import Target
 from sextant.dev._manifests import workloads
 from sextant.dev._pipeline.external_claims import require_external
@@ -132,6 +133,7 @@ class ServicePipeline(Pipeline):
     async def _converge(self, release: Release, objects: list[JSONObject]) -> None:
         project, namespace = self.options.name, self.target.namespace
         live = {meta.name(one.workload): one for one in await list_services(self.client, project, namespace)}
+        keep_earlier_stop_times(objects, live.values(), release.project.contents.compose.builds_with_default_stop_time)
         revisions = {meta.name(obj): revision_of(obj) for obj in objects if pod_template(obj)}
         kept = set(live) if self._how.keeps_existing else set()
         # While files are watched, an edit of one service does not start another that has ended.

@@ -622,7 +622,8 @@ class Pipeline:
         release = attempt.release
         objects = await self._assemble(release, ports)
         self._mark(release, objects)
-        await keep_earlier_pods(self.client, objects, self.options.name, self.target.namespace)
+        defaulted = release.project.contents.compose.builds_with_default_stop_time
+        await keep_earlier_pods(self.client, objects, self.options.name, self.target.namespace, defaulted)
         names = [workloads.describe(obj) for obj in objects if pod_template(obj)]
         self.progress(f"deploying {', '.join(names) or 'the manifests'}")
         queue = StartQueue(*attempt.hooks.arrange(objects))

@@ -33,15 +33,18 @@ def network_labels(document: JSONMapping, keys: Iterable[str], value: str = SHAR
     return {NETWORK_LABEL + object_name(name): value for name in names}
 
 
-def network_policies(document: JSONMapping, services: Iterable[str]) -> Iterator[JSONObject]:
+def network_policies(document: JSONMapping, services: Iterable[str], *, is_exact: bool = True) -> Iterator[JSONObject]:
+    """Yield the services' policies. Without ``is_exact`` they keep out only strangers, and admit all other pods."""
     networks = {resource_name(key): set(document["services"][key].get("networks", ())) for key in services}
     networks = {name: own for name, own in networks.items() if own}  # the others have a network_mode
     shared = shared_keys(document, "networks")
     for name, own in networks.items():
         strangers = sorted(other for other, theirs in networks.items() if own.isdisjoint(theirs))
+        if not (is_exact or strangers):
+            continue
         exclusions = [{"key": key, "operator": "NotIn", "values": strangers} for key in (_NAME_LABEL, ONE_OFF_LABEL)]
         peer: JSONObject = {"podSelector": {"matchExpressions": exclusions} if strangers else {}}
-        if not own.isdisjoint(shared):
+        if not (is_exact and own.isdisjoint(shared)):
             peer["namespaceSelector"] = {}
         on_networks = ({"matchLabels": network_labels(document, [key])} for key in sorted(own))
         guests = [

@@ -55,6 +55,7 @@ class Deferred:
     is_internal: bool = False
     refusal: str = ""
     """Why it must not be deployed, if it would lack a protection."""
+    has_stop_grace_period: bool = False
 
 
 @dataclass(slots=True)
@@ -88,6 +89,11 @@ class Translation:
     def pulled_images(self) -> list[str]:
         """The images that are pulled."""
         return sorted({one.image for one in self.deferred.values() if not one.source})
+
+    @property
+    def builds_with_default_stop_time(self) -> list[str]:
+        """The names of the built services without a ``stop_grace_period``."""
+        return [name for name, one in self.deferred.items() if one.source and not one.has_stop_grace_period]
 
     @property
     def unpullable_images(self) -> set[str]:
@@ -145,8 +151,8 @@ class _Translator:
         result.objects += self._mounter.objects
         result.missing_mounts = self._mounter.missing
         result.is_shared = bool(shared_keys(self._model.document, "volumes"))
-        if result.is_exact:
-            result.objects += network_policies(self._model.document, services)
+        if self._is_local:
+            result.objects += network_policies(self._model.document, services, is_exact=result.is_exact)
         if any(one.is_internal for one in result.deferred.values()):
             result.objects.append(internal_policy(result.name))
         result.env_files = list(dict.fromkeys([*self._model.files, *self._mounter.files]))
@@ -245,6 +251,7 @@ class _Translator:
             has_restart_policy=has_restart_policy,
             is_internal=is_internal(self._model.document, service.key),
             refusal=refusal_of_workload(self._model.document, service.key),
+            has_stop_grace_period="stop_grace_period" in self._model.document["services"][service.key],
         )
         own, *synonyms = network.cluster_services(service, ports, aliases, is_local=self._is_local)
         if self._is_local:
