@@ -6,7 +6,8 @@ import sys
 import pytest
 
 from tests.e2e.test_e2e_compose_verbs import HEALTHY, Compose, after, service
-from tests.support.clusters import CHECKOUT, Cluster, needs_node, network_namespace, until
+from tests.e2e.test_e2e_dev import needs_buildah
+from tests.support.clusters import CHECKOUT, IMAGE, Cluster, needs_node, network_namespace, until
 
 pytestmark = [*needs_node, pytest.mark.long, pytest.mark.timeout(900)]
 
@@ -30,19 +31,13 @@ def cluster(tmp_path):
 
 
 def test_a_running_project_outlasts_an_upgrade_and_then_moves_to_containers(cluster, fifth_release, tmp_path):
-    old = Cluster(cluster.root, [*cluster.prefix, "env", f"PYTHONPATH={fifth_release}/src"])
-    old.start("--only", "node")
-    subprocess.run([sys.executable, CHECKOUT / "examples/01-hello/build", tmp_path / "hello.tar"], check=True)
-    assert old.sextant("image load", str(tmp_path / "hello.tar")).code == 0
-    compose = Compose(old, tmp_path / "shop")
+    compose = Compose(on_release(fifth_release, cluster), tmp_path / "shop")
     compose.define(top={"volumes": {"data": {}}}, db=DB, web=WEB)
     compose("up -d")
     until(lambda: compose.ask(5094) == "started", 60)
     before = compose("ps -q").lines
 
-    upgraded = cluster.sextant("upgrade", timeout=400)
-    assert upgraded.code == 0, upgraded.err
-    compose.cluster = cluster
+    upgrade(compose, cluster)
     until(lambda: compose.ask(5094) == "started", 60)
     compose("up -d")
     assert compose("ps -q").lines == before
@@ -52,3 +47,89 @@ def test_a_running_project_outlasts_an_upgrade_and_then_moves_to_containers(clus
     compose("up -d")
     until(lambda: compose.ask(5094) == "started\nstarted", 60)
     assert cluster.sextant("get deployments -A -l sextant.dev/project=shop -o name").out == ""
+
+
+def on_release(release, cluster):
+    """Start the cluster on an earlier release, and return it with that release's commands."""
+    old = Cluster(cluster.root, [*cluster.prefix, "env", f"PYTHONPATH={release}/src"])
+    old.start("--only", "node")
+    subprocess.run([sys.executable, CHECKOUT / "examples/01-hello/build", cluster.root / "hello.tar"], check=True)
+    assert old.sextant("image load", str(cluster.root / "hello.tar")).code == 0
+    return old
+
+
+def upgrade(compose, cluster):
+    upgraded = cluster.sextant("upgrade", timeout=400)
+    assert upgraded.code == 0, upgraded.err
+    compose.cluster = cluster
+
+
+def deploy(compose, tool):
+    command = compose.command("up -d")
+    if tool == "dev":
+        command[command.index("compose") :] = ["dev", "--once", "--no-install"]
+    done = compose.cluster.run(command, timeout=300)
+    assert done.code == 0, done.err
+
+
+@needs_buildah
+@pytest.mark.parametrize(("role", "tool"), [("fifth", "compose"), ("fifth", "dev"), ("last", "compose")])
+def test_an_unchanged_built_service_keeps_its_files_until_it_changes(cluster, release_tree, tmp_path, role, tool):
+    compose = Compose(on_release(release_tree(role), cluster), tmp_path / "shop")
+    (compose.folder / "api").mkdir()
+    (compose.folder / "api/Dockerfile").write_text(f"FROM {IMAGE}\nUSER 0\n")
+    compose.define(api=service(build="api"))
+    deploy(compose, tool)
+    compose("exec api touch /note")
+
+    upgrade(compose, cluster)
+    for _ in range(2):
+        deploy(compose, tool)
+        compose("exec api test -e /note")
+
+    compose.define(api=service(build="api", stop_grace_period="10s"))
+    deploy(compose, tool)
+    compose("exec api test ! -e /note")
+
+
+def test_the_way_back_to_a_release_without_the_engine_leaves_no_container_running(cluster, fifth_release, tmp_path):
+    old = on_release(fifth_release, cluster)
+    compose = Compose(old, tmp_path / "shop")
+    compose.define(top={"volumes": {"data": {}}}, db=DB | {"restart": "always"})
+    upgrade(compose, cluster)
+    compose("up -d")
+
+    refused = cluster.sextant("upgrade --rollback", timeout=400)
+    assert refused.code == 1
+    assert "sextant compose -p shop down --remove-orphans" in refused.err
+    assert compose.states() == {"db": "running"}
+
+    forced = cluster.sextant("upgrade --rollback --force", timeout=400)
+    assert (forced.code, "stopping the container shop-db-1" in forced.err) == (0, True), forced.err
+    compose.cluster = old
+    compose("up -d")
+    assert compose("exec db cat /data/index.html").lines == ["started"] * 2
+
+    upgrade(compose, cluster)
+    compose("up -d")
+    assert compose.states() == {"db": "running"}
+    assert compose("exec db cat /data/index.html").lines == ["started"] * 2
+
+
+def test_the_last_release_gets_its_running_containers_back_without_facades(cluster, last_release, tmp_path):
+    def deployments():
+        return cluster.run([sys.executable, "-m", "sextant", "get", "deploy", "-n", "dev-shop", "-o", "name"]).lines
+
+    old = on_release(last_release, cluster)
+    compose = Compose(old, tmp_path / "shop")
+    compose.define(top={"volumes": {"data": {}}}, db=DB)
+    compose("up -d")
+    upgrade(compose, cluster)
+    until(deployments)
+
+    done = cluster.sextant("upgrade --rollback", timeout=400)
+    assert done.code == 0, done.err
+    assert deployments() == []
+    compose.cluster = old
+    compose("up -d")
+    assert compose("exec db cat /data/index.html").lines == ["started"]

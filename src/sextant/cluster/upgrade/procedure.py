@@ -1,4 +1,4 @@
-"""The commands that upgrade one machine and take it back. Neither touches a pod.
+"""The commands that upgrade one machine and take it back. Neither touches a pod, unless it is forced.
 
 They check, write a plan to the journal, and then only watch: ``_worker`` carries the plan out, with them or without.
 """
@@ -25,7 +25,7 @@ from sextant.cluster.supervision._handover import can_start, running_build
 from sextant.cluster.supervision._upgrade_journal import Build, Journal, Phase, Plan, own_build
 from sextant.cluster.supervision.process_status import missing_systems
 from sextant.cluster.supervision.running_code import runs_other_code
-from sextant.cluster.upgrade import checks
+from sextant.cluster.upgrade import _engine_leftovers, checks
 from sextant.cluster.upgrade._affected import defer_affected, report_affected
 from sextant.cluster.upgrade._later_formats import require_none_in_later_formats
 from sextant.cluster.upgrade._lost_protections import lost_protections
@@ -92,6 +92,7 @@ def prepare_rollback(layout: Layout, settings: ClusterSettings, *, force: bool) 
     if journal is None or earlier is None or not can_start(layout, earlier):
         _stop_for_earlier_package(layout, settings, earlier, force=force)
         return
+    _require_no_containers(layout, earlier, force=force)
     if pid is None:
         sync_copies(layout)
         with _upgrade_worker.without_worker(layout):
@@ -101,9 +102,23 @@ def prepare_rollback(layout: Layout, settings: ClusterSettings, *, force: bool) 
     checks.require_same_place(pid)
     _adopt_variables(layout, pid)
     plan = _plan(layout, _launcher(layout, pid, force=force), earlier)
+    _stop_containers(layout, earlier)
     if _carry_out(layout, settings, plan, force=force).phase is not Phase.DONE:
         raise SextantError(f"the rollback has failed: {_upgrade_journal.reason(layout)}")
     report_progress(f"the cluster runs {earlier} again, until the next '{to_type('upgrade', layout=layout)}'")
+
+
+def _require_no_containers(layout: Layout, earlier: Build | None, *, force: bool) -> None:
+    if not _engine_leftovers.has_engine(earlier):
+        with _safeguard(force=force):
+            _engine_leftovers.require_no_containers(layout)
+
+
+def _stop_containers(layout: Layout, earlier: Build | None) -> None:
+    """Stop the containers that ``--force`` has let pass, if the earlier build could not."""
+    if not _engine_leftovers.has_engine(earlier):
+        with _safeguard(force=True):
+            _engine_leftovers.stop_containers(layout)
 
 
 def _require_open_ingresses(layout: Layout, settings: ClusterSettings, *, is_agreed: bool) -> None:
@@ -138,6 +153,7 @@ def _stop_for_earlier_package(layout: Layout, settings: ClusterSettings, earlier
             checks.require_other_members(layout, settings)
     with _safeguard(force=force):
         require_none_in_later_formats(layout)
+    _require_no_containers(layout, earlier, force=force)
     if lost := lost_protections(layout, settings):
         is_after_first_release = bool(earlier and earlier.fingerprint)
         with _safeguard(force=force or is_after_first_release):
@@ -146,6 +162,9 @@ def _stop_for_earlier_package(layout: Layout, settings: ClusterSettings, earlier
         with _safeguard(force=True):  # it needs the API, whose failure may be the reason to go back
             if pid is not None:
                 stack.enter_context(standby_dns(layout, settings))
+        if pid is not None:
+            _stop_containers(layout, earlier)
+            _engine_leftovers.remove_facades(layout)
         stop_systems(layout)
         if _upgrade_journal.is_under_way(layout):
             _upgrade_journal.discard(layout)
