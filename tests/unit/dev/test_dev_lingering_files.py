@@ -17,6 +17,7 @@ from sextant.dev._copy_back.pods import _reader, execute
 from sextant.dev._deploying.job_files import name_job_files
 from sextant.dev._deploying.records import Record
 from sextant.dev._pipeline.pipeline import Pipeline
+from sextant.dev._trust.approval import Trust
 from sextant.dev.errors import DevError
 from sextant.dev.filesync.syncer import _is_starting
 from sextant.foundation.clock import VirtualClock
@@ -157,6 +158,34 @@ def test_synced_edits_are_built_in_on_exit_only_on_request(tmp_path, monkeypatch
     said = CliRunner().invoke(dev, [str(tmp_path), "--data-dir", str(tmp_path / "d"), *flags], catch_exceptions=False)
     assert runs == [("", True), *later_runs]
     assert ("are in no image" in said.stderr) == (not flags)
+
+
+@pytest.mark.parametrize(
+    ("ending", "answer", "is_built"),
+    [
+        (KeyboardInterrupt, True, True),
+        (KeyboardInterrupt, False, False),
+        (KeyboardInterrupt, TimeoutError(), False),
+        (asyncio.CancelledError, True, False),
+    ],
+)
+def test_ctrl_c_at_a_terminal_offers_to_build_synced_edits_in(tmp_path, monkeypatch, ending, answer, is_built):
+    modes = []
+
+    async def run(_options, _target, mode, synced, **_):
+        modes.append(mode)
+        if not mode:
+            synced.append("web")
+            raise ending
+
+    (tmp_path / "Dockerfile").write_text("FROM scratch")
+    monkeypatch.setattr("sextant.cli.commands.dev._target", Mock())
+    monkeypatch.setattr("sextant.cli.commands.dev._run", run)
+    trust = Trust(confirm=AsyncMock(side_effect=[answer]))
+    monkeypatch.setattr("sextant.dev._trust.asking.Trust", lambda **_: trust)
+    said = CliRunner().invoke(dev, [str(tmp_path), "--data-dir", str(tmp_path / "d")], catch_exceptions=False)
+    assert modes == (["", "--once"] if is_built else [""])
+    assert ("are in no image" in said.stderr) == (not is_built)
 
 
 @pytest.mark.parametrize("scope", ["", "none"])

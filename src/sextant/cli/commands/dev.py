@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from sextant.dev._pipeline.pipeline import Pipeline
 
 _ARGUMENTS = "sextant.dev.arguments"
+_ANSWER_SECONDS = 15
 
 
 @click.command()
@@ -182,8 +183,9 @@ def dev(directory: Path, once: bool, delete: bool, data_dir: Path, connection: C
         is_fixed = bool(connection.namespace)
         try:
             asyncio.run(_run(options, target, "".join(given), synced, volumes=flags["volumes"], is_fixed=is_fixed))
-        except (KeyboardInterrupt, asyncio.CancelledError):
-            if synced and flags.get("build_on_exit"):
+        except (KeyboardInterrupt, asyncio.CancelledError) as ending:
+            may_ask = isinstance(ending, KeyboardInterrupt)  # any other signal has not come from the terminal
+            if synced and (flags.get("build_on_exit") or (may_ask and asyncio.run(_wants_build(options, synced)))):
                 show(f"building the synced edits of {', '.join(synced)} in; Ctrl-C skips that", err=True)
                 final = replace(options, may_sync=False)
                 asyncio.run(_run(final, target, "--once", [], volumes=False, is_fixed=is_fixed))
@@ -213,6 +215,19 @@ def _run_as_containers(options: "DevOptions", layout: Layout, connection: Connec
     if code == exit_codes.INTERRUPTED:
         _report_interruption(to_type("dev", "--delete", str(options.directory), layout=layout), [], is_local=True)
     return code
+
+
+async def _wants_build(options: "DevOptions", synced: list[str]) -> bool:
+    """Ask at the terminal, if there is one, whether to build the synced edits in. No answer in time is a no."""
+    import asyncio
+
+    if options.trust.confirm is None:
+        return False
+    question = f"\nA new pod would lack the synced edits of {', '.join(synced)}. Build them in now?"
+    try:
+        return await asyncio.wait_for(options.trust.confirm(question), _ANSWER_SECONDS)
+    except TimeoutError:
+        return False
 
 
 def _report_interruption(remove: str, synced: list[str], *, is_local: bool) -> None:
