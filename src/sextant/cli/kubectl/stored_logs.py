@@ -30,7 +30,10 @@ async def stored_runs(session: Session, word: str) -> list[JSONObject]:
         if error.code not in (403, 404):
             show(f"warning: the stored logs cannot be searched: {error}", err=True)
         return []
-    own = [stream for stream in streams if stream["resource"].get(f"k8s.{kind}.name") == name]
+    keys = [f"k8s.{kind}.name"]
+    if kind in ("deployment", "job"):  # these also stand for a Compose service that runs as containers
+        keys.append("sextant.compose.service")
+    own = [stream for stream in streams if name in map(stream["resource"].get, keys)]
     return [stream for stream in own if stream["uid"] == own[0]["uid"]]
 
 

@@ -9,6 +9,9 @@ _OWNERS: Final = ("ReplicaSet", "StatefulSet", "DaemonSet", "Job")
 _SERVICE_NAMES: Final = ("deployment", "replicaset", "statefulset", "daemonset", "cronjob", "job", "pod")
 _SERVICE_ANNOTATION: Final = "resource.opentelemetry.io/service.name"
 _DEFAULT_CONTAINER: Final = "kubectl.kubernetes.io/default-container"
+_DOCKER_ENGINE: Final = "sextant-docker"
+_PROJECT_LABEL: Final = "sextant.dev/project"
+_ONE_OFF_LABEL: Final = "sextant.dev/one-off"
 _MAX_NAME: Final = 253
 
 
@@ -33,6 +36,11 @@ def resource_of(run: Run, pod: Object | None) -> dict[str, str]:
     }
     declared = variables.get("OTEL_SERVICE_NAME") or annotations.get(_SERVICE_ANNOTATION) or ""
     workload = next(resource[key] for kind in _SERVICE_NAMES if (key := f"k8s.{kind}.name") in resource)
+    if pod["spec"].get("schedulerName") == _DOCKER_ENGINE:  # each run has a new pod, whose container keeps its name
+        workload = containers[0]["name"]
+        labels = pod["metadata"].get("labels") or {}
+        if _PROJECT_LABEL in labels and _ONE_OFF_LABEL not in labels:
+            resource["sextant.compose.service"] = workload
     resource["service.name"] = declared[:_MAX_NAME] if declared and "$(" not in declared else workload
     if run.container == (annotations.get(_DEFAULT_CONTAINER) or containers[0]["name"]):
         resource["k8s.container.default"] = "true"
