@@ -25,7 +25,9 @@ def engine(request):
 @pytest.fixture
 def compose(engine):
     project = Compose(engine.cluster, engine.cluster.root / f"shop{uuid.uuid4().hex[:4]}")
-    project.define(db={"image": IMAGE, "command": ["sh", "-c", WRITER], "volumes": ["./data:/data"]})
+    project.define(
+        db={"image": IMAGE, "command": ["sh", "-c", WRITER], "volumes": ["./data:/data"], "restart": "unless-stopped"}
+    )
     (project.folder / "data").mkdir()
     owner = engine.cluster.root.stat()
     for path in (project.folder, *project.folder.iterdir()):

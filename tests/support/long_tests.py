@@ -39,7 +39,7 @@ WORDS = {
     "images": "build_secrets builds registry",
     "metrics": "alerts promql",
     "node": "coredns csi flows host pod volumes way_in",
-    "runtime": "containerd pod",
+    "runtime": "containerd pod single_owner",
     "simulation": "cert_manager chart_check local test_command test_containers test_leftovers",
     "telemetry": "otelcol visibility",
 }
