@@ -92,6 +92,8 @@ class ContainerState(msgspec.Struct, frozen=True, rename="camel", omit_defaults=
     ports: list[BoundPort] = []
     port_notes: list[str] = []
     """Why a port is not published as written. Each continues a sentence about the container."""
+    awaited_addresses: list[str] = []
+    """The written addresses of its ports, such as ``192.0.2.10:80``, that the machine does not have yet."""
     is_earlier_run: bool = False
     """Whether the pod is only kept for the log of a failed run. Another pod then has the container's current state."""
     answer: Answer = Answer()

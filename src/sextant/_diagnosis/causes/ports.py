@@ -25,6 +25,10 @@ _IDLE = re.compile(r"\bsleep (inf|\d{3})|tail -[fF] /dev/null|^(/bin/)?(ba)?sh$"
 
 def check(snapshot: Snapshot) -> Iterator[Finding]:
     for app in apps(snapshot):
+        if app.state and app.state.awaited_addresses:
+            cause = f"it is not published at {listing(app.state.awaited_addresses)}, as the machine lacks that address"
+            step = f"Give the machine the address, and the port is bound within seconds. Or correct it in {app.file}."
+            yield app.finding(cause, step)
         is_steady = app.container.running and not failed_exit(snapshot, app.container)
         if is_steady and (finding := _loopback(app) or _closed(app)):
             is_probed = "tcpSocket" in app.container.probe("readiness") and not is_ready(app.container.pod)

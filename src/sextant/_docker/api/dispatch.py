@@ -24,6 +24,7 @@ ROUTES = [
 _VERSIONED_PATH = re.compile(r"/v([0-9.]{1,20})(/.*)", re.DOTALL)
 _CANCELLABLE = re.compile(r"/(build|images/create|images/load|push|wait|attach)$")
 """The POST requests that upload an archive or wait, and so end with their client."""
+_PLUGIN = re.compile(r"/plugins/(.+)/json")
 _HEADERS = [
     ("api-version", system.API_VERSION),
     ("docker-experimental", "false"),
@@ -72,6 +73,8 @@ async def _call(engine: Engine, request: Request, routes: Sequence[Route]) -> Re
         if route.method == request.method and (match := route.pattern.fullmatch(path)):
             name = match.groupdict().get("name", "")
             return await route.handler(Call(engine, request, version, name, request.query()))
+    if request.method == "GET" and (plugin := _PLUGIN.fullmatch(path)):  # `docker inspect` tries every kind of object
+        raise NotFoundError(f'plugin "{plugin[1]}" not found')
     if part := _REFUSED_PARTS.get(path.lstrip("/").partition("/")[0]):
         refusal = UnavailableError if part == "Swarm" else UnsupportedError  # 503 tells clients "not in a swarm"
         raise refusal(f"Sextant does not support {part}")

@@ -31,7 +31,7 @@ from sextant.runtime.system.keyed_lock import KeyedLocks
 logger = logging.getLogger("sextant.docker")
 _REPORT_DELAY_SECONDS = 0.2
 _PLACEHOLDER_DELAY_SECONDS = 1.0
-"""Most containers are started sooner."""
+"""Most containers are started sooner. A failed start is shown at once."""
 _REFUSAL_SECONDS = 600
 """How often a refused placeholder is tried again. The event about it would expire."""
 _MAX_REQUEST_LENGTH = 256
@@ -101,7 +101,7 @@ class Reporter:
                     await self._annotate(container, container.failed_pod, is_earlier_run=True)
                 has_pod = await self._annotate(container, pod)
             if not has_pod and (container.extension or container.state.error):
-                await clock.sleep(_PLACEHOLDER_DELAY_SECONDS)
+                await clock.sleep(0 if container.state.error else _PLACEHOLDER_DELAY_SECONDS)
                 await retrying("creating a placeholder", partial(self._replace_pod, container, pod), clock)
         except SextantError as error:
             logger.warning("no pod shows the state of container %s: %s", container.name, one_sentence(error))

@@ -45,6 +45,7 @@ def encode_state(container: Container, networks: Networks, *, is_earlier_run: bo
         networks=attachments,
         ports=[BoundPort(port["IP"], port["PublicPort"], port["PrivatePort"], port["Type"]) for port in bound],
         port_notes=networks.port_notes(container)[:_MAX_PORTS],
+        awaited_addresses=networks.awaited_addresses(container)[:_MAX_PORTS],
         is_earlier_run=is_earlier_run,
         answer=container.answer,
     )

@@ -2,7 +2,7 @@
 
     created, exited --start--> running <--> paused
     running, paused --exit--> exited, or restarting if the restart policy says so
-    restarting --delay--> running;  --stop or failed start--> exited
+    restarting --delay--> running;  --stop--> exited;  --failed start--> restarting, with a longer delay
 
 Each change holds the container's lock. A wait for an exit does not, since the exit needs it.
 """
@@ -60,7 +60,8 @@ class Supervisor:
         async with self._store.lock(container):
             if container.state.status == "paused":
                 raise ConflictError("cannot start a paused container, try unpause instead")
-            if container.state.is_running:
+            has_failed_restart = container.state.status == "restarting" and container.state.error
+            if container.state.is_running and not has_failed_restart:
                 raise NotModifiedError("container is already running")
             if container not in self._store:
                 raise ConflictError("container is marked for removal and cannot be started")
@@ -102,8 +103,8 @@ class Supervisor:
         state = container.state
         await self._clean_up(container)
         state.error = one_sentence(error)
-        if state.status == "restarting":
-            await self._cancel_restart(container)
+        if state.status == "restarting":  # `_restart_after` tries again
+            await self._store.checkpoint(container)
             return
         state.exit_code = error.exit_code if isinstance(error, ProcessError) else state.exit_code or UNKNOWN_EXIT_CODE
         if container.host_config["AutoRemove"]:
@@ -134,7 +135,7 @@ class Supervisor:
             if is_removed:
                 await self._auto_remove(container)
         if state.status == "restarting":
-            await self._restart_after(container, restarts.next_delay(previous_delay, ran_seconds))
+            await self._restart_after(container, restarts.next_delay(previous_delay, ran_seconds), state.finished_at)
 
     async def _record_exit(self, container: Container, run: Run) -> None:
         state, task = container.state, run.task
@@ -171,9 +172,12 @@ class Supervisor:
 
         await retrying(f"removing container {container.name}", remove, self._daemon.clock)
 
-    async def _restart_after(self, container: Container, delay: float) -> None:
-        """Start a restarting container, unless a client stops it first."""
-        exited_at = container.state.finished_at
+    async def _restart_after(self, container: Container, delay: float, exited_at: int) -> None:
+        """Start a container that restarts since its exit at ``exited_at``, unless a client stops or starts it first.
+
+        The cause of a failed start may pass, as a full disk does, so a task of its own tries again. Unlike a run, such
+        an attempt does not count against the policy's limit.
+        """
         await self._daemon.clock.sleep(delay)
         while self._daemon.is_shutting_down:  # a shutdown that fails reopens the node
             await self._daemon.clock.sleep(1.0)
@@ -182,7 +186,10 @@ class Supervisor:
                 try:
                     await self._launch(container, delay)
                 except Exception as error:  # noqa: BLE001 - the container's state has it too
-                    logger.warning("container %s was not restarted: %s", container.name, one_sentence(error))
+                    delay = restarts.delay_after_failed_start(delay)
+                    reason = one_sentence(error)
+                    logger.warning("container %s is tried again in %g s: %s", container.name, delay, reason)
+                    self._daemon.spawn(self._restart_after(container, delay, exited_at), "restart a container")
 
     async def _cancel_restart(self, container: Container) -> None:
         container.state.status = "exited"
@@ -320,7 +327,7 @@ class Supervisor:
                 for term in (*joined, *container.links.values()):
                     if attempt := attempts.get(self._store.get(term).id):
                         await attempt.wait()
-        await self._restart_after(container, 0.0)
+        await self._restart_after(container, 0.0, container.state.finished_at)
         attempts[container.id].set()
 
 

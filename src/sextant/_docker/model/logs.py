@@ -8,6 +8,8 @@ from sextant.foundation.jsonio import JSONMapping
 _LIMITS = ("max-size", "max-file")
 _HARMLESS_OPTIONS = ("compress", "mode", "max-buffer-size", "tag", "labels", "labels-regex", "env", "env-regex")
 _LOCAL_DEFAULTS = {"max-size": "20m", "max-file": "5"}
+_PROJECT_DEFAULTS = {"max-size": str(10 << 20), "max-file": "5"}
+"""Those of a pod's log, which bounded the services of ``sextant compose`` before they were containers."""
 _SIZE = re.compile(r"([0-9]{1,18}(?:\.[0-9]{1,18})?) ?(?:([kmgt])i?)?b?")
 _UNITS = {None: 1, "k": 10**3, "m": 10**6, "g": 10**9, "t": 10**12}
 
@@ -24,13 +26,15 @@ def validate(host_config: JSONMapping) -> None:
     limits(host_config)
 
 
-def limits(host_config: JSONMapping) -> tuple[int, int]:
+def limits(host_config: JSONMapping, *, is_in_project: bool = False) -> tuple[int, int]:
     """Return the size at which the log is rotated, or 0 for never, and how many files are kept."""
     driver, options = host_config["LogConfig"]["Type"], host_config["LogConfig"]["Config"]
     if driver == "none":
         return 0, 1
     if driver == "local":
         options = _LOCAL_DEFAULTS | options
+    elif is_in_project and "max-size" not in options:
+        options = _PROJECT_DEFAULTS | options
     size = _SIZE.fullmatch(options.get("max-size", "0").lower())
     if size is None:
         raise InvalidParameterError(f"invalid size for the log opt max-size: '{options['max-size']}'")

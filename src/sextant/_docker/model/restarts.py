@@ -7,6 +7,7 @@ NAMES = ("no", "always", "on-failure", "unless-stopped")
 _FIRST_DELAY_SECONDS = 0.1
 _MAX_DELAY_SECONDS = 60.0
 _STABLE_RUN_SECONDS = 10
+_FAILED_START_SECONDS = (1.0, 30.0)
 _UNLIMITED_JOB_RETRIES = 6
 
 
@@ -40,6 +41,12 @@ def next_delay(previous_seconds: float, ran_seconds: float) -> float:
     if not previous_seconds or ran_seconds >= _STABLE_RUN_SECONDS:
         return _FIRST_DELAY_SECONDS
     return min(2 * previous_seconds, _MAX_DELAY_SECONDS)
+
+
+def delay_after_failed_start(previous_seconds: float) -> float:
+    """Return the seconds until the next attempt at a restart. They double with each failure."""
+    least, most = _FAILED_START_SECONDS
+    return min(max(2 * previous_seconds, least), most)
 
 
 def restart_annotation(policy: JSONMapping) -> str:

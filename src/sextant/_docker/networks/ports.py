@@ -4,6 +4,7 @@ Other containers cannot reach the machine's loopback, so a rule leads the same p
 
 A project's container starts even if a port cannot be bound, and gets a spare one. It also answers at the *former* port,
 where its workload was or would be published, such as 8080 for 80, while no container asks for that port itself.
+If the machine lacks the written address, as before DHCP has answered, the port moves there as soon as that appears.
 """
 
 import asyncio
@@ -23,7 +24,7 @@ from sextant._docker.networks.listeners import Listener, Listeners
 from sextant._docker.networks.port_rights import Access, PortRights, read_rights
 from sextant._docker.networks.rules import GatewayPort
 from sextant._docker.store.service import ContainerStore
-from sextant.api.hostports import EVERY_ADDRESS, FIRST_UNPRIVILEGED_PORT, LOOPBACK, PRIVILEGED_PORT_OFFSET
+from sextant.api.hostports import EVERY_ADDRESS, FIRST_UNPRIVILEGED_PORT, LOOPBACK, OTLP_PORTS, PRIVILEGED_PORT_OFFSET
 from sextant.client._project_ports import release_ports
 from sextant.foundation.conntrack import forget_flows
 from sextant.foundation.jsonio import JSONObject
@@ -33,15 +34,22 @@ logger = logging.getLogger("sextant.docker")
 _ALL_ADDRESSES = "0.0.0.0"  # noqa: S104 - only on the user's request
 _ANY_PORT = [0] * 5  # the machine's choice may be taken in the node's network
 _CLOSING_POLLS, _POLL_SECONDS = 200, 0.05
+_ADDRESS_POLL_SECONDS = 1.0
+_DNS_PORT = 53
+_MISSING_ADDRESS = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
 
 
 @dataclass(slots=True)
 class _Mapping:
-    """What a binding has got. With an ``obstacle``, the port of ``listener`` is a spare one."""
+    """What a binding has got. With an ``obstacle``, the port of ``listener`` is a spare one.
+
+    ``awaited`` is the written binding, while the machine lacks its address.
+    """
 
     listener: Listener
     obstacle: OSError | None = None
     former: Listener | None = None
+    awaited: Binding | None = None
 
     @property
     def shown(self) -> Listener:
@@ -97,6 +105,11 @@ class Ports:
         }
         return report if report["Notes"] else {}
 
+    def awaited(self, container: Container) -> list[str]:
+        """Return the written addresses, with their ports, that a running container has not got yet."""
+        published = self._published.get(container.id)
+        return [_address_of(one.awaited) for one in published.mappings if one.awaited] if published else []
+
     async def publish(self, container: Container, address: str, default_host_ip: str) -> None:
         """Open all ports of a container or none, and fill ``container.ports``. Those that it has there are kept."""
         await self.withdraw(container)
@@ -117,9 +130,9 @@ class Ports:
                     raise
                 finally:
                     await self._offer_former_ports()
-            listeners = (one.listener for one in published.mappings)
+            listeners = (one.listener for one in published.mappings if not one.awaited)
             if at_gateway := [
-                GatewayPort(one.binding.protocol, one.port, address, one.binding.port)
+                GatewayPort(one.binding.protocol, one.port, address, one.binding.port, _serves_pods(published, one))
                 for one in listeners
                 if one.binding.host_ip in ("", EVERY_ADDRESS)
             ]:
@@ -130,6 +143,33 @@ class Ports:
             raise
         for note in self.report(container).get("Notes", ()):
             logger.warning("the container %s %s", container.name, note)
+        if self.awaited(container):
+            self._daemon.spawn(self._await_addresses(published), "wait for a port's address")
+
+    async def _await_addresses(self, published: _Published) -> None:
+        """Move ports to their written addresses as those appear, for as long as the container's ports are open."""
+        container = published.rights.container
+        while self._published.get(container.id) is published and self.awaited(container):
+            await self._daemon.clock.sleep(_ADDRESS_POLL_SECONDS)
+            async with self._changing:
+                for mapping in published.mappings if self._published.get(container.id) is published else ():
+                    if mapping.awaited and await self._move_to_address(published, mapping, mapping.awaited):
+                        container.ports = _describe(container, published.mappings)
+                        self._daemon.spawn(self._store.checkpoint(container), "save a container's ports")
+
+    async def _move_to_address(self, published: _Published, mapping: _Mapping, written: Binding) -> bool:
+        """Open a written binding in place of the spare port, and return whether that has worked."""
+        try:
+            listener = await self._open(
+                published, written, written.host_ports if written.host_ports.start else _ANY_PORT
+            )
+        except OSError as error:
+            mapping.obstacle = error
+            return False
+        await mapping.listener.resources.aclose()
+        mapping.listener, mapping.obstacle, mapping.awaited = listener, None, None
+        logger.info("the container %s has got %s", published.rights.container.name, _address_of(written))
+        return True
 
     async def withdraw(self, container: Container) -> None:
         if container.id in self._published:
@@ -181,20 +221,35 @@ class Ports:
         if binding.protocol not in ("tcp", "udp"):
             raise DockerError(f"Sextant does not publish {binding.protocol} ports")
         written = binding.host_ports
+        is_in_project = published.rights.container.extension is not None
+        if is_in_project and (missing := await self._why_no_address(binding)):
+            spares = spare_ports(held if held in SPARE_PORTS else written.start)
+            return _Mapping(await self._open(published, binding._replace(host_ip=""), spares), missing, awaited=binding)
         if held and (held in written or not written.start):
             return _Mapping(await self._open(published, binding, [held]))
-        if published.rights.container.extension is None:
+        if not is_in_project:
             return _Mapping(await self._open(published, binding, written if written.start else _ANY_PORT))
         obstacle = OSError(errno.EBUSY, "the port could not be had when the container started")
-        if not held:
+        if not held or binding.host_ip not in ("", LOOPBACK, EVERY_ADDRESS):  # that address may have appeared since
             try:
                 return _Mapping(await self._open_for_project(published, binding))
             except OSError as error:
                 obstacle = error
-        if obstacle.errno in (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT):
-            binding = binding._replace(host_ip="")
         spares = spare_ports(held if held in SPARE_PORTS else written.start)
         return _Mapping(await self._open(published, binding, spares), obstacle)
+
+    async def _why_no_address(self, binding: Binding) -> OSError | None:
+        """Return the error of binding to a written address that the machine lacks, or None if it has that address."""
+        if binding.host_ip in ("", LOOPBACK, EVERY_ADDRESS):
+            return None
+        try:
+            with await self._machine.open_socket(f"udp{ip_address(binding.host_ip).version}") as probe:
+                probe.bind((binding.host_ip, 0))
+        except OSError as error:
+            if error.errno not in _MISSING_ADDRESS:
+                raise
+            return error
+        return None
 
     async def _open_for_project(self, published: _Published, binding: Binding) -> Listener:
         """Open a port as it is written, even if the workload of a service that does not run still holds it."""
@@ -314,6 +369,9 @@ def _describe(container: Container, mappings: Iterable[_Mapping]) -> JSONObject:
 def _note(mapping: _Mapping) -> str:
     """Return what to say after a container's name if it has not simply got a port, or else ""."""
     listener = mapping.shown
+    if mapping.obstacle and mapping.awaited:
+        cause = _cause(mapping.obstacle, mapping.awaited.host_ports.start)
+        return f"is published at {LOOPBACK}:{listener.port} until it gets {_address_of(mapping.awaited)}: {cause}"
     if mapping.obstacle:
         written = listener.binding.host_ports.start
         kind = "UDP port" if listener.binding.protocol == "udp" else "port"
@@ -323,6 +381,17 @@ def _note(mapping: _Mapping) -> str:
             f"takes port {listener.port} from Sextant, whose server is at {LOOPBACK}:{listener.system_port} meanwhile"
         )
     return ""
+
+
+def _address_of(binding: Binding) -> str:
+    host = f"[{binding.host_ip}]" if ":" in binding.host_ip else binding.host_ip
+    return f"{host}:{binding.host_ports.start}" if binding.host_ports.start else host
+
+
+def _serves_pods(published: _Published, listener: Listener) -> bool:
+    """Whether pods reach a port at their gateway. They call a project by its Services, and the cluster's ports stay."""
+    is_of_cluster = listener.port in (_DNS_PORT, *OTLP_PORTS, *(row.port for row in published.rights.table))
+    return published.rights.container.extension is None and not is_of_cluster
 
 
 def _cause(error: OSError, port: int) -> str:

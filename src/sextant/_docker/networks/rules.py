@@ -1,8 +1,8 @@
 """The nftables table of the engine's bridges.
 
 A container reaches its own networks, the machine, what lies beyond the machine, and of the cluster's ranges only the
-bundled collector. Only the machine and the members of its networks reach the container. Packets between two networks
-are routed, so none of this needs br_netfilter.
+bundled collector. Only the machine and the members of its networks reach the container, and others its published ports.
+Packets between two networks are routed, so none of this needs br_netfilter.
 
 A project's container also talks to pods and Services. It does so only at its pod's IP, by which network policies and
 the collector know it.
@@ -22,12 +22,16 @@ _LOOPBACK = IPv4Network("127.0.0.0/8")
 
 
 class GatewayPort(NamedTuple):
-    """A published port that containers and the node reach at the gateways' addresses."""
+    """A published port that containers and the node reach at the gateways' addresses.
+
+    If it ``serves_pods``, the node's pods reach it at their own gateway too.
+    """
 
     protocol: str
     host_port: int
     address: str
     port: int
+    serves_pods: bool = False
 
 
 class PodNetwork(NamedTuple):
@@ -40,7 +44,7 @@ class PodNetwork(NamedTuple):
 
 def ruleset(
     networks: Collection[Network],
-    ports: Iterable[GatewayPort],
+    ports: Collection[GatewayPort],
     cluster: Iterable[IPv4Network],
     pods: PodNetwork | None = None,
 ) -> str:
@@ -57,7 +61,9 @@ def ruleset(
             f"iifname {ours} ip daddr != {_LOOPBACK} jump to_cluster",
             f"iifname {ours} ip daddr {_set(collapse_addresses([_LOOPBACK, *cluster]))} drop",
         ],
-        "ports": [f"{one.protocol} dport {one.host_port} dnat ip to {one.address}:{one.port}" for one in ports],
+        "ports": list(map(_translation, ports)),
+        # After the rules of Services and host ports, which come first.
+        "published_to_pods": ["type nat hook prerouting priority -95", *_translations_for_pods(pods, ports)],
         "published": ["type nat hook prerouting priority -105", f"iifname {ours} ip daddr {gateways} goto ports"],
         # Testcontainers connects to the gateway if the machine is itself a container, as in many CI jobs.
         "published_locally": ["type nat hook output priority -105", f"ip daddr {gateways} goto ports"],
@@ -97,12 +103,23 @@ def _cluster_chains(pods: PodNetwork | None, internal: Iterable[str]) -> dict[st
     incoming = []
     if pods:
         outgoing.append(f"ip daddr {pods.gateway} tcp dport {_set(OTLP_PORTS)} accept")
+        incoming.append(f'iifname "{pods.bridge}" ct status dnat ct original ip daddr {pods.gateway} accept')
     if pods and pods.members:
         members = _set(sorted(pods.members))
         outgoing.append(f"ip saddr {members} accept")
         incoming.append(f'iifname "{pods.bridge}" ip daddr {members} accept')
         incoming.append(f'iifname != "{BRIDGES}" ip daddr {members} ct status dnat accept')  # as from a node port
     return {"to_cluster": outgoing, "from_cluster": incoming}
+
+
+def _translation(port: GatewayPort) -> str:
+    return f"{port.protocol} dport {port.host_port} dnat ip to {port.address}:{port.port}"
+
+
+def _translations_for_pods(pods: PodNetwork | None, ports: Iterable[GatewayPort]) -> list[str]:
+    if pods is None:
+        return []
+    return [f'iifname "{pods.bridge}" ip daddr {pods.gateway} {_translation(one)}' for one in ports if one.serves_pods]
 
 
 def _subnets(network: Network) -> str:

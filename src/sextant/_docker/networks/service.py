@@ -347,6 +347,9 @@ class Networks:
     def port_notes(self, container: Container) -> list[str]:
         return list(self._ports.report(container).get("Notes", ()))
 
+    def awaited_addresses(self, container: Container) -> list[str]:
+        return self._ports.awaited(container)
+
     def port_summary(self, container: Container) -> list[JSONObject]:
         return list(ports.summarize(self._ports.bound(container)))
 

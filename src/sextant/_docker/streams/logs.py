@@ -81,7 +81,10 @@ class _Selector:
     def select(self, entries: list[bytes]) -> list[Message]:
         messages = []
         details, has_timestamps = self._query.details, self._query.has_timestamps
-        for entry in entries:
+        for line in entries:
+            entry = line.lstrip(
+                b"\0"
+            )  # a power loss can leave zeros at the file's end, and the next entry follows them
             time = entry[:_TIME_END]
             kind = self._kinds.get(entry[_TIME_END:_TEXT_START])
             if kind is None or time < self._since:

@@ -47,9 +47,8 @@ class Streams:
 
     async def connect(self, container: Container, task: Task) -> None:
         """Connect a task that has been created and does not run yet, so that no output is missed."""
-        await self._request(
-            task, "configure", logPath=self._log_file(container), logLimits=limits(container.host_config)
-        )
+        log_limits = limits(container.host_config, is_in_project=container.extension is not None)
+        await self._request(task, "configure", logPath=self._log_file(container), logLimits=log_limits)
         run = self._runs[container.id] = _Run(task, self._daemon.pods.containers.link(task))
         while waiting := self._waiting.get(container.id):
             await waiting.pop().connect(run.monitor, task)

@@ -36,10 +36,19 @@ class Log:
     def reopen(self) -> None:
         """Reopen the log file after rotation; keep the old file if that fails."""
         if self.path:
-            flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
+            flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
             opened = os.open(self.path, flags, 0o640)
             self._close_file()
             self._fd, self._size = opened, os.fstat(opened).st_size
+            self._end_cut_entry()
+
+    def _end_cut_entry(self) -> None:
+        """End an entry that a power loss has cut or padded with zeros, so that the next one starts a line."""
+        try:
+            if self._size and os.pread(self._fd, 1, self._size - 1) != b"\n":
+                self._size += os.write(self._fd, b"\n")
+        except OSError:  # the disk is full, which the next entry's write reports
+            return
 
     def close(self) -> None:
         if self.copy:
