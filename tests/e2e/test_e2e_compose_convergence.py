@@ -65,8 +65,7 @@ def test_a_released_project_keeps_its_data_and_ports_in_both_forms(compose, rele
     check(everything, has_workloads=True)
     compose("down -t0")
     compose("up -d")
-    # As in Docker and in 0.3.0, `down` ends the anonymous volumes that `dev` has not used.
-    check(everything if release == "fourth" else ["bound", "named"], has_workloads=False)
+    check(everything, has_workloads=False)
     compose(write)
     dev(compose, "--once")
     check(everything, has_workloads=True)

@@ -1,9 +1,11 @@
 """More generated Compose files beside Docker Compose, and the keys that it lacks or refuses."""
 
+import os
+
 import pytest
 
 from tests.support.clusters import needs_node
-from tests.support.docker.compose.comparison import compare, sextant_compose
+from tests.support.docker.compose.comparison import compare, compare_in_turns, sextant_compose
 
 pytestmark = [*needs_node, pytest.mark.long, pytest.mark.timeout(400)]
 
@@ -93,3 +95,9 @@ def test_workloads_on_an_internal_network_reach_no_other_machine(docker, folder,
 @pytest.mark.parametrize("seed", range(3, 7))
 def test_generated_files_with_builds_differ_only_in_accepted_ways(real_docker, docker, tmp_path, seed):
     assert compare(real_docker, docker, tmp_path, seed, builds=True) == []
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("seed", os.environ.get("SEXTANT_TEST_COMPOSE_SEEDS", "7 8").split())
+def test_the_two_composes_in_turns_do_what_docker_compose_does_alone(real_docker, docker, tmp_path, seed):
+    assert compare_in_turns(real_docker, docker, tmp_path, int(seed), builds=True) == []

@@ -9,6 +9,7 @@ from pathlib import Path
 import orjson
 
 from sextant import __version__
+from sextant.api._compose_labels import BUILT_IMAGE_PREFIX
 from sextant.dev._projects.boundary import Boundary
 from sextant.dev._projects.env_samples import uncopied_sample
 from sextant.dev.compose._file.loading import Model, find_compose_files, load_model
@@ -132,7 +133,7 @@ class Definition:
         if not (builder := self.builder_of(service)):
             return self.image(service)
         build = self.services[builder]["build"]
-        return f"sextant.local/compose/{_digest([self.name, build])}"
+        return BUILT_IMAGE_PREFIX + _digest([self.name, build])
 
     def config_hash(self, service: str, image_id: str) -> str:
         """Return a hash of all that a service's objects are made of. Other services have a say in that."""

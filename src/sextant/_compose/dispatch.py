@@ -142,7 +142,22 @@ def _run_on_workloads(verb: str, project: Project, flags: SimpleNamespace) -> in
         from sextant._compose.convergence.handover import hand_over
 
         project.settings.hand_over = hand_over
+    if verb == "down" and project.place and project.definition:
+        _prepare_move(project, flags)
     return run_handler(f"workloads.{_ROUTES[verb].workloads}", project.settings, flags)
+
+
+def _prepare_move(project: Project, flags: SimpleNamespace) -> None:
+    """Note what containers need to go on where the workloads end, in case the next ``up`` makes containers."""
+    from sextant._compose.convergence.cluster.carrying import remember_workloads
+    from sextant._compose.moves import forget_volumes
+
+    try:
+        remember_workloads(project)
+        if flags.volumes:
+            forget_volumes(project, list(flags.services))
+    except OSError as error:  # `down` must work on a full disk
+        project.output.warn(f"containers will not get the host names and anonymous volumes of the workloads: {error}")
 
 
 def _require_support_of_workloads(verb: str, flags: SimpleNamespace) -> None:

@@ -22,7 +22,13 @@ def locate(project: Project, services: Collection[str], *, creates: bool, wakes:
             return
         session.output.is_quiet = True  # a verb on workloads opens a session of its own
         await session.find(services, creates=creates, wakes=wakes, runs=creates)
+        if creates and session.definition and not session.record:  # its form depends on what it had before
+            from sextant._compose.convergence.cluster.records import adopt_if_moved
+
+            await adopt_if_moved(session)
         project.definition, project.choice, project.name = session.definition, session.choice, session.name
+        if not (session.definition or session.record):  # Docker Compose makes no record, and keeps underscores
+            project.name = session.given_name or session.name
         project.place = session.place if session.record else None
         has_workloads = bool(await session.all_services() or await session.one_offs())
         has_engine = session.is_cluster_running() and await _finds_engine(session, is_starting=not was_running)

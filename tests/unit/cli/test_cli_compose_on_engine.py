@@ -36,11 +36,13 @@ def frame(stream, data):
 def summary(key, directory, namespace):
     own = {labels.PROJECT: "shop", labels.SERVICE: "web", labels.NUMBER: "1", labels.CONTAINER_NAME: "shop-web-1"}
     own |= {labels.WORKING_DIR: str(directory), labels.CONFIG_FILES: f"{directory}/compose.yaml"}
+    own |= {labels.CONFIG_HASH: "hash", labels.IMAGE_ID: "sha256:built"}
     return {
         "Id": key, "Names": [f"/shop-web-1-{key}"], "Image": "web", "Command": "serve", "Created": 0, "Labels": own,
         "State": "running", "Status": "Up 1 second (healthy)", "Mounts": [], "NetworkSettings": {"Networks": {"a": {}}},
         "Ports": [{"IP": "127.0.0.1", "PrivatePort": 80, "PublicPort": 8000, "Type": "tcp"}],
         "Sextant": namespace and {"Project": "shop", "Namespace": namespace},
+        "ImageID": "sha256:built" if namespace else "sha256:committed",
     }  # fmt: skip
 
 
@@ -49,6 +51,7 @@ def replies(tmp_path, monkeypatch):
     here = tmp_path / "shop"
     replies = {
         "/containers/json": [summary("heir", here, None), summary("twin", "/b/shop", "b"), summary("own", here, "a")],
+        "/sextant/workloads": [],
         "/containers/own/logs": frame(1, b"listening\n"),
         "/containers/own/exec": {"Id": "e"},
         "/exec/e/start": frame(1, b"out\n") + frame(2, b"err\n"),

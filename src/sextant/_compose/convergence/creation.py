@@ -29,6 +29,7 @@ from sextant._compose.engine.project import Container, Project, list_containers
 from sextant._compose.engine.threads import Background, in_parallel
 from sextant._compose.engine.volumes import mounted
 from sextant._compose.errors import RefusalError
+from sextant._compose.moves import forget_volumes, read_former_services
 from sextant.dev.compose.volumes import holds_dependencies
 from sextant.foundation.jsonio import JSONObject
 
@@ -76,6 +77,7 @@ class Convergence:
         self._images = Images(project, self._definition, self._plan.services, flags)
         self._networks = Networks(project, self._plan.networks)
         self._volumes = Volumes(project, self._plan.volumes)
+        self._former_services = read_former_services(project)
         self._successors: dict[str, str] = {}
         """The IDs of the new containers, by those of the ones that they replace."""
         self._surplus_ids: set[str] = set()
@@ -104,6 +106,7 @@ class Convergence:
         has_stopped = self._networks.replace_changed(self._flags.timeout)
         if self._flags.renew_anon_volumes:
             self._release_anonymous_volumes(changes)
+        self._carry_over_volumes([key for key, change in changes.items() if change.new])
         self._create_all(changes)
         has_stopped |= self._retire(changes)
         handle_orphans(project, self._existing, self._flags)
@@ -201,6 +204,9 @@ class Convergence:
         names = Names(self._networks.names, self._volumes.names, referred, self._networks.without_subnet)
         body = plan.create_body(number, names, image["Config"], one_off_name, uses_aliases=uses_aliases)
         body["Image"] = self._images.references[service]
+        former = self._former_services.get(service)
+        if former and former.hostname and number == 1 and not one_off_name and _may_name_host(body):
+            body["Hostname"] = former.hostname  # under which it may have stored its data
         body["Labels"][labels.IMAGE_ID] = image["Id"]
         is_preset = labels.PRIVILEGED_HOOKS in body["Labels"] | (image["Config"].get("Labels") or {})
         if (digests := privileged_digests(plan.hooks)) or is_preset:
@@ -241,6 +247,17 @@ class Convergence:
             raise RefusalError(f"an anonymous volume cannot be renewed, as {staying[0]} uses it")
         dependents_first(self._project, users, self._remove_replaced)
         renew_claims(self._project, renewed, users)
+
+    def _carry_over_volumes(self, services: list[str]) -> None:
+        """Give the first containers of ``services`` the anonymous volumes that their workloads had until ``down``."""
+        former = {key: one.volumes for key, one in self._former_services.items() if key in services and one.volumes}
+        if not former:
+            return
+        from sextant._compose.convergence.cluster.carrying import restore_claims
+
+        kept = [key for key in former if not (self._flags.renew_anon_volumes and self._is_named(key))]
+        restore_claims(self._project, {name: uid for key in kept for name, uid in former[key].items()})
+        forget_volumes(self._project, list(former))
 
     def _create_all(self, changes: dict[str, _Change]) -> None:
         if not (growing := {key: change.new for key, change in changes.items() if change.new}):
@@ -329,6 +346,13 @@ class Convergence:
                 self._networks.reconnect(container)
         if is_chosen and container.state == "running" and not container.is_one_off:
             self._project.output.event("Container", container.name, "Running")
+
+
+def _may_name_host(body: JSONObject) -> bool:
+    """Whether a container has no host name yet, and none from the machine or from another container."""
+    host_config = body["HostConfig"]
+    shares_network = host_config.get("NetworkMode", "").partition(":")[0] in ("host", "container")
+    return not (body.get("Hostname") or shares_network or host_config.get("UTSMode"))
 
 
 def _shared(host_config: JSONObject) -> list[str]:

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 from types import SimpleNamespace
 
+from sextant._compose import labels
 from sextant._compose.definition import Definition
 from sextant._compose.engine.client import NOT_FOUND, ignoring
 from sextant._compose.engine.project import Project
@@ -61,7 +62,8 @@ class Images:
         if self._builds:
             from sextant._compose.convergence.cluster.builds import build_images
 
-            build_images(self._project, self._builds, is_forced=self._flags.build)
+            is_outdated = any(self._find(self.references[key]) for key in self._builds)
+            build_images(self._project, self._builds, is_forced=self._flags.build or is_outdated)
             self._found.clear()
         self._built = self._builds
         self._pulls, self._builds = [], []
@@ -74,13 +76,28 @@ class Images:
             remove_earlier_builds(self._project, self._built)
 
     def _plan_build(self, service: str) -> None:
-        exists = self._find(self.references[service]) is not None
+        exists = self._has_last_build(service)
         if self._flags.no_build:
             if not exists:  # it may have been pulled
                 self.references[service] = self._definition.image(service)
                 self.of(service)
         elif self._flags.build or not exists or self._definition.services[service].get("pull_policy") == "build":
             self._builds.append(service)
+
+    def _has_last_build(self, service: str) -> bool:
+        """Whether a service's image is there under its internal name, and Docker Compose has not built a later one.
+
+        Only a container shows that a build of Docker Compose is from this folder. Such a build gets the name.
+        """
+        project, reference = self._project, self.references[service]
+        own, named = self._find(reference), self._find(self._definition.image(service))
+        if not (named and is_built_by_docker_compose(project, named)) or (own and own["Id"] == named["Id"]):
+            return own is not None
+        if not any(one.docker_folder and one.summary["ImageID"] == named["Id"] for one in project.containers(all=True)):
+            return False
+        project.engine.post(f"/images/{named['Id']}/tag", {"repo": reference})
+        self._found[reference] = named
+        return True
 
     def _plan_pull(self, name: str, entry: JSONObject) -> None:
         policy = entry.get("pull_policy", "missing") if self._flags.pull == "policy" else self._flags.pull
@@ -99,6 +116,12 @@ class Images:
             with ignoring(NOT_FOUND):
                 self._found[reference] = self._project.engine.get(f"/images/{reference}/json")
         return self._found.setdefault(reference, None)  # only now, as other threads ask meanwhile
+
+
+def is_built_by_docker_compose(project: Project, image: JSONObject) -> bool:
+    """Whether an image has the label of Docker Compose's build with BuildKit, or without. Sextant's have neither."""
+    given = image["Config"].get("Labels") or {}
+    return given.get(labels.PROJECT) == project.name or labels.BUILDER in given
 
 
 def _refresh_seconds(policy: str, entry: JSONObject) -> float | None:

@@ -84,7 +84,7 @@ class _Receiver(io.RawIOBase):
 class Stream:
     """A reply whose body is still to be read. ``close`` from another thread ends the reading without an error."""
 
-    def __init__(self, connection: socket.socket, on_silence: Callable[[], object]) -> None:
+    def __init__(self, connection: socket.socket, on_silence: Callable[[], object] = lambda: None) -> None:
         self.connection = connection
         self._reader = io.BufferedReader(_Receiver(connection, on_silence), _PIECE)
         self._is_closed = False

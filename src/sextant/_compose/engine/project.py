@@ -70,9 +70,24 @@ def list_containers(engine: Engine, *label_filters: str) -> list[Container]:
 
 
 def project_containers(layout: Layout) -> list[Container]:
-    """Return the containers of all projects. Without an engine, none are seen."""
+    """Return the containers that ``sextant compose`` has made, of all projects."""
+    return [one for one in _compose_containers(layout) if one.place]
+
+
+def docker_compose_projects(layout: Layout) -> dict[tuple[str, str], list[Container]]:
+    """Return the containers that Docker Compose has made, by their project's name and first file."""
+    projects: dict[tuple[str, str], list[Container]] = {}
+    for container in _compose_containers(layout):
+        if container.docker_folder:
+            first_file = container.labels.get(labels.CONFIG_FILES, "").partition(",")[0]
+            projects.setdefault((container.labels[labels.PROJECT], os.path.realpath(first_file)), []).append(container)
+    return projects
+
+
+def _compose_containers(layout: Layout) -> list[Container]:
+    """Return the containers that have Compose's label. Without an engine, none are seen."""
     try:
-        return [one for one in list_containers(Engine(layout.docker_socket), labels.PROJECT) if one.place]
+        return list_containers(Engine(layout.docker_socket), labels.PROJECT)
     except NoEngineError:
         return []
 

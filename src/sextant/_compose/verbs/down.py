@@ -13,6 +13,7 @@ from sextant._compose.convergence.stopping import remove_containers
 from sextant._compose.engine.project import Container, Project
 from sextant._compose.engine.threads import Background
 from sextant._compose.errors import RefusalError
+from sextant._compose.moves import forget_volumes
 
 
 def down(project: Project, flags: SimpleNamespace) -> None:
@@ -28,7 +29,9 @@ def down(project: Project, flags: SimpleNamespace) -> None:
         withdraw(project)
         orphans = [one for one in removed if project.is_orphan(one.service)]  # -v spares their volumes, as in Compose
         release_anonymous_volumes(project, [one for one in removed if one not in orphans], deletes=flags.volumes)
-        if not flags.volumes:
+        if flags.volumes:
+            forget_volumes(project, list(flags.services))
+        else:
             release_anonymous_volumes(project, orphans, deletes=False)
     else:
         _remove_from_engine(project, removed, flags)

@@ -6,7 +6,8 @@ from collections import Counter
 from datetime import datetime
 from types import SimpleNamespace
 
-from sextant._compose.engine.project import project_containers
+from sextant._compose import labels
+from sextant._compose.engine.project import docker_compose_projects, project_containers
 from sextant._compose.errors import RefusalError
 from sextant._compose.flags import filter_value, wanted_states
 from sextant._compose.formatting import container_row, format_rows, publisher, show_lines, table, to_json
@@ -49,16 +50,24 @@ async def ls(session: Session, flags: SimpleNamespace) -> None:
         pattern = re.compile("|".join(filter_value(text, "name") for text in flags.filter))
     except re.error as error:
         raise RefusalError(f"invalid filter {', '.join(flags.filter)}: {error}") from error
-    rows = []
+    projects = []
     of_engine = await asyncio.to_thread(project_containers, session.layout)
+    of_docker_compose = await asyncio.to_thread(docker_compose_projects, session.layout)
     for record in await list_records(session.client) if session.finds_cluster() else ():
         session.record = record
         containers = [*containers_of(await session.all_services()), *await session.one_offs()]
         states = Counter(one.replica.state.value for one in containers if flags.all or one.replica.state in ACTIVE)
-        states.update(one.state for one in of_engine if one.place == session.place and (flags.all or one.is_active))
-        if states and pattern.search(name := record.compose_name or record.name):
-            status = ", ".join(f"{state}({count})" for state, count in sorted(states.items()))
-            rows.append((name, status, ",".join(record.compose_files) or record.folder))
+        own = [one for one in of_engine if one.place == session.place]
+        own += of_docker_compose.pop((record.compose_name, next(iter(record.compose_files), "")), [])
+        states.update(one.state for one in own if flags.all or one.is_active)
+        projects.append((record.compose_name or record.name, states, ",".join(record.compose_files) or record.folder))
+    for (name, _), own in of_docker_compose.items():
+        states = Counter(one.state for one in own if flags.all or one.is_active)
+        projects.append((name, states, own[0].labels.get(labels.CONFIG_FILES, "")))
+    rows = []
+    for name, states, files in projects:
+        if states and pattern.search(name):
+            rows.append((name, ", ".join(f"{state}({count})" for state, count in sorted(states.items())), files))
     rows.sort()
     if flags.quiet:
         lines = [row[0] for row in rows]

@@ -3,6 +3,7 @@
 An image that comes through the engine gets a claim: a file beside the runtime's record, which also pins it. What the
 cluster had before is only borrowed, and stays on the node when a client removes it. The runtime's record decides where
 a name leads, so a tag that the cluster moves or removes leaves the engine's list by itself.
+An image that ``sextant compose`` has built is claimed when the engine first sees it.
 """
 
 import asyncio
@@ -14,7 +15,9 @@ import msgspec
 
 from sextant._docker.daemon import Daemon
 from sextant._docker.errors import DockerError, NotFoundError
+from sextant._docker.images import builds
 from sextant._docker.images.names import familiar, parse_name, repository_of
+from sextant.api._compose_labels import BUILT_IMAGE_PREFIX
 from sextant.foundation.files import write_atomic
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.oci.manifest import chain_ids, load_object
@@ -89,7 +92,20 @@ class Catalog:
         return self.node.is_claimed(image) and not self._claims[image.id].is_deleted
 
     def all(self) -> list[Image]:
+        for image in self.node.all():
+            self._claim_if_built(image)
         return list(filter(self.is_listed, self.node.all()))
+
+    def _claim_if_built(self, image: Image) -> None:
+        if not builds.is_build(image):
+            return
+        names = {tag for tag in image.tags if not builds.is_internal(tag)}
+        old = self.claim_of(image)
+        if names or self.is_listed(image):
+            borrowed = old.borrowed - {image.id, *image.tags}
+            new = msgspec.structs.replace(old, names=old.names | names, borrowed=borrowed, is_deleted=False)
+            if new != old:
+                self.save(image, new)
 
     def children(self, image: Image) -> list[Image]:
         ids = {image_id for image_id, claim in self._claims.items() if claim.parent == image.id}
@@ -97,11 +113,13 @@ class Catalog:
 
     def names(self, image: Image) -> list[str]:
         """Return the tags and digests that clients see."""
-        names = {*image.tags, *image.digests}
+        names = {name for name in (*image.tags, *image.digests) if not name.startswith(BUILT_IMAGE_PREFIX)}
         return sorted(names & self._claims[image.id].names if self.is_listed(image) else names)
 
     def named(self, reference: Reference) -> Image | None:
-        return self.node.find(str(reference))
+        if image := self.node.find(str(reference)):
+            self._claim_if_built(image)
+        return image
 
     def find(self, text: str) -> Image | None:
         """Return the node's image with this name or ID, or the only listed one whose ID begins so."""

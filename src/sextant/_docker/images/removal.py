@@ -6,13 +6,14 @@ from typing import Self
 from sextant._docker.container import Container
 from sextant._docker.errors import ConflictError
 from sextant._docker.filters import Filters
+from sextant._docker.images import builds
 from sextant._docker.images.catalog import Catalog, is_id_prefix
 from sextant._docker.images.names import familiar, parse_name, repository_of, short_id
 from sextant._docker.images.views import created_at
 from sextant._docker.objects import NAMESPACE
 from sextant._docker.store.service import ContainerStore
 from sextant.api._containers import is_engine_pod
-from sextant.client.resources import PODS
+from sextant.client.resources import DEPLOYMENTS, JOBS, PODS
 from sextant.client.rest import Selection
 from sextant.node.pod.spec import every_container
 from sextant.runtime.errors import FailedPreconditionError
@@ -134,6 +135,10 @@ class Removal:
         """Delete an image that has no names, and return its parent."""
         claim = self._catalog.claim_of(image)
         self.report.append({"Deleted": image.id})
+        if builds.is_build(image):
+            for name in filter(builds.is_internal, list(image.tags)):
+                self._catalog.node.remove_name(image, name)
+            self._catalog.node.set_pinned(image, False)
         if claim.containers:
             claim.is_deleted = True
             self._catalog.save(image, claim)
@@ -178,8 +183,21 @@ async def _used_by_pods(catalog: Catalog) -> dict[str, str]:
             texts += [(volume.get("image") or {}).get("reference") for volume in pod["spec"].get("volumes") or ()]
             for text in filter(None, texts):
                 written[text] = f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
+    written |= await _built_for_workloads(catalog)
     used = {}
     for text, pod_name in written.items():
         if image := catalog.node.find(text):
             used[image.id] = used[str(parse_name(text))] = pod_name
     return used
+
+
+async def _built_for_workloads(catalog: Catalog) -> dict[str, str]:
+    """Return a workload for each name of a build that one runs. A stopped one has no pod, and cannot pull the image."""
+    found = {}
+    if any(map(builds.is_build, catalog.node.all())):
+        for resource in (DEPLOYMENTS, JOBS):
+            for workload in (await catalog.daemon.client.list(resource))["items"] or ():
+                names = (container.get("image", "") for container in every_container(workload["spec"]["template"]))
+                for name in filter(builds.is_for_workloads, names):
+                    found[name] = f"{workload['metadata']['namespace']}/{workload['metadata']['name']}"
+    return found

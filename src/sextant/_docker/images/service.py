@@ -12,6 +12,7 @@ from sextant._docker.images.catalog import Catalog
 from sextant._docker.images.names import parse_platform
 from sextant._docker.images.removal import Removal
 from sextant._docker.store.service import ContainerStore
+from sextant.api._compose_labels import BUILT_IMAGE_PREFIX, IMAGE_NAME
 from sextant.foundation.jsonio import JSONObject
 from sextant.images.oci.platform import normalize
 from sextant.runtime.image.store import Image
@@ -26,6 +27,8 @@ class Images:
 
     async def recover(self) -> None:
         self.catalog.load()
+        for container in self._store.all():
+            _show_composes_name(container)
         await asyncio.to_thread(uploads.remove_leftovers, self.catalog.daemon)
         for image in filter(self.catalog.node.is_claimed, self.catalog.node.all()):
             claim = self.catalog.claim_of(image)
@@ -66,9 +69,10 @@ class Images:
     def register(self, container: Container) -> None:
         """List and pin the image of a new container."""
         image = self.image_of(container)
+        _show_composes_name(container)
         if container.id in self.catalog.claim_of(image).containers:
             return
-        self.catalog.adopt(image, container.config["Image"])
+        self.catalog.adopt(image, _requested_image(container))
         self.catalog.claim_of(image).containers.add(container.id)
         self.catalog.daemon.spawn(self.catalog.save_containers(image), "save an image's containers")
 
@@ -81,7 +85,7 @@ class Images:
     def pod_reference(self, container: Container) -> str:
         """Return the image for a container's pod: a name that policies can judge, and that no moved tag changes."""
         self.register(container)  # after a restore, the image may have come back without its claim
-        return self.catalog.pod_name(self.image_of(container), container.config["Image"])
+        return self.catalog.pod_name(self.image_of(container), _requested_image(container))
 
     async def release(self, container: Container) -> None:
         image = self.catalog.node.find(container.image_id)
@@ -109,3 +113,14 @@ class Images:
         users = Counter(container.image_id for container in self._store.all())
         listed = views.summaries(self.catalog, Filters(), with_parents=False, with_shared_size=True)
         return [summary | {"Containers": users[summary["Id"]]} for summary in listed]
+
+
+def _requested_image(container: Container) -> str:
+    return str((container.requested_config or container.config)["Image"])
+
+
+def _show_composes_name(container: Container) -> None:
+    """Name a built image as Compose does. The request has its internal name, which a namesake's build cannot take."""
+    if container.extension and container.config["Image"].startswith(BUILT_IMAGE_PREFIX):
+        name = container.labels.get(IMAGE_NAME) or container.config["Image"]
+        container.config = container.config | {"Image": name}

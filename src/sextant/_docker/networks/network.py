@@ -9,6 +9,7 @@ from sextant._docker.model.decoding import Body
 from sextant._docker.model.extension import Extension, shown
 from sextant._docker.networks.ipam import Pool, ip_version
 from sextant._docker.times import format_time
+from sextant.api._compose_labels import rename_own_hash
 from sextant.api._docker_networks import BRIDGE_PREFIX
 from sextant.foundation.jsonio import JSONObject
 
@@ -38,6 +39,9 @@ class Network(msgspec.Struct, rename="camel"):
     options: dict[str, str] = {}
     labels: dict[str, str] = {}
     extension: Extension | None = None
+
+    def __post_init__(self) -> None:
+        rename_own_hash(self.labels)
 
     @property
     def driver(self) -> str:

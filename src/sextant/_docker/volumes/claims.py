@@ -23,6 +23,7 @@ from sextant.api.docker_annotations import ENGINE_VOLUME, SAME_VOLUME, TWIN_OF, 
 from sextant.apimachinery import meta
 from sextant.apimachinery.node_affinity import volume_fits_node
 from sextant.apimachinery.status import suppress_status
+from sextant.client._rebinding import rebind
 from sextant.client.lookup import find
 from sextant.client.resources import (
     CRONJOBS,
@@ -120,7 +121,7 @@ class Claims:
     async def move(self, claim: str, name: str, extension: VolumeExtension) -> None:
         """Bind the data of the engine's ``claim`` to the new claim ``name`` of a project. It may be repeated.
 
-        The PersistentVolume is never without a claim, so its data is never reclaimed. The caller deletes the old claim.
+        The caller then deletes the old claim.
         """
         namespace = extension.namespace
         old = await self._client.get(PERSISTENTVOLUMECLAIMS, claim, NAMESPACE)
@@ -134,8 +135,7 @@ class Claims:
         if new["spec"].get("volumeName") != volume_name:
             raise ConflictError(f"the claim {namespace}/{name} has other data")
         await self._apply(name, extension)
-        holder = {"namespace": namespace, "name": name, "uid": meta.uid(new), "resourceVersion": None}
-        await self._client.patch(PERSISTENTVOLUMES, volume_name, {"spec": {"claimRef": holder}})
+        await rebind(self._client, new, _not_bound(namespace, name))
         for twin in await self._twins(old):
             patch = {"metadata": {"labels": {TWIN_OF: meta.uid(new)}}}
             await self._client.patch(PERSISTENTVOLUMECLAIMS, meta.name(twin), patch, meta.namespace(twin))
@@ -258,11 +258,15 @@ class Claims:
             async for event in watch:
                 if (event.object.get("status") or {}).get("phase") == "Bound":
                     return
-        raise UnavailableError(f"the claim {namespace}/{name} was not bound: see whether the controllers run")
+        raise _not_bound(namespace, name)
 
     async def delete(self, namespace: str, name: str) -> None:
         with suppress_status(404):
             await self._client.delete(PERSISTENTVOLUMECLAIMS, name, namespace)
+
+
+def _not_bound(namespace: str, name: str) -> UnavailableError:
+    return UnavailableError(f"the claim {namespace}/{name} was not bound: see whether the controllers run")
 
 
 def _is_of_project(claim: JSONObject, extension: VolumeExtension) -> bool:

@@ -1,6 +1,7 @@
 """The volumes of the containers that Docker Compose creates. They get the data that their project already has."""
 
 import secrets
+from collections.abc import Iterable
 
 from sextant._docker.container import Container
 from sextant._docker.volumes import project_claims
@@ -27,6 +28,21 @@ async def provide_named(client: RestClient, catalog: Catalog, container: Contain
     if claim := await project_claims.find_named(client, project, name, project_folder(container)):
         labels = next((volume.labels for volume in catalog.with_claim(claim)), None)
         await catalog.create(name, "", labels, None, extension=project_claims.extension_for(claim))
+
+
+def inherited_anonymous(catalog: Catalog, container: Container, others: Iterable[Container], target: str) -> str:
+    """Return the anonymous volume at ``target`` of the container of ``sextant compose`` that this replaces, or "".
+
+    Docker Compose replaces all such containers, and its ``run`` does so without passing their volumes on.
+    The new container then has a temporary name that begins with the ID of the old one.
+    """
+    for old in others:
+        if old.extension and container.name.startswith(f"{old.id[:12]}_"):
+            name = next((entry.get("Name") for entry in old.mounts if entry["Destination"] == target), None)
+            volume = catalog.volumes.get(name or "")
+            if volume and (volume.labels or {}).get(compose.ANONYMOUS_OF) == container.labels[compose.SERVICE]:
+                return volume.name
+    return ""
 
 
 async def provide_anonymous(client: RestClient, catalog: Catalog, container: Container, target: str) -> str:

@@ -1,6 +1,7 @@
 """The work on the machine's files behind a container's mounts. These functions block."""
 
 import os
+import stat
 from pathlib import Path
 
 from sextant._docker.errors import DockerError, NotFoundError
@@ -93,6 +94,14 @@ def copy_up(volume: Volume, directory: Path, rootfs: Path, destination: str, *, 
             result = run_blocking("cp", "-aT", "--", origin, target, timeout_seconds=None)
         if result.returncode:
             raise DockerError(f"failed to populate volume {volume.name}: {result.stderr.strip()[-500:]}")
+
+
+def open_to_all_users(directory: Path, rootfs: Path, destination: str) -> None:
+    """Let any user write to a new volume at a path that the image lacks, which would otherwise be only root's."""
+    status = directory.stat()
+    is_untouched = status.st_uid == os.geteuid() and stat.S_IMODE(status.st_mode) == 0o755
+    if is_untouched and resolve_in_root(rootfs, destination) is None and not any(directory.iterdir()):
+        directory.chmod(0o777)
 
 
 def require_directory(volume: Volume, directory: Path) -> None:

@@ -129,12 +129,13 @@ class Volumes:
     async def _volume_name(self, container: Container, destination: str, point: MountPoint) -> str:
         """Return the name of the volume to mount or create. With "", the catalog makes an anonymous one."""
         source, client = point.spec.source, self._daemon.client
-        if docker_compose.project_folder(container):
-            if source:
-                await docker_compose.provide_named(client, self.catalog, container, source)
-            elif name := await docker_compose.provide_anonymous(client, self.catalog, container, destination):
-                # With a source in its request, the data outlasts a creation that fails later.
-                point.spec.source = name
+        is_of_docker_compose = bool(docker_compose.project_folder(container))
+        if is_of_docker_compose and source:
+            await docker_compose.provide_named(client, self.catalog, container, source)
+        elif is_of_docker_compose:
+            name = docker_compose.inherited_anonymous(self.catalog, container, self._store.all(), destination)
+            if name := name or await docker_compose.provide_anonymous(client, self.catalog, container, destination):
+                point.spec.source = name  # so that the data outlasts a creation that fails later
                 return name
         # As in Docker 26, a volume that gets its name here lacks the label by which a default prune selects.
         return "" if point.is_from_config else source or secrets.token_hex(32)
@@ -174,6 +175,8 @@ class Volumes:
                 place = (self._source(container, entry), rootfs, entry["Destination"])
                 is_provisioned = self.catalog.is_provisioned(volume)
                 await asyncio.to_thread(mounting.copy_up, volume, *place, is_provisioned=is_provisioned)
+                if is_provisioned and entry["RW"] and _is_unprivileged_service(container):
+                    await asyncio.to_thread(mounting.open_to_all_users, *place)
 
     async def check_start(self, container: Container) -> None:
         """Find the sources for a run. Its pod would wait forever for a claim that is missing."""
@@ -327,6 +330,12 @@ class Volumes:
                 usage = {"RefCount": len(self.catalog.users.get(name, ())), "Size": await self.catalog.size(volume)}
                 report.append(self.catalog.describe(volume) | {"UsageData": usage})
         return report
+
+
+def _is_unprivileged_service(container: Container) -> bool:
+    """Whether ``sextant compose`` has made a container, with a user other than root."""
+    user = (container.config.get("User") or "").partition(":")[0]
+    return container.extension is not None and user not in ("", "0", "root")
 
 
 def _volume_entries(container: Container) -> list[JSONObject]:

@@ -1,5 +1,6 @@
 """Starts one project on each engine, and reports how its containers, networks and volumes differ."""
 
+import random
 import re
 import sys
 from pathlib import Path
@@ -27,6 +28,7 @@ ACCEPTED = [
     for line in Path(__file__).with_name("accepted.txt").read_text(encoding="utf-8").splitlines()
     if line and not line.startswith("#")
 ]
+BETWEEN_TURNS = ("ps", "logs", "stop --timeout=1", "stop --timeout=1 {}", "restart --timeout=1 peer", "kill {}")
 UNORDERED = ("Binds", "Env", "ExtraHosts", "Ulimits")
 """What Compose makes of Go's maps."""
 
@@ -98,6 +100,57 @@ def run(engine: Engine, compose, folder: Path, seed: int, *, builds: bool) -> di
         assert ended.code == 0, ended.err
 
 
+def run_in_turns(
+    engine: Engine, composes: list, folder: Path, seed: int, *, builds: bool, like: list | None = None
+) -> list[dict]:
+    """Give the project to each of ``composes`` in turn. Return what is seen after each ``up``, and what is left.
+
+    In the turns that ``like`` gives to ``sextant compose``, what is seen is adjusted to that one's restrictions.
+    """
+    write_project(folder, generate(seed, first_disk(), builds=builds))
+    chance, seen = random.Random(seed), []
+    filters = {"label": [f"com.docker.compose.project=c{number_of(seed)}"]}
+
+    def do(compose, *words):
+        done = compose(engine, folder, *words)
+        assert done.code == 0, f"{compose.__name__} {words}: {done.err}"
+        assert "data will be lost" not in done.out + done.err
+        return done
+
+    try:
+        for turn, compose in enumerate(composes):
+            if turn:
+                services = sorted(do(compose, "ps", "--services").lines)
+                do(compose, *chance.choice(BETWEEN_TURNS).format(chance.choice(services)).split())
+            # A switch must recreate by itself. Docker Compose alone is told to, so that the same is compared.
+            is_forced = turn and compose is composes[turn - 1]
+            do(compose, "up", "--detach", *(["--force-recreate"] if is_forced else []))
+            state = observe(engine, folder, seed, is_docker=bool(like) and like[turn] is sextant_compose)
+            seen.append(state | {"data": mark_volumes(engine, filters, turn)})
+    finally:
+        do(composes[-2], "down", "--volumes", "--timeout=1", "--rmi=local")
+    volumes = [one for one in engine.ok("GET", "/volumes", filters=filters)["Volumes"] if one["Labels"]]
+    left = [*engine.ok("GET", "/containers/json", all="1", filters=filters), *volumes]
+    left += engine.ok("GET", "/networks", filters=filters)
+    left += engine.ok("GET", "/images/json", filters={"reference": [f"c{number_of(seed)}-*"]})
+    return [*seen, {"left": len(left)}]
+
+
+def mark_volumes(engine: Engine, filters: dict, turn: int) -> dict:
+    """Leave a file in each volume that has a folder of its own, and return those of earlier turns, by mount."""
+    volumes = {one["Name"]: one for one in engine.ok("GET", "/volumes")["Volumes"] if not one["Options"]}
+    folders = {
+        f"{summary['Names'][0]}:{mount['Destination']}": Path(volumes[mount["Name"]]["Mountpoint"])
+        for summary in engine.ok("GET", "/containers/json", all="1", filters=filters)
+        for mount in summary["Mounts"]
+        if mount.get("Name") in volumes
+    }
+    found = {key: sorted(file.name for file in folder.glob(".turn*")) for key, folder in folders.items()}
+    for folder in folders.values():
+        (folder / f".turn{turn}").touch()
+    return found
+
+
 def unaccepted(theirs: dict, ours: dict) -> list[str]:
     return [
         f"{name}: {difference}"
@@ -110,3 +163,16 @@ def unaccepted(theirs: dict, ours: dict) -> list[str]:
 def compare(theirs: Engine, ours: Engine, folder: Path, seed: int, *, builds: bool) -> list[str]:
     expected = run(theirs, docker_compose, folder / "docker", seed, builds=builds)
     return unaccepted(expected, run(ours, sextant_compose, folder / f"c{number_of(seed)}", seed, builds=builds))
+
+
+def compare_in_turns(theirs: Engine, ours: Engine, folder: Path, seed: int, *, builds: bool) -> list[str]:
+    """Compare the two Composes, which take turns on our engine, with Docker Compose alone on Docker's."""
+    pair = [docker_compose, sextant_compose] if seed % 2 else [sextant_compose, docker_compose]
+    composes = [*pair, pair[0]]
+    expected = run_in_turns(theirs, [docker_compose] * 3, folder / "docker", seed, builds=builds, like=composes)
+    actual = run_in_turns(ours, composes, folder / f"c{number_of(seed)}", seed, builds=builds)
+    return [
+        f"turn {turn}: {difference}"
+        for turn, (of_docker, of_both) in enumerate(zip(expected, actual, strict=True))
+        for difference in unaccepted(of_docker, of_both)
+    ]

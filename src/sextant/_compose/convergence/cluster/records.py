@@ -1,5 +1,7 @@
 """Gives a project the record and the namespace that its workloads would have."""
 
+import os
+
 from sextant._compose.convergence.cluster.sessions import in_session
 from sextant._compose.engine.project import Place
 from sextant._compose.identity import new_name
@@ -14,8 +16,16 @@ async def read_own_record(session: Session) -> Record:
     return session.record
 
 
-@in_session
-async def reserve_names(session: Session) -> Place:
+async def adopt_if_moved(session: Session) -> None:
+    """Give a project that has no record the one that it had before its folder was moved, if there is one."""
+    assert session.definition is not None
+    records = await list_records(session.client)
+    namesakes = (one for one in records if one.compose_name == session.name or one.name == session.new_name)
+    if not all(os.access(record.folder, os.F_OK) for record in namesakes):
+        await _reserve_names(session)
+
+
+async def _reserve_names(session: Session) -> Place:
     definition, record = session.definition, session.record
     assert definition is not None
     names = {f"service/{resource_name(key)}" for key in definition.services}
@@ -27,3 +37,6 @@ async def reserve_names(session: Session) -> Place:
     session.new_name = new_name(await list_records(session.client), definition, session.choice)
     async with placed(session, service_options(session, lambda: definition, ())):
         return session.place
+
+
+reserve_names = in_session(_reserve_names)

@@ -1,0 +1,61 @@
+"""Carries the host names and anonymous volumes of a project's workloads over to its containers."""
+
+from collections.abc import Mapping
+
+from sextant._compose.convergence.cluster.sessions import in_session
+from sextant._compose.engine.project import Project
+from sextant._compose.errors import RefusalError
+from sextant._compose.moves import FormerService, read_former_services, write_former_services
+from sextant._compose.workloads.removal import Remover
+from sextant._compose.workloads.session import Session
+from sextant.api._projects import DISPOSABLE_ANNOTATION, EXTERNAL_ANNOTATION, FIELD_MANAGER, PROJECT_LABEL
+from sextant.api.docker_annotations import annotation
+from sextant.apimachinery import meta
+from sextant.client._rebinding import rebind
+from sextant.client.lookup import find
+from sextant.client.resources import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
+from sextant.dev.compose import volumes
+from sextant.foundation.jsonio import JSONObject
+
+
+def remember_workloads(project: Project) -> None:
+    """Note what the project's workloads have, before ``down`` removes them."""
+    if services := _describe_workloads(project):
+        write_former_services(project, read_former_services(project) | services)
+
+
+@in_session
+async def _describe_workloads(session: Session) -> dict[str, FormerService]:
+    claims = await Remover(session.client, *session.place).own(PERSISTENTVOLUMECLAIMS)
+    services = {}
+    for service in await session.all_services():
+        anonymous = volumes.mounted_anonymously(service.workload)
+        uids = {meta.name(claim): meta.uid(claim) for claim in claims if meta.name(claim) in anonymous}
+        services[service.name] = FormerService(service.workload["spec"]["template"]["spec"].get("hostname", ""), uids)
+    return services
+
+
+@in_session
+async def restore_claims(session: Session, uids: Mapping[str, str]) -> None:
+    """Bind the dangling volumes of the claims with these ``uids`` again, each to a new claim of the former name."""
+    for volume in (await session.client.list(PERSISTENTVOLUMES))["items"] or ():
+        holder = volume["spec"].get("claimRef") or {}
+        uid = uids.get(holder.get("name", ""))
+        if uid and uid == annotation(volume, DISPOSABLE_ANNOTATION) and holder["namespace"] == session.place[1]:
+            await _bind_again(session, holder["name"], volume)
+
+
+async def _bind_again(session: Session, name: str, volume: JSONObject) -> None:
+    client, (project, namespace) = session.client, session.place
+    declared = volumes.claim(name)
+    declared["metadata"]["namespace"] = namespace
+    if (claim := await find(client, PERSISTENTVOLUMECLAIMS, name, namespace)) is None:
+        # The binding is not applied, as a later apply of the project would then try to remove it.
+        binding = {"volumeName": meta.name(volume), "storageClassName": volume["spec"].get("storageClassName", "")}
+        claim = await client.create(PERSISTENTVOLUMECLAIMS, declared | {"spec": declared["spec"] | binding})
+    if claim["spec"].get("volumeName") != meta.name(volume):  # the service has run since, with a new volume
+        return
+    declared["metadata"]["labels"] = {PROJECT_LABEL: project}
+    declared["metadata"]["annotations"] = {EXTERNAL_ANNOTATION: "false", DISPOSABLE_ANNOTATION: "true"}
+    await client.apply(PERSISTENTVOLUMECLAIMS, declared, field_manager=FIELD_MANAGER)
+    await rebind(client, claim, RefusalError(f"the claim {name} was not bound: see whether the controllers run"))

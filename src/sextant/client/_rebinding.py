@@ -1,0 +1,27 @@
+"""Binds a PersistentVolume to another claim, without a moment at which its data could be reclaimed."""
+
+from sextant.apimachinery import meta
+from sextant.client.resources import PERSISTENTVOLUMES
+from sextant.client.rest import RestClient
+from sextant.foundation._waiting import Patience
+from sextant.foundation.jsonio import JSONObject
+
+_BINDING_SECONDS = 60
+
+
+async def rebind(client: RestClient, claim: JSONObject, failure: Exception) -> None:
+    """Bind the volume that a new claim names to that claim, with which its data is then deleted. It may be repeated.
+
+    A node deletes the data of a volume whose phase is ``Released`` and whose policy is ``Delete``, and the phase lags
+    behind the claim. So the policy is ``Retain`` until the phase is ``Bound``. If that takes too long, this raises
+    ``failure``.
+    """
+    name = claim["spec"]["volumeName"]
+    holder = {"namespace": meta.namespace(claim), "name": meta.name(claim), "uid": meta.uid(claim)}
+    spec = {"claimRef": holder | {"resourceVersion": None}, "persistentVolumeReclaimPolicy": "Retain"}
+    volume = await client.patch(PERSISTENTVOLUMES, name, {"spec": spec})
+    patience = Patience(client.clock, _BINDING_SECONDS)
+    while (volume.get("status") or {}).get("phase") != "Bound":
+        await patience.sleep_or_raise(failure)
+        volume = await client.get(PERSISTENTVOLUMES, name)
+    await client.patch(PERSISTENTVOLUMES, name, {"spec": {"persistentVolumeReclaimPolicy": "Delete"}})
