@@ -18,7 +18,7 @@ pytestmark = [
     pytest.mark.timeout(900),
 ]
 
-SERVER = "mkdir /www; echo $VERSION >/www/index.html; echo serving $VERSION; exec httpd -f -h /www"
+SERVER = "mkdir -p /www; echo $VERSION >/www/index.html; echo serving $VERSION; exec httpd -f -h /www"
 CHECK = {"test": ["CMD", "test", "-e", "/go"], "interval": "1s", "timeout": "60s", "retries": 900}
 
 
@@ -60,12 +60,12 @@ def test_scripts_find_a_service_as_a_deployment_or_a_job(compose):
     assert compose.ask(5094) == "v2"
     kubectl.ok(f"run client --image={IMAGE} --command -- sleep inf")
     kubectl.ok("wait --for=condition=ready pod/client --timeout=80s")
-    until(lambda: kubectl("exec client -- wget -T3 -qO- web-port-5094:5094").out == "v2\n", 60)
+    until(lambda: kubectl("exec client -- timeout 3 wget -qO- web-port-5094:5094").out == "v2\n", 60)
     kubectl.ok("delete pod/client --now")
 
 
 def test_a_facade_leaves_the_containers_alone_and_makes_room_for_workloads(compose):
-    compose.define(web=service(ports=["5096:80"]))
+    compose.define(web=service("exec httpd -f", ports=["5096:80"], user="0"))
     compose("up -d")
     kubectl, before = kubectl_of(compose), compose("ps -q").lines
     for edit in ("scale deploy/web --replicas=2", "rollout resume deploy/web", "set env deploy/web A=b"):
