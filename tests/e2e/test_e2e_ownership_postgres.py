@@ -175,11 +175,15 @@ def test_a_project_of_containers_goes_back_to_0_3_0(new_site):
     site.compose("up -d")
     site.commit_rows()
 
-    rollback = machine.succeed("upgrade", "--rollback")
+    refusal = machine.sextant("upgrade", "--rollback")
+    assert refusal.code == 1
+    assert PROJECT in refusal.err
+    site.commit_rows()
+
+    machine.succeed("upgrade", "--rollback", "--force")
     machine.release = "0.3.0"
     site.compose("up -d")
     site.commit_rows()
-    assert PROJECT in rollback.out + rollback.err
 
     machine.release = CURRENT
     machine.succeed("upgrade")

@@ -67,6 +67,7 @@ class Sequence:
             "restore-backup": self._restore_backup,
             "upgrade": self._upgrade,
             "rollback": self._rollback,
+            "forced-rollback": partial(self._rollback, "--force"),
             "kill-control-plane": partial(self._kill_system, "control-plane"),
             "kill-node": partial(self._kill_system, "node"),
             "kill-supervisor": partial(self._kill_system, "supervisor"),
@@ -163,7 +164,8 @@ class Sequence:
         """Ask the engine whether it runs containers. If it runs none, the writers are workloads."""
         if self.machine.release == "0.3.0":
             return WORKLOADS
-        return CONTAINERS if self.machine.engine.ok("GET", "/containers/json") else WORKLOADS
+        states = [container["State"] for container in self.machine.engine.ok("GET", "/containers/json")]
+        return CONTAINERS if "running" in states else WORKLOADS
 
     def _check_left_running(self) -> None:
         now = self._witness.look_at_processes()
@@ -201,16 +203,8 @@ class Sequence:
             self.project.forms = {form}
 
     def _form_of_sextants_choice(self) -> str:
-        forms = self.project.forms & self.forms_seen_by(SEXTANT)
-        if len(forms) > 1:  # Either may become the project.
-
-            def all_writers() -> list[Writer]:
-                found = self._witness.look_at_processes()
-                return found if len(found) >= len(SERVICES) else []
-
-            self._writers = until(all_writers, self.setup.patience, "all services run")
-            return self._running_form()
-        return WORKLOADS if WORKLOADS in forms or self.machine.release == "0.3.0" else CONTAINERS
+        """A project that has both forms is its workloads."""
+        return WORKLOADS if WORKLOADS in self.project.forms or self.machine.release == "0.3.0" else CONTAINERS
 
     def _sextant_up(self) -> None:
         self._compose(SEXTANT, "up", "-d")
@@ -221,6 +215,9 @@ class Sequence:
         self._started_by_sextant(self._form_of_sextants_choice())
 
     def _to_workloads(self) -> None:
+        if self.project.forms == {CONTAINERS}:
+            self._down(SEXTANT)
+            self._check()
         self._compose(SEXTANT, "up", "-d", SEXTANT_COMPOSE_KUBERNETES="1")
         self._started_by_sextant(WORKLOADS)
 
@@ -331,13 +328,14 @@ class Sequence:
         self.machine.succeed("upgrade")
         self.project.restart_engine(self.ledger)
 
-    def _rollback(self) -> None:
+    def _rollback(self, *flags: str) -> None:
         """0.3.0 does not know containers, so the way there names the project, and stops its containers or refuses."""
-        result = self.machine.sextant("upgrade", "--rollback")
+        result = self.machine.sextant("upgrade", "--rollback", *flags)
         said = result.out + result.err
         loses_engine = self.way_back == "0.3.0"
+        may_refuse = loses_engine and not flags
         if result.code:
-            assert loses_engine, f"the rollback failed: {said}"
+            assert may_refuse, f"the rollback failed: {said}"
             assert PROJECT in said, f"the rollback failed, and did not name the project: {said}"
             if self.project.running:
                 self._check_left_running()

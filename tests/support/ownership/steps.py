@@ -31,7 +31,8 @@ WEIGHTS = {
     "backup": 2.5,
     "restore-backup": 3,
     "upgrade": 20,
-    "rollback": 6,
+    "rollback": 5,
+    "forced-rollback": 5,
     "kill-control-plane": 0.7,
     "kill-node": 1.5,
     "kill-supervisor": 0.7,
@@ -75,6 +76,7 @@ def is_possible(step: str, sequence: "Sequence") -> bool:
         "restore-backup": bool(sequence.backups),
         "upgrade": sequence.is_old,
         "rollback": bool(sequence.way_back),
+        "forced-rollback": sequence.way_back == "0.3.0",
     }
     return conditions.get(step, True)
 
