@@ -179,6 +179,19 @@ from_kubernetes_module() (
     k8s.io/kubernetes/cmd/kube-apiserver
 )
 
+# from_buildkit_module GO_FLAGS VERSION: buildkitd and buildctl. They are not linked into bin, where every test's builds
+# would find them. The module has replace directives, so `go install` refuses it, and a module of our own requires it.
+from_buildkit_module() (
+  local flags=$1 version=$2 module=github.com/moby/buildkit
+  rm -rf "$folder.module"
+  mkdir "$folder.module"
+  cd "$folder.module"
+  go mod init peers
+  go mod edit -require "$module@$version"
+  CGO_ENABLED=0 GOGC=400 go build -mod=mod -trimpath -gcflags "$flags" -o "$folder/" \
+    -ldflags "-s -w -X $module/version.Version=$version" "$module"/cmd/{buildkitd,buildctl}
+)
+
 link() {
   [ -x "$1" ] || { echo "peers: $1 was not installed" >&2; exit 1; }
   ln -sfn "$1" "$peers/bin/$2"
@@ -215,6 +228,9 @@ install_by_script() {
 install_docker() {
   if [ -e "$debian_keyring" ] && grep -qsE '^1[2-9]|sid' /etc/debian_version; then
     install_group docker apt-get from_debian_release trixie docker.io docker-cli containerd tini
+    # Compose rejects conda-forge's buildx, which reports no version.
+    install_group buildx apt-get from_debian_release forky docker-buildx
+    install_group docker-cli micromamba from_conda_forge docker-cli=29.5.2
   else
     echo "peers: docker is left out: it needs Debian 12 or later, or the package debian-archive-keyring" >&2
   fi
@@ -236,6 +252,7 @@ install_usual() {
     github.com/prometheus/prometheus/cmd/...@v0.316.0
   install_group otelcol go from_collector_builder "$go_flags" "$collector_tags" v0.166.0 "${collector_components[@]}"
   install_docker
+  install_named buildkit
 }
 
 install_named() {
@@ -243,6 +260,7 @@ install_named() {
     usual) install_usual ;;
     python-packages) install_group "$python_tag" python3 from_pypi "${python_packages[@]}" ;;
     docker) install_docker ;;
+    buildkit) install_group buildkit go from_buildkit_module "$go_flags" v0.35.1 ;;
     kafka) install_by_script kafka tests/conformance/otelcol/kafka/{install.sh,pom.xml} ;;
     otel-sdks) install_by_script otel-sdks tests/conformance/otelcol/sdks/{install.sh,pom.xml} ;;
     instrumentation)
