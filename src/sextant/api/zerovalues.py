@@ -10,7 +10,6 @@ from functools import cache
 from typing import Any
 
 from sextant.api.featuregates import DISABLED_FIELDS
-from sextant.apimachinery import meta
 from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.protobuf.fields import META, fields_of, is_plain_list, message_of, resolve
 from sextant.apimachinery.quantity import Quantity
@@ -30,7 +29,6 @@ _CUSTOM_ZEROS: JSONObject = {
 }
 # A CRD's schemas have their own JSON forms; `sextant.api.defaults.extension` drops their zeros.
 _OPAQUE = "k8s.io.apiextensions_apiserver.pkg.apis.apiextensions.v1.JSON"
-_CANONICAL_TIME_LENGTH = len("2006-01-02T15:04:05Z")
 
 
 class _Struct:
@@ -92,7 +90,7 @@ class _Struct:
 
 
 def normalize(api_version: str, kind: str, obj: JSONObject) -> None:
-    """Drop and add zero values in place, drop disabled fields, and write times in UTC.
+    """Drop and add zero values in place, and drop disabled fields.
 
     ``obj`` must have passed `Schema.decode`.
     """
@@ -141,10 +139,6 @@ def _add_fields(struct: _Struct, message: str) -> None:
                 struct.rewritten[name] = _struct_of(type_).normalize_map
             else:
                 struct.nested[name] = _struct_of(type_)
-        elif type_ == f"{META}Time" and not is_collection:
-            struct.rewritten[name] = _in_utc
-        elif type_ == f"{META}Time" and member.is_map:
-            struct.rewritten[name] = lambda times: {key: text and _in_utc(text) for key, text in times.items()}
         elif type_ == _QUANTITY and member.is_map and ".core." in message:
             struct.rewritten[name] = _rounded_to_milli
         zero = {} if is_struct else _SCALAR_ZEROS.get(type_, _CUSTOM_ZEROS.get(type_))
@@ -164,7 +158,3 @@ def _rounded_to_milli(amounts: JSONObject) -> JSONObject:
             amount = Quantity.parse(text)
             amounts[name] = str(Quantity.of_milli(amount.milli_value(), amount.format))
     return amounts
-
-
-def _in_utc(text: str) -> str:
-    return text if len(text) == _CANONICAL_TIME_LENGTH else meta.rfc3339(meta.parse_rfc3339(text) // 1)

@@ -19,7 +19,10 @@ _ELSEWHERE = {
     "apiregistration.k8s.io": "k8s.io.kube_aggregator.pkg.apis.apiregistration",
     "internal.apiserver.k8s.io": "k8s.io.api.apiserverinternal",
 }
-_SAME_MESSAGES = {"flowcontrol.apiserver.k8s.io/v1beta3": "flowcontrol.apiserver.k8s.io/v1"}
+_SAME_MESSAGES = {
+    "flowcontrol.apiserver.k8s.io/v1beta3": "flowcontrol.apiserver.k8s.io/v1",
+    "policy/v1beta1": "policy/v1",
+}
 
 
 class ProtobufError(ValueError):

@@ -1,19 +1,20 @@
 """Decodes built-in kinds as Go's JSON decoder would: the same type errors and normalization.
 
 One walk finds unknown fields and values of a wrong type and, in place, removes nulls and unknown fields and rewrites
-quantities. Walkers return ``(path, problem)`` pairs relative to their own value; a ``None`` problem is an unknown
-field.
+quantities, times and bytes. Walkers return ``(path, problem)`` pairs relative to their own value; a ``None`` problem is
+an unknown field.
 """
 
 import base64
 import binascii
+import re
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple
 
 from mypy_extensions import mypyc_attr
 
-from sextant.apimachinery import meta
+from sextant.apimachinery._spellings import canonical_time
 from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.field import format_float
 from sextant.apimachinery.quantity import Quantity, QuantityError
@@ -67,10 +68,10 @@ Decoder = Callable[[Any], "Problems | None"]
 Leaf = Callable[[Any, str], "DecodeError | Rewrite | None"]
 
 _DEEPEST: Final = 400  # compiled code has no recursion limit; only the schema of a CRD is recursive
+_LARGEST_BYTE: Final = 255
+_WITHOUT_DIGITS: Final = re.compile(r"[+-]?\.?(?:[numkMGTPE]|[KMGT]i)?")  # Go reads such a quantity as zero
 _LIMITS = {"int32": 1 << 31, "int64": 1 << 63}
 _DATE_LAYOUTS = frozenset({"date-time", "datetime", "micro-time"})
-_YEAR_1: Final = -62_135_596_800
-_YEAR_10000: Final = 253_402_300_800
 _CRD_SCHEMA: Final = "#/components/schemas/io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps"
 _CRD_SCHEMA_UNIONS: Final = ("JSONSchemaPropsOrArray", "JSONSchemaPropsOrBool")
 
@@ -324,7 +325,7 @@ def _leaf(schema: SchemaNode) -> Leaf:
     if kind == "string" and form == "byte":
         return _bytes
     if kind == "string" and form in _DATE_LAYOUTS:
-        return _time
+        return _time(is_micro=schema.type_name == "MicroTime")
     if kind == "integer":
         return _integer(form or "int64")
     accepted: tuple[type, ...] | None = {"string": (str,), "boolean": (bool,), "number": (int, float)}.get(kind)
@@ -365,22 +366,31 @@ def _decoded_apart(expected: str, got: str) -> DecodeError:
 
 
 def _quantity(value: Any, _struct: str) -> DecodeError | Rewrite | None:
+    amount = value.strip(" ") if type(value) is str else value
     try:
-        text = str(Quantity.parse(value))
+        text = str(Quantity.parse(amount))
     except QuantityError as error:
+        if type(amount) is str and amount and _WITHOUT_DIGITS.fullmatch(amount):
+            return Rewrite("0")
         return DecodeError("", "resource.Quantity", go_kind(value), "", str(error))
     return None if text == value else Rewrite(text)
 
 
 def _bytes(value: Any, struct: str) -> DecodeError | Rewrite | None:
+    if type(value) is list and all(type(item) is int and 0 <= item <= _LARGEST_BYTE for item in value):
+        return Rewrite(base64.b64encode(bytes(value)).decode())
     if type(value) is not str:
         return DecodeError("", "[]uint8", go_kind(value), struct)
     # Go's decoder skips line breaks: people paste what "base64" prints.
     text = value.replace("\n", "").replace("\r", "") if "\n" in value or "\r" in value else value
     try:
-        base64.b64decode(text, validate=True)
+        data = base64.b64decode(text, validate=True)
     except (binascii.Error, ValueError):
         return DecodeError("", "[]uint8", "string", struct, f"illegal base64 data at input byte {_bad_byte(value)}")
+    if rest := len(data) % 3:
+        ending = base64.b64encode(data[-rest:]).decode()
+        if not text.endswith(ending):  # the unused bits of the last character are set
+            text = base64.b64encode(data).decode()
     return None if text is value else Rewrite(text)
 
 
@@ -392,17 +402,20 @@ def _bad_byte(text: str) -> int:
     return len(body.encode()) - len(body) % 4 if found is None else found
 
 
-def _time(value: Any, _struct: str) -> DecodeError | None:
-    if type(value) is not str:
-        return _decoded_apart("string", go_kind(value))
-    try:
-        seconds = meta.parse_rfc3339(value)
-    except ValueError:
-        layout = "2006-01-02T15:04:05Z07:00"
-        text = f'parsing time {quote(value)} as "{layout}": cannot parse {quote(value)} as "2006"'
-        return DecodeError("", "v1.Time", "string", "", text)
-    if not _YEAR_1 <= seconds < _YEAR_10000 and value[-1] not in "Zz":
-        # Upstream stores a later one, and then serves JSON that its own clients cannot parse.
-        text = f"parsing time {quote(value)}: year outside of range [1,9999] in UTC"
-        return DecodeError("", "v1.Time", "string", "", text)
-    return None
+def _time(*, is_micro: bool) -> Leaf:
+    def check(value: Any, _struct: str) -> DecodeError | Rewrite | None:
+        if type(value) is not str:
+            return _decoded_apart("string", go_kind(value))
+        try:
+            text = canonical_time(value, is_micro=is_micro)
+        except ValueError:
+            layout = "2006-01-02T15:04:05Z07:00"
+            detail = f'parsing time {quote(value)} as "{layout}": cannot parse {quote(value)} as "2006"'
+            return DecodeError("", "v1.Time", "string", "", detail)
+        except OverflowError:
+            # Upstream stores a later one, and then serves JSON that its own clients cannot parse.
+            detail = f"parsing time {quote(value)}: year outside of range [1,9999] in UTC"
+            return DecodeError("", "v1.Time", "string", "", detail)
+        return None if text == value else Rewrite(text)
+
+    return check

@@ -75,8 +75,9 @@ class Schema(SchemaNode):
     def decode(self, doc: Any) -> tuple[list[str], list[DecodeError]]:
         """Normalize an object of a built-in kind in place, as decoding it into Go structs would.
 
-        Unknown fields and nulls are removed, and quantities become canonical. Returns the paths of the unknown fields
-        (sorted) and the type errors (in document order). After a type error the document must not be used.
+        Unknown fields and nulls are removed, and quantities and times become canonical. Returns the paths of the
+        unknown fields (sorted) and the type errors (in document order). After a type error the document must not be
+        used.
         """
         unknown: list[str] = []
         errors: list[DecodeError] = []

@@ -104,12 +104,16 @@ class ReviewHandlers:
 
 
 _EVERY = frozenset({"*"})
+# What a client sends in these fields of the metadata is discarded, as in any object that it creates.
+_SYSTEM_FIELDS = ("uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink")
 
 
 async def _read(context: RequestContext, group: str, kind: str) -> JSONObject:
     if context.info.verb != "create":
         raise method_not_supported(GroupResource(group, context.info.resource), context.info.verb)
     review = await read_typed(context, f"{group}/v1", kind)
+    for name in _SYSTEM_FIELDS:
+        review["metadata"].pop(name, None)
     if kind.endswith("AccessReview") and (errors := list(check_access_review(review, context.info.namespace))):
         raise invalid(GroupKind(group, kind), "", errors)
     if context.info.namespace:

@@ -11,6 +11,7 @@ from typing import Any
 
 from sextant.api.kinds import catalog
 from sextant.apimachinery import managedfields, meta, status
+from sextant.apimachinery._spellings import with_integers
 from sextant.apimachinery.schema import Schema
 from sextant.apimachinery.typed import TypedError, equal
 from sextant.apiserver.handlers import patch_errors
@@ -36,11 +37,10 @@ async def applying(
     ctx: RequestContext, registered: RegisteredResource, schema: Schema, environment: HandlerDependencies, body: bytes
 ) -> Transform:
     """Return the function that applies the document in ``body`` to the live object, or to none."""
-    media_type = "application/json" if body.lstrip()[:1] == b"{" else "application/yaml"
-    document, duplicates = await parse_in_slices(ctx, body, media_type)
+    document, duplicates = await _parse(ctx, body)
     if await ctx.slicer.run(meta.is_nested_deeper, document):
         raise status.bad_request(f"exceeded max depth of {meta.DEEPEST}")
-    applied = _of_kind(document, registered)
+    applied = _of_kind(await ctx.slicer.run(with_integers, document), registered)
     complaints = [f'duplicate field "{path}"' for path in duplicates]
     if not environment.strict_apply and ctx.param("fieldValidation") != "Strict":
         decoded = copy(applied)
@@ -80,6 +80,14 @@ async def applying(
         return new
 
     return transform
+
+
+async def _parse(ctx: RequestContext, body: bytes) -> tuple[Any, list[str]]:
+    """Parse the body as YAML. Most clients send JSON, for which there is a much faster parser."""
+    if body.lstrip()[:1] == b"{":
+        with status.suppress_status(400):
+            return await parse_in_slices(ctx, body, "application/json")
+    return await parse_in_slices(ctx, body, "application/yaml")
 
 
 def _differs_only_in_owners(new: JSONObject, old: JSONObject) -> bool:

@@ -138,13 +138,17 @@ async def _delete_document(ctx: RequestContext) -> JSONObject:
     if not body.strip():
         return _delete_query(ctx)
     document, _ = await parse_in_slices(ctx, body, content_type(ctx))
-    if not isinstance(document, dict) or document.get("kind", "DeleteOptions") != "DeleteOptions":
+    if document is None:
+        return _delete_query(ctx)
+    if not isinstance(document, dict) or document.get("kind") not in ("DeleteOptions", "", None):
         kind = document.get("kind") if isinstance(document, dict) else type(document).__name__
         raise status.bad_request(f"expected a DeleteOptions body, not {kind}")
     for name, types in _DELETE_TYPES.items():
         value = document.get(name)
         if value is not None and not isinstance(value, types):
             raise status.bad_request(f"DeleteOptions cannot be handled: field {name} has the wrong type")
+    if isinstance(seconds := document.get("gracePeriodSeconds"), bool):
+        document["gracePeriodSeconds"] = int(seconds)  # released versions took true and false
     return document
 
 
@@ -165,6 +169,8 @@ def _delete_query(ctx: RequestContext) -> JSONObject:
         raw["propagationPolicy"] = ctx.param("propagationPolicy")
     if ctx.param("orphanDependents"):
         raw["orphanDependents"] = is_true(ctx.param("orphanDependents"))
+    if preconditions := {name: ctx.param(name) for name in ("uid", "resourceVersion") if ctx.param(name)}:
+        raw["preconditions"] = preconditions
     return raw
 
 
@@ -177,7 +183,7 @@ def _dry_run(values: list[Any], kind: str) -> bool:
 
 def _number(ctx: RequestContext, name: str) -> int:
     text = ctx.param(name) or "0"
-    digits = text.removeprefix("-")
+    digits = text[1:] if text[0] in "+-" else text
     if not (digits.isascii() and digits.isdecimal()):
         raise status.bad_request(f'strconv.ParseInt: parsing "{text}": invalid syntax')
     if len(digits) > _MAX_DIGITS:

@@ -9,7 +9,9 @@ from typing import Any
 
 import orjson
 
+from sextant.api._former_versions import FORMER_VERSIONS
 from sextant.apimachinery import field, meta, status, typed
+from sextant.apimachinery._spellings import with_integers
 from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.gvk import GroupKind
 from sextant.apimachinery.patch import PatchError
@@ -125,6 +127,10 @@ def _patching(ctx: RequestContext, registered: RegisteredResource, body: bytes, 
     if media_type == JSON_PATCH:
         complaints = [f"json patch {text}" for text in (*complaints, *_unknown_operands(document))]
     is_strategic = media_type == STRATEGIC_PATCH
+    if is_strategic and document is None:
+        document = {}
+    if is_strategic or not registered.typed:  # only Go's decoder of JSON text into a struct refuses 3.0 for 3
+        document = with_integers(document)
 
     def refusal(new: JSONObject, problem: str) -> status.StatusError:
         shown = patch_errors.go_format(document) if is_strategic else orjson.dumps(new).decode()
@@ -138,6 +144,10 @@ def _patching(ctx: RequestContext, registered: RegisteredResource, body: bytes, 
             raise patch_errors.json_patch_error(exc) from exc
         if not isinstance(new, dict) or not isinstance(new.get("metadata"), dict | None):
             raise refusal(new, "the patched document is not an object with metadata")
+        if is_strategic:
+            _ignore_type(new)
+        elif _names_former_version(new, registered):
+            del new["apiVersion"]
         try:
             new = expect_kind(new, registered.api_version, registered.resource.kind, default=registered.typed)
         except status.StatusError as exc:
@@ -154,6 +164,27 @@ def _patching(ctx: RequestContext, registered: RegisteredResource, body: bytes, 
         return new
 
     return lambda old: ctx.slicer.run(transform, old)
+
+
+def _ignore_type(patched: JSONObject) -> None:
+    """Remove the apiVersion and kind from the result of a strategic merge patch, whose type only the URL decides."""
+    for name in ("apiVersion", "kind"):
+        if isinstance(patched.get(name), str):
+            del patched[name]
+
+
+def _names_former_version(patched: JSONObject, registered: RegisteredResource) -> bool:
+    """Whether a patched object names another version of its kind, and can be read as the version in the URL.
+
+    It cannot if it has a field that this version lacks, since that field would need a conversion.
+    """
+    named = patched.get("apiVersion")
+    if named == registered.api_version or not registered.typed:
+        return False
+    if named not in FORMER_VERSIONS.get(registered.resource.kind, ()):
+        return False
+    unknown, _ = clean(meta.clone(patched), registered)
+    return not unknown
 
 
 def _unknown_operands(operations: Any) -> Iterator[str]:

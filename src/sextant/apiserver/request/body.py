@@ -9,6 +9,7 @@ import orjson
 
 from sextant.api import schemas, zerovalues
 from sextant.apimachinery import field, status
+from sextant.apimachinery._spellings import with_integers
 from sextant.apimachinery._steps import count_step
 from sextant.apimachinery.gvk import GroupKind, format_api_version, parse_api_version
 from sextant.apimachinery.managedfields import track_update
@@ -20,6 +21,7 @@ from sextant.apiserver.objects import _empty_fields
 from sextant.apiserver.objects._slicer import LARGE_YAML_BYTES
 from sextant.apiserver.objects.resources import RegisteredResource
 from sextant.apiserver.request.context import RequestContext
+from sextant.apiserver.request.negotiation import negotiate
 from sextant.foundation import jsonio, yamlio
 from sextant.foundation._timeslices import checkpoint, run_in_slices
 from sextant.foundation.go.quoting import quote
@@ -35,6 +37,8 @@ ACCEPTED_TYPES = (*JSON_TYPES, *YAML_TYPES, *PROTOBUF_TYPES)
 MAX_COMPLAINTS = 100
 _SHOWN_BYTES = 30
 _DIRECTIVES = ("Ignore", "Warn", "Strict", "")
+# The only kind of which a request body may have another version than its URL.
+_OLDER_EVICTION = ("policy/v1beta1", "Eviction")
 _VERSION_KIND = (
     'struct { APIVersion string "json:\\"apiVersion,omitempty\\""; Kind string "json:\\"kind,omitempty\\"" }'
 )
@@ -115,9 +119,10 @@ async def read_typed(ctx: RequestContext, api_version: str, kind: str) -> JSONOb
     """Decode the body as a built-in kind that is not stored, checking its types and applying field validation.
 
     Raises:
-        StatusError: 400, 413 or 415.
+        StatusError: 400, 406, 413 or 415.
 
     """
+    negotiate(ctx.request.headers.get("accept"))  # a request that will be refused must have no effect
     obj = await read_object(ctx, api_version, kind)
     prefix = f'{kind} in version "v1" cannot be handled as a {kind}: '
     try:
@@ -164,6 +169,8 @@ async def read_resource(ctx: RequestContext, registered: RegisteredResource) -> 
         raise status.bad_request(text) from exc
     complaints = [f'duplicate field "{path}"' for path in duplicates]
     prefix = f"{resource.kind} in version {quote(resource.version)} cannot be handled as a {resource.kind}: "
+    if not registered.typed:
+        obj = await ctx.slicer.run(with_integers, obj)
     if ctx.info.verb == "update":
         keep_reset_of_owners(obj, registered)
     unknown, errors = await ctx.slicer.run(clean, obj, registered)
@@ -294,7 +301,7 @@ def expect_kind(document: Any, api_version: str, kind: str, *, default: bool) ->
     if not default and not own_version:
         raise status.bad_request(f"Object 'apiVersion' is missing in '{_summary(document)}'")
     group, version = parse_api_version(api_version)
-    if own_version and own_version != api_version:
+    if own_version and own_version != api_version and not (default and _stands_for(own_version, api_version, kind)):
         raise status.bad_request(
             f"the API version in the data ({own_version}) does not match the expected API version "
             f"({format_api_version(group, version)})"
@@ -317,6 +324,12 @@ def expect_kind(document: Any, api_version: str, kind: str, *, default: bool) ->
         "kind": kind,
         **{k: v for k, v in document.items() if k not in {"apiVersion", "kind"}},
     }
+
+
+def _stands_for(spelled: str, api_version: str, kind: str) -> bool:
+    """Whether kube-apiserver takes the apiVersion ``spelled`` for a built-in kind's. An empty part is the default."""
+    group, version = parse_api_version(api_version)
+    return spelled in {"/", f"{group}/", f"{group}/{version}"} or (spelled, kind) == _OLDER_EVICTION
 
 
 def manager_of(ctx: RequestContext) -> str:

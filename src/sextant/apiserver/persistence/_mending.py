@@ -1,0 +1,61 @@
+"""Corrects the spellings that releases up to 0.4.0 stored as clients sent them, and that Go clients cannot read.
+
+They are a MicroTime without exactly six digits or with an offset, a time with "t" or "z", and ``3.0`` in a custom
+resource. A value is mended when it comes from the store, so the watch cache and all encodings have the right form. The
+store keeps the old bytes until the object changes. Only a value in which a search finds such a spelling is parsed.
+"""
+
+import re
+from contextlib import suppress
+from typing import Any
+
+import orjson
+
+from sextant.api import schemas
+from sextant.api.kinds import catalog
+from sextant.apimachinery._spellings import canonical_time, may_have_whole_floats, with_integers
+from sextant.apimachinery.gvk import parse_api_version
+from sextant.apimachinery.schema import Schema, compile_schema
+from sextant.apiserver.persistence.encoded import encode
+
+_OBJECT_META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
+_WITH_MICRO_TIMES = (b'{"apiVersion":"coordination.k8s.io/v1","kind":"Lease"', b'{"apiVersion":"v1","kind":"Event"')
+# Each pattern starts with a literal, which makes the search many times faster.
+_WRONG_MICRO_TIME = re.compile(rb'Time":"(?![-\d]{10}T[\d:]{8}\.\d{6}Z")')
+_LOWER_CASE_TIME = re.compile(rb":\d\d(?:z|Z(?<=t\d\d:\d\d:\d\dZ))")
+
+
+def mended(value: bytes) -> bytes:
+    """Return a stored value in the spellings that are stored today. A well-formed one is returned itself."""
+    is_suspect = (
+        may_have_whole_floats(value)
+        or _LOWER_CASE_TIME.search(value)
+        or (value.startswith(_WITH_MICRO_TIMES) and _WRONG_MICRO_TIME.search(value))
+    )
+    if not is_suspect:
+        return value
+    obj = orjson.loads(value)
+    resource = catalog().by_gvk(*parse_api_version(obj["apiVersion"]), obj["kind"])
+    if resource is None:
+        obj = with_integers(obj)
+        obj["metadata"] = _with_canonical_times(obj["metadata"], _schema(_OBJECT_META))
+    else:
+        obj = _with_canonical_times(obj, _schema(resource.schema))
+    return encode(obj)
+
+
+def _schema(name: str) -> Schema:
+    return compile_schema({"$ref": schemas.REF_PREFIX + name}, schemas.resolve)
+
+
+def _with_canonical_times(value: Any, schema: Schema | None) -> Any:
+    if schema is None:
+        return value
+    if isinstance(value, dict):
+        return {key: _with_canonical_times(item, schema.child(key)) for key, item in value.items()}
+    if isinstance(value, list):
+        return [_with_canonical_times(item, schema.items) for item in value]
+    if isinstance(value, str) and schema.format == "date-time":
+        with suppress(ValueError, OverflowError):  # it has no right form, and must not make its collection unreadable
+            return canonical_time(value, is_micro=schema.type_name == "MicroTime")
+    return value
