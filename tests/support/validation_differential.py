@@ -38,7 +38,7 @@ CACHE = Path.home() / ".cache/sextant/validation-answers"
 _SELF_MANAGED = ("APIService", "CustomResourceDefinition", "FlowSchema")
 _SUBRESOURCE_FIELDS = {"resize": "spec", "ephemeralcontainers": "spec", "finalize": "spec", "approval": "status"}
 _WITH_SUBRESOURCES = ("pod", "pod-sized", "namespace", "csr", "csr-pending")
-_SUBRESOURCE_KINDS = {"Scale": "scale", "Binding": "binding", "Eviction": "eviction", "TokenRequest": "token"}
+SUBRESOURCE_KINDS = {"Scale": "scale", "Binding": "binding", "Eviction": "eviction", "TokenRequest": "token"}
 # Kinds whose status decides which changes of the spec are allowed.
 _STATUS_MATTERS = ("Job", "PersistentVolumeClaim", "Service")
 _MANAGER = "differential"
@@ -104,7 +104,7 @@ def resource_of(obj):
 def all_cases(objects):
     for title, obj in objects.items():
         if "of" in obj:
-            name, parent = _SUBRESOURCE_KINDS[obj["kind"]], objects[obj["of"]]
+            name, parent = SUBRESOURCE_KINDS[obj["kind"]], objects[obj["of"]]
             schema = resource_of(parent).subresource(name).schema
             yield from (Case(title, name, mutation) for mutation in mutations_of(obj, schema))
             continue

@@ -42,7 +42,7 @@ def mutations_of(obj, definition):
     yield from _below(obj, schemas.published(definition), definition, ())
 
 
-def _resolved(node):
+def resolved(node):
     name = schemas.name_of(node.get("$ref", ""))
     return (schemas.published(name) if name else node), name
 
@@ -64,14 +64,14 @@ def _below(value, node, definition, path, enum=()):
             if name in value:
                 yield from _at(value[name], child, (*path, name), allowed)
             elif not definition.endswith("JSONSchemaProps") or "$ref" not in child:
-                added = [_zero(child), _sample(child, allowed, 3)]
+                added = [_zero(child), sample(child, allowed, 3)]
                 if len(node["properties"]) < 20 or "$ref" not in child:  # not every volume source on every volume
-                    added += _variants(added[1], _resolved(child)[0], allowed)[1:3]
+                    added += _variants(added[1], resolved(child)[0], allowed)[1:3]
                 yield from (Mutation((*path, name), new) for new in _distinct(added, None))
 
 
 def _at(value, reference, path, enum):
-    node, definition = _resolved(reference)
+    node, definition = resolved(reference)
     for new in _distinct([REMOVE, *_variants(value, node, enum)], value):
         yield Mutation(path, new)
     yield from _below(value, node, definition, path, enum)
@@ -82,24 +82,24 @@ def _distinct(values, old):
 
 
 def _zero(reference):
-    node, _ = _resolved(reference)
+    node, _ = resolved(reference)
     zeros = {"string": "", "boolean": False, "array": [], "object": {}}
     return _SAMPLES.get(node.get("format")) or zeros.get(node.get("type"), 0)
 
 
-def _sample(reference, enum, depth):
+def sample(reference, enum, depth):
     """Return a plausible value of a schema, with every field set down to ``depth``."""
-    node, definition = _resolved(reference)
+    node, definition = resolved(reference)
     if "items" in node:
-        return [_sample(node["items"], enum, depth)]
+        return [sample(node["items"], enum, depth)]
     if "additionalProperties" in node:
-        return {"cpu": _sample(node["additionalProperties"], enum, depth)}
+        return {"cpu": sample(node["additionalProperties"], enum, depth)}
     if node.get("type") == "object":
         fields = node.get("properties", {}) if depth else {}
         wanted = [
             name for name in fields if name != "metadata" and (len(fields) < 9 or name in node.get("required", ()))
         ]
-        return {name: _sample(fields[name], schemas.enums(definition).get(name, ()), depth - 1) for name in wanted}
+        return {name: sample(fields[name], schemas.enums(definition).get(name, ()), depth - 1) for name in wanted}
     return (
         enum[-1]
         if enum

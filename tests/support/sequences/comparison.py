@@ -15,14 +15,13 @@ _ABSENT = "(absent)"
 _RESPECTS = ("stored", "reply", "warnings", "mutating", "validating", "events")
 
 
-def _accepted():
-    for paragraph in Path(__file__).with_name("accepted.txt").read_text().split("\n# ")[1:]:
-        reason, *patterns = paragraph.strip().splitlines()
-        if patterns:
-            yield reason, re.compile("|".join(patterns))
+def accepted_in(file):
+    """Return the pattern of each reason in a list of accepted differences."""
+    paragraphs = [paragraph.strip().splitlines() for paragraph in file.read_text().split("\n# ")[1:]]
+    return {reason: re.compile("|".join(patterns)) for reason, *patterns in paragraphs if patterns}
 
 
-_ACCEPTED = dict(_accepted())
+_ACCEPTED = accepted_in(Path(__file__).with_name("accepted.txt"))
 
 
 class Difference(NamedTuple):

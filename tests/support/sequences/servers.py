@@ -61,13 +61,17 @@ class Server:
         self._transport = transport
 
     async def send(self, method, path, body=None, query=None, content_type=_JSON):
+        data = b"" if body is None else orjson.dumps(body)
+        return await self.send_bytes(method, path, data, query, {"content-type": content_type})
+
+    async def send_bytes(self, method, path, data, query, headers):
         """Return an observation. Its code is 0 if the server hung up, as Go's does when a handler panics."""
         try:
             response = await self._transport.request(
                 method,
                 f"{path}?{urlencode(query)}" if query else path,
-                headers=[("content-type", content_type), ("user-agent", "sequences")],
-                body=b"" if body is None else orjson.dumps(body),
+                headers=[*headers.items(), ("user-agent", "sequences")],
+                body=data,
             )
         except TransportError as error:
             if method == "GET" or not error.sent:

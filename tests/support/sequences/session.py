@@ -9,7 +9,7 @@ import orjson
 from tests.support.sequences.kinds import merged
 
 _METHODS = {"create": "POST", "update": "PUT", "replace": "PUT", "delete": "DELETE", "deletecollection": "DELETE"}
-_PATCH_TYPES = {
+PATCH_TYPES = {
     "merge": "application/merge-patch+json",
     "strategic": "application/strategic-merge-patch+json",
     "jsonpatch": "application/json-patch+json",
@@ -99,7 +99,7 @@ class Session:
             await self._server.send("DELETE", path, {"gracePeriodSeconds": 0, "propagationPolicy": "Background"})
             if obj["metadata"].get("finalizers"):
                 patch = {"metadata": {"finalizers": None, "annotations": None}}
-                await self._server.send("PATCH", path, patch, content_type=_PATCH_TYPES["merge"])
+                await self._server.send("PATCH", path, patch, content_type=PATCH_TYPES["merge"])
 
     def _resolved(self, request):
         stored = self._stored.get(request.name, {"metadata": {"name": request.name}, **self._kind.object})
@@ -139,7 +139,7 @@ class Session:
         return {**seen, "reply": pages}
 
     async def _write(self, request, path, query, body):
-        method, content_type = _METHODS.get(request.verb, "PATCH"), _PATCH_TYPES.get(request.verb, "application/json")
+        method, content_type = _METHODS.get(request.verb, "PATCH"), PATCH_TYPES.get(request.verb, "application/json")
         seen = await self._server.send(method, path, body, query, content_type)
         seen |= self._webhook_input()
         names = sorted(self._stored) if request.verb == "deletecollection" else [request.name]
