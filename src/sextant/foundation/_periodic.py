@@ -20,14 +20,12 @@ from typing import Final, Self
 
 from sextant.foundation.clock import Clock, timeout
 from sextant.foundation.errors import flatten, one_sentence
+from sextant.foundation.exposition import FAILED_ROUNDS
 
 LOG_WINDOW_SECONDS: Final = 300.0
 """Within this time, a task logs the same error only once."""
 ERRORS_PER_WINDOW: Final = 5
 """Within that time, a task logs at most this many different errors."""
-
-FAILED_ROUNDS: Final[dict[str, int]] = {}
-"""The number of failed rounds in this process, by the name of the task. Every ``/metrics`` page shows it."""
 
 Seconds = float | Callable[[], float]
 """The length of a pause, or a function that is asked for it before each pause and must not raise."""

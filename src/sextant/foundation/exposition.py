@@ -13,7 +13,6 @@ from pathlib import Path
 from time import process_time
 from typing import Literal
 
-from sextant.foundation._periodic import FAILED_ROUNDS
 from sextant.foundation._platform.limits import open_files
 
 Kind = Literal["counter", "gauge", "histogram"]
@@ -119,6 +118,8 @@ class Instrument:
 
 LOOP_DELAY = Histogram((0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10))
 """The delay of the event loop, which is sampled in the process of a server."""
+FAILED_ROUNDS: dict[str, int] = {}
+"""The number of failed rounds of this process's periodic tasks, by the name of the task."""
 
 
 def loop_delay_lines() -> list[str]:
