@@ -19,12 +19,7 @@ EXCEPTIONS = {
     "scheduler/live/dispatcher.py:_run": "the worker of a queue, which sleeps until the next entry is due",
     "store/etcd_client/watches.py:_send": "the writer of one stream, which must end when that stream fails",
     "_docker/containers/pods.py:raise_refusal": "a wait that ends by raising what it has waited for",
-    "_docker/containers/health.py:monitor": "not converted yet",
-    "_docker/containers/reporting.py:_retry_refused": "not converted yet",
-    "_docker/networks/bridges.py:keep_rules": "not converted yet",
-    "dev/_builds/updates.py:keep_renewing": "not converted yet",
-    "dev/_pipeline/loop.py:_follow_pods": "not converted yet",
-    "runtime/pods/sandboxes.py:resume_stopped_monitors": "not converted yet",
+    "dev/_pipeline/loop.py:_follow_pods": "a part of a command, which reports to its terminal and not to a log",
 }
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 _LOOPS = (ast.While, ast.For, ast.AsyncFor)

@@ -1,31 +1,46 @@
 """Runs a container's health check. The results are saved only when their outcome or the status changes."""
 
+import logging
+
 from sextant._docker.container import Container, State
 from sextant._docker.containers.parts import Parts
 from sextant._docker.model.health import Check
 from sextant._docker.times import SECOND, format_time
+from sextant.foundation._periodic import every
 from sextant.foundation.errors import one_sentence
 from sextant.foundation.go.durations import format_seconds
+
+logger = logging.getLogger(__name__)
 
 
 async def monitor(parts: Parts, container: Container, check: Check) -> None:
     """Probe a container until cancelled, except while it is paused."""
     daemon, state = parts.daemon, container.state
     assert state.health is not None, "a start sets it"
-    while True:
-        status, was_failing = state.health["Status"], _is_failing(state)
-        await daemon.clock.sleep(check.delay(status, (daemon.now() - state.started_at) / SECOND))
+
+    def until_next_probe() -> float:
+        assert state.health is not None
+        return check.delay(state.health["Status"], (daemon.now() - state.started_at) / SECOND)
+
+    async for attempt in every(until_next_probe, "container health check", daemon.clock, logger):
         if state.status != "running":
             continue
-        began = daemon.now()
-        code, output = await _probe(parts, container, check)
-        if state.status == "running":
-            result = {"Start": format_time(began), "End": format_time(daemon.now()), "ExitCode": code, "Output": output}
-            state.health = check.record(state.health, result, (began - state.started_at) / SECOND)
-        if state.health["Status"] != status:
-            parts.store.emit(container, f"health_status: {state.health['Status']}")
-        if state.health["Status"] != status or _is_failing(state) != was_failing:
-            daemon.spawn(parts.store.checkpoint(container), "save a container's health")
+        with attempt:
+            status, was_failing = state.health["Status"], _is_failing(state)
+            began = daemon.now()
+            code, output = await _probe(parts, container, check)
+            if state.status == "running":
+                result = {
+                    "Start": format_time(began),
+                    "End": format_time(daemon.now()),
+                    "ExitCode": code,
+                    "Output": output,
+                }
+                state.health = check.record(state.health, result, (began - state.started_at) / SECOND)
+            if state.health["Status"] != status:
+                parts.store.emit(container, f"health_status: {state.health['Status']}")
+            if state.health["Status"] != status or _is_failing(state) != was_failing:
+                daemon.spawn(parts.store.checkpoint(container), "save a container's health")
 
 
 def _is_failing(state: State) -> bool:

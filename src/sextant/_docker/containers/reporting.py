@@ -24,6 +24,7 @@ from sextant.client.cache.informer import Deleted, EventHandler, last_state
 from sextant.client.resources import PODS
 from sextant.client.rest import Selection
 from sextant.client.retries import retrying
+from sextant.foundation._periodic import every
 from sextant.foundation.errors import SextantError, one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.runtime.system.keyed_lock import KeyedLocks
@@ -66,11 +67,11 @@ class Reporter:
             self._schedule(container)
 
     async def _retry_refused(self) -> None:
-        while True:
-            await self._daemon.clock.sleep(_REFUSAL_SECONDS)
-            for container in self._store.all():
-                if container.id in self._refused:
-                    self._schedule(container)
+        async for attempt in every(_REFUSAL_SECONDS, "refused status reports", self._daemon.clock, logger):
+            with attempt:
+                for container in self._store.all():
+                    if container.id in self._refused:
+                        self._schedule(container)
 
     def _container_of(self, pod: JSONObject) -> Container | None:
         """Return the container whose current pod this is. A copy of that pod has another UID."""

@@ -16,10 +16,11 @@ from sextant._docker.networks.endpoints import mac_address
 from sextant._docker.networks.network import MTU, Network
 from sextant.api._docker_networks import BRIDGE_PREFIX, BRIDGES
 from sextant.foundation._nftables_seal import TableSeal
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 from sextant.foundation.netns import open_socket, run_inside
 from sextant.foundation.nftables import CHECK_SECONDS, GLANCE_SECONDS, is_in_kernel
-from sextant.foundation.programs import ProgramError, output_of
+from sextant.foundation.programs import output_of
 from sextant.runtime.net.bridge import veth_name
 from sextant.runtime.net.hostfirewall import firewall_version, let_through, take_back
 from sextant.runtime.net.netlink import RouteSocket
@@ -89,15 +90,24 @@ class Bridges:
 
     async def keep_rules(self, clock: Clock) -> None:
         """Keep the rules in place, since a firewall may be reloaded and a real Docker may start later."""
-        while True:
-            if self.networks and (self._firewall_version is None or self._firewall_version != firewall_version()):
-                await self._pass_firewall()
-            for _ in range(round(CHECK_SECONDS / GLANCE_SECONDS)):
-                await clock.sleep(GLANCE_SECONDS)
-                try:
-                    await self.write_rules()
-                except (ProgramError, OSError) as error:
-                    logger.warning("the rules of Docker's networks cannot be written: %s", error)
+        await self._follow_firewall()
+        check_at = clock.monotonic() + CHECK_SECONDS
+        async for attempt in every(
+            GLANCE_SECONDS,
+            "rules of Docker's networks",
+            clock,
+            logger,
+            complaint="the rules of Docker's networks cannot be written",
+        ):
+            with attempt:
+                if clock.monotonic() >= check_at:
+                    check_at = clock.monotonic() + CHECK_SECONDS
+                    await self._follow_firewall()
+                await self.write_rules()
+
+    async def _follow_firewall(self) -> None:
+        if self.networks and (self._firewall_version is None or self._firewall_version != firewall_version()):
+            await self._pass_firewall()
 
     async def _pass_firewall(self) -> None:
         version = firewall_version()

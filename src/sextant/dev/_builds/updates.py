@@ -14,6 +14,7 @@ from sextant.client.rest import RestClient
 from sextant.dev._builds.options import DevOptions
 from sextant.dev._projects.project import Source
 from sextant.dev.errors import DevError
+from sextant.foundation._periodic import every
 from sextant.foundation._secrets import MASK, is_secret_name, mask_secrets
 from sextant.foundation.clock import timeout
 from sextant.foundation.errors import one_sentence
@@ -78,10 +79,10 @@ class UpdateRecorder:
                 self._unwritten |= update_entry("build", source.name, update)
 
         async def keep_renewing() -> None:
-            while True:
-                await clock.sleep(_RENEW_SECONDS)
-                renew()
-                await asyncio.shield(self.flush())  # a write that is cut off could arrive after the outcome
+            async for attempt in every(_RENEW_SECONDS, "renewal of a build record", clock, logger):
+                with attempt:
+                    renew()
+                    await asyncio.shield(self.flush())  # a write that is cut off could arrive after the outcome
 
         renew()
         await self.flush()

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from sextant.cri.sysctls import dotted, path_of
+from sextant.foundation._periodic import every
 from sextant.foundation.clock import Clock
 from sextant.foundation.extras import how_to_install, is_installed
 from sextant.foundation.processes import is_stopped
@@ -83,15 +84,15 @@ class SandboxService:
 
         Otherwise its containers' output and calls would block.
         """
-        while True:
-            await self._clock.sleep(_RESUME_SECONDS)
-            known = [sandbox.monitor_pid for sandbox in self._state.sandboxes.values() if sandbox.state == READY]
-            stopped = set(filter(is_stopped, known))
-            for pid, directory in running_monitors(self._state.sandbox_directory) if stopped else ():
-                if pid in stopped:
-                    logger.warning("sandbox=%s its monitor was stopped and is continued", directory.name)
-                    with contextlib.suppress(ProcessLookupError):
-                        os.kill(pid, signal.SIGCONT)
+        async for attempt in every(_RESUME_SECONDS, "resumption of stopped monitors", self._clock, logger):
+            with attempt:
+                known = [sandbox.monitor_pid for sandbox in self._state.sandboxes.values() if sandbox.state == READY]
+                stopped = set(filter(is_stopped, known))
+                for pid, directory in running_monitors(self._state.sandbox_directory) if stopped else ():
+                    if pid in stopped:
+                        logger.warning("sandbox=%s its monitor was stopped and is continued", directory.name)
+                        with contextlib.suppress(ProcessLookupError):
+                            os.kill(pid, signal.SIGCONT)
 
     def link(self, sandbox: Sandbox) -> MonitorLink:
         return MonitorLink(self._state.directory(sandbox))
