@@ -2,6 +2,7 @@
 
 import argparse
 import secrets
+import signal
 import sys
 import tempfile
 import traceback
@@ -86,6 +87,7 @@ class Runner:
 
 def main() -> int:
     arguments = parse_arguments()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the machine is removed
     with open_folder("releases-") as folder:
         runner = Runner(arguments, Releases(folder))
         try:
