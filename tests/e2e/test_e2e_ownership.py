@@ -27,7 +27,7 @@ def releases():
         yield Releases(folder)
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_a_short_round(releases, tmp_path):
     with new_sequence(Setup(), releases, tmp_path) as sequence:
         for step in SHORT_ROUND.split():
