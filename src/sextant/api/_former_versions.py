@@ -35,6 +35,7 @@ FORMER_VERSIONS: dict[str, tuple[str, ...]] = {
     "MutatingAdmissionPolicy": _POLICY,
     "MutatingAdmissionPolicyBinding": _POLICY,
     "MutatingWebhookConfiguration": _ADMISSION,
+    "NetworkPolicy": ("extensions/v1beta1",),
     "PodDisruptionBudget": ("policy/v1beta1",),
     "PriorityClass": ("scheduling.k8s.io/v1alpha1", "scheduling.k8s.io/v1beta1"),
     "PriorityLevelConfiguration": _FLOW_CONTROL,

@@ -130,6 +130,16 @@ async def test_the_root_names_every_group_version_with_its_hash(openapi: OpenAPI
     assert (moved.status, dict(moved.headers)["Location"]) == (301, url)
 
 
+async def test_built_in_kinds_list_the_watch_paths_from_which_clients_derive_methods(openapi: OpenAPI):
+    paths = (await document(openapi, "/openapi/v3/apis/apps/v1"))["paths"]
+    ends = ("deployments", "namespaces/{namespace}/deployments", "namespaces/{namespace}/deployments/{name}")
+    assert [paths[f"/apis/apps/v1/watch/{end}"]["get"]["operationId"] for end in ends] == [
+        "watchAppsV1DeploymentListForAllNamespaces",
+        "watchAppsV1NamespacedDeploymentList",
+        "watchAppsV1NamespacedDeployment",
+    ]
+
+
 @pytest.mark.parametrize("path", ["api/v1", "apis/apps/v1", "apis/apiextensions.k8s.io/v1", "apis/policy/v1"])
 async def test_every_reference_of_a_document_resolves(openapi: OpenAPI, path: str):
     found = await document(openapi, f"/openapi/v3/{path}")

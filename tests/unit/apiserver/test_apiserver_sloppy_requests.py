@@ -72,10 +72,18 @@ async def test_an_eviction_may_be_of_the_beta_version(api, subresources, media_t
     assert (await api.post(f"{CORE}/pods", {"metadata": {"name": "a"}, "spec": TEMPLATE["spec"]})).status == 201
     eviction = {"apiVersion": "policy/v1beta1", "kind": "Eviction", "metadata": {"name": "a"}}
     body = encode_envelope(eviction) if media_type == MEDIA_TYPE else eviction
-    assert (await api.post(f"{CORE}/pods/a/eviction", {"metadata": {"name": "a"}}, accept="text/plain")).status == 406
-    assert (await api.get(f"{CORE}/pods/a")).status == 200
     assert (await api.call("POST", f"{CORE}/pods/a/eviction", body, content_type=media_type)).status == 201
     assert (await api.get(f"{CORE}/pods/a")).status == 404
+
+
+@pytest.mark.parametrize(
+    ("accept", "options", "code"), [("text/plain", {}, 406), ("*/*", {"propagationPolicy": "background"}, 422)]
+)
+async def test_a_refused_eviction_leaves_the_pod_alone(api, subresources, accept, options, code):
+    pod = (await api.post(f"{CORE}/pods", {"metadata": {"name": "a"}, "spec": TEMPLATE["spec"]})).json
+    eviction = {"metadata": {"name": "a"}, "deleteOptions": options}
+    assert (await api.post(f"{CORE}/pods/a/eviction", eviction, accept=accept)).status == code
+    assert (await api.get(f"{CORE}/pods/a")).json == pod
 
 
 @pytest.mark.parametrize("body", [b"null", b'{"kind":null}', b'{"kind":""}'])

@@ -377,8 +377,8 @@ def _quantity(value: Any, _struct: str) -> DecodeError | Rewrite | None:
 
 
 def _bytes(value: Any, struct: str) -> DecodeError | Rewrite | None:
-    if type(value) is list and all(type(item) is int and 0 <= item <= _LARGEST_BYTE for item in value):
-        return Rewrite(base64.b64encode(bytes(value)).decode())
+    if type(value) is list and all(map(_is_byte, value)):
+        return Rewrite(base64.b64encode(bytes([item or 0 for item in value])).decode())
     if type(value) is not str:
         return DecodeError("", "[]uint8", go_kind(value), struct)
     # Go's decoder skips line breaks: people paste what "base64" prints.
@@ -392,6 +392,10 @@ def _bytes(value: Any, struct: str) -> DecodeError | Rewrite | None:
         if not text.endswith(ending):  # the unused bits of the last character are set
             text = base64.b64encode(data).decode()
     return None if text is value else Rewrite(text)
+
+
+def _is_byte(item: Any) -> bool:
+    return item is None or (type(item) is int and 0 <= item <= _LARGEST_BYTE)
 
 
 def _bad_byte(text: str) -> int:

@@ -10,6 +10,7 @@ META = "io.k8s.apimachinery.pkg.apis.meta.v1"
 PATCH_SCHEMA = f"{META}.Patch"
 STATUS_SCHEMA = f"{META}.Status"
 DELETE_OPTIONS_SCHEMA = f"{META}.DeleteOptions"
+_WATCH_EVENT_SCHEMA = f"{META}.WatchEvent"
 PATCH_TYPES = ("application/json-patch+json", "application/merge-patch+json", "application/apply-patch+yaml")
 STRATEGIC_PATCH = "application/strategic-merge-patch+json"
 
@@ -90,6 +91,8 @@ class DescribedResource:
         names = {self.schema, *self.subresource_schemas.values(), PATCH_SCHEMA, STATUS_SCHEMA, DELETE_OPTIONS_SCHEMA}
         if "list" in self.resource.verbs:
             names.add(self.list_schema)
+        if self.strategic and "watch" in self.resource.verbs:
+            names.add(_WATCH_EVENT_SCHEMA)
         return {name for name in names if name}
 
 
@@ -104,6 +107,8 @@ def operations(described: DescribedResource) -> Iterator[Operation]:
     yield from _item_operations(described, f"{collection}/{{name}}")
     for subresource in resource.subresources:
         yield from _subresource_operations(described, subresource, f"{collection}/{{name}}/{subresource.name}")
+    if described.strategic and "watch" in resource.verbs:
+        yield from _watch_operations(described, collection)
 
 
 def group_path(group: str, version: str) -> str:
@@ -156,6 +161,19 @@ def _item_operations(described: DescribedResource, path: str) -> Iterator[Operat
             result=STATUS_SCHEMA,
             codes=(200, 202),
         )
+
+
+def _watch_operations(described: DescribedResource, collection: str) -> Iterator[Operation]:
+    """Yield the deprecated ``/watch/`` operations of a built-in kind, from which some clients derive their watches."""
+    resource = described.resource
+    root = f"{_prefix(resource)}/watch"
+    path = root + collection.removeprefix(_prefix(resource))
+    variants = [(f"{path}/{{name}}", "watch", ""), (path, "watchlist", "List")]
+    if resource.namespaced:
+        variants.append((f"{root}/{resource.plural}", "watchlist", "ListForAllNamespaces"))
+    for path, action, suffix in variants:
+        maker = _OperationBuilder(described, path, suffix=suffix)
+        yield maker.make("get", action, "watch", _LIST, result=_WATCH_EVENT_SCHEMA)
 
 
 def _subresource_operations(described: DescribedResource, subresource: Subresource, path: str) -> Iterator[Operation]:

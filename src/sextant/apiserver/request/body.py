@@ -286,6 +286,8 @@ def expect_kind(document: Any, api_version: str, kind: str, *, default: bool) ->
         StatusError: 400, they differ.
 
     """
+    if document is None and default:
+        document = {}
     if not isinstance(document, dict):
         word = {list: "array", str: "string", bool: "bool"}.get(type(document), "number")
         raise status.bad_request(

@@ -20,7 +20,7 @@ from sextant.apimachinery.validation import dns1123_subdomain, invalid_each, val
 from sextant.apiserver.admission.chain import CREATE
 from sextant.apiserver.handlers.options import HandlerDependencies, is_dry_run, reviewed_options
 from sextant.apiserver.objects.contract import DeleteOptions, WriteOptions
-from sextant.apiserver.objects.deletion import check_preconditions
+from sextant.apiserver.objects.deletion import check_options, check_preconditions
 from sextant.apiserver.objects.metadata import check_namespace
 from sextant.apiserver.objects.resources import RegisteredResource, ResourceRegistry
 from sextant.apiserver.request.body import read_typed, record_manager
@@ -94,8 +94,6 @@ class PodSubresources:
         namespace, name = context.info.namespace, context.info.name
         await self._admit_eviction(context, registered, eviction)
         pod = await registered.store.get(namespace, name)
-        if not _goes_anyway(pod):
-            await self._consume_budget(context, pod, dry_run=dry_run)
         deletion = DeleteOptions(
             grace_period_seconds=options.get("gracePeriodSeconds"),
             propagation_policy=options.get("propagationPolicy"),
@@ -104,6 +102,9 @@ class PodSubresources:
             resource_version=preconditions.get("resourceVersion"),
             dry_run=dry_run,
         )
+        check_options(deletion)
+        if not _goes_anyway(pod):
+            await self._consume_budget(context, pod, dry_run=dry_run)
         if not dry_run:
             deletion = await self._mark_disrupted(context, registered, deletion)
         await registered.store.delete(namespace, name, deletion)
