@@ -176,12 +176,16 @@ def test_dev_takes_over_from_docker_compose_and_back(project, steps):
     assert project.folders_with("docker") == []
 
 
-def test_dev_gets_the_volume_of_a_project_that_docker_compose_has_taken_down(project):
-    project("docker", "up -d")
+@pytest.mark.parametrize("maker", ["docker", "sextant"])
+def test_dev_gets_the_volume_of_a_project_that_docker_compose_has_taken_down(project, maker):
+    project.define(db=DATABASE | {"ports": ["5094:80"]})
+    project(maker, "up -d")
     project.write("docker")
     project("docker", "down")
     project("dev", "--once")
-    assert project.folders_with("sextant") == ["named"]
+    assert "named" in project.folders_with("sextant")
+    services = project.engine.cluster.run([sys.executable, "-m", "sextant", "get", "services", "-A", "-o", "json"])
+    assert "sextant.dev/dropped.v1" not in services.out
     project("sextant", "down -v -t0")
     project("docker", "up -d")
     assert project.folders_with("docker") == []
@@ -319,6 +323,31 @@ def test_a_built_image_has_composes_name(project, builder, remover):
         assert engine.cli(remover.format(name)).code == 0
     assert engine.request("GET", f"/images/{container['ImageID']}/json").status == 404
     engine.pull_first_image()
+
+
+@needs_buildah
+def test_down_takes_composes_name_from_an_image_that_has_another(project):
+    (project.folder / "Dockerfile").write_text(f"FROM busybox\nRUN echo {project.name} >/built\n")
+    build = {"context": ".", "tags": [f"{project.name}-other:1"]}
+    project.define(db={"build": build, "command": "sleep 1000", "stop_signal": "KILL"})
+    project("sextant", "up -d")
+    assert "in use" not in project("sextant", "down --rmi local").err
+    assert project.engine.cli(f"images --format {{{{.Repository}}}} {project.name}*").lines == [f"{project.name}-other"]
+    assert "Built" in project("sextant", "up -d").err
+
+
+def test_without_root_a_moved_folder_and_a_switch_keep_the_data(rootless_docker):
+    root = rootless_docker.cluster.root
+    project = Project(rootless_docker, root / "here" / "shop")
+    project("docker", "up -d")
+    project.write("docker")
+    project("sextant", "up -d")
+    project.folder = project.folder.parent.rename(root / "there") / project.name
+    for tool in ("sextant", "docker"):
+        project(tool, "up -d")
+        assert project.states() == {"db-1": "running"}
+        assert project.folders_with(tool) == EVERYTHING
+    project("sextant", "down -v")
 
 
 @needs_buildah

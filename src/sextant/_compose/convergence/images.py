@@ -78,7 +78,8 @@ class Images:
     def _plan_build(self, service: str) -> None:
         exists = self._has_last_build(service)
         if self._flags.no_build:
-            if not exists:  # it may have been pulled
+            is_named = self._find(self._definition.image(service)) is not None
+            if not exists and (is_named or not self._find(self.references[service])):  # it may have been pulled
                 self.references[service] = self._definition.image(service)
                 self.of(service)
         elif self._flags.build or not exists or self._definition.services[service].get("pull_policy") == "build":
@@ -91,6 +92,8 @@ class Images:
         """
         project, reference = self._project, self.references[service]
         own, named = self._find(reference), self._find(self._definition.image(service))
+        if own and not named:  # `rmi` has removed Compose's name, and another has kept the image
+            return any(one.summary["ImageID"] == own["Id"] for one in project.containers(all=True, one_offs=True))
         if not (named and is_built_by_docker_compose(project, named)) or (own and own["Id"] == named["Id"]):
             return own is not None
         if not any(one.docker_folder and one.summary["ImageID"] == named["Id"] for one in project.containers(all=True)):

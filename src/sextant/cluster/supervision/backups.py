@@ -110,6 +110,7 @@ KNOWN = (
     "image-policies.json",
     "approvals",
     "former-ports",
+    "former-services",
     "set-aside",
     "snapshots",
     "telemetry.yaml.previous",

@@ -28,7 +28,7 @@ ACCEPTED = [
     for line in Path(__file__).with_name("accepted.txt").read_text(encoding="utf-8").splitlines()
     if line and not line.startswith("#")
 ]
-BETWEEN_TURNS = ("ps", "logs", "stop --timeout=1", "stop --timeout=1 {}", "restart --timeout=1 peer", "kill {}")
+BETWEEN_TURNS = ("ps", "logs", "stop --timeout=1", "stop --timeout=1 {}", "restart --timeout=1 s_0", "kill {}")
 UNORDERED = ("Binds", "Env", "ExtraHosts", "Ulimits")
 """What Compose makes of Go's maps."""
 
@@ -129,11 +129,12 @@ def run_in_turns(
             seen.append(state | {"data": mark_volumes(engine, filters, turn)})
     finally:
         do(composes[-2], "down", "--volumes", "--timeout=1", "--rmi=local")
-    volumes = [one for one in engine.ok("GET", "/volumes", filters=filters)["Volumes"] if one["Labels"]]
-    left = [*engine.ok("GET", "/containers/json", all="1", filters=filters), *volumes]
-    left += engine.ok("GET", "/networks", filters=filters)
-    left += engine.ok("GET", "/images/json", filters={"reference": [f"c{number_of(seed)}-*"]})
-    return [*seen, {"left": len(left)}]
+    images = engine.ok("GET", "/images/json", filters={"reference": [f"c{number_of(seed)}-*"]})
+    left = [f"image {one['RepoTags']}" for one in images]
+    left += [f"container {one['Names']}" for one in engine.ok("GET", "/containers/json", all="1", filters=filters)]
+    left += [f"network {one['Name']}" for one in engine.ok("GET", "/networks", filters=filters)]
+    left += [f"volume {one['Name']}" for one in engine.ok("GET", "/volumes", filters=filters)["Volumes"]]
+    return [*seen, {"left": sorted(left)}]
 
 
 def mark_volumes(engine: Engine, filters: dict, turn: int) -> dict:

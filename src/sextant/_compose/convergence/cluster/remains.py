@@ -1,16 +1,17 @@
 """The end of ``down``: claims and images, which either form of the project may have made."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from types import SimpleNamespace
 
 from sextant._compose.convergence.cluster.claims import claims_in_use, wait_for_pods
 from sextant._compose.convergence.cluster.sessions import in_session
 from sextant._compose.convergence.images import is_built_by_docker_compose
-from sextant._compose.engine.client import NOT_FOUND, ignoring
+from sextant._compose.engine.client import CONFLICT, NOT_FOUND, ignoring
 from sextant._compose.engine.project import Container, Project, list_containers
 from sextant._compose.errors import RefusalError
 from sextant._compose.workloads.removing import FILES_LEFT, remove_images, remove_unused_volumes, take_down
 from sextant._compose.workloads.session import Session
+from sextant.foundation.jsonio import JSONObject
 
 
 def remove_remains(
@@ -19,6 +20,7 @@ def remove_remains(
     """Act on ``--volumes`` and ``--rmi``. ``of_workloads`` also removes what workloads may have left."""
     claims = claims_in_use(project)
     images = {one.summary["ImageID"] for one in list_containers(project.engine)}
+    untagged = _untag_builds(project, flags, images) if flags.rmi else set()
     builds = _builds_of_docker_compose(project) if flags.rmi else set()
 
     async def remove(session: Session) -> None:
@@ -29,10 +31,37 @@ def remove_remains(
             if flags.volumes:
                 await remove_unused_volumes(session, flags.services, in_use=claims)
         if flags.rmi and session.definition:
+            if not (services := [key for key in flags.services or session.definition.services if key not in untagged]):
+                return
+            rest = SimpleNamespace(**vars(flags) | {"services": services})
             last_run = {(one.service, one.summary["ImageID"]) for one in removed} | builds
-            await remove_images(session, session.definition, flags, in_use=images, last_run=last_run)
+            await remove_images(session, session.definition, rest, in_use=images, last_run=last_run)
 
     in_session(remove)(project)
+
+
+def _untag_builds(project: Project, flags: SimpleNamespace, in_use: Collection[str]) -> set[str]:
+    """Take Compose's name from the unused images that stay under their ``build.tags``, and return those services."""
+    definition, engine, untagged = project.definition, project.engine, set()
+    assert definition is not None, "--rmi needs one"
+    for service in flags.services or definition.services:
+        entry, name = definition.services[service], definition.image(service)
+        if not entry.get("build", {}).get("tags") or ("image" in entry and flags.rmi != "all"):
+            continue
+        with ignoring(NOT_FOUND, CONFLICT):
+            image = engine.get(f"/images/{name}/json")
+            if image["Id"] in in_use or len(image["RepoTags"]) < 2:
+                continue
+            if is_built_by_docker_compose(project, image) or _is_own_build(project, service, image):
+                engine.delete(f"/images/{name}")
+                project.output.event("Image", name, "Removed")
+                untagged.add(service)
+    return untagged
+
+
+def _is_own_build(project: Project, service: str, image: JSONObject) -> bool:
+    assert project.definition is not None
+    return bool(project.engine.get(f"/images/{project.definition.node_image(service)}/json")["Id"] == image["Id"])
 
 
 def _builds_of_docker_compose(project: Project) -> set[tuple[str, str]]:
