@@ -178,7 +178,6 @@ def test_dev_takes_over_from_docker_compose_and_back(project, steps):
 
 @pytest.mark.parametrize("maker", ["docker", "sextant"])
 def test_dev_gets_the_volume_of_a_project_that_docker_compose_has_taken_down(project, maker):
-    project.define(db=DATABASE | {"ports": ["5094:80"]})
     project(maker, "up -d")
     project.write("docker")
     project("docker", "down")
@@ -202,6 +201,19 @@ def test_docker_compose_gets_the_data_of_workloads(project, release_tree, releas
     project("docker", "down")
 
 
+def test_no_command_ends_a_running_container_for_a_stopped_workload(project):
+    project.define(db=DATABASE, web=SLEEPER)
+    project("sextant", "up -d", "SEXTANT_COMPOSE_KUBERNETES=1")
+    project("sextant", "stop -t0")
+    project("docker", "up -d")
+    for line in ("run --rm -T db true", "start db", "restart db"):
+        project("sextant", line)
+        assert project.states() == {"db-1": "running", "web-1": "running"}
+    project("sextant", "up -d db")
+    assert project.states() == {}
+    assert project("sextant", "ps --services --status running").lines == ["db", "web"]
+
+
 @pytest.mark.parametrize("first", ["docker", "sextant", "workloads"])
 def test_a_moved_folder_is_adopted_at_once(project, tmp_path, first):
     variables = ["SEXTANT_COMPOSE_KUBERNETES=1"] if first == "workloads" else []
@@ -210,6 +222,9 @@ def test_a_moved_folder_is_adopted_at_once(project, tmp_path, first):
     project.write(tool)
     (tmp_path / "moved").mkdir()
     project.folder = project.folder.rename(tmp_path / "moved" / project.name)
+    assert len(project("sextant", "ps -q").lines) == 1
+    project("sextant", "stop")
+    assert project("sextant", "ps -q").lines == []
     project("sextant", "up -d")
     assert project.states() == ({} if variables else {"db-1": "running"})
     assert project.folders_with("sextant") == EVERYTHING

@@ -1,7 +1,7 @@
 """Finds and mends a project that has containers and Kubernetes workloads at once.
 
 No command of Sextant leaves a project so. A restored snapshot, an earlier release or Docker's Compose can. The
-workloads are then the project: the next command that starts something sets the containers aside, as ``dev`` does.
+workloads are then the project: the next ``up`` sets the containers aside, as ``dev`` does.
 """
 
 from sextant._compose.engine.client import NOT_FOUND, EngineError

@@ -27,7 +27,7 @@ class _Route(NamedTuple):
 
     A verb that ``creates`` containers starts the cluster. One that ``wakes`` does so only if there is a stopped one.
     Of a project that has both forms, a verb that ``ends`` services acts on both, and one that ``starts`` or creates
-    any keeps only the workloads.
+    any keeps only the workloads. While containers run, only ``up`` and ``watch`` do that.
     """
 
     containers: str = ""
@@ -120,8 +120,14 @@ def _run_on_containers(verb: str, project: Project, flags: SimpleNamespace) -> i
 
 def _run_on_both_forms(verb: str, project: Project, flags: SimpleNamespace, workloads: list[str]) -> int:
     route = _ROUTES[verb]
-    if route.creates or route.starts:
+    running = {one.service for one in project.containers()}
+    is_up = verb in ("up", "watch") and not getattr(flags, "no_start", False)
+    if (route.creates or route.starts) and (is_up or not running):
         _require_support_of_workloads(verb, flags)
+        if running and project.definition:  # whatever runs as a container goes on as a workload
+            named = flags.services or project.definition.services
+            if others := [name for name in sorted(running) if name not in named and project.definition.has(name)]:
+                flags = SimpleNamespace(**vars(flags) | {"services": [*named, *others]})
         set_containers_aside(project)
         return _run_on_workloads(verb, project, flags)
     if route.ends:

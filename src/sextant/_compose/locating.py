@@ -22,7 +22,7 @@ def locate(project: Project, services: Collection[str], *, creates: bool, wakes:
             return
         session.output.is_quiet = True  # a verb on workloads opens a session of its own
         await session.find(services, creates=creates, wakes=wakes, runs=creates)
-        if creates and session.definition and not session.record:  # its form depends on what it had before
+        if creates and session.definition:  # its form depends on what it had before
             from sextant._compose.convergence.cluster.records import adopt_if_moved
 
             await adopt_if_moved(session)

@@ -17,8 +17,10 @@ async def read_own_record(session: Session) -> Record:
 
 
 async def adopt_if_moved(session: Session) -> None:
-    """Give a project that has no record the one that it had before its folder was moved, if there is one."""
+    """Write the project's present folder into the record that it had before that was moved, if there is one."""
     assert session.definition is not None
+    if session.record and path_text(session.definition.files[0]) in session.record.compose_files:
+        return
     records = await list_records(session.client)
     namesakes = (one for one in records if one.compose_name == session.name or one.name == session.new_name)
     if not all(os.access(record.folder, os.F_OK) for record in namesakes):
