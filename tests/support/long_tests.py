@@ -18,6 +18,7 @@ ROOT = Path(__file__).parents[2]
 PACKAGE = "src/sextant/"
 
 WORDS = {
+    "_compose": "ownership",
     "_diagnosis": "why",
     "addons": "camera delivery inference instrumentation pipelines policies supply_chain tracing",
     "api": "kubectl invalid_input python_client",
@@ -29,9 +30,9 @@ WORDS = {
     "cluster/alertmanager": "alerts",
     "cluster/offsite": "site",
     "cluster/rootless": "rootless",
-    "cluster/snapshots": "snapshots",
+    "cluster/snapshots": "ownership snapshots",
     "cluster/supervision": "backups missing_disks site upgrade",
-    "cluster/upgrade": "upgrade",
+    "cluster/upgrade": "ownership upgrade",
     "compat": "released",
     "controllers": "autoscaling workloads",
     "dev": "build_secrets compose docker_link publish",

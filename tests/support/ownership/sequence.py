@@ -212,7 +212,8 @@ class Sequence:
 
     def _sextant_start(self) -> None:
         self._compose(SEXTANT, "start")
-        self._started_by_sextant(self._form_of_sextants_choice())
+        if self.project.running != CONTAINERS:  # Running containers stay, also beside stopped workloads.
+            self._started_by_sextant(self._form_of_sextants_choice())
 
     def _to_workloads(self) -> None:
         if self.project.forms == {CONTAINERS}:
