@@ -211,8 +211,12 @@ class Sequence:
         self._started_by_sextant(self._form_of_sextants_choice())
 
     def _sextant_start(self) -> None:
+        """Running containers stay, also beside stopped workloads. One may wake just before the command looks."""
         self._compose(SEXTANT, "start")
-        if self.project.running != CONTAINERS:  # Running containers stay, also beside stopped workloads.
+        has_woken = self.project.may_wake and self._running_form() == CONTAINERS
+        if has_woken or self.project.running == CONTAINERS:
+            self.project.start(self.ledger, CONTAINERS, SEXTANT)
+        else:
             self._started_by_sextant(self._form_of_sextants_choice())
 
     def _to_workloads(self) -> None:
