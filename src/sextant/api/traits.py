@@ -182,8 +182,6 @@ CONDITIONAL_UPDATE_ONLY: frozenset[Key] = frozenset(
         (ADMISSION, "validatingwebhookconfigurations"),
         (AGGREGATION, "apiservices"),
         (EXTENSIONS, "customresourcedefinitions"),
-        (FLOWCONTROL, "flowschemas"),
-        (FLOWCONTROL, "prioritylevelconfigurations"),
         ("certificates.k8s.io", "clustertrustbundles"),
         ("certificates.k8s.io", "podcertificaterequests"),
         ("coordination.k8s.io", "leases"),

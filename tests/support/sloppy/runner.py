@@ -119,7 +119,11 @@ class Runner:
         by_target = defaultdict(list)
         for request in requests:
             by_target[id(request.target)].append(request)
-        await for_each(sorted(by_target.values(), key=len, reverse=True), self._play_or_report)
+        groups = sorted(by_target.values(), key=len, reverse=True)
+        # A second ServiceCIDR changes how kube-apiserver answers the dry runs of Services, so it comes last.
+        last = [group for group in groups if group[0].target.title == "servicecidr"]
+        await for_each([group for group in groups if group not in last], self._play_or_report)
+        await for_each(last, self._play_or_report)
 
     async def _play_or_report(self, requests):
         try:

@@ -118,6 +118,13 @@ async def test_times_are_stored_as_go_writes_them(api, sent, stored):
     assert (await api.get(f"{CORE}/events/a")).json["lastTimestamp"] == f"{stored[:19]}Z"
 
 
+async def test_a_priority_level_can_be_replaced_without_its_resource_version(api):
+    levels = "/apis/flowcontrol.apiserver.k8s.io/v1/prioritylevelconfigurations"
+    level = {"metadata": {"name": "a"}, "spec": {"type": "Limited", "limited": {"limitResponse": {"type": "Reject"}}}}
+    assert (await api.post(levels, level)).status == 201
+    assert (await api.put(f"{levels}/a", level)).status == 200
+
+
 async def test_bytes_and_quantities_have_other_spellings(api):
     secret = await api.post(f"{CORE}/secrets", {"metadata": {"name": "a"}, "data": {"a": [97, 98], "b": "YR=="}})
     hard = {"memory": " 1Gi ", "cpu": "m"}
@@ -161,6 +168,26 @@ def read_from_store(value):
 def test_only_wrong_spellings_are_mended(api_version, kind, stored, served):
     header = {"apiVersion": api_version, "kind": kind, "metadata": {"name": "a"}}
     assert read_from_store(encode(header | stored)) == encode(header | served)
+
+
+@pytest.mark.parametrize(
+    ("stored", "served"), [({"default": 2.0}, {"default": 2}), ({"additionalProperties": "false", "items": 2}, {})]
+)
+async def test_a_definition_is_stored_and_served_as_go_reads_it(api, stored, served):
+    def definition(schema):
+        root = {"type": "object", "properties": {"a": {"type": "integer", **schema}}}
+        spec = {
+            "group": "example.com",
+            "names": {"kind": "Widget", "plural": "widgets"},
+            "scope": "Cluster",
+            "versions": [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": root}}],
+        }
+        header = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition"}
+        return header | {"metadata": {"name": "widgets.example.com"}, "spec": spec}
+
+    reply = await api.post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition(stored))
+    assert repr(reply.json["spec"]["versions"]) == repr(definition(served)["spec"]["versions"])
+    assert read_from_store(encode(definition(stored))) == encode(definition(served))
 
 
 def test_a_well_formed_value_is_not_parsed():

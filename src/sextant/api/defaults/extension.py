@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from sextant.apimachinery._spellings import with_integers
 from sextant.apimachinery.schema.structural import nodes
 
 if TYPE_CHECKING:
@@ -72,7 +73,25 @@ def _fill_admission_binding(obj: JSONObject) -> None:
     _fill_match_resources((obj.get("spec") or {}).get("matchResources"))
 
 
+def respell_schemas(definition: JSONObject) -> None:
+    """Bring the schemas of a CustomResourceDefinition into a form that Go reads and writes, in place.
+
+    Whole numbers become integers, also in the defaults that custom resources get. An ``additionalProperties`` that is
+    neither a schema nor a boolean has no effect, and is dropped. So are ``items`` that are a scalar.
+    """
+    for version in (definition.get("spec") or {}).get("versions") or []:
+        if not version.get("schema"):
+            continue
+        version["schema"] = with_integers(version["schema"])
+        for node in nodes(version["schema"].get("openAPIV3Schema")):
+            if not isinstance(node.get("additionalProperties", True), dict | bool):
+                del node["additionalProperties"]
+            if not isinstance(node.get("items", []), dict | list):
+                del node["items"]
+
+
 def _fill_custom_resource_definition(obj: JSONObject) -> None:
+    respell_schemas(obj)
     spec = obj.setdefault("spec", {})
     names = spec.setdefault("names", {})
     kind = names.get("kind") or ""

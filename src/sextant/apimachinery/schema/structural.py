@@ -58,7 +58,8 @@ def nodes(schema: Any) -> Iterator[JSONObject]:
         queue.extend((_schema(node.get("properties")) or {}).values())
         queue.extend(node.get(key) for key in ("items", "additionalProperties", "not"))
         for key in ("allOf", "anyOf", "oneOf"):
-            queue.extend(node.get(key) or [])
+            if isinstance(branches := node.get(key), list):
+                queue.extend(branches)
 
 
 def has_cel(openapi: Any) -> bool:

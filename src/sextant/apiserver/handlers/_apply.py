@@ -105,6 +105,8 @@ def _is_obsolete(registered: RegisteredResource, api_version: str) -> bool:
 
 def _of_kind(document: Any, registered: RegisteredResource) -> JSONObject:
     api_version, kind = registered.api_version, registered.resource.kind
+    if isinstance(document, dict) and document.get("apiVersion") == f"/{api_version}" == "/v1":
+        document["apiVersion"] = api_version  # the core group's name is empty
     if isinstance(document, dict) and (document.get("apiVersion"), document.get("kind")) != (api_version, kind):
         raise status.bad_request(f"invalid object type: {_kind_text(document)}")
     applied = expect_kind(document, api_version, kind, default=False)

@@ -11,7 +11,7 @@ from sextant.foundation.jsonio import JSONObject
 EmptyFields = list[tuple[JSONObject, str, object]]
 """Each field's holder, name and value."""
 
-_METADATA: JSONObject = {"labels": {}, "annotations": {}, "finalizers": [], "ownerReferences": []}
+_METADATA: JSONObject = {"generateName": "", "labels": {}, "annotations": {}, "finalizers": [], "ownerReferences": []}
 
 
 def take(obj: JSONObject, zero: JSONObject) -> EmptyFields:

@@ -1,8 +1,9 @@
 """Corrects the spellings that releases up to 0.4.0 stored as clients sent them, and that Go clients cannot read.
 
-They are a MicroTime without exactly six digits or with an offset, a time with "t" or "z", and ``3.0`` in a custom
-resource. A value is mended when it comes from the store, so the watch cache and all encodings have the right form. The
-store keeps the old bytes until the object changes. Only a value in which a search finds such a spelling is parsed.
+They are a MicroTime without exactly six digits or with an offset, a time with "t" or "z", ``3.0`` in a custom resource
+or its definition, and a mistyped ``additionalProperties``. A value is mended when it comes from the store, so the watch
+cache and all encodings have the right form. The store keeps the old bytes until the object changes. Only a value in
+which a search finds such a spelling is parsed.
 """
 
 import re
@@ -12,6 +13,7 @@ from typing import Any
 import orjson
 
 from sextant.api import schemas
+from sextant.api.defaults.extension import respell_schemas
 from sextant.api.kinds import catalog
 from sextant.apimachinery._spellings import canonical_time, may_have_whole_floats, with_integers
 from sextant.apimachinery.gvk import parse_api_version
@@ -20,8 +22,10 @@ from sextant.apiserver.persistence.encoded import encode
 
 _OBJECT_META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
 _WITH_MICRO_TIMES = (b'{"apiVersion":"coordination.k8s.io/v1","kind":"Lease"', b'{"apiVersion":"v1","kind":"Event"')
+_DEFINITION = b'{"apiVersion":"apiextensions.k8s.io/v1","kind":"CustomResourceDefinition"'
 # Each pattern starts with a literal, which makes the search many times faster.
 _WRONG_MICRO_TIME = re.compile(rb'Time":"(?![-\d]{10}T[\d:]{8}\.\d{6}Z")')
+_WRONG_ADDITIONAL_PROPERTIES = re.compile(rb'"additionalProperties":[^{tf]')
 _LOWER_CASE_TIME = re.compile(rb":\d\d(?:z|Z(?<=t\d\d:\d\d:\d\dZ))")
 
 
@@ -31,6 +35,7 @@ def mended(value: bytes) -> bytes:
         may_have_whole_floats(value)
         or _LOWER_CASE_TIME.search(value)
         or (value.startswith(_WITH_MICRO_TIMES) and _WRONG_MICRO_TIME.search(value))
+        or (value.startswith(_DEFINITION) and _WRONG_ADDITIONAL_PROPERTIES.search(value))
     )
     if not is_suspect:
         return value
@@ -41,6 +46,8 @@ def mended(value: bytes) -> bytes:
         obj["metadata"] = _with_canonical_times(obj["metadata"], _schema(_OBJECT_META))
     else:
         obj = _with_canonical_times(obj, _schema(resource.schema))
+    if value.startswith(_DEFINITION):
+        respell_schemas(obj)
     return encode(obj)
 
 
