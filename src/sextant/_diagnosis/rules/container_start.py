@@ -25,7 +25,7 @@ _FAILURES = (
     (
         "another copy of service .* runs on the data",
         "another copy of it runs on the same data",
-        "Stop the copy that the message names. This one then starts, if it is a workload or has a restart policy.",
+        "Stop the copy that the message names. A workload then starts by itself.",
     ),
     (
         "(?i)no space left|space exceeded|DiskPressure|disk quota exceeded",

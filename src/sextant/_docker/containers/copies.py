@@ -1,15 +1,41 @@
-"""Tells the runtime which copy of a Compose service a container is. See ``runtime.pods._single_owner``."""
+"""A container as one copy of a Compose service, beside those of other owners. See ``runtime.pods._single_owner``."""
 
 from pathlib import PurePosixPath
 
 import msgspec
 
 from sextant._docker.container import Container
-from sextant.api._project_names import resource_name
-from sextant.runtime.pods._single_owner import SERVICE_COPY, ServiceCopy
+from sextant._docker.daemon import Daemon
+from sextant._docker.errors import DockerError
+from sextant.api._containers import CONTAINER_LABEL
+from sextant.api._docker_restarts import is_stopped
+from sextant.api._project_names import ONE_OFF_LABEL, PROJECT_LABEL, resource_name
+from sextant.apimachinery import meta
+from sextant.client.resources import PODS
+from sextant.client.rest import Selection
+from sextant.runtime.pods._single_owner import SERVICE_COPY, SERVICE_LABEL, ServiceCopy
 from sextant.runtime.pods.state import Container as Task
 
 _PREFIX = "com.docker.compose."
+
+
+class SupersededError(DockerError):
+    """Another owner runs the container's service, so its restart policy has nothing to do."""
+
+
+async def require_no_workload(daemon: Daemon, container: Container) -> None:
+    """Raise ``SupersededError`` if a workload is meant to run the service of a project's container.
+
+    The runtime cannot tell that after a reboot, when both are about to start.
+    """
+    if container.extension is None or (copy := service_copy(container)) is None:
+        return
+    own = f"{PROJECT_LABEL}={container.extension.project},{SERVICE_LABEL}={copy.service}"
+    selection = Selection(labels=f"{own},!{CONTAINER_LABEL},!{ONE_OFF_LABEL}")
+    for pod in (await daemon.client.list(PODS, container.namespace, selection=selection))["items"] or ():
+        has_ended = (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed")
+        if not (has_ended or is_stopped(pod) or meta.deletion_timestamp(pod)):
+            raise SupersededError(f"service {copy.service} runs as a workload, in the pod {meta.name(pod)}")
 
 
 def describe_task(container: Container, task: Task) -> None:

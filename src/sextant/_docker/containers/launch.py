@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator
 
 from sextant._docker.container import Container
 from sextant._docker.containers import pods
-from sextant._docker.containers.copies import describe_task
+from sextant._docker.containers.copies import SupersededError, describe_task
 from sextant._docker.containers.parts import Parts
 from sextant._docker.errors import DockerError, UnavailableError
 from sextant._docker.oci import spec as oci_spec
@@ -22,6 +22,7 @@ from sextant.foundation.errors import one_sentence
 from sextant.foundation.jsonio import JSONObject
 from sextant.foundation.tasks import first_of
 from sextant.runtime.errors import FailedPreconditionError
+from sextant.runtime.pods._single_owner import RivalCopyError
 from sextant.runtime.pods.state import EXITED, PINNED_LAYER, Sandbox
 from sextant.runtime.pods.state import Container as Task
 
@@ -169,4 +170,7 @@ class Launch:
 
     def failed(self, error: BaseException) -> None:
         is_of_process = self._run.task is not None and self._run.task.state == EXITED
-        self._end(ProcessError(str(error)) if is_of_process else DockerError(one_sentence(error)))
+        if isinstance(error, RivalCopyError):
+            self._end(SupersededError(str(error)))
+        else:
+            self._end(ProcessError(str(error)) if is_of_process else DockerError(one_sentence(error)))

@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 
 from sextant._docker.container import Container
 from sextant._docker.containers import creation, health, pods
-from sextant._docker.containers.copies import describe_task
+from sextant._docker.containers.copies import SupersededError, describe_task, require_no_workload
 from sextant._docker.containers.launch import UNKNOWN_EXIT_CODE, Launch, ProcessError
 from sextant._docker.containers.parts import Parts
 from sextant._docker.errors import ConflictError, DockerError, NotFoundError, NotModifiedError
@@ -176,7 +176,8 @@ class Supervisor:
         """Start a container that restarts since its exit at ``exited_at``, unless a client stops or starts it first.
 
         The cause of a failed start may pass, as a full disk does, so a task of its own tries again. Unlike a run, such
-        an attempt does not count against the policy's limit.
+        an attempt does not count against the policy's limit. If another owner has taken the service over, the attempts
+        end: the next one could take the service back while that copy restarts.
         """
         await self._daemon.clock.sleep(delay)
         while self._daemon.is_shutting_down:  # a shutdown that fails reopens the node
@@ -184,7 +185,12 @@ class Supervisor:
         async with self._store.lock(container):
             if container.state.status == "restarting" and container.state.finished_at == exited_at:
                 try:
+                    await require_no_workload(self._daemon, container)
                     await self._launch(container, delay)
+                except SupersededError as error:
+                    logger.warning("container %s is not restarted: %s", container.name, error)
+                    container.state.error = str(error)
+                    await self._cancel_restart(container)
                 except Exception as error:  # noqa: BLE001 - the container's state has it too
                     delay = restarts.delay_after_failed_start(delay)
                     reason = one_sentence(error)

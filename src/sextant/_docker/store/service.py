@@ -88,6 +88,8 @@ class ContainerStore:
         logger.warning("container %s had files but no record: it is listed again, and not started", orphan.name)
         orphan.state = State()
         orphan.pod = orphan.failed_pod = ""
+        for endpoint in orphan.networks.values():  # its network may have gone too, and come back with another ID
+            endpoint.id = endpoint.network_id = ""
         await self.add(orphan)
 
     def __contains__(self, container: Container) -> bool:

@@ -32,6 +32,10 @@ ONE_OFF_LABEL = "sextant.dev/one-off"
 _FILES_OF_THE_POD = ("/etc/hosts", "/etc/hostname", "/etc/resolv.conf", "/dev", "/proc", "/sys")
 
 
+class RivalCopyError(FailedPreconditionError):
+    """Another owner's copy of a service runs on the same data."""
+
+
 class ServiceCopy(msgspec.Struct, frozen=True, rename="camel"):
     """A container as one copy of a service.
 
@@ -90,7 +94,7 @@ async def claim_places(state: State, container: Container, spec: Mapping[str, An
     """Record the writable places of a new container's OCI ``spec`` in its config, if it is a copy of a service.
 
     Raises:
-        FailedPreconditionError: a rival holds one of them.
+        FailedPreconditionError: a rival holds one of them, or a container that may be one.
 
     """
     new = _copy_of(container, state.sandbox(container.sandbox_id))
@@ -128,7 +132,7 @@ def _require_no_rivalry(new: ServiceCopy, places: Mapping[str, Place], other: Co
             )
         has_moved = bool(recorded) and not _overlaps_any(place, recorded)
         if are_rivals(new, copy, has_moved=has_moved):
-            raise FailedPreconditionError(
+            raise RivalCopyError(
                 f"another copy of service {new.service} runs on the data in {destination}: {copy.description}. "
                 f"Two copies could destroy that data, so stop the other one first: {copy.remedy}"
             )
