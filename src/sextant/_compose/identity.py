@@ -4,7 +4,6 @@ Compose knows a project by its name alone, so two folders called ``app`` share c
 counts too, unless ``-p`` names the project. Its record has ``dev``'s name for it, which is usually the folder's.
 """
 
-import os
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import count
@@ -30,7 +29,7 @@ def find_record(records: Sequence[Record], definition: Definition, choice: Choic
     folders = path_text(definition.directory), path_text(here)
     own = own or [record for record in records if record.folder in folders and _has_volumes(record, definition)]
     if not (own or choice.name):
-        moved = (record for record in namesakes if _was_moved(record, definition))
+        moved = (record for record in namesakes if record.was_moved(set(map(resource_name, definition.services))))
         own = [replace(record, folder=path_text(definition.directory)) for record in moved]
     if own or not choice.name:
         return min(own, key=lambda record: (record.instead_of or record.namespace) != "default", default=None)
@@ -50,15 +49,6 @@ def find_named_by_dev(records: Sequence[Record], definition: Definition | None, 
     if found[1:]:
         raise DevError(f"this folder has the projects {' and '.join(one.name for one in found)}: choose one with -p")
     return next(iter(found), None)
-
-
-def _was_moved(record: Record, definition: Definition) -> bool:
-    """Whether a namesake's folder is gone, and one of the two has all services of the other, as ``dev`` requires."""
-    kinds_and_names = (text.partition("/") for text in record.object_names)
-    theirs = {name for kind, _, name in kinds_and_names if kind in ("deployment", "job")}
-    own = set(map(resource_name, definition.services))
-    is_alike = bool(record.compose_name and own and theirs) and (own <= theirs or theirs <= own)
-    return is_alike and not os.access(record.folder, os.F_OK)
 
 
 def _has_volumes(record: Record, definition: Definition) -> bool:

@@ -32,6 +32,13 @@ _CORE_EVENTS = replace(EVENTS, group="")
 _FATAL_WARNINGS = ("FailedMount", "FailedCreatePodSandBox")
 
 
+class DeletedNamespaceError(ConflictError):
+    """A project's container can have no pod."""
+
+    def __init__(self, namespace: str) -> None:
+        super().__init__(f"the project's namespace {namespace} has been deleted: 'sextant compose up' makes it again")
+
+
 def new_pod(container: Container, parts: Parts, node: str) -> JSONObject:
     """Return the pod of a run on ``node``, or without one a placeholder, whose image may be missing."""
     labels = {_NAME_LABEL: dns_label(container.name), "sidecar.istio.io/inject": "false"}
@@ -72,7 +79,7 @@ async def create(daemon: Daemon, pod: JSONObject) -> JSONObject:
         return await create_object(daemon.client, PODS, pod)
     with suppress_status(404):
         return await daemon.client.create(PODS, pod, namespace)
-    raise ConflictError(f"the project's namespace {namespace} has been deleted: 'sextant compose up' makes it again")
+    raise DeletedNamespaceError(namespace)
 
 
 async def report_refusal(daemon: Daemon, container: Container, pod: JSONObject, message: str) -> None:

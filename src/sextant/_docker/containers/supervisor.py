@@ -40,6 +40,8 @@ _MAX_STOP_SECONDS = 10**8
 _DEPENDENCY_SECONDS = 30
 _IMAGE_POLL_SECONDS = 2.0
 _SIGNAL_SECONDS = 30
+_FINAL_ERRORS = (SupersededError, pods.DeletedNamespaceError, NotFoundError)
+"""What ends a restart policy's attempts: another owner runs the service, or what the container needs was deleted."""
 
 Result = TypeVar("Result")
 
@@ -176,8 +178,8 @@ class Supervisor:
         """Start a container that restarts since its exit at ``exited_at``, unless a client stops or starts it first.
 
         The cause of a failed start may pass, as a full disk does, so a task of its own tries again. Unlike a run, such
-        an attempt does not count against the policy's limit. If another owner has taken the service over, the attempts
-        end: the next one could take the service back while that copy restarts.
+        an attempt does not count against the policy's limit. Attempts must not go on beside another owner's copy: one
+        of them would take the service back while that copy restarts.
         """
         await self._daemon.clock.sleep(delay)
         while self._daemon.is_shutting_down:  # a shutdown that fails reopens the node
@@ -187,9 +189,9 @@ class Supervisor:
                 try:
                     await require_no_workload(self._daemon, container)
                     await self._launch(container, delay)
-                except SupersededError as error:
+                except _FINAL_ERRORS as error:
                     logger.warning("container %s is not restarted: %s", container.name, error)
-                    container.state.error = str(error)
+                    container.state.error = one_sentence(error)
                     await self._cancel_restart(container)
                 except Exception as error:  # noqa: BLE001 - the container's state has it too
                     delay = restarts.delay_after_failed_start(delay)

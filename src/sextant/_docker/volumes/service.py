@@ -11,6 +11,7 @@ only at ``create`` and at each start, and archives use that result.
 import asyncio
 import contextlib
 import os
+import re
 import secrets
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -182,6 +183,9 @@ class Volumes:
         """Find the sources for a run. Its pod would wait forever for a claim that is missing."""
         renewed = []
         for entry in _volume_entries(container):
+            if self._has_lost_anonymous_volume(container, entry):
+                await self.catalog.create(entry["Name"], DRIVER, None, None, container.id)
+                entry["Source"] = ""
             volume = self.catalog.get(entry["Name"])
             directory = self.catalog.directory(volume)
             if volume.claim:
@@ -191,6 +195,11 @@ class Volumes:
                 renewed.append(entry)
         await asyncio.to_thread(self._resolve_sources, container)
         await self._copy_up(container, renewed)
+
+    def _has_lost_anonymous_volume(self, container: Container, entry: JSONObject) -> bool:
+        """Whether a restore has taken the anonymous volume of a later container, which no Compose would make again."""
+        is_missing = entry["Name"] not in self.catalog.volumes and bool(re.fullmatch("[0-9a-f]{64}", entry["Name"]))
+        return is_missing and container.state.status == "created" and container.extension is None
 
     def add_to_pod(self, container: Container, pod: JSONObject) -> None:
         volumes, volume_mounts = {}, []

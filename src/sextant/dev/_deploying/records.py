@@ -2,6 +2,7 @@
 
 import hashlib
 import os
+from collections.abc import Iterable
 from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
@@ -39,6 +40,21 @@ class Record:
     compose_name: str = ""
     compose_files: tuple[str, ...] = ()
     file_nodes: frozenset[str] = frozenset()
+
+    def was_moved(self, services: set[str]) -> bool:
+        """Whether this Compose project's folder has gone, and its namesake with these ``services`` is the same project.
+
+        Profiles and edits add services, so it is enough that one of the two has all services of the other.
+        """
+        own = workload_names(self.object_names)
+        is_alike = bool(self.compose_name and own and services) and (own <= services or services <= own)
+        return is_alike and not os.access(self.folder, os.F_OK)
+
+
+def workload_names(object_names: Iterable[str]) -> set[str]:
+    """Return the names of the Deployments and Jobs among names such as ``deployment/web``."""
+    kinds_and_names = (text.partition("/") for text in object_names)
+    return {name for kind, _, name in kinds_and_names if kind in ("deployment", "job")}
 
 
 def path_text(path: Path) -> str:

@@ -22,7 +22,15 @@ from sextant.dev._builds.options import DevOptions
 from sextant.dev._builds.release import Project, read_project
 from sextant.dev._copy_back.left_files import list_holders
 from sextant.dev._deploying.applying import Deployer, is_pruned
-from sextant.dev._deploying.records import Record, delete_record, list_records, path_text, run_lock, write_record
+from sextant.dev._deploying.records import (
+    Record,
+    delete_record,
+    list_records,
+    path_text,
+    run_lock,
+    workload_names,
+    write_record,
+)
 from sextant.dev._deploying.target import Target
 from sextant.dev._manifests import workloads
 from sextant.dev.errors import DevError
@@ -263,28 +271,16 @@ async def settle(
 
 
 def _before_move(namesakes: Sequence[Record], project: Project, object_names: Collection[str]) -> Record | None:
-    """Return the record that a project had before its folder was moved: one whose folder has gone, and that is like it.
-
-    ``dev`` and ``compose`` make different objects of one Compose file, and profiles or an edit add services. So for a
-    Compose project it is enough that one has all workloads of the other.
-    """
+    """Return the record that a project had before its folder was moved: a like one, whose folder has gone."""
     names, compose_name = frozenset(object_names), project.contents.compose.name
     orphans = [record for record in namesakes if not os.access(record.folder, os.F_OK)]
     for record in orphans:
         if names and names == record.object_names:
             return record
-    own = _workload_names(names)
     for record in orphans:
-        theirs = _workload_names(record.object_names)
-        is_same_compose_project = bool(compose_name) and record.compose_name == compose_name
-        if is_same_compose_project and own and theirs and (own <= theirs or theirs <= own):
+        if record.compose_name == compose_name and record.was_moved(workload_names(names)):
             return record
     return None
-
-
-def _workload_names(object_names: Collection[str]) -> set[str]:
-    kinds_and_names = (text.partition("/") for text in object_names)
-    return {name for kind, _, name in kinds_and_names if kind in ("deployment", "job")}
 
 
 def _aliases(project: Project) -> set[str]:
