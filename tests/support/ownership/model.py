@@ -75,6 +75,8 @@ class Project:
         removal = self.removal
         if removal is None:
             return Expect.NEW
+        if removal.tool == DOCKER and tool != DOCKER:  # as released, only our `down` gives up a first replica's claims
+            return Expect.EITHER
         if self.has_dev_used_volumes is False and removal.form == form:
             return Expect.NEW
         if DOCKER in (tool, removal.tool) or removal.form != self.last_run:
