@@ -4,7 +4,6 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 from types import SimpleNamespace
 
-from sextant._compose import labels
 from sextant._compose.definition import Definition
 from sextant._compose.engine.client import NOT_FOUND, ignoring
 from sextant._compose.engine.project import Project
@@ -94,7 +93,7 @@ class Images:
         own, named = self._find(reference), self._find(self._definition.image(service))
         if own and not named:  # `rmi` has removed Compose's name, and another has kept the image
             return any(one.summary["ImageID"] == own["Id"] for one in project.containers(all=True, one_offs=True))
-        if not (named and is_built_by_docker_compose(project, named)) or (own and own["Id"] == named["Id"]):
+        if not (named and project.is_build_of_docker_compose(named)) or (own and own["Id"] == named["Id"]):
             return own is not None
         if not any(one.docker_folder and one.summary["ImageID"] == named["Id"] for one in project.containers(all=True)):
             return False
@@ -119,12 +118,6 @@ class Images:
             with ignoring(NOT_FOUND):
                 self._found[reference] = self._project.engine.get(f"/images/{reference}/json")
         return self._found.setdefault(reference, None)  # only now, as other threads ask meanwhile
-
-
-def is_built_by_docker_compose(project: Project, image: JSONObject) -> bool:
-    """Whether an image has the label of Docker Compose's build with BuildKit, or without. Sextant's have neither."""
-    given = image["Config"].get("Labels") or {}
-    return given.get(labels.PROJECT) == project.name or labels.BUILDER in given
 
 
 def _refresh_seconds(policy: str, entry: JSONObject) -> float | None:

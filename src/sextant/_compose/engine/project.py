@@ -141,6 +141,11 @@ class Project(Context):
         volumes = (volume for volume in self.volumes() if volume["Name"] in names and place_of(volume))
         return any(not volume["Sextant"]["External"] for volume in volumes)
 
+    def is_build_of_docker_compose(self, image: JSONObject) -> bool:
+        """Whether an image has the label of Docker Compose's build with BuildKit, or without. Ours have neither."""
+        given = image["Config"].get("Labels") or {}
+        return given.get(labels.PROJECT) == self.name or labels.BUILDER in given
+
     def has_event(self, attributes: Mapping[str, str]) -> bool:
         """Whether one of ``events`` is about a container of this project, and not of a namesake."""
         if PROJECT_LABEL in attributes:

@@ -5,7 +5,6 @@ from types import SimpleNamespace
 
 from sextant._compose.convergence.cluster.claims import claims_in_use, wait_for_pods
 from sextant._compose.convergence.cluster.sessions import in_session
-from sextant._compose.convergence.images import is_built_by_docker_compose
 from sextant._compose.engine.client import CONFLICT, NOT_FOUND, ignoring
 from sextant._compose.engine.project import Container, Project, list_containers
 from sextant._compose.errors import RefusalError
@@ -52,7 +51,7 @@ def _untag_builds(project: Project, flags: SimpleNamespace, in_use: Collection[s
             image = engine.get(f"/images/{name}/json")
             if image["Id"] in in_use or len(image["RepoTags"]) < 2:
                 continue
-            if is_built_by_docker_compose(project, image) or _is_own_build(project, service, image):
+            if project.is_build_of_docker_compose(image) or _is_own_build(project, service, image):
                 engine.delete(f"/images/{name}")
                 project.output.event("Image", name, "Removed")
                 untagged.add(service)
@@ -71,6 +70,6 @@ def _builds_of_docker_compose(project: Project) -> set[tuple[str, str]]:
     for service in filter(project.definition.builder_of, project.definition.services):
         with ignoring(NOT_FOUND):
             image = project.engine.get(f"/images/{project.definition.image(service)}/json")
-            if is_built_by_docker_compose(project, image):
+            if project.is_build_of_docker_compose(image):
                 found.add((service, image["Id"]))
     return found
