@@ -303,6 +303,46 @@ async def test_tainted_devices_need_a_toleration():
         await bound(client, "x")
 
 
+def partitioned_gpu(**parts):
+    """Return the slices of a GPU with 40Gi of memory. ``parts`` gives each device its node and its share."""
+    pool = {"name": "gpu", "generation": 1, "resourceSliceCount": 2}
+    counters = [{"name": "gpu", "counters": {"memory": {"value": "40Gi"}}}]
+    devices = [
+        device(name, size=size)
+        | {"nodeName": node, "consumesCounters": [{"counterSet": "gpu", "counters": {"memory": {"value": size}}}]}
+        for name, (node, size) in parts.items()
+    ]
+    return [
+        resource_slice("", 0, name="counters", pool=pool, sharedCounters=counters, allNodes=True),
+        resource_slice("", devices, name="devices", pool=pool, perDeviceNodeSelection=True),
+    ]
+
+
+def of_size(size, **exactly):
+    return request(selectors=cel(f'device.attributes["{DRIVER}"].size == "{size}"'), **exactly)
+
+
+async def test_devices_that_share_counters_are_allocated_while_those_last():
+    async with with_devices(a=0, b=0) as client:
+        for one in partitioned_gpu(whole=("a", "40Gi"), left=("b", "20Gi"), right=("b", "20Gi")):
+            await client.create(RESOURCESLICES, one)
+        await add_user(client, "whole", of_size("40Gi"))
+        assert await bound(client, "whole") == ["a"]
+        await add_user(client, "halves", of_size("20Gi", count=2))
+        await refusal(client, "halves", "given the counters that they share")
+        await client.patch(PODS, "whole", {"status": {"phase": "Succeeded"}}, "default", subresource="status")
+        assert await bound(client, "halves") == ["b"]
+
+
+async def test_the_search_passes_over_a_device_that_leaves_too_little():
+    async with with_devices(a=0) as client:
+        for one in partitioned_gpu(all=("a", "40Gi"), left=("a", "20Gi"), right=("a", "20Gi")):
+            await client.create(RESOURCESLICES, one)
+        await add_user(client, "two", request(count=2))
+        assert await bound(client, "two") == ["a"]
+        assert await devices_of(client, "two") == [f"{DRIVER}/gpu/left", f"{DRIVER}/gpu/right"]
+
+
 async def test_features_that_are_not_stable_are_refused_by_name():
     async with with_devices(a=[{"name": "d", "allowMultipleAllocations": True}]) as client:
         await add_user(client, "x")

@@ -13,7 +13,15 @@ from sextant.apimachinery.cel import Budget, CostLimitError
 from sextant.foundation.jsonio import JSONMapping
 from sextant.scheduler._devices.claims import Choice, Claim, ClaimError
 from sextant.scheduler._devices.offers import Offer, Outcome, Reach, Solver
-from sextant.scheduler._devices.slices import COST_PER_EVALUATION, MAX_COST, Device, DeviceID, Slice, pools_of
+from sextant.scheduler._devices.slices import (
+    COST_PER_EVALUATION,
+    MAX_COST,
+    Device,
+    DeviceID,
+    SharedCounter,
+    Slice,
+    pools_of,
+)
 from sextant.scheduler.columns import Columns, Mask, Numbers
 from sextant.scheduler.selectors import node_terms
 
@@ -135,6 +143,7 @@ class Inventory:
         columns = self._columns
         devices: dict[int, list[Device]] = {slot: [] for slot in columns.slot_of.values()}
         flaws: dict[int, dict[str, None]] = {slot: {} for slot in devices}
+        counters: dict[int, list[SharedCounter]] = {slot: [] for slot in devices}
         self._slots_of = {}
         for pool in pools_of(self.slices[name] for name in sorted(self.slices)):
             for device in pool.devices:
@@ -144,10 +153,23 @@ class Inventory:
                         flaws[slot][pool.flaw] = None
                     else:
                         devices[slot].append(device)
-        self._reaches = {slot: Reach(tuple(devices[slot]), tuple(flaws[slot])) for slot in devices}
+            for counter, sharing in self._share(pool.counters):
+                for slot in sharing:
+                    counters[slot].append(counter)
+        self._reaches = {
+            slot: Reach(tuple(devices[slot]), tuple(flaws[slot]), tuple(counters[slot])) for slot in devices
+        }
         self._changed_at = np.where(columns.live, self._revision, -1)
         self._layout += 1
         self._layout_of_nodes = columns.node_version
+
+    def _share(self, counters: Sequence[SharedCounter]) -> list[tuple[SharedCounter, set[int]]]:
+        """Return each counter with the nodes that reach a consumer. Using any consumer now concerns all those nodes."""
+        shared = [(one, {slot for device in one.consumers for slot in self._slots_of[device]}) for one in counters]
+        for counter, slots in shared:
+            for device in counter.consumers:
+                self._slots_of[device] = list(slots.union(self._slots_of[device]))
+        return shared
 
     def _slots_reaching(self, device: Device) -> list[int]:
         if device.node_name:

@@ -11,6 +11,7 @@ from sextant.apimachinery.cel import Budget
 from sextant.foundation.jsonio import JSONMapping
 from sextant.scheduler._devices.claims import ALL, MAX_ALTERNATIVES, Alternative, Choice, Claim
 from sextant.scheduler._devices.search import (
+    Allowance,
     Option,
     Pick,
     Problem,
@@ -20,7 +21,7 @@ from sextant.scheduler._devices.search import (
     UnlikeDevicesError,
     members,
 )
-from sextant.scheduler._devices.slices import Device, DeviceID, selector_of
+from sextant.scheduler._devices.slices import Device, DeviceID, SharedCounter, selector_of
 from sextant.scheduler.selectors import tolerates
 
 MAX_STEPS = 20_000
@@ -36,6 +37,7 @@ class Reach(NamedTuple):
 
     devices: tuple[Device, ...] = ()
     flaws: tuple[str, ...] = ()
+    counters: tuple[SharedCounter, ...] = ()
 
 
 class Outcome(NamedTuple):
@@ -63,12 +65,12 @@ class Solver:
         if problem not in self._outcomes:
             steps = max(min(self._steps_left, MAX_STEPS), MIN_STEPS)
             search = Search(problem, steps)
-            self._outcomes[problem] = _outcome_of(search, has_constraints=bool(problem.constraints))
+            self._outcomes[problem] = _outcome_of(search, problem)
             self._steps_left -= steps - search.steps_left
         return self._outcomes[problem]
 
 
-def _outcome_of(search: Search, *, has_constraints: bool) -> Outcome:
+def _outcome_of(search: Search, problem: Problem) -> Outcome:
     try:
         picks = search.run()
     except SearchLimitError:
@@ -77,7 +79,9 @@ def _outcome_of(search: Search, *, has_constraints: bool) -> Outcome:
         return Outcome(reason="a request for all devices includes one that breaks a constraint", is_error=True)
     if picks is not None:
         return Outcome(picks)
-    wanted = "all requests and their matchAttribute constraints" if has_constraints else "all requests together"
+    wanted = "all requests and their matchAttribute constraints" if problem.constraints else "all requests together"
+    if problem.allowances:
+        wanted += ", given the counters that they share"
     return _refusal(f"the free devices do not suffice for {wanted}")
 
 
@@ -126,7 +130,7 @@ class Offer:
         self, claims: Sequence[Claim], reach: Reach, taint_rules: Sequence[JSONMapping], budget: Budget
     ) -> None:
         """``taint_rules`` are the specs of the DeviceTaintRules. The selectors are evaluated within ``budget``."""
-        self._devices, self._flaws = reach
+        self._devices, self._flaws, self._counters = reach
         self._requests: list[tuple[list[_Match], bool]] = []
         self._constraints: list[tuple[int, ...]] = []
         for claim in claims:
@@ -171,11 +175,23 @@ class Offer:
         may_break = any(option.all_of and option.constraints for request in requests for option in request.options)
         outcome = _refusal(shortage)
         if not shortage or may_break:
-            found = solver.solve(Problem(tuple(requests), tuple(self._constraints)))
+            found = solver.solve(Problem(tuple(requests), tuple(self._constraints), self._allowances(allocated)))
             outcome = found if found.is_error or not shortage else outcome
         if error := self._selector_error(in_use, outcome.picks, len(requests)):
             return Outcome(reason=error, is_error=True)
         return outcome
+
+    def _allowances(self, allocated: Container[DeviceID]) -> tuple[Allowance, ...]:
+        """Return what the devices in use, on any node, leave of the counters that this node's devices consume."""
+        allowances = []
+        for counter in self._counters:
+            used = sum(amount for device, amount in counter.consumers.items() if device in allocated)
+            costs: dict[int, int] = {}
+            for number, device in enumerate(self._devices):
+                if (amount := counter.consumers.get(device.id)) and device.id not in allocated:
+                    costs[amount] = costs.get(amount, 0) | 1 << number
+            allowances.append(Allowance(counter.capacity - used, tuple(costs.items())))
+        return tuple(allowances)
 
     def _error_of_all_devices(self) -> str:
         """Return why it is unknown which devices a request for all of them means, or ""."""

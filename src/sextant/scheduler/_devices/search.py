@@ -36,10 +36,24 @@ class Request(NamedTuple):
     is_first_of_claim: bool
 
 
+class Allowance(NamedTuple):
+    """What is ``left`` of a shared counter, and each amount with the set of the free devices that would take it."""
+
+    left: int
+    costs: tuple[tuple[int, int], ...]
+
+    def permits(self, taken: int, device: int) -> bool:
+        """Whether ``device`` can be taken in addition to the set ``taken``."""
+        if not any(devices & device for _, devices in self.costs):
+            return True
+        return sum(amount * (devices & (taken | device)).bit_count() for amount, devices in self.costs) <= self.left
+
+
 class Problem(NamedTuple):
     requests: tuple[Request, ...]
     constraints: tuple[tuple[int, ...], ...]
     """For each matchAttribute constraint, the sets of devices that have the same value."""
+    allowances: tuple[Allowance, ...] = ()
 
 
 class Pick(NamedTuple):
@@ -68,9 +82,10 @@ def members(bits: int) -> Iterator[int]:
 class Search:
     def __init__(self, problem: Problem, steps: int) -> None:
         self.steps_left = steps
-        self._requests, self._constraints = problem
+        self._requests, self._constraints, self._allowances = problem
         self._sets = {option.candidates for request in self._requests for option in request.options}
         self._sets.update(*self._constraints)
+        self._sets.update(devices for allowance in self._allowances for _, devices in allowance.costs)
         self._twins: dict[int, int] = {}
 
     def run(self) -> list[Pick] | None:
@@ -141,7 +156,8 @@ class Search:
             later = candidates & -(device << 1)
             if later.bit_count() < count - 1:
                 return
-            yield from self._take(option, count - 1, later, self._with(device, option, state))
+            if all(allowance.permits(state.taken, device) for allowance in self._allowances):
+                yield from self._take(option, count - 1, later, self._with(device, option, state))
             untried &= ~(self._twins_of(device) & (state.taken if device & state.taken else ~state.taken))
 
     def _with(self, device: int, option: Option, state: _State) -> _State:

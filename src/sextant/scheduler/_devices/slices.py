@@ -1,16 +1,17 @@
 """Parsed ResourceSlices: devices, the nodes that reach them, and the state of their pools."""
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
 from sextant.api._device_selectors import compile_selector, selector_variables
 from sextant.apimachinery.cel import Budget, CompileError, CostLimitError, EvaluationError, Program
+from sextant.apimachinery.quantity import Quantity
 from sextant.foundation.jsonio import JSONMapping
 
-UNSUPPORTED_DEVICE_FIELDS = ("consumesCounters", "allowMultipleAllocations", "bindingConditions", "bindsToNode")
+UNSUPPORTED_DEVICE_FIELDS = ("allowMultipleAllocations", "bindingConditions", "bindsToNode")
 """Fields of features that are not stable. A device that sets one is never allocated."""
 MAX_SELECTORS = 128
 MAX_COST = 1_000_000
@@ -26,6 +27,15 @@ class DeviceID(NamedTuple):
 
     def __str__(self) -> str:
         return "/".join(self)
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class SharedCounter:
+    """Something that devices of a pool share, such as the memory of a GPU that can be used whole or in parts."""
+
+    capacity: int
+    consumers: dict[DeviceID, int] = field(default_factory=dict)
+    """How much each device takes while it is allocated. Amounts are in billionths."""
 
 
 @dataclass(frozen=True, slots=True, eq=False, weakref_slot=True)
@@ -68,6 +78,7 @@ class Pool(NamedTuple):
 
     devices: Sequence[Device]
     flaw: str
+    counters: Sequence[SharedCounter] = ()
 
 
 def pools_of(slices: Iterable[Slice]) -> Iterator[Pool]:
@@ -84,7 +95,40 @@ def pools_of(slices: Iterable[Slice]) -> Iterator[Pool]:
             flaw = f"resource pool {driver}/{name} is currently being updated"
         elif len({device.id for device in devices}) < len(devices):
             flaw = f"resource pool {driver}/{name} lists a device twice"
-        yield Pool(devices, flaw)
+        counters: list[SharedCounter] = []
+        try:
+            counters = _counters_of(latest)
+        except KeyError as error:
+            flaw = flaw or f"resource pool {driver}/{name} lacks the counter {'/'.join(error.args[0])}"
+        yield Pool(devices, flaw, counters)
+
+
+def _counters_of(slices: Sequence[Slice]) -> list[SharedCounter]:
+    """Return the counters that a pool's devices consume. A counter set of a device's own slice comes first.
+
+    Raises:
+        KeyError: a device consumes a counter that the pool lacks. The key has the names of the set and the counter.
+
+    """
+    defined = [
+        {
+            key: SharedCounter(amount)
+            for key, amount in _amounts(one.document["spec"].get("sharedCounters") or (), "name")
+        }
+        for one in slices
+    ]
+    of_pool = {key: counter for own in defined for key, counter in own.items()}
+    for one, own in zip(slices, defined, strict=True):
+        for device in one.devices:
+            for key, amount in _amounts(device.entry.get("consumesCounters") or (), "counterSet"):
+                (own.get(key) or of_pool[key]).consumers[device.id] = amount
+    return [counter for own in defined for counter in own.values() if counter.consumers]
+
+
+def _amounts(sets: Iterable[JSONMapping], name_field: str) -> Iterator[tuple[tuple[str, str], int]]:
+    for counter_set in sets:
+        for name, counter in (counter_set.get("counters") or {}).items():
+            yield (counter_set[name_field], name), Quantity.parse(counter["value"]).nanos
 
 
 class Selector:
