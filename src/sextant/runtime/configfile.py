@@ -78,7 +78,7 @@ def configured(base: RuntimeConfig, document: JSONObject) -> RuntimeConfig:
 
 def _configured(base: RuntimeConfig, document: JSONObject) -> RuntimeConfig:
     if (version := take(document, "version", 2)) not in (2, 3, 4):
-        raise ConfigError(f"config version {version} is not supported (valid values: 2, 3, 4; 0 for the first format)")
+        raise ConfigError(f"config version {version} is not supported (valid values: 1, 2, 3, 4)")
     plugins = _table(document, "plugins")
     if "cri" in plugins:
         raise ConfigError(f'plugins.cri is of config version 1, not {version}: write plugins."{CRI_SECTIONS[0]}"')

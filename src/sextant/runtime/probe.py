@@ -32,6 +32,7 @@ from sextant.runtime.tasks.runc import Runc
 from sextant.runtime.unpack.inroot import has_openat2
 
 logger = logging.getLogger("sextant.runtime.probe")
+_NO_OVERLAY = "no overlayfs: images are copied for each container"
 _HOST_DIRECTORIES = ("bin", "lib", "lib32", "lib64", "libx32", "usr")
 
 
@@ -94,12 +95,15 @@ async def probe(binary: str, root: Path, cgroups: CgroupTree, *, with_apparmor: 
     )
     path = find_program(binary)
     findings.problem = _missing(binary, path, cgroups)
-    if findings.problem:
-        findings.tier = "none"
-        return findings
+    # Images can be unpacked and mounted even where no container can run.
     findings.has_overlay = any(_try_overlay(root) for _ in range(2))
     if not findings.has_overlay:
-        findings.clamped.append("no overlayfs: images are copied for each container")
+        findings.clamped.append(_NO_OVERLAY)
+    if findings.problem:
+        findings.tier = "none"
+        if not findings.has_overlay:
+            logger.warning(_NO_OVERLAY)
+        return findings
     runc = Runc(path, root / "probe-runc")
     findings.oci_runtime_version = await runc.version()
     cgroups.vacate_root()

@@ -43,3 +43,11 @@ async def test_apparmor_and_overlayfs_get_a_second_try(recovers, monkeypatch, tm
 def test_the_test_container_of_a_host_without_seccomp_asks_for_none(tmp_path):
     spec = build_spec(probe._smoke_input(tmp_path, HostLimits(frozenset(), has_seccomp=False)))
     assert "seccomp" not in spec["linux"]
+
+
+@pytest.mark.parametrize("works", [True, False])
+async def test_overlayfs_is_tried_where_no_container_can_run(works, monkeypatch, tmp_path, caplog):
+    monkeypatch.setattr(probe, "_missing", Mock(return_value="no cgroup hierarchy"))
+    monkeypatch.setattr(probe, "_try_overlay", Mock(return_value=works))
+    found = await probe.probe("runc", tmp_path, Mock(version=2))
+    assert (found.tier, found.has_overlay, "no overlayfs" in caplog.text) == ("none", works, not works)

@@ -55,11 +55,16 @@ def test_a_file_with_its_imports_under_the_flags(tmp_path: Path, capsys, caplog,
     assert served("-c", tmp_path / "dump") == config
 
 
+def test_a_file_that_says_version_1_is_migrated(tmp_path: Path) -> None:
+    (tmp_path / "config.toml").write_text('version = 1\n[plugins.cri]\nstream_server_port = "7000"')
+    assert served("-c", tmp_path / "config.toml").stream_port == 7000
+
+
 @pytest.mark.parametrize(
     ("text", "message"),
     [
         ("root = 1", "root: 1 is not"),
-        ("version = 1", "version 1"),
+        ("version = 5", "version 5"),
         ("plugins.cri.enable_selinux = true", "version 1"),
         ('plugins.cri.containerd.untrusted_workload_runtime.runtime_type = "a"', "untrusted_workload_runtime is not"),
         ("plugins.cri.containerd = 1", "containerd: 1 is not a table"),

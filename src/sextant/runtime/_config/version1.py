@@ -15,9 +15,9 @@ _URIS = {
 
 
 def is_version_1(document: JSONObject) -> bool:
-    """Whether a file has ``version = 0``, as dockerd writes, or no version and a table ``plugins.cri``."""
+    """Whether a file has version 1, or 0 as dockerd writes, or no version and a table ``plugins.cri``."""
     if "version" in document:
-        return bool(document["version"] == 0)
+        return document["version"] in (0, 1)
     return "cri" in _table(document, "plugins")
 
 
