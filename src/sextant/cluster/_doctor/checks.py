@@ -11,9 +11,10 @@ from sextant.foundation.native import code_form, missing_instructions
 
 def check_linux() -> list[Finding]:
     from sextant.cluster._doctor.containers import check_containers
+    from sextant.cluster._doctor.registries import check_docker_settings
 
     system = Finding("linux", True, platform.release())
-    return [*_installation(), system, *check_containers(), *map(_extra, extras.EXTRAS)]
+    return [*_installation(), system, *check_containers(), *check_docker_settings(), *map(_extra, extras.EXTRAS)]
 
 
 def check_other_system(way_to_linux: str) -> list[Finding]:

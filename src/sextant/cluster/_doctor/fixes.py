@@ -54,7 +54,7 @@ def install(*packages: str) -> Fix | None:
 def load_bridge_netfilter() -> Fix:
     return Fix(
         "Load br_netfilter, now and at every boot",
-        ("modprobe br_netfilter", *_write(ROOT / "etc/modules-load.d/sextant.conf", "br_netfilter")),
+        ("modprobe br_netfilter", *write_file(ROOT / "etc/modules-load.d/sextant.conf", "br_netfilter")),
         "the firewall then also filters the machine's other bridges, which can cut off bridged virtual machines",
     )
 
@@ -62,7 +62,7 @@ def load_bridge_netfilter() -> Fix:
 def open_tun_device() -> Fix | None:
     if not (device := ROOT / "dev/net/tun").exists():
         return None
-    rule = _write(ROOT / "etc/udev/rules.d/90-sextant.rules", 'KERNEL=="tun", MODE="0666"')
+    rule = write_file(ROOT / "etc/udev/rules.d/90-sextant.rules", 'KERNEL=="tun", MODE="0666"')
     return Fix("Let every user open /dev/net/tun", (shlex.join(["chmod", "666", str(device)]), *rule))
 
 
@@ -76,7 +76,7 @@ def allow_user_namespaces() -> Fix | None:
         commands += _apparmor_profile(python)
     for name, value in settings.items():
         file = ROOT / f"etc/sysctl.d/99-sextant-{name}.conf"
-        commands += [*_write(file, f"{name} = {value}"), shlex.join(["sysctl", "-p", str(file)])]
+        commands += [*write_file(file, f"{name} = {value}"), shlex.join(["sysctl", "-p", str(file)])]
     if not commands:
         return None
     programs = "every program" if settings else f"every program that {python} runs"
@@ -89,7 +89,7 @@ def _apparmor_profile(program: str) -> tuple[str, ...]:
     name = f"sextant-userns-{hashlib.sha256(program.encode()).hexdigest()[:8]}"
     file = ROOT / "etc/apparmor.d" / name
     profile = f'profile {name} "{program}" flags=(unconfined) {{ userns, }}'
-    return *_write(file, "abi <abi/4.0>,", profile), shlex.join(["apparmor_parser", "--replace", str(file)])
+    return *write_file(file, "abi <abi/4.0>,", profile), shlex.join(["apparmor_parser", "--replace", str(file)])
 
 
 def _sysctl(name: str) -> str | None:
@@ -97,7 +97,7 @@ def _sysctl(name: str) -> str | None:
     return file.read_text().strip() if file.exists() else None
 
 
-def _write(file: Path, *lines: str) -> tuple[str, ...]:
+def write_file(file: Path, *lines: str) -> tuple[str, ...]:
     """Return the commands that write a file."""
     write = shlex.join(["printf", r"%s\n", _HEADER, *lines]) + f" >{shlex.quote(str(file))}"
     return (write,) if file.parent.is_dir() else (shlex.join(["mkdir", "-p", str(file.parent)]), write)

@@ -44,7 +44,8 @@ def with_route_hint(problem: BaseException, registry: str) -> BaseException:
     has_proxy = os.environ.get("HTTPS_PROXY") or os.environ.get("https_proxy")
     return UnavailableError(
         f"{problem} (the node's own HTTPS_PROXY, NO_PROXY and SSL_CERT_FILE count, and it has "
-        f"{'a' if has_proxy else 'no'} proxy: to change them, run 'sextant down', then 'sextant up' with them set)"
+        f"{'a' if has_proxy else 'no'} proxy: to change them, run 'sextant down', then 'sextant up' with them set; "
+        "'sextant doctor' finds the mirrors and proxies that Docker has)"
     )
 
 
