@@ -55,13 +55,14 @@ class NodeImageStore:
         """
         self.require_node()
         transport = HttpClient(f"unix://{self._layout.cri_socket}")
+        seconds = None if method == "PullImage" else PULL_SECONDS
         try:
             try:
-                return await call_json(transport, service, method, body, PULL_SECONDS)
+                return await call_json(transport, service, method, body, seconds)
             except CRIError as error:
                 if not (method in _REPEATABLE and isinstance(error.__cause__, TransportError) and error.__cause__.sent):
                     raise
-            return await call_json(transport, service, method, body, PULL_SECONDS)
+            return await call_json(transport, service, method, body, seconds)
         except CRIError as error:
             if isinstance(error.__cause__, TransportError):
                 status = to_type("status", layout=self._layout)

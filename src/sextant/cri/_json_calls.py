@@ -11,6 +11,7 @@ from sextant.wire.http.messages import Transport, TransportError
 RUNTIME = "runtime.v1.RuntimeService"
 IMAGES = "runtime.v1.ImageService"
 PULL_SECONDS = 1800.0
+"""The limit on calls that import or remove images. A pull has none: the runtime ends one that makes no progress."""
 
 
 class CRIError(SextantError):
@@ -26,7 +27,9 @@ def code_name(code: str) -> str:
     return re.sub(r"(?<=[a-z])(?=[A-Z])", "_", code).upper() or "UNKNOWN"
 
 
-async def call_json(transport: Transport, service: str, method: str, body: JSONObject, seconds: float) -> JSONObject:
+async def call_json(
+    transport: Transport, service: str, method: str, body: JSONObject, seconds: float | None
+) -> JSONObject:
     try:
         response = await transport.request(
             "POST",
@@ -38,7 +41,7 @@ async def call_json(transport: Transport, service: str, method: str, body: JSONO
     except TransportError as error:
         raise CRIError("UNAVAILABLE", f"{method}: {error}") from error
     except TimeoutError as error:
-        raise CRIError("DEADLINE_EXCEEDED", f"{method} took longer than {seconds:.0f} s") from error
+        raise CRIError("DEADLINE_EXCEEDED", f"{method} took longer than {seconds or 0:.0f} s") from error
     document: JSONObject = orjson.loads(response.body) if response.body else {}
     if response.status >= 400:
         raise CRIError(code_name(document.get("code") or ""), document.get("message", f"HTTP status {response.status}"))

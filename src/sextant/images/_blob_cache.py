@@ -1,7 +1,7 @@
 """A cache of blobs that several content stores share, and that outlasts them. See docs/format/simulation.md.
 
-It knows digests and no names, so it cannot change what a tag means. A store takes a hard link or a copy and verifies
-that, so the cache may lose or damage any file at any time. A failure of the cache only costs a download.
+A store takes a hard link or a copy and verifies that, so the cache may lose or damage any file at any time. A failure
+of the cache only costs a download. The cache also notes what each tag last meant, for when a registry is unavailable.
 """
 
 import errno
@@ -13,12 +13,15 @@ import os
 import shutil
 from pathlib import Path
 
+from sextant.foundation.files import write_atomic
 from sextant.images._cache_limits import mark_used, trim_dependencies
-from sextant.images.content import ContentStore
+from sextant.images.content import ContentStore, read_manifest
+from sextant.images.oci.reference import is_digest
 
 CACHE_LINK = "test-image-cache"
 """The symbolic link in a data directory that leads its runtime to a cache."""
 LIMIT_BYTES = 5 << 30
+_TAGS = "tags-v1"
 
 logger = logging.getLogger("sextant.images.cache")
 
@@ -40,6 +43,35 @@ class CachedContentStore(ContentStore):
             except OSError as error:
                 logger.warning("%s is not taken from the cache: %s", digest, error)
         return self.has(digest, size)
+
+    def can_restore(self, digest: str) -> bool:
+        """Whether the store or the cache has a blob. One in the cache is not verified yet."""
+        return self.has(digest) or os.access(self._cache / self.path(digest).name, os.R_OK)
+
+    def find_manifest(self, digest: str) -> bytes | None:
+        cached = self._cache / self.path(digest).name
+        mark_used(cached)
+        return super().find_manifest(digest) or read_manifest(cached)
+
+    def tagged(self, name: str) -> str:
+        """Return the digest that a full image name last resolved to, or "" if that is not known."""
+        try:
+            digest = self._tag_file(name).read_text(errors="replace").strip()
+        except OSError:
+            return ""
+        return digest if is_digest(digest) else ""
+
+    def remember_tag(self, name: str, digest: str) -> None:
+        if self.tagged(name) == digest:
+            return
+        try:
+            (self._cache / _TAGS).mkdir(exist_ok=True)
+            write_atomic(self._tag_file(name), f"{digest}\n".encode())
+        except OSError as error:
+            logger.warning("the digest of %s is not cached: %s", name, error)
+
+    def _tag_file(self, name: str) -> Path:
+        return self._cache / _TAGS / hashlib.sha256(name.encode()).hexdigest()
 
     def _take(self, blob: Path) -> None:
         cached = self._cache / blob.name

@@ -16,7 +16,7 @@ from typing import Self
 
 from sextant.foundation.files import fsync_dir
 from sextant.images.errors import ImageError, InternalError, NotFoundError
-from sextant.images.oci.manifest import digest_of
+from sextant.images.oci.manifest import MAX_MANIFEST_BYTES, digest_of
 from sextant.images.oci.reference import is_digest
 
 _PIECE_BYTES = 1 << 20
@@ -52,6 +52,10 @@ class ContentStore:
             return self.path(digest).read_bytes()
         except FileNotFoundError as problem:
             raise NotFoundError(f"content {digest} not found") from problem
+
+    def find_manifest(self, digest: str) -> bytes | None:
+        """Return a verified blob that is small enough to be a manifest, or None if there is none."""
+        return read_manifest(self.path(digest))
 
     def digests(self) -> Iterator[str]:
         return (f"sha256:{entry.name}" for entry in self.blobs.iterdir())
@@ -102,6 +106,16 @@ class ContentStore:
 
     def delete(self, digest: str) -> None:
         self.path(digest).unlink(missing_ok=True)
+
+
+def read_manifest(blob: Path) -> bytes | None:
+    """Return a file that is named by its SHA-256. Return None if it is unreadable, damaged or too large."""
+    try:
+        with blob.open("rb") as file:
+            data = file.read(MAX_MANIFEST_BYTES)
+    except OSError:
+        return None
+    return data if hashlib.sha256(data).hexdigest() == blob.name else None
 
 
 def _is_trustworthy(path: Path, sha256: str) -> bool:

@@ -187,9 +187,10 @@ def _load_layout(open_file: _Open, content: ContentStore) -> LocalImage:
 
     with open_file("index.json") as file:
         index = parse_manifest(file.read(MAX_MANIFEST_BYTES + 1))
-    if not isinstance(index, Index) or len({manifest.digest for manifest in index.manifests}) != 1:
+    images = index.without_referrers() if isinstance(index, Index) else []
+    if len({manifest.digest for manifest in images}) != 1:
         raise ImageError("index.json must list exactly one image")
-    top = _take_present(index.manifests[0], content, take)
+    top = _take_present(images[0], content, take)
     return LocalImage(content, Descriptor(top.media_type, top.digest, top.size))
 
 

@@ -53,7 +53,7 @@ def channel_to(socket: Path) -> GrpcChannel:
 
 
 class CRIClient:
-    """A CRI client for one runtime endpoint. Every call has a deadline.
+    """A CRI client for one runtime endpoint. Every call has a deadline, except a pull.
 
     A gRPC channel works with any runtime. An HTTP transport works only with Sextant's, and adds its non-CRI methods.
     """
@@ -62,7 +62,9 @@ class CRIClient:
         self._transport = transport
         self._counts = counts
 
-    async def call(self, service: str, method: str, body: JSONObject, *, seconds: float = CALL_SECONDS) -> JSONObject:
+    async def call(
+        self, service: str, method: str, body: JSONObject, *, seconds: float | None = CALL_SECONDS
+    ) -> JSONObject:
         """Make a unary CRI call with a deadline of ``seconds``, and return the response.
 
         Raises:
@@ -72,7 +74,7 @@ class CRIClient:
         with self._counts.counted(method) if self._counts is not None else nullcontext():
             return await self._call(service, method, body, seconds)
 
-    async def _call(self, service: str, method: str, body: JSONObject, seconds: float) -> JSONObject:
+    async def _call(self, service: str, method: str, body: JSONObject, seconds: float | None) -> JSONObject:
         if isinstance(self._transport, GrpcChannel):
             try:
                 return await Stub(self._transport, SCHEMA, service).call(method, body, seconds)
@@ -129,8 +131,9 @@ class CRIClient:
         return (await self.call(IMAGES, "ImageStatus", {"image": {"image": image}})).get("image") or None
 
     async def pull(self, image: str, auth: JSONObject | None = None) -> str:
+        """Pull an image. As for the kubelet, it is the runtime that ends a pull without progress."""
         body: JSONObject = {"image": {"image": image}} | ({"auth": auth} if auth else {})
-        return str((await self.call(IMAGES, "PullImage", body, seconds=PULL_SECONDS)).get("imageRef") or "")
+        return str((await self.call(IMAGES, "PullImage", body, seconds=None)).get("imageRef") or "")
 
     async def images(self) -> list[JSONObject]:
         return list((await self.call(IMAGES, "ListImages", {})).get("images") or [])

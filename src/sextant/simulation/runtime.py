@@ -111,7 +111,7 @@ class DirectCRIClient(CRIClient):
         super().__init__(cast("Transport", None))
         self._runtime = runtime
 
-    async def _call(self, service: str, method: str, body: JSONObject, _seconds: float) -> JSONObject:
+    async def _call(self, service: str, method: str, body: JSONObject, _seconds: float | None) -> JSONObject:
         self._runtime.calls.clear()  # nobody reads this record, which would grow without bound
         try:
             return await self._runtime.call(service, method, body)

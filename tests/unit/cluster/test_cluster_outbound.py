@@ -8,6 +8,7 @@ import os
 import socket
 from pathlib import Path
 from unittest import mock
+from unittest.mock import Mock
 
 import pytest
 from cryptography import x509
@@ -143,7 +144,7 @@ async def test_oidc_discovery_goes_through_the_proxy(refusing_proxy, monkeypatch
 
 
 async def test_a_pull_that_cannot_connect_says_whose_settings_count(refusing_proxy, tmp_path):
-    transfer = Transfer(None, ContentStore(tmp_path), host_platform(), SystemClock(), ())
+    transfer = Transfer(Mock(), ContentStore(tmp_path), host_platform(), SystemClock(), ())
     with pytest.raises(UnavailableError, match=r"403.*the node's own HTTPS_PROXY.* has a proxy") as failure:
         await transfer.pull("registry.test/app:1", {})
     assert (refusing_proxy[0], "sesame" in str(failure.value)) == ("CONNECT registry.test:443", False)
@@ -174,7 +175,7 @@ async def test_a_malformed_proxy_url_shows_no_password_and_leaves_the_saved_one(
     install(HTTPS_PROXY=PROXY)
     os.environ["HTTPS_PROXY"] = f"http://{login}@127.0.0.1:1"
     assert outbound.effective(Layout(tmp_path / "data")) == {"HTTPS_PROXY": PROXY}
-    transfer = Transfer(None, ContentStore(tmp_path), host_platform(), SystemClock(), ())
+    transfer = Transfer(Mock(), ContentStore(tmp_path), host_platform(), SystemClock(), ())
     with pytest.raises(UnavailableError, match="percent-encoded password") as failure:
         await transfer.pull("registry.test/app:1", {})
     assert "sesame" not in str(failure.value)

@@ -16,7 +16,7 @@ from sextant._docker.images.building import cache
 from sextant._docker.images.building.options import parse_options
 from sextant._docker.images.building.session import Build
 from sextant._docker.images.messages import Messages, failure, output
-from sextant._docker.images.names import parse_name, parse_tag, repository_of, require_host_platform
+from sextant._docker.images.names import parse_name, parse_platform, parse_tag, repository_of, require_host_platform
 from sextant._docker.images.removal import PRUNE_FILTERS, Removal
 from sextant._docker.model import fields
 from sextant._docker.model.decoding import decode, parse_json
@@ -102,7 +102,8 @@ async def pull_or_import(call: Call) -> Reply:
     catalog = call.engine.images.catalog
     require_host_platform(call.text("platform"))
     if name := call.text("fromImage").removesuffix(":"):
-        return await _stream(registries.pull(catalog, _remote_name(name, call.text("tag")), _login(call)))
+        reference, platform = _remote_name(name, call.text("tag")), parse_platform(call.text("platform"))
+        return await _stream(registries.pull(catalog, reference, _login(call), platform))
     if call.text("fromSrc") != "-":
         raise InvalidParameterError(
             "importing from a URL is not supported by Sextant: send the archive, with fromSrc=-"

@@ -46,7 +46,7 @@ def _read(catalog: Catalog, archive: Path) -> dict[str, list[str]]:
     if not (isinstance(index, Index) and index.manifests):
         raise InvalidParameterError("the archive lists no image")
     found: dict[str, list[str]] = {}
-    for entry in index.manifests:
+    for entry in index.without_referrers():
         tags = found.setdefault(manifest_for(catalog.content, entry, host_platform()).digest, [])
         names = (entry.annotations.get(key, "").partition("@")[0] for key in name_annotations(""))
         if name := next((name for name in names if name != repository_of(name)), ""):

@@ -13,6 +13,7 @@ from sextant._docker.images.names import familiar, parse_name, parse_tag
 from sextant.foundation.jsonio import JSONObject
 from sextant.images import errors
 from sextant.images.oci.manifest import MAX_MANIFEST_BYTES, Descriptor, Index, load_object, parse_manifest
+from sextant.images.oci.platform import Platform
 from sextant.images.oci.reference import Reference
 from sextant.images.remote.auth import Credentials
 from sextant.runtime.image.store import Image
@@ -26,7 +27,9 @@ def _transfer(catalog: Catalog) -> Transfer:
     return transfer
 
 
-async def pull(catalog: Catalog, reference: Reference, login: Credentials) -> Messages:
+async def pull(
+    catalog: Catalog, reference: Reference, login: Credentials, platform: Platform | None = None
+) -> Messages:
     """Pull an image, or all of a repository if ``reference`` has no tag and no digest."""
     if familiar(reference.repository) == "scratch":
         raise ForbiddenError("'scratch' is a reserved name")
@@ -38,7 +41,7 @@ async def pull(catalog: Catalog, reference: Reference, login: Credentials) -> Me
                 wanted = [parse_tag(reference.repository, tag) for tag in await repository.tags()]
         for one in wanted:
             before = catalog.named(one)
-            async with aclosing(_Pull(catalog, one).run(login)) as messages:
+            async with aclosing(_Pull(catalog, one, platform).run(login)) as messages:
                 async for message in messages:
                     yield message
             is_newer |= catalog.named(one) is not before
@@ -67,20 +70,23 @@ def _pull_errors(reference: Reference) -> Iterator[None]:
 class _Pull:
     """The pull of one image. Its progress is read from the sizes of the files that it writes."""
 
-    def __init__(self, catalog: Catalog, reference: Reference) -> None:
+    def __init__(self, catalog: Catalog, reference: Reference, platform: Platform | None) -> None:
         self._catalog = catalog
+        self._platform = platform
         self._reference = reference
         self._digest = ""
         self._unsent: list[JSONObject] = []
         self._missing: list[Descriptor] = []
         self._downloaded: set[str] = set()
+        self._layers: Sequence[Descriptor] = ()
+        self._extracting_since: dict[str, float] = {}
 
     async def run(self, login: Credentials) -> Messages:
         task = asyncio.create_task(self._fetch(login), name=f"pull {self._reference}")
         try:
             while not task.done() or self._unsent:
                 await asyncio.wait([task], timeout=_PROGRESS_SECONDS)
-                self._unsent.extend(self._progress())
+                self._unsent.extend([*self._progress(), *self._extraction()] or self._waiting())
                 while self._unsent:
                     yield self._unsent.pop(0)
             task.result()
@@ -94,13 +100,14 @@ class _Pull:
     async def _fetch(self, login: Credentials) -> None:
         catalog, reference = self._catalog, self._reference
         inventory = catalog.inventory()
-        image = await _transfer(catalog).pull(str(reference), login.to_cri(), self._resolved)
+        image = await _transfer(catalog).pull(str(reference), login.to_cri(), self._resolved, platform=self._platform)
         names = [reference, reference.with_digest(self._digest)] if self._digest else [reference]
         catalog.claim(image, map(str, names), inventory)
         catalog.emit("pull", image, familiar(reference.repository), familiar(reference))
 
     def _resolved(self, digest: str, layers: Sequence[Descriptor]) -> None:
         self._digest = digest
+        self._layers = layers
         self._missing = [layer for layer in layers if not self._catalog.content.has(layer.digest)]
         self._unsent.append({"status": f"Pulling from {self._reference.path}", "id": self._reference.target})
         for layer in layers:
@@ -115,6 +122,19 @@ class _Pull:
             elif layer.digest not in self._downloaded:
                 self._downloaded.add(layer.digest)
                 yield layer_status(layer, "Download complete")
+
+    def _extraction(self) -> Iterator[JSONObject]:
+        """Report the seconds that each layer has been unpacking, as Docker does. Clients abort a silent pull."""
+        now = asyncio.get_running_loop().time()
+        for layer in self._layers:
+            if layer.digest in self._catalog.node.unpacking and self._catalog.content.has(layer.digest):
+                seconds = now - self._extracting_since.setdefault(layer.digest, now)
+                detail = {"current": int(seconds) + 1, "units": "s"}
+                yield layer_status(layer, "Extracting") | {"progressDetail": detail}
+
+    def _waiting(self) -> Iterator[JSONObject]:
+        """Report the layers that have no file yet, as while they are taken from a cache and verified."""
+        return (layer_status(layer, "Waiting") for layer in self._missing if layer.digest not in self._downloaded)
 
 
 def tagged_images(catalog: Catalog, reference: Reference) -> dict[Reference, Image]:

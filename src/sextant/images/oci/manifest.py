@@ -64,6 +64,10 @@ class Index:
     media_type: str
     manifests: tuple[Descriptor, ...]
 
+    def without_referrers(self) -> list[Descriptor]:
+        """Return the entries of an archive's index but the attestations and signatures that ``docker save`` adds."""
+        return [entry for entry in self.manifests if "io.containerd.manifest.subject" not in entry.annotations]
+
 
 @dataclass(frozen=True, slots=True)
 class Manifest:

@@ -1,8 +1,11 @@
 """Platform matching: selecting the manifest for this host from an image index."""
 
 import platform as machine
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import takewhile
+from pathlib import Path
 
 from sextant.images.errors import ImageError
 from sextant.images.oci.manifest import DOCKER_CONFIG, INDEX_TYPES, MANIFEST_TYPES, OCI_CONFIG, Descriptor
@@ -22,6 +25,13 @@ _ARCHITECTURES = {
 }
 _ALIASES = {"x86_64": "amd64", "x86-64": "amd64", "aarch64": "arm64"}
 _WITH_FIXED_VARIANT = {"i386": ("386", ""), "armhf": ("arm", "v7"), "armel": ("arm", "v6")}
+_CPU_INFO = Path("/proc/cpuinfo")
+_AMD64_LEVELS = (
+    "cx16 lahf_lm popcnt pni sse4_1 sse4_2 ssse3",
+    "abm avx avx2 bmi1 bmi2 f16c fma movbe xsave",
+    "avx512bw avx512cd avx512dq avx512f avx512vl",
+)
+"""The flags, by Linux's names, that the levels v2, v3 and v4 each add."""
 _DEFAULT_VARIANTS = {("amd64", "v1"): "", ("arm64", ""): "v8", ("arm64", "v8.0"): "v8", ("arm", ""): "v7"}
 
 
@@ -41,6 +51,16 @@ def host_platform() -> Platform:
     name = machine.machine()
     architecture, variant = _ARCHITECTURES.get(name, (name, ""))
     return Platform("linux", architecture, variant)
+
+
+def _amd64_level() -> int:
+    """Return this processor's level of the x86-64 architecture, from 1 to 4. It is 1 where Linux does not tell."""
+    try:
+        found = re.search(r"^flags\s*:(.*)", _CPU_INFO.read_text(), re.MULTILINE)
+    except OSError:
+        return 1
+    flags = set(found[1].split()) if found else set()
+    return 1 + len(list(takewhile(lambda needed: flags.issuperset(needed.split()), _AMD64_LEVELS)))
 
 
 def normalize(os: str, architecture: str, variant: str) -> Platform:
@@ -88,7 +108,11 @@ def select(manifests: Sequence[Descriptor], host: Platform, foreign: Sequence[Pl
     matches = [entry for wanted in acceptable(host) for platform, entry in offered if platform == wanted]
     others = {(platform.os, platform.architecture) for platform in foreign}
     matches += [entry for platform, entry in offered if (platform.os, platform.architecture) in others]
-    if choices := matches or unspecified:
+    choices = matches or unspecified
+    if not choices and host.architecture == "amd64":  # a plain image comes first, as it runs on every node
+        levels = acceptable(Platform(host.os, "amd64", f"v{_amd64_level()}"))
+        choices = [entry for wanted in levels for platform, entry in offered if platform == wanted]
+    if choices:
         return choices[0]
     names = ", ".join(str(platform) for platform, _ in offered) or "none"
     message = f"no match for platform {host} in manifest: it has {names}"

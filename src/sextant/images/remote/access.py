@@ -25,6 +25,7 @@ from sextant.wire.http.proxies import is_loopback
 
 HOSTS_DIRECTORIES = (Path("/etc/containerd/certs.d"), Path("/etc/docker/certs.d"))
 HUB_NAMES = (DEFAULT_HOST, "index.docker.io", "registry-1.docker.io")
+_VARIABLE = "DOCKER_AUTH_CONFIG"
 
 logger = logging.getLogger("sextant.images.remote")
 
@@ -155,9 +156,22 @@ def _user_config() -> tuple[bytes, str]:
     return data if data.strip() else b"{}", str(file)
 
 
+def _variable_logins() -> dict[str, Credentials]:
+    """Return the logins in ``DOCKER_AUTH_CONFIG``. As for Docker's client, a malformed value is only a warning."""
+    try:
+        logins = parse_docker_config(os.fsencode(os.environ.get(_VARIABLE, "")).strip() or b"{}", _VARIABLE)
+    except InvalidArgumentError:  # its text might quote a password
+        logger.warning('%s is not used: want JSON such as {"auths": {"HOST": {"auth": "BASE64"}}}', _VARIABLE)
+        return {}
+    return {key: login for key, login in logins.items() if login != Credentials()}
+
+
 def user_credentials() -> dict[str, Credentials]:
-    """Return the current user's registry credentials from Docker's ``config.json``, as written by ``docker login``."""
-    return parse_docker_config(*_user_config())
+    """Return the current user's registry credentials from Docker's ``config.json``, as written by ``docker login``.
+
+    Those in ``DOCKER_AUTH_CONFIG`` take precedence.
+    """
+    return parse_docker_config(*_user_config()) | _variable_logins()
 
 
 def user_access(insecure: Sequence[str] = (), hosts_directories: Sequence[Path] = HOSTS_DIRECTORIES) -> Access:
@@ -168,7 +182,9 @@ def user_access(insecure: Sequence[str] = (), hosts_directories: Sequence[Path] 
     helpers |= {"": config.credsStore} if config.credsStore else {}
     if paths := [name for name in helpers.values() if "/" in name]:
         raise InvalidArgumentError(f"{file}: the credential helper {paths[0]!r} is a path, want its name")
-    return Access(parse_docker_config(data, file), insecure, hosts_directories, helpers=helpers)
+    preferred = _variable_logins()
+    helpers |= dict.fromkeys(preferred, "")  # no helper is asked for these hosts
+    return Access(parse_docker_config(data, file) | preferred, insecure, hosts_directories, helpers=helpers)
 
 
 def secret_credentials(secrets: Iterable[JSONObject | None]) -> dict[str, Credentials]:

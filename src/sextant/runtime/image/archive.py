@@ -172,7 +172,7 @@ def _layout_images(
     top = parse_manifest(index)
     if not isinstance(top, Index):
         raise ImageError(f"{archive}: index.json is not an index")
-    for entry in top.manifests:
+    for entry in top.without_referrers():
         target = _descend(entry, content, host)
         names = [name] if name else [_annotated_name(entry, archive)]
         repository = parse_reference(names[0]).repository

@@ -86,6 +86,8 @@ class ImageStore:
         self._leases: list[frozenset[str] | None] = []
         self._differ = differ or Differ()
         self._images = self._load()
+        self.unpacking: list[str] = []
+        """The digests of the layers that are being unpacked, or wait for a worker or for the layer below."""
         self.claims = records.directory / "claims"
         """Has a record for each image of Docker's clients. See docs/format/docker.md."""
         self.on_change: Callable[[], None] = lambda: None
@@ -318,6 +320,7 @@ class ImageStore:
             if self._snapshotter.get(chain_id):
                 return
             path = self._snapshotter.new_layer()
+            self.unpacking.append(blob)
             try:
                 applied = await self._differ.apply(self._content.path(blob), path / "fs", diff_id, download)
                 if below:
@@ -327,6 +330,8 @@ class ImageStore:
                 if path.exists():
                     self._snapshotter.abandon(path)
                 raise
+            finally:
+                self.unpacking.remove(blob)
 
 
 def _remove_trees(directories: Iterable[Path]) -> None:

@@ -21,6 +21,7 @@ from sextant.images.remote.http import with_route_hint
 from sextant.images.remote.repository import Repository
 from sextant.images.remote.resolver import Credentials, Registry, is_loopback
 from sextant.runtime.errors import ImageError, UnavailableError
+from sextant.runtime.image._cached_repository import CachedRepository
 from sextant.runtime.image.store import Image, ImageStore
 from sextant.runtime.image.verification import Verifiers
 from sextant.runtime.system.keyed_lock import KeyedLocks
@@ -72,8 +73,18 @@ class Transfer:
         self._blobs = KeyedLocks()
         self._references = KeyedLocks()
 
-    async def pull(self, text: str, auth: dict[str, Any], on_resolved: _OnResolved = lambda *_: None) -> Image:
-        """Pull an image. ``on_resolved`` gets its verified digest and the layers to fetch, before they are fetched."""
+    async def pull(
+        self,
+        text: str,
+        auth: dict[str, Any],
+        on_resolved: _OnResolved = lambda *_: None,
+        *,
+        platform: Platform | None = None,
+    ) -> Image:
+        """Pull an image. ``on_resolved`` gets its verified digest and the layers to fetch, before they are fetched.
+
+        ``platform`` is a variant of this machine's platform that is to be preferred.
+        """
         reference = parse_reference(text)
         if provider := next((provider for provider in self._providers if provider.offers(reference)), None):
             return await self._provided(provider, reference)
@@ -82,7 +93,10 @@ class Transfer:
             locations = await self._control_planes().locate(reference, credentials, self._clock)
         try:
             return await self._pull_from(
-                self._registries(reference, credentials, locations.hosts), reference, on_resolved
+                self._registries(reference, credentials, locations.hosts),
+                reference,
+                on_resolved,
+                platform or self._host,
             )
         except (NotFoundError, UnavailableError) as problem:
             if locations.hosts or not locations.misses:
@@ -127,13 +141,16 @@ class Transfer:
     def _is_insecure(self, host: str) -> bool:
         return is_loopback(host) or host in self._insecure
 
-    async def _pull_from(self, registries: list[Registry], reference: Reference, on_resolved: _OnResolved) -> Image:
+    async def _pull_from(
+        self, registries: list[Registry], reference: Reference, on_resolved: _OnResolved, platform: Platform
+    ) -> Image:
         async with AsyncExitStack() as stack:
             for registry in registries:
                 stack.push_async_callback(registry.close)
             try:
                 async with self._references.hold(str(reference)):
-                    return await self._pull(Repository(reference, registries), reference, on_resolved)
+                    repository = CachedRepository(reference, registries, self._content)
+                    return await self._pull(repository, on_resolved, platform)
             except BaseExceptionGroup as problems:
                 raise with_route_hint(problems.exceptions[0], reference.host) from None
             except UnavailableError as problem:
@@ -166,16 +183,18 @@ class Transfer:
             for server in servers
         ]
 
-    async def _pull(self, repository: Repository, reference: Reference, on_resolved: _OnResolved) -> Image:
+    async def _pull(self, repository: CachedRepository, on_resolved: _OnResolved, platform: Platform) -> Image:
         """Pull an image. The tag is resolved once, and everything else is fetched by digest."""
-        claimed = await repository.claimed_digest()
+        reference = repository.reference
+        claimed = await repository.current_digest(platform, self._images.foreign, self._clock)
         target = reference.digest or claimed
-        if target and not self._verifiers and (known := await self._known(reference, target)):
+        if target and not self._verifiers and (known := await self._known(reference, target, platform)):
+            repository.remember(target)
             on_resolved(target, ())
             return known
         top, top_data = await repository.manifest(target or reference.target)
         await self.verify(repository, top)
-        chosen, data, document = await repository.platform_manifest(top, top_data, self._host, self._images.foreign)
+        chosen, data, document = await repository.platform_manifest(top, top_data, platform, self._images.foreign)
         digest = chosen.digest
         async with self._images.lease([digest, document.config.digest, *(layer.digest for layer in document.layers)]):
             limit = asyncio.Semaphore(_PARALLEL_BLOBS)
@@ -191,12 +210,18 @@ class Transfer:
                 await self._images.unpack_layers(document, config)
                 self._content.put(data, digest)
                 self._content.put(top_data, top.digest)
+                repository.remember(top.digest)
                 return self._images.add(digest, [str(reference), str(reference.with_digest(top.digest))])
 
-    async def _known(self, reference: Reference, digest: str) -> Image | None:
-        """Return the local image if it already matches the registry's digest."""
+    async def _known(self, reference: Reference, digest: str, platform: Platform) -> Image | None:
+        """Return the local image if it already matches the registry's digest, and no other variant may be meant."""
         known = self._images.find(str(reference.with_digest(digest)))
         if known is None or not self._images.is_whole(known):
+            return None
+        has_several = sum(str(reference.with_digest(digest)) in image.digests for image in self._images.all()) > 1
+        config = self._images.config(known)
+        is_variant = config.architecture == "amd64" and config.variant not in ("", "v1")
+        if platform != self._host or has_several or is_variant:
             return None
         async with self._images.lease():
             await self._images.unpack(known)

@@ -20,7 +20,7 @@ class Stub:
         self._schema = schema
         self._service = service
 
-    async def call(self, method: str, request: JSONMapping, seconds: float = 120.0) -> JSONObject:
+    async def call(self, method: str, request: JSONMapping, seconds: float | None = 120.0) -> JSONObject:
         signature = self._signature(method)
         data = _encode(self._schema, signature.request, request)
         reply = await self._channel.unary(f"/{self._service}/{method}", data, timeout_seconds=seconds)

@@ -1,0 +1,174 @@
+"""What a pull costs at the registry, what it does without one, which variant it takes, and what it reports."""
+
+import asyncio
+import itertools
+import json
+import tarfile
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from sextant._docker.images import registries
+from sextant.cluster import images as cluster_images
+from sextant.foundation.lifecycle import running
+from sextant.images import local
+from sextant.images._blob_cache import CachedContentStore
+from sextant.images.content import ContentStore
+from sextant.images.errors import ImageError, NotFoundError, UnavailableError
+from sextant.images.oci import platform
+from sextant.images.oci.manifest import digest_of
+from sextant.images.oci.platform import Platform, host_platform
+from sextant.images.oci.reference import parse_reference
+from sextant.images.remote.access import user_access
+from sextant.images.remote.auth import Credentials
+from sextant.node.cri import CRIClient
+from sextant.runtime.image.archive import import_archive
+from sextant.runtime.image.snapshots import Snapshotter
+from sextant.runtime.image.store import ImageStore
+from sextant.runtime.image.transfer import Transfer
+from sextant.runtime.system.records import RecordStore
+from sextant.wire.http.server import HttpServer, TCPListener
+from tests.support.counting_hub import CountingHub
+from tests.support.registry_mocks import NotingClock, basic, docker_config
+
+on_amd64 = pytest.mark.skipif(host_platform().architecture != "amd64", reason="needs an x86-64 machine")
+
+
+@pytest.fixture
+async def hub():
+    hub = CountingHub()
+    hub.add_index(hub.add_variant("first"))
+    hub.server = HttpServer(hub.handle, [TCPListener("127.0.0.1", 0)], guard=None)
+    async with running({"hub": hub.server}):
+        hub.name = f"127.0.0.1:{hub.server.addresses[0][1]}/app:1"
+        yield hub
+
+
+@pytest.fixture
+def new_node(tmp_path):
+    """Makes the empty image store of another test run. All share one cache, and none unpacks files."""
+    (tmp_path / "cache").mkdir()
+    numbers = itertools.count()
+
+    def make():
+        root = tmp_path / str(next(numbers))
+        content = CachedContentStore(root / "content", tmp_path / "cache")
+        differ = Mock(apply=AsyncMock(return_value={"size": 0, "implied": []}))
+        snapshotter = Snapshotter(root / "snapshots", use_overlay=False)
+        images = ImageStore(
+            RecordStore(root / "images", is_durable=False), content, snapshotter, host_platform(), differ
+        )
+        transfer = Transfer(images, content, host_platform(), NotingClock(), ())
+        return SimpleNamespace(images=images, content=content, differ=differ, transfer=transfer)
+
+    return make
+
+
+async def test_a_cached_image_costs_no_counted_request_and_a_moved_tag_is_followed(hub, new_node):
+    ids = {(await new_node().transfer.pull(hub.name, {})).id for _ in range(3)}
+    assert (len(ids), hub.counted) == (1, 2)
+    hub.add_index(hub.add_variant("second"))
+    assert (await new_node().transfer.pull(hub.name, {})).id not in ids
+
+
+@pytest.mark.parametrize("trouble", ["429", "offline"])
+async def test_a_full_cache_stands_in_for_an_unavailable_registry(hub, new_node, tmp_path, trouble, caplog):
+    node = new_node()
+    first = await node.transfer.pull(hub.name, {})
+    hub.allowance = 0
+    if trouble == "offline":
+        await hub.server.stop()
+    for name in (hub.name, first.digests[0]):
+        assert (await new_node().transfer.pull(name, {})).id == first.id
+    assert "is taken from the cache" in caplog.text
+    manifest, _ = node.images.read(first.manifest)
+    (tmp_path / "cache" / node.content.path(manifest.layers[0].digest).name).unlink()
+    with pytest.raises(UnavailableError):
+        await new_node().transfer.pull(hub.name, {})
+
+
+async def test_the_cache_does_not_bring_back_a_deleted_tag(hub, new_node):
+    await new_node().transfer.pull(hub.name, {})
+    del hub.manifests["1"]
+    with pytest.raises(NotFoundError):
+        await new_node().transfer.pull(hub.name, {})
+
+
+@on_amd64
+async def test_a_variant_is_pulled_if_it_is_asked_for(hub, new_node):
+    hub.add_index(hub.add_variant("plain"), hub.add_variant("newer", "v2"))
+    node = new_node()
+    for variant in ("", "v2", ""):
+        image = await node.transfer.pull(hub.name, {}, platform=Platform("linux", "amd64", variant))
+        assert node.images.config(image).variant == variant
+
+
+@on_amd64
+async def test_without_a_plain_image_the_processors_level_counts(hub, new_node, tmp_path, monkeypatch):
+    hub.add_index(hub.add_variant("third", "v3"), hub.add_variant("second", "v2"))
+    monkeypatch.setattr(platform, "_CPU_INFO", tmp_path / "cpuinfo", raising=False)
+    (tmp_path / "cpuinfo").write_text("flags\t: sse2\n")
+    node = new_node()
+    with pytest.raises(ImageError, match="no match for platform"):
+        await node.transfer.pull(hub.name, {})
+    (tmp_path / "cpuinfo").write_text("flags\t: cx16 lahf_lm popcnt pni sse4_1 sse4_2 ssse3 avx\n")
+    assert node.images.config(await node.transfer.pull(hub.name, {})).variant == "v2"
+
+
+async def test_dockers_clients_hear_of_unpacking(hub, new_node):
+    node, is_heard = new_node(), asyncio.Event()
+
+    async def unpack_until_heard(*_):
+        await is_heard.wait()
+        return {"size": 0, "implied": []}
+
+    node.differ.apply = unpack_until_heard
+    catalog = Mock(node=node.images, content=node.content, daemon=Mock(plugin=lambda _: node.transfer))
+    details = []
+    async with asyncio.timeout(60):
+        async for message in registries.pull(catalog, parse_reference(hub.name), Credentials()):
+            if message["status"] == "Extracting":
+                details.append(message["progressDetail"])
+                is_heard.set()
+    assert details[0] == {"current": 1, "units": "s"}
+
+
+async def test_callers_set_no_limit_on_a_whole_pull(monkeypatch):
+    transport = AsyncMock()
+    transport.request.return_value = Mock(status=200, body=b"{}")
+    monkeypatch.setattr(cluster_images, "HttpClient", lambda _: transport)
+    await CRIClient(transport).pull("app")
+    await cluster_images.NodeImageStore(Mock()).pull("app", Credentials())
+    assert [call.kwargs["timeout_seconds"] for call in transport.request.call_args_list] == [None, None]
+
+
+def test_attestations_that_docker_save_lists_are_no_images(tmp_path):
+    hub = CountingHub()
+    image, attestation = hub.add_variant("image"), hub.add_variant("attestation")
+    attestation["annotations"] = {"io.containerd.manifest.subject": image["digest"]}
+    files = {"index.json": json.dumps({"schemaVersion": 2, "manifests": [attestation, image]}).encode()}
+    for data in (*hub.blobs.values(), *(data for _, data in hub.manifests.values())):
+        files[f"blobs/{digest_of(data).replace(':', '/')}"] = data
+    with tarfile.open(tmp_path / "saved.tar", "w") as tar:
+        for name, data in files.items():
+            (tmp_path / "member").write_bytes(data)
+            tar.add(tmp_path / "member", name)
+    found = import_archive(tmp_path / "saved.tar", ContentStore(tmp_path / "node"), host_platform(), "app")
+    assert [digest for digest, _ in found] == [image["digest"]]
+    with tarfile.open(tmp_path / "saved.tar") as tar:
+        loaded = local._load_archive(tar, ContentStore(tmp_path / "own"))
+    assert loaded.manifest(host_platform()).config.digest in hub.manifests["only-image"][1].decode()
+
+
+async def test_logins_in_the_variable_come_before_the_file_and_its_helper(tmp_path, monkeypatch, caplog):
+    docker_config(tmp_path, {"a.test": "file:1", "b.test": "file:2"}, credHelpers={"a.test": "missing"})
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    auths = {"https://a.test/v1/": {"auth": basic("job:3").removeprefix("Basic ")}}
+    monkeypatch.setenv("DOCKER_AUTH_CONFIG", json.dumps({"auths": auths}))
+    assert [(await user_access().login(host, "app")).username for host in ("a.test", "b.test")] == ["job", "file"]
+    assert not caplog.text
+    monkeypatch.setenv("DOCKER_AUTH_CONFIG", "{secret")
+    assert (await user_access().login("b.test", "app")).username == "file"
+    assert "DOCKER_AUTH_CONFIG is not used" in caplog.text
+    assert "secret" not in caplog.text
